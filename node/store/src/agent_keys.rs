@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use caxton_actors::ports::{Digest, LedgerError};
-use redb::ReadableTable as _;
 
 use super::{
     keys::{KvExpected, KvWritten},
@@ -20,7 +19,7 @@ const KV_NAME: &str = "kv";
 impl Group<'_> {
     /// The usage of `agent` after `writes`, or an error if it exceeds the limit.
     pub(super) fn usage_after(
-        &mut self,
+        &self,
         agent: &IdKey,
         writes: &BTreeMap<String, Option<Vec<u8>>>,
     ) -> Applied<UsageRow> {
@@ -29,7 +28,7 @@ impl Group<'_> {
         for (key, value) in writes {
             let bytes = |value: usize| u64::try_from(key.len() + value).unwrap_or(u64::MAX);
             // A row is its value and one byte of version.
-            if let Some(old) = self.kv.get(kv_key(agent, key).as_slice())? {
+            if let Some(old) = self.kv.get(&kv_key(agent, key))? {
                 after.keys = after.keys.saturating_sub(1);
                 after.bytes = after
                     .bytes
@@ -57,7 +56,7 @@ impl Group<'_> {
             self.refuse_on_full_disk()?;
         }
         self.refuse_removed(agent)?;
-        let row = self.kv.get(kv_key(agent, &write.key).as_slice())?;
+        let row = self.kv.get(&kv_key(agent, &write.key))?;
         let expected = match write.expected {
             KvExpected::Anything => None,
             KvExpected::Nothing => Some(None),
@@ -75,7 +74,6 @@ impl Group<'_> {
         if row.is_none() && write.value.is_none() {
             return Ok(KvWritten::Missing);
         }
-        drop(row);
         let writes = BTreeMap::from([(write.key.clone(), write.value.clone())]);
         let usage = self.usage_after(agent, &writes)?;
         self.write_keys(agent, &writes, usage)?;
@@ -96,9 +94,9 @@ impl Group<'_> {
             match value {
                 Some(value) => drop(
                     self.kv
-                        .insert(kv_key(agent, key).as_slice(), value_row(value).as_slice())?,
+                        .insert(&kv_key(agent, key), value_row(value).as_slice())?,
                 ),
-                None => drop(self.kv.remove(kv_key(agent, key).as_slice())?),
+                None => drop(self.kv.remove(&kv_key(agent, key))?),
             }
         }
         let usage = UsageRow {
@@ -106,20 +104,14 @@ impl Group<'_> {
             ..usage
         };
         self.usage.insert(agent, encode(&usage)?.as_slice())?;
-        self.usages.insert(*agent, usage);
         Ok(())
     }
 
-    fn usage_of(&mut self, agent: &IdKey) -> Applied<UsageRow> {
-        if let Some(known) = self.usages.get(agent) {
-            return Ok(*known);
-        }
-        let stored = match self.usage.get(agent)? {
+    fn usage_of(&self, agent: &IdKey) -> Applied<UsageRow> {
+        Ok(match self.usage.get(agent)? {
             Some(row) => decode(USAGE_NAME, row.value())?,
             None => UsageRow::default(),
-        };
-        self.usages.insert(*agent, stored);
-        Ok(stored)
+        })
     }
 
     /// Writes an agent's record, and returns the sequence number of this change.

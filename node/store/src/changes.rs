@@ -1,17 +1,14 @@
 //! The rows that a group writes, as an entry of the log.
 //!
-//! A group writes only to [`LoggedTable`]s, which record each row, so an entry contains all changes of its group. Times
+//! A group writes only to `LoggedTable`s, which record each row, so an entry contains all changes of its group. Times
 //! and numbers were decided before, so applying the entries in order gives the same tables again. The format is described
 //! in `docs/spec/store.md`.
 
-use std::{
-    cell::RefCell,
-    ops::{Deref, RangeBounds},
-};
+use std::cell::RefCell;
 
-use redb::{AccessGuard, Key, StorageError, Table, TableDefinition, TableError, WriteTransaction};
+use redb::StorageError;
 
-use super::{tables::PairKey, transaction::Group};
+use super::transaction::Group;
 
 /// Version of the format of entries.
 const ENTRY_VERSION: u8 = 1;
@@ -64,7 +61,7 @@ impl Changes {
     }
 
     /// Adds a row, or its deletion.
-    fn record(&self, table: TableNumber, key: &[u8], row: Option<&[u8]>) {
+    pub(super) fn record(&self, table: TableNumber, key: &[u8], row: Option<&[u8]>) {
         let mut entry = self.0.borrow_mut();
         entry.push(table.0);
         put_number(&mut entry, key.len());
@@ -74,104 +71,8 @@ impl Changes {
     }
 }
 
-/// A table whose changes are recorded. It can be read like any other.
-pub(super) struct LoggedTable<'txn, K: Key + 'static> {
-    table: Table<'txn, K, &'static [u8]>,
-    number: TableNumber,
-    changes: &'txn Changes,
-}
-
-impl<'txn, K: Key + 'static> LoggedTable<'txn, K> {
-    /// Opens the table, and creates a missing one.
-    pub(super) fn open(
-        txn: &'txn WriteTransaction,
-        definition: TableDefinition<'static, K, &'static [u8]>,
-        number: TableNumber,
-        changes: &'txn Changes,
-    ) -> Result<Self, TableError> {
-        Ok(Self {
-            table: txn.open_table(definition)?,
-            number,
-            changes,
-        })
-    }
-
-    /// Writes a row and returns the previous one.
-    pub(super) fn insert(
-        &mut self,
-        key: K::SelfType<'_>,
-        row: &[u8],
-    ) -> Result<Option<AccessGuard<'_, &'static [u8]>>, StorageError> {
-        self.changes
-            .record(self.number, K::as_bytes(&key).as_ref(), Some(row));
-        self.table.insert(key, row)
-    }
-
-    /// [`Self::insert`] with a copy of the previous row.
-    pub(super) fn swap(
-        &mut self,
-        key: K::SelfType<'_>,
-        row: &[u8],
-    ) -> Result<Option<Vec<u8>>, StorageError> {
-        Ok(self.insert(key, row)?.map(|old| old.value().to_vec()))
-    }
-
-    /// Deletes a row and returns it.
-    pub(super) fn remove(
-        &mut self,
-        key: K::SelfType<'_>,
-    ) -> Result<Option<AccessGuard<'_, &'static [u8]>>, StorageError> {
-        self.changes
-            .record(self.number, K::as_bytes(&key).as_ref(), None);
-        self.table.remove(key)
-    }
-
-    /// Writes or deletes a row of an entry that is in the log already.
-    fn restore(&mut self, key: K::SelfType<'_>, row: Option<&[u8]>) -> Result<(), ApplyError> {
-        match row {
-            Some(row) => drop(self.table.insert(key, row)?),
-            None => drop(self.table.remove(key)?),
-        }
-        Ok(())
-    }
-}
-
-impl LoggedTable<'_, &'static [u8]> {
-    /// Deletes all rows in a range of keys.
-    pub(super) fn remove_in<'key>(
-        &mut self,
-        range: impl RangeBounds<&'key [u8]> + 'key,
-    ) -> Result<(), StorageError> {
-        let (changes, number) = (self.changes, self.number);
-        let keep = |key: &[u8], _: &[u8]| {
-            changes.record(number, key, None);
-            false
-        };
-        self.table.retain_in::<&[u8], _>(range, keep)
-    }
-}
-
-impl LoggedTable<'_, &'static PairKey> {
-    /// Deletes the first row and returns its key.
-    pub(super) fn pop_first(&mut self) -> Result<Option<PairKey>, StorageError> {
-        let first = self.table.pop_first()?.map(|(key, _)| *key.value());
-        if let Some(key) = &first {
-            self.changes.record(self.number, key, None);
-        }
-        Ok(first)
-    }
-}
-
-impl<'txn, K: Key + 'static> Deref for LoggedTable<'txn, K> {
-    type Target = Table<'txn, K, &'static [u8]>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.table
-    }
-}
-
 impl Group<'_> {
-    /// Writes the rows of an earlier group. After an error the transaction must be aborted.
+    /// Writes the rows of an earlier group. After an error this group must be dropped.
     pub(super) fn apply(&mut self, entry: &[u8]) -> Result<(), ApplyError> {
         let mut rest = match entry.split_first() {
             Some((&ENTRY_VERSION, rows)) => rows,
@@ -181,28 +82,20 @@ impl Group<'_> {
         while !rest.is_empty() {
             let (table, key, row) = take_change(&mut rest).ok_or(ApplyError::Damaged)?;
             match table {
-                TableNumber::MESSAGES => self.messages.restore(fixed(key)?, row)?,
-                TableNumber::PENDING => self.pending.restore(fixed(key)?, row)?,
+                TableNumber::MESSAGES => self.messages.restore(key, row)?,
+                TableNumber::PENDING => self.pending.restore(key, row)?,
                 TableNumber::KV => self.kv.restore(key, row)?,
-                TableNumber::USAGE => self.usage.restore(fixed(key)?, row)?,
-                TableNumber::AGENTS => self.agents.restore(fixed(key)?, row)?,
-                TableNumber::DEAD => self.dead.restore(fixed(key)?, row)?,
-                TableNumber::REQUESTS => self.requests.restore(fixed(key)?, row)?,
-                TableNumber::REQUEST_TIMES => self.request_times.restore(fixed(key)?, row)?,
-                TableNumber::META => {
-                    let name = std::str::from_utf8(key).map_err(|_not_text| ApplyError::Damaged)?;
-                    self.meta.restore(name, row)?;
-                }
+                TableNumber::USAGE => self.usage.restore(key, row)?,
+                TableNumber::AGENTS => self.agents.restore(key, row)?,
+                TableNumber::DEAD => self.dead.restore(key, row)?,
+                TableNumber::REQUESTS => self.requests.restore(key, row)?,
+                TableNumber::REQUEST_TIMES => self.request_times.restore(key, row)?,
+                TableNumber::META => self.meta.restore(key, row)?,
                 TableNumber(_) => return Err(ApplyError::Damaged),
             }
         }
         Ok(())
     }
-}
-
-/// A key of fixed length.
-fn fixed<const BYTES: usize>(key: &[u8]) -> Result<&[u8; BYTES], ApplyError> {
-    key.try_into().map_err(|_length| ApplyError::Damaged)
 }
 
 /// The next change in an entry: table, key, and row unless it was deleted.

@@ -113,7 +113,7 @@ impl Store {
         after: Option<DeadLetterCursor>,
         limit: usize,
     ) -> Result<Vec<DeadLetter>, LedgerError> {
-        self.read(|snapshot| snapshot.dead_letters(filter, after, limit))
+        self.read(|reader| reader.dead_letters(filter, after, limit))
     }
 
     /// Searches dead letters from the oldest to the newest, starting behind `after`: at most `limit` letters, and a
@@ -127,7 +127,7 @@ impl Store {
         after: Option<DeadLetterCursor>,
         limit: usize,
     ) -> Result<DeadLetterScan, LedgerError> {
-        self.read(|snapshot| snapshot.scan_dead_letters(filter, after, limit))
+        self.read(|reader| reader.scan_dead_letters(filter, after, limit))
     }
 
     /// Deletes the dead letters of these messages. Returns how many there were. Other writes wait meanwhile, about
@@ -146,7 +146,7 @@ impl Store {
     /// # Errors
     /// The store cannot be read.
     pub fn dead_letter(&self, id: MessageId) -> Result<Option<DeadLetter>, LedgerError> {
-        self.read(|snapshot| snapshot.dead_letter(id))
+        self.read(|reader| reader.dead_letter(id))
     }
 
     /// The number of dead letters.
@@ -154,7 +154,7 @@ impl Store {
     /// # Errors
     /// The store cannot be read.
     pub fn dead_letter_count(&self) -> Result<u64, LedgerError> {
-        self.read(|snapshot| snapshot.dead_letter_count())
+        self.read(|reader| reader.dead_letter_count())
     }
 
     /// How many dead letters were deleted because there were too many, since the store was created.

@@ -328,6 +328,11 @@ impl Medium for FaultyMedium {
     fn unsaved_bytes_max(&self) -> u64 {
         UNSAVED_BYTES_MAX
     }
+
+    /// Those of two groups, so that some are written without a save.
+    fn recent_rows_max(&self) -> usize {
+        6
+    }
 }
 
 /// A new store, which has no log yet.

@@ -16,14 +16,13 @@ use redb::{
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{
-    changes::Changes,
     medium::{LOG_FOLDER, Medium, Verify},
-    removed::Removed,
+    recent::create_tables,
     tables::{
         FORMAT, FORMAT_WITHOUT_LOG, META, META_DROPPED, META_FORMAT, META_GROUPS, META_ID,
         META_NEXT_SEQUENCE, META_REQUEST_BYTES, RowError, StoreId, decode, encode,
     },
-    transaction::{Bounds, Counters, Failure, Group},
+    transaction::Counters,
 };
 
 /// The name of the database in the data folder.
@@ -176,26 +175,21 @@ pub(super) fn adopt_log(database: &Database, id: &StoreId) -> Result<(), Storage
     write_meta(database, &rows)
 }
 
-/// Writes rows of [`META`] in one durable transaction.
+/// Creates missing tables and writes rows of [`META`], in one durable transaction.
 fn write_meta(
     database: &Database,
     rows: &[(&str, Result<Vec<u8>, LedgerError>)],
 ) -> Result<(), StorageError> {
-    let (changes, removed) = (Changes::with_capacity(0), Removed::default());
     let txn = database.begin_write().map_err(storage)?;
-    let counters = Counters::default();
-    let mut group =
-        Group::open(&txn, &changes, &removed, counters, Bounds::NONE, 0).map_err(storage)?;
-    let written = rows.iter().try_for_each(|(name, row)| {
-        let row = row.as_ref().map_err(|error| error.clone())?;
-        group.put_meta(name, row)
-    });
-    drop(group);
-    match written {
-        Ok(()) => txn.commit().map_err(storage),
-        Err(Failure::Group(error)) => Err(error),
-        Err(Failure::Operation(error)) => Err(StorageError::Corrupted(error.to_string())),
+    create_tables(&txn).map_err(storage)?;
+    let mut meta = txn.open_table(META).map_err(storage)?;
+    for (name, row) in rows {
+        let row = row.as_ref();
+        let row = row.map_err(|error| StorageError::Corrupted(error.to_string()))?;
+        meta.insert(name, row.as_slice())?;
     }
+    drop(meta);
+    txn.commit().map_err(storage)
 }
 
 /// Makes all earlier transactions durable. After a crash the database can then be opened without reading all of it.
@@ -265,15 +259,14 @@ pub(super) fn invalid(path: &Path) -> OpenStoreError {
 type State = Result<(Counters, Option<StoreId>), String>;
 
 /// Reads the state of a store.
-pub(super) fn read_state(database: &Database) -> Result<State, DatabaseError> {
+fn read_state(database: &Database) -> Result<State, DatabaseError> {
     let txn = database.begin_read().map_err(storage)?;
     let meta = match txn.open_table(META) {
         Ok(meta) => meta,
         Err(redb::TableError::Storage(error)) => return Err(error.into()),
         Err(_) => return Ok(Err("unknown".into())),
     };
-    let damaged = |error: RowError| StorageError::Corrupted(error.to_string());
-    let number = |name: &str| -> Result<Option<u64>, DatabaseError> {
+    let number = |name: &str| -> Result<Option<u64>, StorageError> {
         let Some(row) = meta.get(name)? else {
             return Ok(None);
         };
@@ -289,14 +282,25 @@ pub(super) fn read_state(database: &Database) -> Result<State, DatabaseError> {
         Some(found) => return Ok(Err(found.to_string())),
         None => return Ok(Err("unknown".into())),
     };
-    let counters = Counters {
+    Ok(Ok((read_counters(number)?, id)))
+}
+
+/// Reads the counters of a store with `number`, which decodes a row of [`META`].
+pub(super) fn read_counters(
+    number: impl Fn(&str) -> Result<Option<u64>, StorageError>,
+) -> Result<Counters, StorageError> {
+    Ok(Counters {
         // Sequences start at 1, so that 0 is before all of them.
         next_sequence: number(META_NEXT_SEQUENCE)?.unwrap_or(1),
         dropped: number(META_DROPPED)?.unwrap_or(0),
         groups: number(META_GROUPS)?.unwrap_or(0),
         request_bytes: number(META_REQUEST_BYTES)?.unwrap_or(0),
-    };
-    Ok(Ok((counters, id)))
+    })
+}
+
+/// The error for a row without which the store cannot be opened.
+pub(super) fn damaged(error: RowError) -> StorageError {
+    StorageError::Corrupted(error.to_string())
 }
 
 /// Reduces a redb error to its storage error.

@@ -47,7 +47,7 @@ impl Store {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<KvEntry>, LedgerError> {
-        self.read(|snapshot| snapshot.kv_entries(agent, prefix, after, limit))
+        self.read(|reader| reader.kv_entries(agent, prefix, after, limit))
     }
 
     /// Sets a key of `agent`, or deletes it if `value` is `None`. The value counts towards the agent's storage limit.

@@ -53,15 +53,15 @@ impl Ledger for Store {
         after: u64,
         limit: usize,
     ) -> Result<Vec<Pending>, LedgerError> {
-        self.read(|snapshot| snapshot.pending(agent, after, limit))
+        self.read(|reader| reader.pending(agent, after, limit))
     }
 
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {
-        self.read(|snapshot| snapshot.keyed_request(request))
+        self.read(|reader| reader.keyed_request(request))
     }
 
     fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        self.read(|snapshot| snapshot.kv_get(agent, key))
+        self.read(|reader| reader.kv_get(agent, key))
     }
 
     fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError> {
@@ -75,7 +75,7 @@ impl Ledger for Store {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<String>, LedgerError> {
-        self.read(|snapshot| snapshot.kv_keys(agent, prefix, after, limit))
+        self.read(|reader| reader.kv_keys(agent, prefix, after, limit))
     }
 
     fn save_agent(&self, record: AgentRecord) -> BoxFuture<'static, Result<u64, LedgerError>> {
@@ -100,7 +100,7 @@ impl Ledger for Store {
     }
 
     fn agents(&self) -> Result<Vec<AgentRecord>, LedgerError> {
-        self.read(|snapshot| snapshot.agents())
+        self.read(|reader| reader.agents())
     }
 
     fn bury(&self, letter: DeadLetter) -> BoxFuture<'static, Result<(), LedgerError>> {

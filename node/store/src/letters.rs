@@ -7,7 +7,6 @@ use caxton_actors::{
     ports::{Acceptance, DeadLetter, LedgerError, remote::is_outbox},
 };
 use caxton_capabilities::{AgentId, MessageId};
-use redb::ReadableTable;
 use sha2::{Digest as _, Sha256};
 use uuid::{Builder, Uuid};
 
@@ -54,8 +53,7 @@ impl Group<'_> {
     }
 
     fn drop_oldest_letters(&mut self) -> Applied<()> {
-        use redb::ReadableTableMetadata;
-        while self.dead.len()? > self.bounds.dead_letters_max {
+        while self.dead.len() > self.bounds.dead_letters_max {
             let Some(oldest) = self.dead.pop_first()? else {
                 break;
             };
@@ -195,11 +193,10 @@ impl Group<'_> {
         }
         let end = after_agent(agent);
         match &end {
-            Some(end) => self.kv.remove_in(agent.as_slice()..end.as_slice())?,
-            None => self.kv.remove_in(agent.as_slice()..)?,
+            Some(end) => self.kv.remove_in(agent.to_vec()..end.to_vec())?,
+            None => self.kv.remove_in(agent.to_vec()..)?,
         }
         self.usage.remove(agent)?;
-        self.usages.remove(agent);
         self.agents.remove(agent)?;
         self.removed_now.push(*agent);
         Ok(self.take_sequence())
@@ -209,23 +206,23 @@ impl Group<'_> {
     fn waiting(&self, agent: &IdKey) -> Applied<Vec<(PairKey, u32)>> {
         let mut waiting = Vec::new();
         let (first, last) = (pending_key(agent, 0), pending_key(agent, u64::MAX));
-        for row in self.pending.range::<&PairKey>(&first..=&last)? {
+        for row in self.pending.range(first..=last)? {
             let (key, body) = row?;
             let envelope: Envelope = decode("pending", body.value())?;
             let attempts = match self.message(envelope.id.uuid().as_bytes())? {
                 Some(MessageRow::Pending { attempts, .. }) => attempts,
                 Some(_) | None => 0,
             };
-            waiting.push((*key.value(), attempts));
+            waiting.push((key, attempts));
         }
         Ok(waiting)
     }
 
     fn bury_removed(&mut self, key: &PairKey, at_ms: u64, attempts: u32) -> Applied<()> {
-        let Some(body) = self.pending.remove(key)?.map(|row| row.value().to_vec()) else {
+        let Some(body) = self.pending.remove(key)? else {
             return Ok(());
         };
-        let envelope: Envelope = decode("pending", &body)?;
+        let envelope: Envelope = decode("pending", body.value())?;
         let id = *envelope.id.uuid().as_bytes();
         let (_, sequence) = split_pending_key(key);
         let reason = format!("the agent was removed while message {sequence} waited for it");

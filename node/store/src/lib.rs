@@ -11,7 +11,8 @@
 //!   `sweep`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
 //! - `requests`: requests with an idempotency key and their replies.
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has two versions.
-//! - `read`: reads from snapshots; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
+//! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
+//! - `read`: reads them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
 //!   `opening`: progress while it is opened; `flush`: repeats failed flushes; `checksums`: detects blocks that changed on
 //!   the disk; `saved_checksums`: keeps these checksums across restarts.
 //! - `programs`: programs as files named by their hash; `check`: the offline verification.
@@ -22,8 +23,7 @@
 //! operations are acknowledged together. The database follows in the background.
 //!
 //! Decision: redb, in one file, behind a log. redb has one dependency and needs no compaction, but writes several pages for
-//! a small change; the log writes only the change. The price is a second copy of recent changes, and a single writer with
-//! about four tree operations for a durable message; groups make that fast.
+//! a small change; the log writes only the change. The price is a second copy of recent changes, and a single writer.
 
 #![forbid(unsafe_code)]
 
@@ -54,6 +54,7 @@ mod options;
 mod programs;
 mod queue;
 mod read;
+mod recent;
 mod removed;
 mod replay;
 mod requests;

@@ -26,6 +26,9 @@ pub(super) const LOG_FOLDER: &str = "log";
 /// Bytes of groups that may be only in the log before they are saved in the database: about the size of its cache, and a
 /// fraction of a second to apply them again after a crash.
 const UNSAVED_BYTES_MAX: u64 = 32 << 20;
+/// Rows that wait in memory for the database. Writing them delays the next group by a few milliseconds, and a reader of a
+/// range may have to copy the keys of all of them.
+const RECENT_ROWS_MAX: usize = 4_096;
 /// The suffix of the file with its checksums.
 const SUMS_SUFFIX: &str = ".sums";
 
@@ -65,6 +68,11 @@ pub(super) trait Medium: Send + 'static {
     /// The groups in the log are saved in the database when they have this size.
     fn unsaved_bytes_max(&self) -> u64 {
         UNSAVED_BYTES_MAX
+    }
+
+    /// Recent rows are written to the database when there are so many.
+    fn recent_rows_max(&self) -> usize {
+        RECENT_ROWS_MAX
     }
 }
 

@@ -1,7 +1,6 @@
 //! Changes of the tables for messages: accepting one, and settling it with everything that its agent did.
 
 use caxton_actors::ports::Acceptance;
-use redb::ReadableTable as _;
 
 use super::{
     tables::{IdKey, MessageRow, decode, encode, pending_key},
@@ -25,10 +24,10 @@ impl Group<'_> {
             sequence,
             attempts: 0,
         })?;
-        // One tree operation instead of a lookup and an insert, because duplicates are rare.
-        if let Some(known) = self.messages.swap(&new.id, &row)? {
-            self.messages.insert(&new.id, known.as_slice())?;
-            let known: Result<MessageRow, _> = decode(MESSAGES_NAME, &known);
+        // One operation instead of a lookup and an insert, because duplicates are rare.
+        if let Some(known) = self.messages.insert(&new.id, &row)? {
+            self.messages.insert(&new.id, known.value())?;
+            let known: Result<MessageRow, _> = decode(MESSAGES_NAME, known.value());
             return Ok(Acceptance {
                 sequence: known.map_or(0, MessageRow::sequence),
                 duplicate: true,
@@ -110,12 +109,12 @@ impl Group<'_> {
             at_ms: self.now_ms,
             sequence: self.counters.next_sequence,
         })?;
-        let Some(known) = self.messages.swap(id, &done)? else {
+        let Some(known) = self.messages.insert(id, &done)? else {
             // The message was never accepted here. This row prevents that from now on.
             self.take_sequence();
             return Ok(true);
         };
-        match decode(MESSAGES_NAME, &known) {
+        match decode(MESSAGES_NAME, known.value()) {
             Ok(MessageRow::Pending {
                 agent: of,
                 sequence,
@@ -126,7 +125,7 @@ impl Group<'_> {
                 Ok(true)
             }
             other => {
-                self.messages.insert(id, known.as_slice())?;
+                self.messages.insert(id, known.value())?;
                 other?;
                 Ok(false)
             }

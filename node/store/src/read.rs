@@ -1,25 +1,27 @@
-//! Reads from the last committed state, on the callers' threads.
+//! Reads the durable rows, on the callers' threads.
+//!
+//! A read holds the lock of the tables only while it copies recent rows, so the writer never waits for a reader's disk access.
 
-use std::{ops::Bound, sync::Arc};
+use std::{
+    ops::Bound,
+    sync::{Arc, PoisonError},
+};
 
 use caxton_actors::{
     envelope::Envelope,
     ports::{AgentRecord, DeadLetter, KeyedRequest, LedgerError, Pending},
 };
 use caxton_capabilities::{AgentId, MessageId};
-use redb::{
-    ReadOnlyTable, ReadTransaction, ReadableDatabase as _, ReadableTable as _,
-    ReadableTableMetadata as _, StorageError, TableError, TransactionError,
-};
+use redb::StorageError;
 
 use super::{
     dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter},
-    file::{damage, storage},
+    file::damage,
+    recent::{Order, Tables},
     requests::RequestRow,
     tables::{
-        AGENTS, DEAD, KV, MESSAGES, META, MessageRow, NODE_PREFIX, PENDING, REQUESTS, RowError,
-        USAGE, UsageRow, agent_key, dead_key, decode, kv_key, message_key, pending_key, raw,
-        split_pending_key, split_stamp,
+        MessageRow, NODE_PREFIX, RowError, UsageRow, agent_key, dead_key, decode, kv_key,
+        message_key, pending_key, raw, split_pending_key, split_stamp,
     },
     writer::{Access, Shared},
 };
@@ -64,7 +66,7 @@ pub struct KvEntry {
 }
 
 /// A read failed. Nothing was changed.
-enum ReadError {
+pub(super) enum ReadError {
     Store(String),
     Ledger(LedgerError),
 }
@@ -84,38 +86,31 @@ impl From<RowError> for ReadError {
     }
 }
 
-macro_rules! read_error_from {
-    ($($error:ty),*) => {$(
-        impl From<$error> for ReadError {
-            fn from(error: $error) -> Self {
-                let error = storage(error);
-                Self::Store(damage(&error).unwrap_or_else(|| error.to_string()))
-            }
-        }
-    )*};
+impl From<StorageError> for ReadError {
+    fn from(error: StorageError) -> Self {
+        Self::Store(damage(&error).unwrap_or_else(|| error.to_string()))
+    }
 }
 
-read_error_from!(StorageError, TableError, TransactionError);
+/// Reads a store. Each row and each range is read as it was at one moment.
+pub(super) struct Reader<'store>(pub(super) &'store Shared);
 
-/// One snapshot of the store.
-pub(super) struct Snapshot(ReadTransaction);
-
-impl Snapshot {
-    /// The last committed state.
-    pub(super) fn of(shared: &Shared) -> Result<Self, LedgerError> {
-        match &*shared
-            .access
-            .read()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
-        {
-            Access::Open(database) => Ok(Self(database.begin_read().map_err(ReadError::from)?)),
-            Access::Failed(reason) => Err(LedgerError::Unreadable(reason.clone())),
-            Access::Closed => Err(LedgerError::Closed),
+impl Reader<'_> {
+    /// Selects rows. `select` MUST NOT read the disk.
+    fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
+        match &*self.0.access.read().unwrap_or_else(PoisonError::into_inner) {
+            Access::Open(open) => Ok(select(&open.tables)),
+            Access::Failed(reason) => {
+                Err(ReadError::Ledger(LedgerError::Unreadable(reason.clone())))
+            }
+            Access::Closed => Err(ReadError::Ledger(LedgerError::Closed)),
         }
     }
 
-    fn messages(&self) -> Result<ReadOnlyTable<&'static [u8; 16], &'static [u8]>, ReadError> {
-        Ok(self.0.open_table(MESSAGES)?)
+    fn message(&self, id: MessageId) -> Result<Option<MessageRow>, ReadError> {
+        let found = self.select(|tables| tables.messages.lookup(message_key(id)))?;
+        let row = found.row()?.map(|row| decode("messages", row.value()));
+        Ok(row.transpose()?)
     }
 
     /// Unsettled messages of `agent`.
@@ -124,41 +119,23 @@ impl Snapshot {
         agent: AgentId,
         after: u64,
         limit: usize,
-    ) -> Result<Vec<Pending>, LedgerError> {
-        Ok(self.try_pending(agent, after, limit)?)
-    }
-
-    fn try_pending(
-        &self,
-        agent: AgentId,
-        after: u64,
-        limit: usize,
     ) -> Result<Vec<Pending>, ReadError> {
         let agent = agent_key(agent);
         let (first, last) = (pending_key(&agent, after), pending_key(&agent, u64::MAX));
-        let bounds = (Bound::Excluded(&first), Bound::Included(&last));
-        let messages = self.messages()?;
+        let keys = (Bound::Excluded(first), Bound::Included(last));
         let mut found = Vec::new();
         if first == last {
-            return Ok(found); // redb panics for a range that starts after its end.
+            return Ok(found); // A range must not start after its end.
         }
-        for row in self
-            .0
-            .open_table(PENDING)?
-            .range::<&[u8; 24]>(bounds)?
-            .take(limit)
-        {
+        let waiting =
+            self.select(|tables| tables.pending.excerpt(keys, Order::Ascending, limit))?;
+        for row in waiting.rows()? {
             let (key, body) = row?;
-            let (_, sequence) = split_pending_key(key.value());
+            let (_, sequence) = split_pending_key(&key);
             let envelope: Arc<Envelope> = Arc::new(decode("pending", body.value())?);
-            let attempts = match messages.get(&message_key(envelope.id))? {
-                Some(row) => match decode("messages", row.value())? {
-                    MessageRow::Pending { attempts, .. } => attempts,
-                    MessageRow::Done { .. }
-                    | MessageRow::Dead { .. }
-                    | MessageRow::Dropped { .. } => 0,
-                },
-                None => 0,
+            let attempts = match self.message(envelope.id)? {
+                Some(MessageRow::Pending { attempts, .. }) => attempts,
+                Some(_) | None => 0,
             };
             found.push(Pending {
                 sequence,
@@ -170,15 +147,11 @@ impl Snapshot {
     }
 
     /// The state of a message.
-    pub(super) fn message_state(&self, id: MessageId) -> Result<MessageState, LedgerError> {
-        Ok(self.try_message_state(id)?)
-    }
-
-    fn try_message_state(&self, id: MessageId) -> Result<MessageState, ReadError> {
-        let Some(row) = self.messages()?.get(&message_key(id))? else {
+    pub(super) fn message_state(&self, id: MessageId) -> Result<MessageState, ReadError> {
+        let Some(row) = self.message(id)? else {
             return Ok(MessageState::Unknown);
         };
-        Ok(match decode("messages", row.value())? {
+        Ok(match row {
             MessageRow::Pending { attempts, .. } => MessageState::Pending { attempts },
             MessageRow::Done { .. } => MessageState::Done,
             MessageRow::Dead { .. } | MessageRow::Dropped { .. } => MessageState::Dead,
@@ -189,18 +162,9 @@ impl Snapshot {
     pub(super) fn keyed_request(
         &self,
         request: MessageId,
-    ) -> Result<Option<KeyedRequest>, LedgerError> {
-        Ok(self.try_keyed_request(request)?)
-    }
-
-    fn try_keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, ReadError> {
-        let table = match self.0.open_table(REQUESTS) {
-            Ok(table) => table,
-            // An earlier version created the store, and nothing was written since.
-            Err(TableError::TableDoesNotExist(_)) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        let Some(row) = table.get(&message_key(request))? else {
+    ) -> Result<Option<KeyedRequest>, ReadError> {
+        let found = self.select(|tables| tables.requests.lookup(message_key(request)))?;
+        let Some(row) = found.row()? else {
             return Ok(None);
         };
         let row: RequestRow = decode("requests", row.value())?;
@@ -208,13 +172,10 @@ impl Snapshot {
     }
 
     /// A key of `agent`.
-    pub(super) fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        Ok(self.try_kv_get(agent, key)?)
-    }
-
-    fn try_kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, ReadError> {
-        let table = self.0.open_table(KV)?;
-        let Some(row) = table.get(kv_key(&agent_key(agent), key).as_slice())? else {
+    pub(super) fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, ReadError> {
+        let key = kv_key(&agent_key(agent), key);
+        let found = self.select(|tables| tables.kv.lookup(key))?;
+        let Some(row) = found.row()? else {
             return Ok(None);
         };
         Ok(Some(raw("kv", row.value())?.to_vec()))
@@ -227,23 +188,13 @@ impl Snapshot {
         prefix: &str,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<String>, LedgerError> {
-        let entries = self.try_kv_entries(agent, prefix, after, limit)?;
+    ) -> Result<Vec<String>, ReadError> {
+        let entries = self.kv_entries(agent, prefix, after, limit)?;
         Ok(entries.into_iter().map(|entry| entry.key).collect())
     }
 
     /// Keys of `agent`, with the sizes of their values.
     pub(super) fn kv_entries(
-        &self,
-        agent: AgentId,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<KvEntry>, LedgerError> {
-        Ok(self.try_kv_entries(agent, prefix, after, limit)?)
-    }
-
-    fn try_kv_entries(
         &self,
         agent: AgentId,
         prefix: &str,
@@ -255,19 +206,19 @@ impl Snapshot {
         let after = after
             .map(|after| kv_key(&agent, after))
             .filter(|after| *after >= head);
-        let start = match &after {
-            Some(after) => Bound::Excluded(after.as_slice()),
-            None => Bound::Included(head.as_slice()),
+        // No text contains this byte.
+        let end = [head.as_slice(), &[0xff]].concat();
+        let start = match after {
+            Some(after) if after >= end => return Ok(Vec::new()),
+            Some(after) => Bound::Excluded(after),
+            None => Bound::Included(head.clone()),
         };
+        let keys = (start, Bound::Excluded(end));
+        let found = self.select(|tables| tables.kv.excerpt(keys, Order::Ascending, limit))?;
         let mut entries = Vec::new();
-        for row in self
-            .0
-            .open_table(KV)?
-            .range::<&[u8]>((start, Bound::Unbounded))?
-            .take(limit)
-        {
+        for row in found.rows()? {
             let (key, value) = row?;
-            let Some(tail) = key.value().strip_prefix(head.as_slice()) else {
+            let Some(tail) = key.strip_prefix(head.as_slice()) else {
                 break;
             };
             let Ok(tail) = std::str::from_utf8(tail) else {
@@ -283,13 +234,9 @@ impl Snapshot {
     }
 
     /// Number and size of the keys of `agent`.
-    pub(super) fn usage(&self, agent: AgentId) -> Result<KvUsage, LedgerError> {
-        Ok(self.try_usage(agent)?)
-    }
-
-    fn try_usage(&self, agent: AgentId) -> Result<KvUsage, ReadError> {
-        let table = self.0.open_table(USAGE)?;
-        let Some(row) = table.get(&agent_key(agent))? else {
+    pub(super) fn usage(&self, agent: AgentId) -> Result<KvUsage, ReadError> {
+        let found = self.select(|tables| tables.usage.lookup(agent_key(agent)))?;
+        let Some(row) = found.row()? else {
             return Ok(KvUsage::default());
         };
         let UsageRow { keys, bytes, .. } = decode("usage", row.value())?;
@@ -297,13 +244,12 @@ impl Snapshot {
     }
 
     /// Every agent's record, by address.
-    pub(super) fn agents(&self) -> Result<Vec<AgentRecord>, LedgerError> {
-        Ok(self.try_agents()?)
-    }
-
-    fn try_agents(&self) -> Result<Vec<AgentRecord>, ReadError> {
+    pub(super) fn agents(&self) -> Result<Vec<AgentRecord>, ReadError> {
         let mut agents: Vec<AgentRecord> = Vec::new();
-        for row in self.0.open_table(AGENTS)?.iter()? {
+        let keys = (Bound::Unbounded, Bound::Unbounded);
+        let all =
+            self.select(|tables| tables.agents.excerpt(keys, Order::Ascending, usize::MAX))?;
+        for row in all.rows()? {
             let (_, row) = row?;
             let (sequence, row) = split_stamp("agents", row.value())?;
             let record = super::agent_row::decode_agent(row)?;
@@ -319,26 +265,17 @@ impl Snapshot {
         filter: &DeadLetterFilter,
         after: Option<DeadLetterCursor>,
         limit: usize,
-    ) -> Result<Vec<DeadLetter>, LedgerError> {
-        Ok(self.try_dead_letters(filter, after, limit)?)
-    }
-
-    fn try_dead_letters(
-        &self,
-        filter: &DeadLetterFilter,
-        after: Option<DeadLetterCursor>,
-        limit: usize,
     ) -> Result<Vec<DeadLetter>, ReadError> {
         let end = after.map(|place| dead_key(place.at_ms, &message_key(place.message)));
-        let end = end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let keys = (
+            Bound::Unbounded,
+            end.map_or(Bound::Unbounded, Bound::Excluded),
+        );
+        let letters =
+            self.select(|tables| tables.dead.excerpt(keys, Order::Descending, usize::MAX))?;
         let since_ms = filter.since_ms.unwrap_or(0);
         let mut found = Vec::new();
-        for row in self
-            .0
-            .open_table(DEAD)?
-            .range::<&[u8; 24]>((Bound::Unbounded, end))?
-            .rev()
-        {
+        for row in letters.rows()? {
             if found.len() >= limit {
                 break;
             }
@@ -360,28 +297,18 @@ impl Snapshot {
         filter: &DeadLetterFilter,
         after: Option<DeadLetterCursor>,
         limit: usize,
-    ) -> Result<DeadLetterScan, LedgerError> {
-        Ok(self.try_scan_dead_letters(filter, after, limit)?)
-    }
-
-    fn try_scan_dead_letters(
-        &self,
-        filter: &DeadLetterFilter,
-        after: Option<DeadLetterCursor>,
-        limit: usize,
     ) -> Result<DeadLetterScan, ReadError> {
         let behind = after.map(|place| dead_key(place.at_ms, &message_key(place.message)));
         let first = dead_key(filter.since_ms.unwrap_or(0), &[0; 16]);
-        let start = match &behind {
-            Some(behind) if *behind >= first => Bound::Excluded(behind),
-            Some(_) | None => Bound::Included(&first),
+        let start = match behind {
+            Some(behind) if behind >= first => Bound::Excluded(behind),
+            Some(_) | None => Bound::Included(first),
         };
         let (mut scan, mut rows, mut bytes) = (DeadLetterScan::default(), 0, 0);
-        for row in self
-            .0
-            .open_table(DEAD)?
-            .range::<&[u8; 24]>((start, Bound::Unbounded))?
-        {
+        let keys = (start, Bound::Unbounded);
+        let letters =
+            self.select(|tables| tables.dead.excerpt(keys, Order::Ascending, SCAN_ROWS_MAX))?;
+        for row in letters.rows()? {
             let (_, row) = row?;
             let letter: DeadLetter = decode("dead-letters", row.value())?;
             if filter.until_ms.is_some_and(|until| letter.at_ms > until) {
@@ -405,45 +332,33 @@ impl Snapshot {
     }
 
     /// The dead letter of a message.
-    pub(super) fn dead_letter(&self, id: MessageId) -> Result<Option<DeadLetter>, LedgerError> {
-        Ok(self.try_dead_letter(id)?)
-    }
-
-    fn try_dead_letter(&self, id: MessageId) -> Result<Option<DeadLetter>, ReadError> {
-        let Some(row) = self.messages()?.get(&message_key(id))? else {
+    pub(super) fn dead_letter(&self, id: MessageId) -> Result<Option<DeadLetter>, ReadError> {
+        let Some(MessageRow::Dead { at_ms, .. }) = self.message(id)? else {
             return Ok(None);
         };
-        let MessageRow::Dead { at_ms, .. } = decode("messages", row.value())? else {
-            return Ok(None);
-        };
-        let table = self.0.open_table(DEAD)?;
-        let Some(letter) = table.get(&dead_key(at_ms, &message_key(id)))? else {
-            return Ok(None);
-        };
-        Ok(Some(decode("dead-letters", letter.value())?))
+        let key = dead_key(at_ms, &message_key(id));
+        let found = self.select(|tables| tables.dead.lookup(key))?;
+        let letter = found.row()?.map(|row| decode("dead-letters", row.value()));
+        Ok(letter.transpose()?)
     }
 
     /// The number of unsettled messages.
-    pub(super) fn pending_count(&self) -> Result<u64, LedgerError> {
-        let count = || -> Result<u64, ReadError> { Ok(self.0.open_table(PENDING)?.len()?) };
-        Ok(count()?)
+    pub(super) fn pending_count(&self) -> Result<u64, ReadError> {
+        self.select(|tables| tables.pending.len())
     }
 
     /// The number of dead letters.
-    pub(super) fn dead_letter_count(&self) -> Result<u64, LedgerError> {
-        let count = || -> Result<u64, ReadError> { Ok(self.0.open_table(DEAD)?.len()?) };
-        Ok(count()?)
+    pub(super) fn dead_letter_count(&self) -> Result<u64, ReadError> {
+        self.select(|tables| tables.dead.len())
     }
 
     /// A value of the node itself.
-    pub(super) fn fact(&self, name: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        let fact = || -> Result<Option<Vec<u8>>, ReadError> {
-            let table = self.0.open_table(META)?;
-            let Some(row) = table.get(format!("{NODE_PREFIX}{name}").as_str())? else {
-                return Ok(None);
-            };
-            Ok(Some(raw("meta", row.value())?.to_vec()))
+    pub(super) fn fact(&self, name: &str) -> Result<Option<Vec<u8>>, ReadError> {
+        let key = format!("{NODE_PREFIX}{name}");
+        let found = self.select(|tables| tables.meta.lookup(key))?;
+        let Some(row) = found.row()? else {
+            return Ok(None);
         };
-        Ok(fact()?)
+        Ok(Some(raw("meta", row.value())?.to_vec()))
     }
 }

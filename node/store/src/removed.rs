@@ -11,7 +11,6 @@ use caxton_actors::{
     ports::{DeadLetter, LedgerError, remote::is_outbox},
 };
 use caxton_capabilities::AgentId;
-use redb::{ReadableTable as _, StorageError};
 use uuid::Uuid;
 
 use super::{
@@ -92,9 +91,12 @@ impl Group<'_> {
         let mut orphans = Vec::new();
         let mut next = Some(IdKey::default());
         while let Some(from) = next {
-            let waiting = self.pending.range::<&[u8; 24]>(&pending_key(&from, 0)..)?;
-            let waiting = first(waiting, |key: &[u8; 24]| split_pending_key(key).0)?;
-            let keeping = first(self.usage.range::<&IdKey>(&from..)?, |key: &IdKey| *key)?;
+            let waiting = self.pending.range(pending_key(&from, 0)..)?.next();
+            let waiting = waiting
+                .transpose()?
+                .map(|(key, _)| split_pending_key(&key).0);
+            let keeping = self.usage.range(from..)?.next();
+            let keeping = keeping.transpose()?.map(|(agent, _)| agent);
             let agent = match (waiting, keeping) {
                 (Some(one), Some(other)) => one.min(other),
                 (Some(one), None) | (None, Some(one)) => one,
@@ -111,16 +113,5 @@ impl Group<'_> {
             self.remove_agent(orphan, at_ms)?;
         }
         Ok(u64::try_from(orphans.len()).unwrap_or(u64::MAX))
-    }
-}
-
-/// Applies `of` to the first key of a range.
-fn first<K: redb::Key + 'static, T>(
-    mut range: redb::Range<'_, K, &'static [u8]>,
-    of: impl FnOnce(K::SelfType<'_>) -> T,
-) -> Result<Option<T>, StorageError> {
-    match range.next() {
-        Some(row) => Ok(Some(of(row?.0.value()))),
-        None => Ok(None),
     }
 }

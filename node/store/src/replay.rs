@@ -10,16 +10,17 @@ use std::{
     path::Path,
 };
 
-use redb::{Database, DatabaseError, Durability};
+use redb::{Database, DatabaseError};
 
 use super::{
     changes::{ApplyError, Changes},
-    file::{self, Found, OpenStoreError, adopt_log, explain, invalid, read_state, storage},
+    file::{self, Found, OpenStoreError, adopt_log, damaged, explain, invalid, read_counters},
     log::{GroupId, GroupLog, Log, LogError, OpenLogError, Record},
     medium::{Medium, Verify, log_folder},
+    recent::OpenDatabase,
     removed::Removed,
     saved_checksums::system_id,
-    tables::{FORMAT, StoreId},
+    tables::{FORMAT, StoreId, decode},
     transaction::{Bounds, Counters, Group},
 };
 
@@ -28,7 +29,7 @@ const RANDOM_ID: &str = "/proc/sys/kernel/random/uuid";
 
 /// A complete database.
 pub(super) struct Complete {
-    pub(super) database: Database,
+    pub(super) open: Box<OpenDatabase>,
     pub(super) counters: Counters,
     /// Size of the groups that are still only in the log and in memory.
     pub(super) unsaved: u64,
@@ -42,12 +43,7 @@ pub(super) fn open(path: &Path, medium: &dyn Medium) -> Result<(Complete, Log), 
         return Ok((complete(path, found, &id, &log)?, log));
     }
     let log = add_log(path, medium, &found.database, found.counters.groups)?;
-    let complete = Complete {
-        database: found.database,
-        counters: found.counters,
-        unsaved: 0,
-    };
-    Ok((complete, log))
+    Ok((with_entries(path, found.database, &BTreeMap::new())?, log))
 }
 
 /// Opens the database again after a failure.
@@ -77,11 +73,12 @@ pub(super) fn open_offline(
     let complete = complete(path, found, &id, &log)?;
     if complete.unsaved > 0 {
         // A verification of the database ignores what is only in memory.
-        medium
-            .save(&complete.database)
+        let written = complete.open.write_recent();
+        written
+            .and_then(|()| medium.save(&complete.open.database))
             .map_err(|error| explain(path, error.into()))?;
     }
-    Ok((complete.database, complete.counters))
+    Ok((complete.open.database, complete.counters))
 }
 
 fn existing_log(path: &Path, medium: &dyn Medium) -> Result<Log, OpenStoreError> {
@@ -134,7 +131,6 @@ fn complete(
     if is_ahead(&known, counters.groups) {
         return Err(mismatch(path, "the database is an older copy"));
     }
-    let unsaved = known.entries.values().map(|entry| entry.len() as u64).sum();
     let mut expected = counters.groups.saturating_add(1);
     for index in known.entries.keys() {
         if *index != expected {
@@ -150,26 +146,19 @@ fn complete(
     {
         return Err(mismatch(path, "one of them is an older copy"));
     }
-    if known.entries.is_empty() {
-        return Ok(Complete {
-            database,
-            counters,
-            unsaved,
-        });
-    }
+    with_entries(path, database, &known.entries)
+}
+
+/// Opens the tables of a database, with the rows of `entries` as their recent ones.
+fn with_entries(
+    path: &Path,
+    database: Database,
+    entries: &BTreeMap<u64, Vec<u8>>,
+) -> Result<Complete, OpenStoreError> {
     // SECURITY: as in `file::open`.
-    let applied = catch_unwind(AssertUnwindSafe(|| {
-        apply(&database, counters, &known.entries)?;
-        Ok(read_state(&database))
-    }));
-    match applied {
-        Ok(Ok(Ok(Ok((counters, _))))) => Ok(Complete {
-            database,
-            counters,
-            unsaved,
-        }),
-        Ok(Ok(Ok(Err(_)))) | Err(_) => Err(invalid(path)),
-        Ok(Ok(Err(error))) => Err(explain(path, error)),
+    match catch_unwind(AssertUnwindSafe(|| apply(database, entries))) {
+        Ok(Ok(complete)) => Ok(complete),
+        Err(_) => Err(invalid(path)),
         Ok(Err(ApplyError::Database(error))) => Err(explain(path, DatabaseError::Storage(error))),
         Ok(Err(ApplyError::Version(newer))) => Err(OpenStoreError::Format {
             path: log_folder(path),
@@ -179,24 +168,27 @@ fn complete(
     }
 }
 
-/// Writes the rows of all `entries` in one transaction. It needs no flush, because they stay in the log until the database
-/// is saved.
-fn apply(
-    database: &Database,
-    counters: Counters,
-    entries: &BTreeMap<u64, Vec<u8>>,
-) -> Result<(), ApplyError> {
+/// Writes nothing to the database, so a store can be read again although its disk has no space for these rows.
+fn apply(database: Database, entries: &BTreeMap<u64, Vec<u8>>) -> Result<Complete, ApplyError> {
+    let mut open = Box::new(OpenDatabase::open(database)?);
     let (changes, removed) = (Changes::with_capacity(0), Removed::default());
-    let mut txn = database.begin_write().map_err(storage)?;
-    txn.set_durability(Durability::None).map_err(storage)?;
-    let mut group =
-        Group::open(&txn, &changes, &removed, counters, Bounds::NONE, 0).map_err(storage)?;
     for entry in entries.values() {
+        let counters = Counters::default();
+        let mut group = Group::new(&open.tables, &changes, &removed, counters, Bounds::NONE, 0);
         group.apply(entry)?;
+        let written = group.into_written();
+        open.tables.add(written);
     }
-    drop(group);
-    txn.commit().map_err(storage)?;
-    Ok(())
+    let counters = read_counters(|name| {
+        let row = open.tables.meta.get(&name.to_owned())?;
+        let number = row.map(|row| decode("meta", row.value()));
+        number.transpose().map_err(damaged)
+    })?;
+    Ok(Complete {
+        open,
+        counters,
+        unsaved: entries.values().map(|entry| entry.len() as u64).sum(),
+    })
 }
 
 /// Whether the database once contained more groups than now.

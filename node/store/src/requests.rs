@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use caxton_actors::{envelope::Envelope, ports::KeyedRequest};
 use caxton_capabilities::{ConversationId, Digest, Principal, TraceId};
-use redb::ReadableTable as _;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    recent::Order,
     sweep::BATCH_ROWS,
     tables::{IdKey, PairKey, RowError, dead_key, decode, encode, raw, split_dead_key},
     transaction::{Applied, Group},
@@ -112,7 +112,7 @@ impl Group<'_> {
     /// Deletes requests that are older than `horizon_ms`.
     pub(super) fn drop_old_requests(&mut self, horizon_ms: u64) -> Applied<()> {
         for _ in 0..BATCH_ROWS {
-            let Some(oldest) = self.request_times.first()?.map(|(key, _)| *key.value()) else {
+            let Some(oldest) = self.request_times.first(Order::Ascending)? else {
                 break;
             };
             if split_dead_key(&oldest).0 >= horizon_ms {
@@ -138,7 +138,7 @@ impl Group<'_> {
     /// Removes the time of the request to delete next: the oldest one, unless the clock was ahead. Its requests would stay
     /// until that time, and each new one would be deleted at once.
     fn pop_request_time(&mut self) -> Applied<Option<PairKey>> {
-        let newest = self.request_times.last()?.map(|(key, _)| *key.value());
+        let newest = self.request_times.first(Order::Descending)?;
         let horizon_ms = self.now_ms.saturating_add(AHEAD_MS);
         if let Some(newest) = newest
             && split_dead_key(&newest).0 > horizon_ms

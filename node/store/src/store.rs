@@ -1,4 +1,4 @@
-//! The interface of the store: opens and closes it, sends writes to the writer, and reads from snapshots.
+//! The interface of the store: opens and closes it, sends writes to the writer, and reads on the caller's thread.
 
 use std::{
     collections::HashSet,
@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, PoisonError, RwLock,
-        atomic::AtomicU64,
+        atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc::{SyncSender, TrySendError, sync_channel},
     },
     thread::{self, JoinHandle},
@@ -26,7 +26,7 @@ use super::{
     options::Options,
     programs::{ProgramError, ProgramFolder},
     queue::{Command, Gate, Job, Task, WAITING_MAX},
-    read::{KvUsage, MessageState, Snapshot},
+    read::{KvUsage, MessageState, ReadError, Reader},
     removed::Removed,
     replay,
     sweep::Cursor,
@@ -135,9 +135,10 @@ impl Store {
             source,
         })?;
         let shared = Arc::new(Shared {
-            access: RwLock::new(Access::Open(complete.database)),
+            access: RwLock::new(Access::Open(complete.open)),
             gate: Gate::default(),
             trouble: RwLock::new(None),
+            has_failed_read: AtomicBool::new(false),
             dropped: AtomicU64::new(counters.dropped),
         });
         // One place more than the gate admits, so that closing never has to wait for one.
@@ -219,7 +220,7 @@ impl Store {
     /// # Errors
     /// The store cannot be read.
     pub fn message_state(&self, id: MessageId) -> Result<MessageState, LedgerError> {
-        self.read(|snapshot| snapshot.message_state(id))
+        self.read(|reader| reader.message_state(id))
     }
 
     /// The number and size of an agent's keys.
@@ -227,7 +228,7 @@ impl Store {
     /// # Errors
     /// The store cannot be read.
     pub fn usage(&self, agent: AgentId) -> Result<KvUsage, LedgerError> {
-        self.read(|snapshot| snapshot.usage(agent))
+        self.read(|reader| reader.usage(agent))
     }
 
     /// The number of durable messages that are not handled yet, also those of stopped agents.
@@ -235,7 +236,7 @@ impl Store {
     /// # Errors
     /// The store cannot be read.
     pub fn pending_count(&self) -> Result<u64, LedgerError> {
-        self.read(|snapshot| snapshot.pending_count())
+        self.read(|reader| reader.pending_count())
     }
 
     /// Removes the remaining data of deleted agents: their messages become dead letters, and their keys are
@@ -251,7 +252,7 @@ impl Store {
     /// # Errors
     /// The store cannot be read.
     pub fn meta_get(&self, name: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        self.read(|snapshot| snapshot.fact(name))
+        self.read(|reader| reader.fact(name))
     }
 
     /// Stores a value for the node itself.
@@ -333,12 +334,13 @@ impl Store {
     /// Reads from the last committed state.
     pub(super) fn read<T>(
         &self,
-        read: impl FnOnce(&Snapshot) -> Result<T, LedgerError>,
+        read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError>,
     ) -> Result<T, LedgerError> {
-        let done = Snapshot::of(&self.shared).and_then(|snapshot| read(&snapshot));
+        let done = read(&Reader(&self.shared)).map_err(LedgerError::from);
         if matches!(done, Err(LedgerError::Unreadable(_))) {
             // After a failed read redb returns only errors. An empty operation makes the writer reopen the
             // database; the caller does not wait for it.
+            self.shared.has_failed_read.store(true, Ordering::Release);
             drop(self.submit(SMALL_BYTES, WAITING_MAX, |_group| Ok(())));
         }
         done

@@ -6,8 +6,6 @@
 
 use std::ops::Bound;
 
-use redb::{ReadableTable, ReadableTableMetadata};
-
 use super::{
     tables::{IdKey, MessageRow, decode},
     transaction::{Applied, Group},
@@ -38,7 +36,7 @@ impl Group<'_> {
 
     /// Deletes rows of settled messages after `cursor` until their number is within the limit.
     pub(super) fn sweep_excess(&mut self, cursor: Cursor) -> Applied<Cursor> {
-        let tombstones = self.tombstones()?;
+        let tombstones = self.tombstones();
         let excess = tombstones.saturating_sub(self.bounds.tombstones_max);
         if excess == 0 {
             Ok(cursor)
@@ -48,12 +46,11 @@ impl Group<'_> {
     }
 
     /// The number of rows of settled messages.
-    fn tombstones(&self) -> Applied<u64> {
-        Ok(self
-            .messages
-            .len()?
-            .saturating_sub(self.pending.len()?)
-            .saturating_sub(self.dead.len()?))
+    const fn tombstones(&self) -> u64 {
+        self.messages
+            .len()
+            .saturating_sub(self.pending.len())
+            .saturating_sub(self.dead.len())
     }
 
     fn sweep(
@@ -62,13 +59,13 @@ impl Group<'_> {
         limit: u64,
         forget: impl Fn(u64) -> bool,
     ) -> Applied<Cursor> {
-        let start = cursor.0.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let start = cursor.0.map_or(Bound::Unbounded, Bound::Excluded);
         let mut forgotten = Vec::new();
         let mut last = None;
         let mut seen = 0;
         for row in self
             .messages
-            .range::<&IdKey>((start, Bound::Unbounded))?
+            .range((start, Bound::Unbounded))?
             .take(BATCH_ROWS)
         {
             let (key, row) = row?;
@@ -78,9 +75,9 @@ impl Group<'_> {
                 decode("messages", row.value())
                 && forget(at_ms)
             {
-                forgotten.push(*key.value());
+                forgotten.push(key);
             }
-            last = Some(*key.value());
+            last = Some(key);
             if u64::try_from(forgotten.len()).unwrap_or(u64::MAX) >= limit {
                 break;
             }

@@ -10,13 +10,14 @@ use caxton_actors::{
     ports::Clock,
 };
 use caxton_capabilities::{AgentId, ConversationId, MessageId, TraceId};
-use redb::{Builder, Database, ReadableTable as _, backends::InMemoryBackend};
+use redb::{Builder, backends::InMemoryBackend};
 use uuid::Uuid;
 
 use super::{
     changes::Changes,
     file::initialize,
     queue::{Gate, WAITING_BYTES_MAX, WAITING_MAX, WAITING_NEW_MAX},
+    recent::OpenDatabase,
     removed::Removed,
     requests::RequestRow,
     sweep::{BATCH_ROWS, Cursor},
@@ -71,26 +72,29 @@ const BOUNDS: Bounds = Bounds {
     request_bytes_max: 1_000,
 };
 
-fn database() -> Database {
+pub(super) fn database() -> OpenDatabase {
     let database = Builder::new()
         .create_with_backend(InMemoryBackend::new())
         .unwrap();
     initialize(&database).unwrap();
-    database
+    OpenDatabase::open(database).unwrap()
 }
 
 /// Applies `work` at `now_ms` in a separate transaction.
-fn at<T>(database: &Database, now_ms: u64, work: impl FnOnce(&mut Group<'_>) -> T) -> T {
+pub(super) fn at<T>(
+    open: &mut OpenDatabase,
+    now_ms: u64,
+    work: impl FnOnce(&mut Group<'_>) -> T,
+) -> T {
     let counters = Counters {
         next_sequence: 1,
         ..Counters::default()
     };
     let (changes, removed) = (Changes::with_capacity(0), Removed::default());
-    let txn = database.begin_write().unwrap();
-    let mut group = Group::open(&txn, &changes, &removed, counters, BOUNDS, now_ms).unwrap();
+    let mut group = Group::new(&open.tables, &changes, &removed, counters, BOUNDS, now_ms);
     let answer = work(&mut group);
-    group.finish(counters).unwrap();
-    txn.commit().unwrap();
+    let written = group.finish(counters).unwrap().written;
+    open.tables.add(written);
     answer
 }
 
@@ -107,9 +111,9 @@ fn done(id: MessageId) -> SettlementRow {
 
 #[test]
 fn only_old_tombstones_are_deleted() {
-    let database = database();
+    let mut database = database();
     let (old, young, waits) = (message(1), message(2), message(3));
-    at(&database, 1_000, |group| {
+    at(&mut database, 1_000, |group| {
         let envelope = encode(&waits).unwrap();
         group
             .accept(&StoredMessage {
@@ -121,14 +125,14 @@ fn only_old_tombstones_are_deleted() {
             .unwrap();
         group.settle(&done(old.id)).unwrap();
     });
-    at(&database, 1_050, |group| {
+    at(&mut database, 1_050, |group| {
         group.settle(&done(young.id)).unwrap()
     });
-    let cursor = at(&database, 1_101, |group| {
+    let cursor = at(&mut database, 1_101, |group| {
         group.sweep_aged(Cursor::default()).unwrap()
     });
     assert!(cursor.is_at_start());
-    at(&database, 1_101, |group| {
+    at(&mut database, 1_101, |group| {
         assert_eq!(group.message(&message_key(old.id)).unwrap(), None);
         assert_eq!(
             group.message(&message_key(young.id)).unwrap(),
@@ -146,9 +150,9 @@ fn only_old_tombstones_are_deleted() {
 
 #[test]
 fn damaged_row_of_a_sent_message_does_not_fail_a_settlement_after_its_first_write() {
-    let database = database();
+    let mut database = database();
     let (asked, sent, removed) = (message(1), message(2), agent_key(agent(9)));
-    at(&database, 1_000, |group| {
+    at(&mut database, 1_000, |group| {
         group.remove_agent(&removed, 1_000).unwrap();
         let id = message_key(sent.id);
         group.messages.insert(&id, [0xff_u8].as_slice()).unwrap();
@@ -179,8 +183,8 @@ fn is_remembered(group: &Group<'_>, number: u128) -> bool {
 
 #[test]
 fn requests_of_a_clock_that_was_ahead_are_deleted_first() {
-    let database = database();
-    at(&database, 3_600_000, |group| {
+    let mut database = database();
+    at(&mut database, 3_600_000, |group| {
         for number in 0..50 {
             remember(group, number);
         }
@@ -193,12 +197,12 @@ fn requests_of_a_clock_that_was_ahead_are_deleted_first() {
 
 #[test]
 fn request_that_is_accepted_again_is_remembered_for_the_whole_window() {
-    let database = database();
+    let mut database = database();
     for now_ms in [1_000, 1_090] {
-        at(&database, now_ms, |group| remember(group, 1));
+        at(&mut database, now_ms, |group| remember(group, 1));
     }
-    let is_known_at = |now_ms| {
-        at(&database, now_ms, |group| {
+    let mut is_known_at = |now_ms| {
+        at(&mut database, now_ms, |group| {
             group.sweep_aged(Cursor::default()).unwrap();
             is_remembered(group, 1)
         })
@@ -209,22 +213,24 @@ fn request_that_is_accepted_again_is_remembered_for_the_whole_window() {
 
 #[test]
 fn sweep_continues_after_its_last_batch() {
-    let database = database();
+    let mut database = database();
     let rows = BATCH_ROWS as u128 + 10;
-    at(&database, 1_000, |group| {
+    at(&mut database, 1_000, |group| {
         for number in 0..rows {
             group.settle(&done(message(number).id)).unwrap();
         }
     });
-    let cursor = at(&database, 2_000, |group| {
+    let cursor = at(&mut database, 2_000, |group| {
         group.sweep_aged(Cursor::default()).unwrap()
     });
     assert!(!cursor.is_at_start());
     let last = message_key(message(rows - 1).id);
-    assert!(at(&database, 2_000, |group| group.message(&last).unwrap()).is_some());
-    let cursor = at(&database, 2_000, |group| group.sweep_aged(cursor).unwrap());
+    assert!(at(&mut database, 2_000, |group| group.message(&last).unwrap()).is_some());
+    let cursor = at(&mut database, 2_000, |group| {
+        group.sweep_aged(cursor).unwrap()
+    });
     assert!(cursor.is_at_start());
-    assert!(at(&database, 2_000, |group| group.message(&last).unwrap()).is_none());
+    assert!(at(&mut database, 2_000, |group| group.message(&last).unwrap()).is_none());
 }
 
 #[test]

@@ -6,20 +6,20 @@
 //! INVARIANT: an operation returns [`Failure::Operation`] only before its first write, so that a failed operation has
 //! no effect on the transaction that it shares with others.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{collections::BTreeMap, mem};
 
 use caxton_actors::ports::LedgerError;
-use redb::{StorageError, TableError, WriteTransaction};
+use redb::StorageError;
 
 use super::{
-    changes::{Changes, LoggedTable, TableNumber},
+    changes::{Changes, TableNumber},
     keys::KvExpected,
+    recent::{LoggedTable, Tables, Written},
     removed::Removed,
     requests::{RequestRow, StoredReply},
     tables::{
-        AGENTS, DEAD, IdKey, KV, MESSAGES, META, META_DROPPED, META_GROUPS, META_NEXT_SEQUENCE,
-        META_REQUEST_BYTES, NODE_PREFIX, PENDING, PairKey, REQUEST_TIMES, REQUESTS, RowError,
-        USAGE, UsageRow, encode, value_row,
+        IdKey, META_DROPPED, META_GROUPS, META_NEXT_SEQUENCE, META_REQUEST_BYTES, NODE_PREFIX,
+        PairKey, RowError, encode, value_row,
     },
 };
 
@@ -111,8 +111,8 @@ pub(super) struct Counters {
 }
 
 /// The result of a group.
-#[derive(Debug)]
 pub(super) struct GroupResult {
+    pub(super) written: Written,
     pub(super) counters: Counters,
     /// Agents that were removed.
     pub(super) removed: Vec<IdKey>,
@@ -143,20 +143,18 @@ impl Bounds {
 
 /// The open tables of one write transaction, and the counters of its group.
 pub(super) struct Group<'txn> {
-    pub(super) messages: LoggedTable<'txn, &'static IdKey>,
-    pub(super) pending: LoggedTable<'txn, &'static PairKey>,
-    pub(super) kv: LoggedTable<'txn, &'static [u8]>,
-    pub(super) usage: LoggedTable<'txn, &'static IdKey>,
-    pub(super) agents: LoggedTable<'txn, &'static IdKey>,
-    pub(super) dead: LoggedTable<'txn, &'static PairKey>,
-    pub(super) requests: LoggedTable<'txn, &'static IdKey>,
-    pub(super) request_times: LoggedTable<'txn, &'static PairKey>,
-    pub(super) meta: LoggedTable<'txn, &'static str>,
+    pub(super) messages: LoggedTable<'txn, IdKey>,
+    pub(super) pending: LoggedTable<'txn, PairKey>,
+    pub(super) kv: LoggedTable<'txn, Vec<u8>>,
+    pub(super) usage: LoggedTable<'txn, IdKey>,
+    pub(super) agents: LoggedTable<'txn, IdKey>,
+    pub(super) dead: LoggedTable<'txn, PairKey>,
+    pub(super) requests: LoggedTable<'txn, IdKey>,
+    pub(super) request_times: LoggedTable<'txn, PairKey>,
+    pub(super) meta: LoggedTable<'txn, String>,
     /// Agents removed before this group, and by it.
     pub(super) removed: &'txn Removed,
     pub(super) removed_now: Vec<IdKey>,
-    /// Usage rows that this group has read or changed.
-    pub(super) usages: HashMap<IdKey, UsageRow>,
     pub(super) counters: Counters,
     pub(super) bounds: Bounds,
     pub(super) now_ms: u64,
@@ -167,39 +165,37 @@ pub(super) struct Group<'txn> {
 }
 
 impl<'txn> Group<'txn> {
-    /// Opens the tables, and creates missing ones. What is written to them is added to `changes`.
-    pub(super) fn open(
-        txn: &'txn WriteTransaction,
+    /// A group on these tables. What it writes is added to `changes`.
+    pub(super) fn new(
+        tables: &'txn Tables,
         changes: &'txn Changes,
         removed: &'txn Removed,
         counters: Counters,
         bounds: Bounds,
         now_ms: u64,
-    ) -> Result<Self, TableError> {
-        Ok(Self {
-            messages: LoggedTable::open(txn, MESSAGES, TableNumber::MESSAGES, changes)?,
-            pending: LoggedTable::open(txn, PENDING, TableNumber::PENDING, changes)?,
-            kv: LoggedTable::open(txn, KV, TableNumber::KV, changes)?,
-            usage: LoggedTable::open(txn, USAGE, TableNumber::USAGE, changes)?,
-            agents: LoggedTable::open(txn, AGENTS, TableNumber::AGENTS, changes)?,
-            dead: LoggedTable::open(txn, DEAD, TableNumber::DEAD, changes)?,
-            requests: LoggedTable::open(txn, REQUESTS, TableNumber::REQUESTS, changes)?,
-            request_times: LoggedTable::open(
-                txn,
-                REQUEST_TIMES,
+    ) -> Self {
+        Self {
+            messages: LoggedTable::new(&tables.messages, TableNumber::MESSAGES, changes),
+            pending: LoggedTable::new(&tables.pending, TableNumber::PENDING, changes),
+            kv: LoggedTable::new(&tables.kv, TableNumber::KV, changes),
+            usage: LoggedTable::new(&tables.usage, TableNumber::USAGE, changes),
+            agents: LoggedTable::new(&tables.agents, TableNumber::AGENTS, changes),
+            dead: LoggedTable::new(&tables.dead, TableNumber::DEAD, changes),
+            requests: LoggedTable::new(&tables.requests, TableNumber::REQUESTS, changes),
+            request_times: LoggedTable::new(
+                &tables.request_times,
                 TableNumber::REQUEST_TIMES,
                 changes,
-            )?,
-            meta: LoggedTable::open(txn, META, TableNumber::META, changes)?,
+            ),
+            meta: LoggedTable::new(&tables.meta, TableNumber::META, changes),
             removed,
             removed_now: Vec::new(),
-            usages: HashMap::new(),
             counters,
             bounds,
             now_ms,
             changed: false,
             reserve: None,
-        })
+        }
     }
 
     /// Returns an error on a full disk, whose reserve is not for the data of agents.
@@ -227,9 +223,25 @@ impl<'txn> Group<'txn> {
         }
         Ok(GroupResult {
             counters: self.counters,
-            removed: self.removed_now,
+            removed: mem::take(&mut self.removed_now),
             changed: self.changed,
+            written: self.into_written(),
         })
+    }
+
+    /// The rows that the group has written.
+    pub(super) fn into_written(self) -> Written {
+        Written {
+            messages: self.messages.into_written(),
+            pending: self.pending.into_written(),
+            kv: self.kv.into_written(),
+            usage: self.usage.into_written(),
+            agents: self.agents.into_written(),
+            dead: self.dead.into_written(),
+            requests: self.requests.into_written(),
+            request_times: self.request_times.into_written(),
+            meta: self.meta.into_written(),
+        }
     }
 
     /// Takes the sequence number of the next change.
@@ -247,7 +259,7 @@ impl<'txn> Group<'txn> {
 
     /// Writes a row of `meta`.
     pub(super) fn put_meta(&mut self, name: &str, row: &[u8]) -> Applied<()> {
-        self.meta.insert(name, row)?;
+        self.meta.insert(&name.to_owned(), row)?;
         self.changed = true;
         Ok(())
     }

@@ -11,19 +11,18 @@ mod saving;
 mod space;
 
 use std::{
-    io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::PathBuf,
     sync::{
         Arc, PoisonError, RwLock,
-        atomic::Ordering,
+        atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc::{Receiver, RecvTimeoutError, TryRecvError},
     },
     time::{Duration, Instant},
 };
 
 use caxton_actors::ports::{Clock, LedgerError, unix_ms};
-use redb::{Database, Durability, StorageError, WriteTransaction};
+use redb::StorageError;
 
 use super::{
     changes::Changes,
@@ -31,6 +30,7 @@ use super::{
     log::{GroupId, Log, LogError, Record},
     medium::Medium,
     queue::{Command, Gate, Job},
+    recent::{OpenDatabase, Tables},
     removed::Removed,
     sweep::Cursor,
     transaction::{Bounds, Counters, Failure, Group, GroupResult},
@@ -51,7 +51,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(600);
 /// The state of the database for readers and the writer.
 pub(super) enum Access {
     /// Open.
-    Open(Database),
+    Open(Box<OpenDatabase>),
     /// Failed, and not reopened yet.
     Failed(Arc<str>),
     /// Closed.
@@ -65,7 +65,9 @@ pub(super) struct Shared {
     /// Why the last group was not committed; `None` while writes succeed.
     pub(super) trouble: RwLock<Option<Arc<str>>>,
     /// Number of dead letters that were deleted because there were too many.
-    pub(super) dropped: std::sync::atomic::AtomicU64,
+    pub(super) dropped: AtomicU64,
+    /// Whether the writer must find out if the database still works.
+    pub(super) has_failed_read: AtomicBool,
 }
 
 impl Shared {
@@ -76,6 +78,26 @@ impl Shared {
         );
         // Dropping a database closes it, which takes a while, so do it without the lock.
         drop(before);
+    }
+
+    /// Uses the database beside its readers.
+    fn with_open<T, E: From<StorageError>>(
+        &self,
+        work: impl FnOnce(&OpenDatabase) -> Result<T, E>,
+    ) -> Result<T, E> {
+        match &*self.access.read().unwrap_or_else(PoisonError::into_inner) {
+            Access::Open(open) => work(open),
+            Access::Failed(_) | Access::Closed => Err(StorageError::PreviousIo.into()),
+        }
+    }
+
+    /// Changes the tables while readers wait. Only the writer closes the database, so it is still open.
+    fn change_tables(&self, change: impl FnOnce(&mut Tables)) {
+        if let Access::Open(open) =
+            &mut *self.access.write().unwrap_or_else(PoisonError::into_inner)
+        {
+            change(&mut open.tables);
+        }
     }
 
     fn set_trouble(&self, trouble: Option<Arc<str>>) {
@@ -239,8 +261,8 @@ impl Writer {
             return Err(unwritable(reason));
         }
         // redb should not panic. If it does, this thread must continue, because no other can write.
-        let done = catch_unwind(AssertUnwindSafe(|| self.transact(work)));
-        match done {
+        let transact = || self.shared.with_open(|open| self.transact(open, work));
+        match catch_unwind(AssertUnwindSafe(transact)) {
             Ok(Ok(done)) => {
                 self.settle(done);
                 Ok(())
@@ -251,35 +273,30 @@ impl Writer {
         }
     }
 
-    /// Takes over the result of a transaction. If the database did not, it is reopened and gets the transaction from the
-    /// log.
-    fn settle(&mut self, done: Transacted) {
-        let Transacted {
+    /// Takes over the result of a transaction, and makes its rows visible.
+    fn settle(&mut self, done: Option<Transacted>) {
+        if let Some(Transacted {
             outcome,
             excess,
             entry_bytes,
-            failed,
-        } = done;
-        self.counters = outcome.counters;
-        self.excess = excess;
-        if entry_bytes > 0 {
+        }) = done
+        {
+            self.shared
+                .change_tables(|tables| tables.add(outcome.written));
+            self.counters = outcome.counters;
+            self.excess = excess;
             self.entry_bytes = entry_bytes.min(GROUP_BYTES_MAX);
             self.unsaved.add(entry_bytes);
             self.use_free_pages(entry_bytes);
+            self.removed.extend(outcome.removed);
+            self.shared
+                .dropped
+                .store(outcome.counters.dropped, Ordering::Release);
         }
-        match failed {
-            None => {
-                if self.pause.take().is_some() {
-                    tracing::info!("the store accepts writes again");
-                    self.clear_trouble();
-                }
-            }
-            Some(error) => drop(self.recover(&error)),
+        if self.pause.take().is_some() {
+            tracing::info!("the store accepts writes again");
+            self.clear_trouble();
         }
-        self.removed.extend(outcome.removed);
-        self.shared
-            .dropped
-            .store(outcome.counters.dropped, Ordering::Release);
     }
 
     fn is_open(&self) -> bool {
@@ -290,82 +307,51 @@ impl Writer {
         )
     }
 
+    /// Makes the rows that `work` writes durable. `None` if it changes nothing, so that no flush is needed.
     fn transact(
         &self,
+        open: &OpenDatabase,
         work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
-    ) -> Result<Transacted, Refusal> {
+    ) -> Result<Option<Transacted>, Refusal> {
+        if self.shared.has_failed_read.swap(false, Ordering::AcqRel) {
+            // A group may need no page of the database, but redb begins no transaction after an I/O error.
+            open.database.begin_write().map_err(storage)?.abort()?;
+        }
         let changes = Changes::with_capacity(self.entry_bytes);
-        let txn = self.begin()?;
         let now_ms = unix_ms(self.clock.now());
         let (counters, bounds) = (self.counters, self.bounds);
-        let mut group = Group::open(&txn, &changes, &self.removed, counters, bounds, now_ms)
-            .map_err(storage)?;
+        let mut group = Group::new(
+            &open.tables,
+            &changes,
+            &self.removed,
+            counters,
+            bounds,
+            now_ms,
+        );
         group.reserve = self.is_from_reserve.then_some(RESERVE_LETTER_BYTES_MAX);
         work(&mut group)?;
-        let mut excess = self.excess;
-        let counted = if group.changed {
-            group.sweep_excess(excess).and_then(|reached| {
-                excess = reached;
-                group.finish(self.counters)
-            })
+        let excess = if group.changed {
+            group.sweep_excess(self.excess)?
         } else {
-            group.finish(self.counters)
+            self.excess
         };
-        match counted {
-            Ok(outcome) if outcome.changed => {
-                let entry = changes.into_entry();
-                let entry_bytes = entry.len();
-                let entry = Record::Entry {
-                    group: GroupId::LEDGER,
-                    index: outcome.counters.groups,
-                    bytes: entry,
-                };
-                if let Err(refused) = self.log.commit(vec![entry]) {
-                    txn.abort()?;
-                    return Err(Refusal::Log(refused));
-                }
-                // The group is durable, and remains so if redb panics.
-                let committed = catch_unwind(AssertUnwindSafe(|| txn.commit().map_err(storage)));
-                let panicked = |_| Err(StorageError::Io(io::Error::other("internal error")));
-                Ok(Transacted {
-                    failed: committed.unwrap_or_else(panicked).err(),
-                    outcome,
-                    excess,
-                    entry_bytes,
-                })
-            }
-            // Nothing was written, so no flush is needed.
-            Ok(outcome) => {
-                txn.abort()?;
-                let counters = self.counters;
-                Ok(Transacted {
-                    outcome: GroupResult {
-                        counters,
-                        ..outcome
-                    },
-                    excess: self.excess,
-                    entry_bytes: 0,
-                    failed: None,
-                })
-            }
-            Err(Failure::Group(error)) => Err(error.into()),
-            Err(Failure::Operation(error)) => {
-                Err(StorageError::Corrupted(error.to_string()).into())
-            }
+        let outcome = group.finish(counters)?;
+        if !outcome.changed {
+            return Ok(None);
         }
-    }
-
-    fn begin(&self) -> Result<WriteTransaction, StorageError> {
-        let access = self.shared.access.read();
-        match &*access.unwrap_or_else(PoisonError::into_inner) {
-            Access::Open(database) => {
-                let mut txn = database.begin_write().map_err(storage)?;
-                // Without a flush, because the log has one.
-                txn.set_durability(Durability::None).map_err(storage)?;
-                Ok(txn)
-            }
-            Access::Failed(_) | Access::Closed => Err(StorageError::PreviousIo),
-        }
+        let entry = changes.into_entry();
+        let entry_bytes = entry.len();
+        let entry = Record::Entry {
+            group: GroupId::LEDGER,
+            index: outcome.counters.groups,
+            bytes: entry,
+        };
+        self.log.commit(vec![entry]).map_err(Refusal::Log)?;
+        Ok(Some(Transacted {
+            outcome,
+            excess,
+            entry_bytes,
+        }))
     }
 }
 
@@ -381,10 +367,8 @@ fn now() -> Instant {
 struct Transacted {
     outcome: GroupResult,
     excess: Cursor,
-    /// Its size in the log; 0 if it changed nothing.
+    /// Its size in the log.
     entry_bytes: usize,
-    /// The error of the database, if it did not take over the transaction.
-    failed: Option<StorageError>,
 }
 
 /// Why a transaction has no effect.
@@ -398,5 +382,14 @@ enum Refusal {
 impl From<StorageError> for Refusal {
     fn from(error: StorageError) -> Self {
         Self::Database(error)
+    }
+}
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Self {
+        Self::Database(match failure {
+            Failure::Group(error) => error,
+            Failure::Operation(error) => StorageError::Corrupted(error.to_string()),
+        })
     }
 }

@@ -131,7 +131,7 @@ impl Writer {
                 self.unsaved.reopened(complete.unsaved);
                 self.excess = Cursor::default();
                 self.aged = Cursor::default();
-                self.shared.set_access(Access::Open(complete.database));
+                self.shared.set_access(Access::Open(complete.open));
                 Ok(())
             }
             Err(error) => {

@@ -5,13 +5,19 @@
 //! which accepts more up to a limit.
 
 use std::{
+    mem,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::PoisonError,
     time::{Duration, Instant},
 };
 
-use super::{Access, Writer, now};
-use crate::log::{GroupId, Record};
+use redb::{Database, StorageError};
+
+use super::{Writer, now};
+use crate::{
+    log::{GroupId, Record},
+    medium::Medium,
+    recent::{OpenDatabase, Tables},
+};
 
 /// Groups are saved at the latest so long after the first of them. Later saves would write less in total, but a start after
 /// a crash would take longer.
@@ -21,7 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Size of unsaved groups above which the store refuses writes: eight times what is saved at once.
 const LOG_BYTES_MAX: u64 = 256 << 20;
 
-/// The groups that are only in the log, and in the memory of the database.
+/// The groups that are only in the log, and in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
     bytes: u64,
@@ -75,50 +81,62 @@ impl Unsaved {
 }
 
 impl Writer {
-    /// Saves the groups if they are large.
+    /// Saves the groups if they are large, and otherwise writes their rows to the database if these are many.
     pub(super) fn save_many(&mut self) {
-        if self.unsaved.bytes >= self.medium.unsaved_bytes_max() && !self.unsaved.has_failed() {
+        if self.unsaved.has_failed() {
+            return;
+        }
+        let recent: Result<_, StorageError> =
+            self.shared.with_open(|open| Ok(open.tables.recent_count()));
+        if self.unsaved.bytes >= self.medium.unsaved_bytes_max() {
             self.save();
+        } else if recent.is_ok_and(|recent| recent >= self.medium.recent_rows_max()) {
+            self.write_recent(|_medium, _database| Ok(()));
         }
     }
 
     /// Saves all groups, if there are any.
     pub(super) fn save(&mut self) {
-        if self.unsaved.due.is_none() {
+        if self.unsaved.due.is_none()
+            || !self.write_recent(|medium, database| medium.save(database))
+        {
             return;
         }
-        let saved = match &*self
-            .shared
-            .access
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-        {
-            Access::Open(database) => Some(catch_unwind(AssertUnwindSafe(|| {
-                self.medium.save(database)
-            }))),
-            Access::Failed(_) | Access::Closed => None,
-        };
-        match saved {
-            // The next operation reopens the database.
-            None => self.postpone_save(),
-            Some(Ok(Ok(()))) => {
-                self.log.release(GroupId::LEDGER, self.counters.groups);
-                let had_failed = self.unsaved.has_failed();
-                self.unsaved = Unsaved::default();
-                if had_failed {
-                    tracing::info!("the database of the store can be written again");
-                    self.clear_trouble();
+        self.log.release(GroupId::LEDGER, self.counters.groups);
+        let had_failed = self.unsaved.has_failed();
+        self.unsaved = Unsaved::default();
+        if had_failed {
+            tracing::info!("the database of the store can be written again");
+            self.clear_trouble();
+        }
+    }
+
+    /// Writes the recent rows to the database and calls `then`. Returns whether both succeeded; if not, the next save is
+    /// postponed. Readers do not wait meanwhile.
+    fn write_recent(
+        &mut self,
+        then: impl FnOnce(&dyn Medium, &Database) -> Result<(), StorageError>,
+    ) -> bool {
+        // Otherwise the next operation reopens the database.
+        if self.is_open() {
+            let write = |open: &OpenDatabase| {
+                open.write_recent()?;
+                then(self.medium.as_ref(), &open.database)?;
+                Tables::open(&open.database)
+            };
+            match catch_unwind(AssertUnwindSafe(|| self.shared.with_open(write))) {
+                Ok(Ok(mut current)) => {
+                    // The earlier tables are dropped without the lock.
+                    self.shared
+                        .change_tables(|tables| mem::swap(tables, &mut current));
+                    return true;
                 }
-            }
-            Some(Ok(Err(error))) => {
-                drop(self.recover(&error));
-                self.postpone_save();
-            }
-            Some(Err(_)) => {
-                drop(self.fail("internal error"));
-                self.postpone_save();
+                Ok(Err(error)) => drop(self.recover(&error)),
+                Err(_) => drop(self.fail("internal error")),
             }
         }
+        self.postpone_save();
+        false
     }
 
     /// Saves all groups before the database is closed, and records this in the log. So an older copy of the database is

@@ -5,14 +5,13 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::PoisonError,
     time::Instant,
 };
 
 use caxton_files::full_disk::NO_SPACE;
 use redb::StorageError;
 
-use super::{Access, Writer, now};
+use super::{Writer, now};
 use crate::file;
 
 /// Free pages below this size are left to operators.
@@ -97,18 +96,13 @@ impl Writer {
     }
 
     fn count_free_pages(&self) -> Result<u64, StorageError> {
-        match &*self
-            .shared
-            .access
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-        {
-            Access::Open(database) => {
-                let used = file::used_bytes(database)?;
-                Ok(self.medium.database_bytes().saturating_sub(used))
+        self.shared.with_open(|open| {
+            if open.tables.recent_count() > 0 {
+                return Ok(0); // They could not be saved.
             }
-            Access::Failed(_) | Access::Closed => Ok(0),
-        }
+            let used = file::used_bytes(&open.database)?;
+            Ok(self.medium.database_bytes().saturating_sub(used))
+        })
     }
 
     /// Subtracts a group from the free pages: a row needs up to twice its size.

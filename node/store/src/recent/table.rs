@@ -1,0 +1,173 @@
+//! One table: a snapshot of its rows in the database, and the durable changes since then.
+
+use std::{ops::Bound, sync::Arc};
+
+use redb::{
+    ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata as _, StorageError,
+    TableDefinition, WriteTransaction,
+};
+
+use super::{
+    Order, TableKey,
+    key::Borrowed,
+    layer::{Change, Keys, Layer, Row, Scanned, merged},
+};
+use crate::file::storage;
+
+type Definition<K> = TableDefinition<'static, <K as TableKey>::Stored, &'static [u8]>;
+
+/// The rows of a table in the database.
+pub(super) struct Stored<K: TableKey>(ReadOnlyTable<K::Stored, &'static [u8]>);
+
+impl<K: TableKey> Stored<K> {
+    pub(super) fn get(&self, key: &K) -> Result<Option<Row<'_>>, StorageError> {
+        Ok(ReadableTable::get(&self.0, key.borrowed())?.map(Row::Stored))
+    }
+
+    pub(super) fn range<'table>(
+        &'table self,
+        keys: &Keys<K>,
+        order: Order,
+    ) -> Result<impl Iterator<Item = Scanned<'table, K>> + use<'table, K>, StorageError> {
+        let (first, last) = (keys.0.as_ref(), keys.1.as_ref());
+        let keys = (first.map(K::borrowed), last.map(K::borrowed));
+        let rows = ReadableTable::range::<Borrowed<'_, K>>(&self.0, keys)?;
+        Ok(order
+            .of(rows)
+            .map(|row| row.map(|(key, row)| (K::owned(key.value()), Row::Stored(row)))))
+    }
+}
+
+/// All durable rows of a table.
+pub(crate) struct Table<K: TableKey> {
+    definition: Definition<K>,
+    pub(super) stored: Arc<Stored<K>>,
+    pub(super) recent: Layer<K>,
+}
+
+impl<K: TableKey> Table<K> {
+    /// The table as it is in the database.
+    pub(super) fn open(
+        txn: &ReadTransaction,
+        definition: Definition<K>,
+    ) -> Result<Self, StorageError> {
+        let stored = txn.open_table(definition).map_err(storage)?;
+        Ok(Self {
+            definition,
+            recent: Layer::new(stored.len()?),
+            stored: Arc::new(Stored(stored)),
+        })
+    }
+
+    /// The number of rows.
+    pub(crate) const fn len(&self) -> u64 {
+        self.recent.len
+    }
+
+    /// The row with this key.
+    pub(crate) fn get(&self, key: &K) -> Result<Option<Row<'_>>, StorageError> {
+        match self.recent.changes.get(key) {
+            Some(change) => Ok(change.row()),
+            None => self.stored.get(key),
+        }
+    }
+
+    /// Prepares [`Self::get`] without reading the disk.
+    pub(crate) fn lookup(&self, key: K) -> Lookup<K> {
+        Lookup(match self.recent.changes.get(&key) {
+            Some(change) => Source::Recent(change.clone()),
+            None => Source::Stored(Arc::clone(&self.stored), key),
+        })
+    }
+
+    /// The first `limit` rows of a range as they are now, without reading the disk.
+    pub(crate) fn excerpt(&self, keys: Keys<K>, order: Order, limit: usize) -> Excerpt<K> {
+        let (mut changes, mut rows) = (Vec::new(), 0);
+        for (key, change) in self.recent.range(&keys, order) {
+            if rows == limit {
+                break;
+            }
+            rows += usize::from(change.row.is_some());
+            changes.push((key.clone(), change.clone()));
+        }
+        Excerpt {
+            stored: Arc::clone(&self.stored),
+            changes,
+            keys,
+            order,
+            limit,
+        }
+    }
+}
+
+/// The recent rows of a table, whatever its keys are.
+pub(super) trait RecentRows {
+    /// Their number, with the deleted ones.
+    fn count(&self) -> usize;
+
+    /// Writes them to the database.
+    fn write(&self, txn: &WriteTransaction) -> Result<(), StorageError>;
+}
+
+impl<K: TableKey> RecentRows for Table<K> {
+    fn count(&self) -> usize {
+        self.recent.changes.len()
+    }
+
+    fn write(&self, txn: &WriteTransaction) -> Result<(), StorageError> {
+        if self.recent.changes.is_empty() {
+            return Ok(());
+        }
+        let mut table = txn.open_table(self.definition).map_err(storage)?;
+        let last = table.last()?.map(|(key, _)| K::owned(key.value()));
+        let mut changes = self.recent.changes.iter().peekable();
+        while let Some((key, change)) = changes.next_if(|(key, _)| Some(*key) <= last.as_ref()) {
+            match &change.row {
+                Some(row) => drop(table.insert(key.borrowed(), &**row)?),
+                None => drop(table.remove(key.borrowed())?),
+            }
+        }
+        // Most new keys begin with a time. A cursor appends them page by page.
+        let mut end = table.upper_bound_mut(Bound::<Borrowed<'_, K>>::Unbounded)?;
+        for (key, change) in changes {
+            if let Some(row) = &change.row {
+                end.insert_before(key.borrowed(), &**row).map_err(storage)?;
+            }
+        }
+        end.close()
+    }
+}
+
+/// One row of a table, which later changes do not affect.
+pub(crate) struct Lookup<K: TableKey>(Source<K>);
+
+enum Source<K: TableKey> {
+    Recent(Change),
+    Stored(Arc<Stored<K>>, K),
+}
+
+impl<K: TableKey> Lookup<K> {
+    pub(crate) fn row(&self) -> Result<Option<Row<'_>>, StorageError> {
+        match &self.0 {
+            Source::Recent(change) => Ok(change.row()),
+            Source::Stored(stored, key) => stored.get(key),
+        }
+    }
+}
+
+/// A range of a table, which later changes do not affect.
+pub(crate) struct Excerpt<K: TableKey> {
+    stored: Arc<Stored<K>>,
+    changes: Vec<(K, Change)>,
+    keys: Keys<K>,
+    order: Order,
+    limit: usize,
+}
+
+impl<K: TableKey> Excerpt<K> {
+    pub(crate) fn rows(&self) -> Result<impl Iterator<Item = Scanned<'_, K>>, StorageError> {
+        let stored = self.stored.range(&self.keys, self.order)?;
+        let changes = self.changes.iter().map(|(key, change)| (key, change));
+        Ok(merged(stored, changes, self.order).take(self.limit))
+    }
+}
