@@ -6,18 +6,16 @@ mod ready;
 
 use std::{error::Error, io::Write, path::Path, process::ExitCode, time::Duration};
 
-use caxton_node::{
-    Ended, Ready, RunError,
-    config::{ConfigError, Loaded},
-};
 pub use caxton_node::{
     Handover,
     bench::{Figure, Part, Target},
 };
+use caxton_node::{
+    Ready, RunError,
+    config::{ConfigError, Loaded},
+};
 pub(crate) use caxton_node::{config, demo_digest, demo_imports, released_demo_digest, store};
 pub use caxton_node::{secret_file, security, text};
-use jiff::Timestamp;
-use rustix::fs::fstat;
 use zeroize::Zeroizing;
 
 use crate::{
@@ -26,7 +24,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     explain,
-    render::{error, log_line},
+    render::error,
     temporary::TemporaryContext,
 };
 
@@ -56,17 +54,16 @@ pub async fn start(app: &App, start: Start) -> Result<Exit, CliError> {
         return Err(CliError::new(&explain::USAGE, Exit::Usage, what)
             .fix("add --join HOST:PORT, or set mesh.join in the configuration"));
     }
-    let is_json_log = caxton_node::is_json_log(&loaded.config.log);
-    let is_json_wanted = loaded.config.log.format == config::LogFormat::Json;
-    // Service managers collect both streams in one log.
-    let is_banner_logged = is_json_log && (is_json_wanted || are_streams_one());
     let mut temporary = None;
     let ready = |ready: &Ready| {
         let name = ready::context_name(&start, ready).filter(|_| !ready.persistent);
         temporary = name.and_then(|name| TemporaryContext::begin(app, name));
-        if let Err(error) = ready::announce(app, &start, ready, is_banner_logged) {
+        if let Err(error) = ready::announce(app, &start, ready) {
             // The node runs without the context, so the error is only shown.
-            show(app, &error, is_json_log);
+            let _shown = app
+                .terminal
+                .err()
+                .write_all(error::human(&error).as_bytes());
         }
         if let Some(temporary) = &mut temporary {
             temporary.written();
@@ -80,39 +77,6 @@ pub async fn start(app: &App, start: Start) -> Result<Exit, CliError> {
     let flags = flags(&start.flags);
     let reload = move || config::load_from_system(&flags);
     let ended = caxton_node::run(loaded, token, Box::new(reload), Box::new(ready)).await;
-    result(ended, temporary).map_err(|error| {
-        if is_json_log {
-            show(app, &error, is_json_log);
-            return CliError::quiet(error.exit);
-        }
-        error
-    })
-}
-
-/// Whether standard output and standard error are the same file, pipe or socket.
-fn are_streams_one() -> bool {
-    let (out, err) = (fstat(std::io::stdout()), fstat(std::io::stderr()));
-    out.is_ok_and(|out| err.is_ok_and(|err| (out.st_dev, out.st_ino) == (err.st_dev, err.st_ino)))
-}
-
-/// Shows an error on standard error, in the format of the node's log there.
-fn show(app: &App, error: &CliError, is_json_log: bool) {
-    let text = if !is_json_log {
-        error::human(error)
-    } else if app.terminal.format.is_json() {
-        format!("{}\n", error::problem(error))
-    } else {
-        log_line::error(Timestamp::now(), error)
-    };
-    // If standard error is closed, there is nowhere to report that.
-    let _shown = app.terminal.err().write_all(text.as_bytes());
-}
-
-/// The result of a node that ended, after its temporary context was removed.
-fn result(
-    ended: Result<Ended, RunError>,
-    temporary: Option<TemporaryContext>,
-) -> Result<Exit, CliError> {
     if let Some(temporary) = temporary {
         temporary.end()?;
     }

@@ -69,7 +69,6 @@ pub use caxton_control::{
 };
 pub use caxton_http::openapi_json;
 pub use caxton_store as store;
-pub use logging::is_json_log;
 pub use ownership::Handover;
 pub use parts::StartNodeError;
 pub use ready::Ready;

@@ -13,22 +13,16 @@ use tracing_subscriber::{
 /// The log filter of this process, for changes while it runs.
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
-/// Whether each line of the log is a JSON object.
-#[must_use]
-pub fn is_json_log(config: &Log) -> bool {
-    match config.format {
-        LogFormat::Pretty => false,
-        LogFormat::Json => true,
-        LogFormat::Auto => !stderr().is_terminal(),
-    }
-}
-
 /// Starts logging. Later calls in the same process have no effect.
 pub(crate) fn start(config: &Log) {
+    let pretty = match config.format {
+        LogFormat::Pretty => true,
+        LogFormat::Json => false,
+        LogFormat::Auto => stderr().is_terminal(),
+    };
     let (filter, handle) = reload::Layer::new(filter(config.level));
     let registry = tracing_subscriber::registry().with(filter);
-    let is_pretty = !is_json_log(config);
-    let started = if is_pretty {
+    let started = if pretty {
         registry
             .with(
                 fmt::layer()

@@ -13,18 +13,12 @@ use crate::{
     login::Login,
     render::{
         banner::{self, Facts},
-        log_line, shapes,
+        shapes,
     },
 };
 
 /// Writes the context, then reports that the node is ready. So the context can be used as soon as the report appears.
-/// The report is a banner, or a line of the node's JSON log if it `is_logged`.
-pub(super) fn announce(
-    app: &App,
-    start: &Start,
-    ready: &Ready,
-    is_logged: bool,
-) -> Result<(), CliError> {
+pub(super) fn announce(app: &App, start: &Start, ready: &Ready) -> Result<(), CliError> {
     let mut notes = Vec::new();
     let written = match context_name(start, ready) {
         Some(name) => Some(write_context(app, &name, ready).map(|file| (name, file))),
@@ -36,15 +30,9 @@ pub(super) fn announce(
     };
     let mut facts = facts(ready, context);
     facts.notes.extend(notes);
-    app.terminal
-        .item_as(&shapes::NODE_READY, &facts, |fields| {
-            let now = Timestamp::now();
-            if is_logged {
-                log_line::line(now, "INFO", &banner::headline(&facts), fields)
-            } else {
-                banner::render(&facts, app.environment.get("HOME"), now)
-            }
-        })?;
+    app.terminal.item_as(&shapes::NODE_READY, &facts, |_| {
+        banner::render(&facts, app.environment.get("HOME"), Timestamp::now())
+    })?;
     trouble.map_or(Ok(()), Err)
 }
 

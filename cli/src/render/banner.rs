@@ -55,9 +55,9 @@ pub struct Facts {
     pub notes: Vec<String>,
 }
 
-/// What was started, and how long it took.
+/// Draws the banner; paths in `home` are shortened.
 #[must_use]
-pub fn headline(facts: &Facts) -> String {
+pub fn render(facts: &Facts, home: Option<&str>, now: Timestamp) -> String {
     let kind = if facts.development {
         "development node"
     } else {
@@ -69,13 +69,10 @@ pub fn headline(facts: &Facts) -> String {
         facts.took_us / 10_000 % 100
     );
     let version = env!("CARGO_PKG_VERSION");
-    format!("caxton {version} {kind} ready in {seconds}")
-}
-
-/// Draws the banner; paths in `home` are shortened.
-#[must_use]
-pub fn render(facts: &Facts, home: Option<&str>, now: Timestamp) -> String {
-    let mut text = format!("{} {}\n", "✓".green(), headline(facts));
+    let mut text = format!(
+        "{} caxton {version} {kind} ready in {seconds}\n",
+        "✓".green()
+    );
     let rows = rows(facts, home, now);
     let widest = rows
         .iter()

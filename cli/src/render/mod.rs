@@ -6,7 +6,6 @@ pub mod document;
 pub mod error;
 pub mod hidden;
 pub mod input;
-pub mod log_line;
 pub mod progress;
 pub mod shapes;
 pub mod table;

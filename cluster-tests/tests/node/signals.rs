@@ -2,10 +2,9 @@
 
 use std::{fs, net::TcpListener, process::Stdio};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use caxton_cluster_tests::{Home, operator::until};
 use rustix::process::Signal;
-use serde_json::Value;
 
 use crate::BINARY;
 
@@ -81,28 +80,30 @@ fn failed_start_of_an_ephemeral_node_leaves_no_files() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_line_is_json_if_output_and_log_are_one_stream() -> Result<()> {
+async fn banner_and_errors_stay_text_beside_a_json_log() -> Result<()> {
     let home = Home::new(BINARY)?;
     let path = home.path().join("all.log");
     let file = fs::File::create(&path)?;
     let mut command = home.command(["node", "start", "--listen", "127.0.0.1:0"]);
     command.stdout(file.try_clone()?).stderr(file);
     let mut node = command.stdin(Stdio::null()).spawn()?;
-    let ready = until("the node is ready", async || {
+    let ready = until("the banner has the address of the API", async || {
         let text = fs::read_to_string(&path)?;
-        Ok(text.contains(" ready in ").then_some(()))
+        let is_api = |line: &str| {
+            line.trim_start().starts_with("api ") && line.contains(" https://127.0.0.1:")
+        };
+        Ok(text.lines().any(is_api).then_some(()))
     });
     let ready = ready.await;
-    // A start that fails shows its error in the same format.
     let refused = home.run(["node", "start", "--listen", "127.0.0.1:0"]);
     node.kill()?;
     node.wait()?;
     ready?;
-    let lines = fs::read_to_string(&path)? + &refused?.expect(1)?.stderr;
-    for line in lines.lines() {
-        let line: Value = serde_json::from_str(line).with_context(|| lines.clone())?;
-        assert!(line["fields"]["message"].is_string(), "{line}");
-    }
+    let lines = refused?.expect(1)?.stderr;
+    assert!(
+        lines.lines().any(|line| line.starts_with("error[")),
+        "{lines}"
+    );
     assert!(lines.contains("in use by another process"), "{lines}");
     Ok(())
 }
