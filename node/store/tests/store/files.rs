@@ -289,7 +289,8 @@ async fn block_that_changes_on_the_disk_is_not_served() {
         matches!(&refused, LedgerError::Unreadable(why) if why.contains("`node.redb` is damaged")),
         "{refused}"
     );
-    // Reopening finds the damage too, so the store refuses writes with the reason.
+    // Reopening finds the damage too, so the store refuses writes with the reason: also one that reads no page.
+    assert!(store.accept(agent(0), message(0)).await.is_err());
     let refused = store.settle(writes(0, &[("more", Some(b"x"))])).await;
     assert!(refused.is_err());
     let trouble = store.trouble().unwrap();
