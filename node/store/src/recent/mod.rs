@@ -2,7 +2,7 @@
 //! the log and not in the database yet.
 //!
 //! - `layer`: changed rows in memory, and their order among those below; `key`: the kinds of keys.
-//! - `table`: one table for readers; `logged`: one table for a group, whose rows nobody else sees until they are durable.
+//! - `table`: one table for readers; `logged`: one table for a group, whose rows readers see only once they are durable.
 //! - `database`: all tables, and the transaction that writes their recent rows.
 //!
 //! Decision: a group does not write to redb. A transaction of redb costs more than a flush of the log, and most rows of a
