@@ -127,7 +127,8 @@ impl<'a> Signer<'a> {
 /// As [`deploy`], or a name is not valid.
 pub async fn deploy_named(
     client: &Client,
-    (tenant, agent): (&str, &str),
+    tenant: &str,
+    agent: &str,
     deployment: &Deployment,
     imports: Option<Vec<String>>,
 ) -> Result<Deployed, CliError> {

@@ -64,7 +64,7 @@ impl Operator {
     /// # Errors
     /// The node refuses the deployment.
     pub async fn deploy(&self, agent: &str, deployment: &Deployment) -> Result<Deployed, CliError> {
-        caxton_cli::deployer::deploy_named(&self.client, ("default", agent), deployment, None).await
+        caxton_cli::deployer::deploy_named(&self.client, "default", agent, deployment, None).await
     }
 
     /// Deploys an uploaded program with default settings.

@@ -15,7 +15,7 @@ use caxton_config::{AgentsMax, Config, Mode, Secret, show_bytes};
 use caxton_control::{
     access::service::{AccessParts, AccessService, ChangeAccessError},
     audit::{StartAuditError, export::StartExportError},
-    ca::{CaError, Protection, Terms, found_with, set_aside},
+    ca::{CaError, Founder, Protection, Terms, found_with, set_aside},
     checks::{DISK_FULL_BYTES, is_disk_full},
     cluster::{
         files::{self, Membership},
@@ -286,11 +286,11 @@ pub(crate) async fn identity(
         membership = join::membership(&applicant).await?;
     }
     if membership.is_none() && tls.is_none() && own.is_none() {
-        let place = (folder, DEVELOPMENT_DOMAIN, config.node.name.as_str());
+        let founder = Founder::new(folder, DEVELOPMENT_DOMAIN, config.node.name.as_str());
         let lifetime = config.security.certificate_lifetime;
         // SECURITY: the keys are not encrypted, so the node listens only on loopback.
         found_with(
-            place,
+            founder,
             &[],
             Protection::Plain,
             Terms::default(),

@@ -76,7 +76,8 @@ impl Gateway {
         &self,
         agent: &Address,
         held: &Verified,
-        (to, less): (&Address, Narrowing),
+        to: &Address,
+        less: Narrowing,
     ) -> Result<Arc<[u8]>, Refusal> {
         let elsewhere = match self.others() {
             Some(others) if self.0.routes.get(to).is_none() => others.agents.holder_of(to),

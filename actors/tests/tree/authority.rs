@@ -68,7 +68,7 @@ async fn stage(
         }
         let (asker, helper) = (address(ASKER), address(HELPER));
         let own = gateway.own(&asker).unwrap();
-        let part = gateway.hand_on(&asker, &own, (&helper, only("send acme/tool")));
+        let part = gateway.hand_on(&asker, &own, &helper, only("send acme/tool"));
         let authority = Authorship {
             token: None,
             handed_on: Some(part.unwrap()),
@@ -252,7 +252,7 @@ async fn delegated_authority_is_refused_after_its_sender_is_revoked() {
     let gateway = &stage.tree.gateway;
     let own = gateway.own(&address(ASKER)).unwrap();
     let helper = address(HELPER);
-    let part = gateway.hand_on(&address(ASKER), &own, (&helper, Narrowing::default()));
+    let part = gateway.hand_on(&address(ASKER), &own, &helper, Narrowing::default());
     let part = part.unwrap();
     assert!(gateway.handed_on(&part).is_ok());
     // The part is bound to the helper's key: the tool cannot use it.
@@ -324,7 +324,7 @@ async fn delegated_token_sealed_earlier_is_refused_after_a_revocation() {
     let gateway = stage.tree.gateway.clone();
     let (asker, helper) = (address(ASKER), address(HELPER));
     let own = gateway.own(&asker).unwrap();
-    let part = gateway.hand_on(&asker, &own, (&helper, only("send acme/tool")));
+    let part = gateway.hand_on(&asker, &own, &helper, only("send acme/tool"));
     let held = gateway.handed_on(&part.unwrap()).unwrap();
     let chosen = gateway.seal(&helper, &held).unwrap();
     let world = Arc::clone(&stage.world);

@@ -411,7 +411,7 @@ async fn authority_can_be_delegated_to_an_agent_on_another_node() {
     let [asker, helper]: [Address; 2] = [ASKER, HELPER].map(|name| name.parse().unwrap());
     let (from, to) = (&one.tree.gateway, &two.tree.gateway);
     let own = from.own(&asker).unwrap();
-    let part = from.hand_on(&asker, &own, (&helper, Narrowing::default()));
+    let part = from.hand_on(&asker, &own, &helper, Narrowing::default());
     let held = to.handed_on(&part.unwrap()).unwrap();
     let sealed = to.seal(&helper, &held).unwrap();
     assert_eq!(sealed.issued_for(), Some(&asker));

@@ -45,12 +45,7 @@ impl Batch {
             return self.report(app, &counted, &text);
         }
         let effect = format!("{} {}", self.named(count), self.warning);
-        confirm_typed(
-            app,
-            &effect,
-            ("the number", count.to_string().as_str()),
-            yes,
-        )?;
+        confirm_typed(app, &effect, "the number", count.to_string().as_str(), yes)?;
         self.selection.dry_run = false;
         self.selection.until = Some(until);
         let progress = app.terminal.progress();

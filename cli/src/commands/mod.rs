@@ -277,14 +277,15 @@ fn confirm(app: &App, what: &str, name: &str, yes: bool) -> Result<(), CliError>
 
 /// Shows the effect of a command and asks for the name of the affected thing.
 fn confirm_effect(app: &App, effect: &str, name: &str, yes: bool) -> Result<(), CliError> {
-    confirm_typed(app, effect, ("its name", name), yes)
+    confirm_typed(app, effect, "its name", name, yes)
 }
 
 /// Shows the effect of a command and asks for a text, given with its description.
 fn confirm_typed(
     app: &App,
     effect: &str,
-    (what, expected): (&str, &str),
+    what: &str,
+    expected: &str,
     yes: bool,
 ) -> Result<(), CliError> {
     if yes {

@@ -59,8 +59,8 @@ async fn send_inform(operator: &Operator, agent: &str) -> Result<Sent> {
 }
 
 /// The reason for which the message between these two failed.
-async fn failure(operator: &Operator, sent: &Sent, ends: (&str, &str)) -> Result<String> {
-    let failed = wait_for_message(operator, sent, ends, "failed").await?;
+async fn failure(operator: &Operator, sent: &Sent, sender: &str, receiver: &str) -> Result<String> {
+    let failed = wait_for_message(operator, sent, sender, receiver, "failed").await?;
     failed.reason.context("no reason")
 }
 
@@ -71,9 +71,8 @@ async fn sends_beyond_narrowed_rights_are_refused_with_the_reason() -> Result<()
     let within = [Action::Narrow(TO_TOOL), Action::Send("tool")];
     deploy(&operator, ASKER.0, &within, "send default/*", None).await?;
     let sent = send_inform(&operator, ASKER.0).await?;
-    let handled = wait_for_message(&operator, &sent, (ASKER.1, TOOL.1), "handled").await?;
+    let handled = wait_for_message(&operator, &sent, ASKER.1, TOOL.1, "handled").await?;
     assert_eq!(handled.chain, ["operator:admin", ASKER.1]);
-    let from_operator = ("operator:admin", ASKER.1);
     // Another receiver, wider rights, and acting for the sender after narrowing.
     let beyond: [(&[Action<'_>], &str); 3] = [
         (
@@ -89,7 +88,7 @@ async fn sends_beyond_narrowed_rights_are_refused_with_the_reason() -> Result<()
     for (actions, why) in beyond {
         deploy(&operator, ASKER.0, actions, "send default/*", None).await?;
         let sent = send_inform(&operator, ASKER.0).await?;
-        let reason = failure(&operator, &sent, from_operator).await?;
+        let reason = failure(&operator, &sent, "operator:admin", ASKER.1).await?;
         assert!(
             reason.contains("denied: ") && reason.contains(why),
             "{reason}"
@@ -103,22 +102,22 @@ async fn agent_acts_for_its_caller_only_within_the_delegated_rights() -> Result<
     let (_home, _node, operator) = node()?;
     deploy_chain(&operator, "tool").await?;
     let sent = send_inform(&operator, ASKER.0).await?;
-    let handled = wait_for_message(&operator, &sent, (HELPER.1, TOOL.1), "handled").await?;
+    let handled = wait_for_message(&operator, &sent, HELPER.1, TOOL.1, "handled").await?;
     assert_eq!(handled.chain, ["operator:admin", ASKER.1, HELPER.1]);
     // No rights came with this message, and those of the earlier one no longer apply.
     let sent = send_inform(&operator, HELPER.0).await?;
-    let reason = failure(&operator, &sent, ("operator:admin", HELPER.1)).await?;
+    let reason = failure(&operator, &sent, "operator:admin", HELPER.1).await?;
     assert!(reason.contains("delegated no authority"), "{reason}");
     // The helper itself may not send to the tool, and as the asker it may send to no other agent.
     let own = [Action::Send("tool")];
     deploy(&operator, HELPER.0, &own, "send default/asker", None).await?;
     let sent = send_inform(&operator, ASKER.0).await?;
-    let reason = failure(&operator, &sent, (ASKER.1, HELPER.1)).await?;
+    let reason = failure(&operator, &sent, ASKER.1, HELPER.1).await?;
     assert!(reason.contains("no right covers this request"), "{reason}");
     let elsewhere = [Action::ActForSender, Action::Send("asker")];
     deploy(&operator, HELPER.0, &elsewhere, "send default/asker", None).await?;
     let sent = send_inform(&operator, ASKER.0).await?;
-    let reason = failure(&operator, &sent, (ASKER.1, HELPER.1)).await?;
+    let reason = failure(&operator, &sent, ASKER.1, HELPER.1).await?;
     assert!(reason.contains("no right covers this request"), "{reason}");
     Ok(())
 }
@@ -131,12 +130,11 @@ async fn revoking_a_token_stops_messages_sent_on_behalf_of_its_agent() -> Result
     let sent = operator
         .send(&durable(ASKER.0, "inform", "x"), None)
         .await?;
-    let ends = (HELPER.1, TOOL.1);
-    wait_for_message(&operator, &sent, ends, "accepted").await?;
+    wait_for_message(&operator, &sent, HELPER.1, TOOL.1, "accepted").await?;
     let (id, _) = token_of(&home, ASKER.1)?;
     home.run(["revoke", "token", &id, "--yes"])?.expect(0)?;
     operator.control(paths::AGENT_START, TOOL.0).await?;
-    let refused = wait_for_message(&operator, &sent, ends, "refused").await?;
+    let refused = wait_for_message(&operator, &sent, HELPER.1, TOOL.1, "refused").await?;
     let reason = refused.reason.context("no reason")?;
     assert!(reason.starts_with("revoked: "), "{reason}");
     Ok(())
@@ -154,7 +152,7 @@ async fn delegated_rights_survive_a_node_restart_with_their_message() -> Result<
     let sent = operator
         .send(&durable(ASKER.0, "inform", "x"), None)
         .await?;
-    wait_for_message(&operator, &sent, (ASKER.1, HELPER.1), "accepted").await?;
+    wait_for_message(&operator, &sent, ASKER.1, HELPER.1, "accepted").await?;
     until("the asker has handled its message", async || {
         let status = operator.status(&sent.message).await?;
         Ok((status.state == "done").then_some(()))
@@ -167,7 +165,7 @@ async fn delegated_rights_survive_a_node_restart_with_their_message() -> Result<
         client: home.client()?,
     };
     operator.control(paths::AGENT_START, HELPER.0).await?;
-    let handled = wait_for_message(&operator, &sent, (HELPER.1, TOOL.1), "handled").await?;
+    let handled = wait_for_message(&operator, &sent, HELPER.1, TOOL.1, "handled").await?;
     assert_eq!(handled.chain, ["operator:admin", ASKER.1, HELPER.1]);
     Ok(())
 }

@@ -28,7 +28,8 @@ async fn version(operator: &Operator, tag: char) -> Result<Deployed> {
 pub(crate) async fn wait_for_message(
     operator: &Operator,
     sent: &Sent,
-    (sender, receiver): (&str, &str),
+    sender: &str,
+    receiver: &str,
     state: &str,
 ) -> Result<TracedMessage> {
     until("the trace has the message", async || {
@@ -128,8 +129,8 @@ async fn queued_messages_of_a_revoked_operator_are_refused() -> Result<()> {
     assert!(matches!(more.status, Some(401 | 403)), "{more:?}");
     home.run(["agent", "unfreeze"])?.expect(0)?;
     wait_for_state(&operator, &of_admin, "done").await?;
-    let ends = ("operator:bob", "default/journal");
-    let refused = wait_for_message(&operator, &of_bob, ends, "refused").await?;
+    let (sender, receiver) = ("operator:bob", "default/journal");
+    let refused = wait_for_message(&operator, &of_bob, sender, receiver, "refused").await?;
     let reason = refused.reason.context("no reason")?;
     assert!(reason.starts_with("revoked: "), "{reason}");
     let lines = operator.lines(AGENT, &of_admin.conversation).await?;
@@ -213,8 +214,8 @@ async fn trace_of_a_denied_send_contains_the_reason() -> Result<()> {
     home.run(["revoke", "token", &id, "--yes"])?.expect(0)?;
     let request = message("ping", "request", "hi");
     let sent = operator.send(&request, None).await?;
-    let ends = ("operator:admin", "default/ping");
-    let failed = wait_for_message(&operator, &sent, ends, "failed").await?;
+    let (sender, receiver) = ("operator:admin", "default/ping");
+    let failed = wait_for_message(&operator, &sent, sender, receiver, "failed").await?;
     let reason = failed.reason.context("no reason")?;
     let parts = ["denied: ", "send default/pong", &id, "revoked"];
     assert!(parts.iter().all(|part| reason.contains(part)), "{reason}");

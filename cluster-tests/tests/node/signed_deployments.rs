@@ -56,13 +56,7 @@ async fn program_with_unsigned_imports_is_refused() -> Result<()> {
     };
     let fewer = ["caxton:agent/log@0.1.0", "caxton:agent/types@0.1.0"];
     let fewer = fewer.map(str::to_owned).to_vec();
-    let refused = deploy_named(
-        &operator.client,
-        ("default", "one"),
-        &deployment,
-        Some(fewer),
-    )
-    .await;
+    let refused = deploy_named(&operator.client, "default", "one", &deployment, Some(fewer)).await;
     let refused = refused.unwrap_err();
     assert_eq!(refused.code, "CX0419", "{refused:?}");
     assert!(

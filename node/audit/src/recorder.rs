@@ -79,8 +79,10 @@ impl Recorder {
     #[must_use]
     pub fn new(
         node: &str,
-        (log, opened): (Log, &Opened),
-        (now, window_ms): (Timestamp, i64),
+        log: Log,
+        opened: &Opened,
+        now: Timestamp,
+        window_ms: i64,
         reopen: Reopen,
     ) -> Self {
         let newest = newest(&log, now);
@@ -286,7 +288,7 @@ mod tests {
             fs::metadata(folder.join("checkpoints"))?;
             open(&folder, Disk::default())
         });
-        Recorder::new("node-1", (log, &opened), (at(0), 1_000), reopen)
+        Recorder::new("node-1", log, &opened, at(0), 1_000, reopen)
     }
 
     fn refusal(ms: i64) -> Event {
@@ -399,7 +401,7 @@ mod tests {
         let begin = |now: i64| {
             let (log, opened) = open(folder.path(), Disk::default()).unwrap();
             let reopen: Reopen = Box::new(|| Err("not asked".into()));
-            Recorder::new("node-1", (log, &opened), (at(now), 1_000), reopen)
+            Recorder::new("node-1", log, &opened, at(now), 1_000, reopen)
         };
         let mut recorder = begin(0);
         recorder.write(at(0), &[started(0)]).unwrap();
@@ -428,7 +430,7 @@ mod tests {
             repair: Some(Repair::Tree),
         };
         let reopen: Reopen = Box::new(|| Err("not asked".into()));
-        let mut recorder = Recorder::new("node-1", (log, &opened), (at(0), 1_000), reopen);
+        let mut recorder = Recorder::new("node-1", log, &opened, at(0), 1_000, reopen);
         let started = Event::new(at(0), EventType::NodeStarted, "node-1", "start", "node");
         assert!(
             recorder

@@ -171,16 +171,16 @@ impl Audit {
             ended,
         });
         let window_ms = i64::try_from(FLOOD_WINDOW.as_millis()).unwrap_or(i64::MAX);
-        let moment = (now(environment), window_ms);
+        let started = now(environment);
         let reopen: Reopen = Box::new(move || Ok(log_files.open()?));
         let is_empty = log.size() == 0;
-        let recorder = Recorder::new(node, (log, &opened), moment, reopen);
+        let recorder = Recorder::new(node, log, &opened, started, window_ms, reopen);
         let newest = if is_empty {
             Timestamp::from_millis(0)
         } else {
             recorder.newest_before_start()
         };
-        let gap = messages.gap(newest, moment.0);
+        let gap = messages.gap(newest, started);
         let gap = gap.map_err(StartAuditError::Marker)?;
         let writer = Writer {
             node: node.to_owned(),

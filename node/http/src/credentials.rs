@@ -183,7 +183,7 @@ impl Credentials {
             };
             (key_owner, short("key", &digest), basis, Method::ApiKey)
         };
-        self.key_caller(key_owner, (credential, basis, method), origin)
+        self.key_caller(key_owner, credential, basis, method, origin)
     }
 
     /// Identifies the caller by an API key that another node has verified.
@@ -200,8 +200,7 @@ impl Credentials {
                 let credential = format!("owner:{}", node.unwrap_or_default());
                 let basis = CredentialBasis::default();
                 let key_owner = Arc::new(KeyOwner::unrestricted(owner));
-                let credential = (credential, basis, Method::ApiKey);
-                return self.key_caller(key_owner, credential, origin);
+                return self.key_caller(key_owner, credential, basis, Method::ApiKey, origin);
             }
         };
         let keys = self.app.access.in_force().keys.clone();
@@ -211,15 +210,17 @@ impl Credentials {
             key: Some(digest),
             ..CredentialBasis::default()
         };
-        let credential = (short("key", &digest), basis, Method::ServiceToken);
-        self.key_caller(key_owner, credential, origin)
+        let credential = short("key", &digest);
+        self.key_caller(key_owner, credential, basis, Method::ServiceToken, origin)
     }
 
     /// The caller with a valid key, unless the operator was revoked.
     fn key_caller(
         &self,
         key_owner: Arc<KeyOwner>,
-        (credential, basis, method): (String, CredentialBasis, Method),
+        credential: String,
+        basis: CredentialBasis,
+        method: Method,
         origin: &UnauthenticatedRequest,
     ) -> Result<Caller, AuthenticationFailure> {
         // SECURITY: policies refuse revoked operators too, but not every path evaluates policies.
@@ -365,14 +366,15 @@ impl Credentials {
 
     /// Issues a service token to the caller, valid for 15 minutes. If that cannot be audited, no token is issued.
     pub(super) async fn service_token(&self, caller: &Caller) -> Answer<(Zeroizing<String>, u64)> {
-        let service = (
+        let now = self.app.environment.now();
+        let now_ms = self.app.environment.expiry_ms();
+        let made = self.service_tokens.make(
             Arc::clone(&caller.key_owner),
             caller.credential.clone(),
             caller.basis.clone(),
+            now_ms,
+            &self.app.environment,
         );
-        let now = self.app.environment.now();
-        let now_ms = self.app.environment.expiry_ms();
-        let made = (self.service_tokens).make(service, now_ms, &self.app.environment);
         let event = request_events::session(caller, made.is_some(), &self.app.about.name, now);
         self.app.audit.record(event).await?;
         made.ok_or_else(|| {

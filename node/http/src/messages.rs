@@ -91,7 +91,7 @@ pub(super) async fn send_message(
         };
         return Box::pin(forwarding.resend(&caller, request)).await;
     }
-    let sent = send_here(&plane, &caller, (trace, &headers), receiver, body).await;
+    let sent = send_here(&plane, &caller, trace, &headers, receiver, body).await;
     Ok(sent?.into_response())
 }
 
@@ -99,7 +99,8 @@ pub(super) async fn send_message(
 async fn send_here(
     plane: &HandlerContext,
     caller: &Caller,
-    (trace, headers): (TraceId, &HeaderMap),
+    trace: TraceId,
+    headers: &HeaderMap,
     receiver: Address,
     mut body: SendMessage,
 ) -> Answer<(StatusCode, Json<Sent>)> {

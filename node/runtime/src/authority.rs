@@ -157,7 +157,7 @@ impl SenderAuthority {
         }
         let less = less(limits, &reacting, self.environment.now())?;
         let held = self.held(&reacting)?;
-        let part = self.gateway.hand_on(&self.agent, &held, (to, less));
+        let part = self.gateway.hand_on(&self.agent, &held, to, less);
         reacting.parts.insert(to.clone(), part.map_err(denied)?);
         Ok(())
     }

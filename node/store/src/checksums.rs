@@ -60,7 +60,7 @@ impl Checksums {
     }
 
     /// Uses the checksums that an earlier process saved.
-    pub(super) fn load(&self, (saved, head, blocks): (SavedChecksums, Head, Vec<u32>)) {
+    pub(super) fn load(&self, saved: SavedChecksums, head: Head, blocks: Vec<u32>) {
         *self.sums() = Sums {
             blocks,
             head,

@@ -121,8 +121,8 @@ impl FileMedium {
         self.checksums.clear();
         if file.metadata()?.len() > self.whole_bytes_max {
             match SavedChecksums::load(&self.sums_path(), file) {
-                Ok(Some(saved)) => {
-                    self.checksums.load(saved);
+                Ok(Some((saved, head, blocks))) => {
+                    self.checksums.load(saved, head, blocks);
                     return Ok(Verify::Reads);
                 }
                 Ok(None) => {}

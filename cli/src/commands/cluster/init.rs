@@ -22,11 +22,13 @@ const API_PORT: u16 = 8443;
 pub(super) fn run(app: &App, args: &InitCluster) -> Result<Exit, CliError> {
     let phrase = security::required_passphrase(app, &args.passphrase)?;
     let _handover = node::Handover::of(&args.data);
-    let place = (args.data.as_path(), args.name.as_str(), args.node.as_str());
+    let founder =
+        node::security::Founder::new(args.data.as_path(), args.name.as_str(), args.node.as_str());
     let terms = node::security::Terms {
         list_lifetime: args.crl_lifetime,
     };
-    let founded = node::security::found(place, &args.hosts, phrase, terms, Timestamp::now().into());
+    let founded =
+        node::security::found(founder, &args.hosts, phrase, terms, Timestamp::now().into());
     let founded = founded.map_err(|error| security::refused(&error))?;
     if app.terminal.format.is_human() {
         security::show(app, &founded.authority)?;

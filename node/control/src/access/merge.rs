@@ -219,7 +219,7 @@ mod tests {
         let quota = |agents: u64| BTreeMap::from([("agents".to_owned(), agents)]);
         base.set_tenant(&tenant, quota(1), record("made")).unwrap();
         let (mut ours, mut theirs) = (base.clone(), base.clone());
-        ours.block_tenant(&tenant, (record("abuse"), true)).unwrap();
+        ours.block_tenant(&tenant, record("abuse"), true).unwrap();
         theirs
             .set_tenant(&tenant, quota(2), record("raised"))
             .unwrap();

@@ -65,7 +65,9 @@ impl ServiceTokens {
     /// Creates a token; none if the limit is reached.
     pub fn make(
         &self,
-        (owner, credential, basis): (Arc<KeyOwner>, String, CredentialBasis),
+        owner: Arc<KeyOwner>,
+        credential: String,
+        basis: CredentialBasis,
         now_ms: u64,
         environment: &Environment,
     ) -> Option<(Zeroizing<String>, u64)> {
@@ -109,7 +111,9 @@ mod tests {
         let (tokens, environment) = (ServiceTokens::default(), Environment::new());
         let owner = Arc::new(KeyOwner::founding("ann".parse().unwrap()));
         let made = tokens.make(
-            (owner, "key_1".into(), CredentialBasis::default()),
+            owner,
+            "key_1".into(),
+            CredentialBasis::default(),
             1_000,
             &environment,
         );
@@ -134,7 +138,7 @@ mod tests {
             until_ms: Some(5_000),
             ..CredentialBasis::default()
         };
-        let made = tokens.make((owner, "jwt_1".into(), basis), 1_000, &environment);
+        let made = tokens.make(owner, "jwt_1".into(), basis, 1_000, &environment);
         let (token, expires_ms) = made.unwrap();
         assert_eq!(expires_ms, 5_000);
         let digest: [u8; 32] = Sha256::digest(token.as_bytes()).into();

@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        ca::{CaFolder, Protection, Terms, found_with},
+        ca::{CaFolder, Founder, Protection, Terms, found_with},
         cluster::state::assemble,
     };
     use caxton_config::{Flags, expired_certificates, load};
@@ -80,9 +80,9 @@ mod tests {
     const DAY: Duration = Duration::from_secs(24 * 3_600);
 
     fn found_at(data: &Path, now: SystemTime) {
-        let place = (data, "dev.caxton", "node-1");
+        let founder = Founder::new(data, "dev.caxton", "node-1");
         let terms = Terms::default();
-        found_with(place, &[], Protection::Plain, terms, 90 * DAY, now).unwrap();
+        found_with(founder, &[], Protection::Plain, terms, 90 * DAY, now).unwrap();
     }
 
     #[test]
@@ -143,9 +143,9 @@ mod tests {
     fn expired_certificate_in_the_configuration_is_reported_with_its_date() {
         let data = tempfile::TempDir::new().unwrap();
         let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
-        let place = (data.path(), "dev.caxton", "node-1");
+        let founder = Founder::new(data.path(), "dev.caxton", "node-1");
         found_with(
-            place,
+            founder,
             &[],
             Protection::Plain,
             Terms::default(),

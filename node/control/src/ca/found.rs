@@ -56,30 +56,55 @@ pub struct Founded {
     pub authority: CaReport,
 }
 
+/// The first node of a cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Founder<'a> {
+    data: &'a Path,
+    cluster: &'a str,
+    node: &'a str,
+}
+
+impl<'a> Founder<'a> {
+    /// The node with this data folder and name, in the cluster with this trust domain.
+    #[must_use]
+    pub const fn new(data: &'a Path, cluster: &'a str, node: &'a str) -> Self {
+        Self {
+            data,
+            cluster,
+            node,
+        }
+    }
+}
+
 /// Founds a cluster in the data folder of its first node. `hosts` are names of the node's HTTPS API besides loopback.
 ///
 /// # Errors
 /// The folder already belongs to a member, a name is not valid, or something cannot be created or written.
 pub fn found(
-    place: (&Path, &str, &str),
+    founder: Founder<'_>,
     hosts: &[String],
     passphrase: Passphrase,
     terms: Terms,
     now: SystemTime,
 ) -> Result<Founded, CaError> {
     let protection = Protection::of(Some(passphrase));
-    found_with(place, hosts, protection, terms, LIFETIME, now)
+    found_with(founder, hosts, protection, terms, LIFETIME, now)
 }
 
 /// The same with any protection of the keys, and a first certificate that is valid for `lifetime`.
 pub fn found_with(
-    (data, cluster, node): (&Path, &str, &str),
+    founder: Founder<'_>,
     hosts: &[String],
     protection: Protection,
     terms: Terms,
     lifetime: Duration,
     now: SystemTime,
 ) -> Result<Founded, CaError> {
+    let Founder {
+        data,
+        cluster,
+        node,
+    } = founder;
     let hosts = [loopback_hosts(), server_names(hosts)?].concat();
     let name: Name = node
         .parse()

@@ -44,7 +44,7 @@ pub use caxton_files::FileError;
 pub use development::set_aside;
 pub use error::{CaError, Responsible};
 pub use folder::{CaFolder, CaView, Terms, refuse_full};
-pub use found::{FirstLogin, Founded, first_login, found};
+pub use found::{FirstLogin, Founded, Founder, first_login, found};
 pub use found::{authority_folder, found_with};
 pub use inspect::{ChainReport, InspectedItem, look, verify};
 pub use issue::{Issue, IssuedCertificate, Renew, Renewal};

@@ -194,7 +194,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        ca::{Protection, Terms, authority_folder, found_with},
+        ca::{Founder, Protection, Terms, authority_folder, found_with},
         environment::Environment,
     };
 
@@ -204,8 +204,8 @@ mod tests {
     fn replicated_authority_replaces_an_older_copy() {
         let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let now = Environment::new().now();
-        let place = (data.path(), "acme.example", "node-1");
-        found_with(place, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
+        found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
         let folder = authority_folder(data.path());
         let copy = authority_folder(other.path());
         let old = CaView::read(&folder).unwrap().files().unwrap();
@@ -247,8 +247,8 @@ mod tests {
     fn older_copy_does_not_continue_an_authority() {
         let data = tempfile::tempdir().unwrap();
         let now = Environment::new().now();
-        let place = (data.path(), "acme.example", "node-1");
-        found_with(place, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
+        found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
         let folder = authority_folder(data.path());
         // Keys of retired authorities are removed, so the files are read at once.
         let version = || {

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::{
     error::{CaError, Responsible},
     folder::{CaFolder, CaView, Terms},
-    found::found_with,
+    found::{Founder, found_with},
     inspect::{look, verify},
     issue::{Issue, Renew},
     keys::Protection,

@@ -342,7 +342,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        ca::{Passphrase, Protection, Terms, found_with},
+        ca::{Founder, Passphrase, Protection, Terms, found_with},
         cluster::{
             ca::{RevokedCertificates, Rotation},
             testing::{authority, elected, placement},
@@ -364,9 +364,9 @@ mod tests {
         let phrase = |text: &str| Passphrase::read(text.as_bytes(), "a test").unwrap();
         let cost = SealCost::try_new(8 * 1024, 1, 1).unwrap();
         let sealed = Protection::Sealed(phrase("a few words for tests"), cost);
-        let place = (data.path(), "acme.example", "node-1");
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
         let now = Environment::new().now();
-        found_with(place, &[], sealed, Terms::default(), DAY, now).unwrap();
+        found_with(founder, &[], sealed, Terms::default(), DAY, now).unwrap();
         let mut placement = placement(data.path()).await;
         placement.passphrase = Some(Arc::new(phrase("other words for tests")));
         let control = Arc::clone(&placement.control);
@@ -392,8 +392,8 @@ mod tests {
     async fn next_leader_continues_with_everything_that_was_committed() {
         let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let now = Environment::new().now();
-        let place = (data.path(), "acme.example", "node-1");
-        found_with(place, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
+        found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
         let placement = placement(data.path()).await;
         let former = authority(placement.clone()).await;
         let ca = former.ca().unwrap();

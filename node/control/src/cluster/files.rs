@@ -448,15 +448,15 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::ca::{Protection, Terms, found_with};
+    use crate::ca::{Founder, Protection, Terms, found_with};
 
     #[test]
     fn renewed_certificates_do_not_replace_a_later_state() {
         let data = tempfile::tempdir().unwrap();
         let (data, day) = (data.path(), Duration::from_secs(86_400));
         let now = UNIX_EPOCH + 20_000 * day;
-        let place = (data, "acme.example", "node-1");
-        found_with(place, &[], Protection::Plain, Terms::default(), day, now).unwrap();
+        let founder = Founder::new(data, "acme.example", "node-1");
+        found_with(founder, &[], Protection::Plain, Terms::default(), day, now).unwrap();
         let membership = Membership::read(data, now).unwrap().unwrap();
         let state = data.join(PKI).join(STATE);
         fs::write(&state, b"a later one").unwrap();

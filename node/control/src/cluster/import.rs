@@ -301,7 +301,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        ca::{CaFolder, Protection, Terms, found_with},
+        ca::{CaFolder, Founder, Protection, Terms, found_with},
         cluster::{
             files::write_state,
             state::{CONTEXT, State, assemble, group_version},
@@ -314,8 +314,8 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let (data, environment) = (data.path(), Arc::new(Environment::new()));
         let (now, day) = (environment.now(), Duration::from_secs(86_400));
-        let place = (data, "acme.example", NODE);
-        found_with(place, &[], Protection::Plain, Terms::default(), day, now).unwrap();
+        let founder = Founder::new(data, "acme.example", NODE);
+        found_with(founder, &[], Protection::Plain, Terms::default(), day, now).unwrap();
         let store = Store::open(data, Options::default(), environment.clone()).unwrap();
         let leads =
             |control: &ControlState| matches!(*control.role().borrow(), Role::Leader { .. });

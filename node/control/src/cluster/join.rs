@@ -379,7 +379,7 @@ impl Drop for NeighbourToken {
 mod tests {
     use super::*;
     use crate::{
-        ca::{Protection, Terms, found_with},
+        ca::{Founder, Protection, Terms, found_with},
         environment::Environment,
     };
 
@@ -387,8 +387,8 @@ mod tests {
     fn removed_member_is_not_accepted_with_an_unrevoked_certificate() {
         let data = tempfile::tempdir().unwrap();
         let (now, day) = (Environment::new().now(), Duration::from_secs(86_400));
-        let place = (data.path(), "acme.example", "node-1");
-        found_with(place, &[], Protection::Plain, Terms::default(), day, now).unwrap();
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
+        found_with(founder, &[], Protection::Plain, Terms::default(), day, now).unwrap();
         let there = Membership::read(data.path(), now).unwrap().unwrap();
         let mut newest = there.state.clone();
         assert!(is_accepted(&there, &newest, now));
@@ -400,8 +400,8 @@ mod tests {
     fn removed_control_node_can_join_again() {
         let data = tempfile::tempdir().unwrap();
         let (now, day) = (Environment::new().now(), Duration::from_secs(86_400));
-        let place = (data.path(), "acme.example", "node-1");
-        found_with(place, &[], Protection::Plain, Terms::default(), day, now).unwrap();
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
+        found_with(founder, &[], Protection::Plain, Terms::default(), day, now).unwrap();
         let mut there = Membership::read(data.path(), now).unwrap().unwrap();
         assert!(there.is_alone());
         there.state.state.members = vec!["node-2".to_owned()];

@@ -123,7 +123,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::ca::{Protection, Terms, found_with};
+    use crate::ca::{Founder, Protection, Terms, found_with};
 
     const DAY: Duration = Duration::from_secs(86_400);
 
@@ -131,9 +131,9 @@ mod tests {
     async fn expired_lists_are_renewed_without_a_leader() {
         let data = tempfile::tempdir().unwrap();
         let now = Environment::new().now();
-        let place = (data.path(), "acme.example", "node-1");
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
         let (terms, founded) = (Terms::default(), now - 30 * DAY);
-        found_with(place, &[], Protection::Plain, terms, 60 * DAY, founded).unwrap();
+        found_with(founder, &[], Protection::Plain, terms, 60 * DAY, founded).unwrap();
         let held = files::read_state(data.path(), now).unwrap().unwrap();
         assert!(!has_valid_lists(&held, now));
         let next = renewed(&held, data.path(), None, now).await.unwrap();
@@ -151,7 +151,7 @@ mod tests {
         let data = data.path();
         let (now, place) = (environment.now(), (data, "acme.example", "node-1"));
         let terms = Terms::default();
-        found_with(place, &[], Protection::Plain, terms, DAY, now - 30 * DAY).unwrap();
+        found_with(founder, &[], Protection::Plain, terms, DAY, now - 30 * DAY).unwrap();
         let held = files::read_state(data, now).unwrap().unwrap();
         // A member without a copy of the authority.
         std::fs::remove_dir_all(authority_folder(data)).unwrap();

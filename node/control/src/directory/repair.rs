@@ -207,7 +207,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        ca::{Protection, Terms, found_with},
+        ca::{Founder, Protection, Terms, found_with},
         cluster::{
             ca::CaPlacement,
             testing::{NODE, placement},
@@ -221,8 +221,8 @@ mod tests {
     /// The directory of `node-2`, on the replicated state of a node in this data folder.
     async fn directory(data: &Path) -> (Arc<Directory>, CaPlacement) {
         let now = Environment::new().now();
-        let place = (data, "acme.example", NODE);
-        found_with(place, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+        let founder = Founder::new(data, "acme.example", NODE);
+        found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
         let placement = placement(data).await;
         let issuer = IssuerKey::from_secret(&[7; 64]).unwrap();
         let directory = Directory::new(DirectoryParts {

@@ -130,7 +130,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        ca::{Protection, Terms, found_with},
+        ca::{Founder, Protection, Terms, found_with},
         environment::Environment,
         identity::{trust_path, write_roots},
     };
@@ -140,8 +140,8 @@ mod tests {
         let (data, own) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (now, day) = (Environment::new().now(), Duration::from_secs(86_400));
         for (folder, domain) in [(&data, "acme.example"), (&own, "own.example")] {
-            let place = (folder.path(), domain, "node-1");
-            found_with(place, &[], Protection::Plain, Terms::default(), day, now).unwrap();
+            let founder = Founder::new(folder.path(), domain, "node-1");
+            found_with(founder, &[], Protection::Plain, Terms::default(), day, now).unwrap();
         }
         let membership = |folder: &Path| Membership::read(folder, now).unwrap().unwrap();
         let roots = |folder: &Path| {

@@ -154,8 +154,8 @@ pub(crate) async fn add_deployer_key(
         .trim()
         .parse()
         .map_err(|error| Failure::invalid(format!("public_key: {error}")))?;
-    let key = (public.id().to_string(), Some(public.to_string()));
-    deployer_key(&plane, &caller, &text, key).await
+    let key = public.id().to_string();
+    deployer_key(&plane, &caller, &text, key, Some(public.to_string())).await
 }
 
 /// Removes a key with which the operator signs deployments.
@@ -171,34 +171,35 @@ pub(crate) async fn remove_deployer_key(
     PathParams(text, key): PathParams,
     _none: NoQuery,
 ) -> Answer<Json<Operator>> {
-    deployer_key(&plane, &caller, &text, (key, None)).await
+    deployer_key(&plane, &caller, &text, key, None).await
 }
 
 async fn deployer_key(
     plane: &HandlerContext,
     caller: &Caller,
     text: &str,
-    key: (String, Option<String>),
+    key: String,
+    public: Option<String>,
 ) -> Answer<Json<Operator>> {
     let wanted: Name = name("operator", text)?;
     let id = ResourceId::Operator(wanted.clone());
     let node = plane
         .permit(caller, PolicyAction::OperatorAdmin, id)
         .await?;
-    if key.1.is_none() {
+    if public.is_none() {
         find_operator(&node, &wanted)?;
     }
     let made = change_record(&node, None)?;
-    let words = format!("deployer key {}", shown(&key.0));
+    let words = format!("deployer key {}", shown(&key));
     let done = ActionEvent {
-        kind: match &key.1 {
+        kind: match &public {
             Some(_) => EventType::KeyCreated,
             None => EventType::KeyRevoked,
         },
         words: &words,
         force: false,
     };
-    let change = |access: &mut Access| access.set_deployer(&wanted, key, made);
+    let change = |access: &mut Access| access.set_deployer(&wanted, key, public, made);
     node.change(caller, done, change).await?;
     find_operator(&node, &wanted).map(Json)
 }

@@ -103,9 +103,7 @@ impl Revoked {
             Self::Key(name) => access.revoke_key(name, record),
             Self::Operator(name) => access.revoke_operator(name, Some(record)),
             Self::Agent(address) => access.revoke_agent(address, record),
-            Self::Deployment(address, number) => {
-                access.revoke_deployment((address, *number), record)
-            }
+            Self::Deployment(address, number) => access.revoke_deployment(address, *number, record),
         }
     }
 }

@@ -168,7 +168,7 @@ async fn block(
         EventType::TenantUnblocked
     };
     node.change(caller, kind, |access| {
-        access.block_tenant(&tenant, (record, on))
+        access.block_tenant(&tenant, record, on)
     })
     .await?;
     find_tenant(&node, &tenant).map(Json)

@@ -134,8 +134,7 @@ impl Forwarding {
             Merge::Only => return self.first_found(&asked, missing, request, next).await,
             Merge::LogStream | Merge::MessageStream => {
                 let is_of_messages = merge == Merge::MessageStream;
-                let members = (asked, missing);
-                let response = self.streams(members, is_of_messages, request, next);
+                let response = self.streams(asked, missing, is_of_messages, request, next);
                 return Ok(response.await);
             }
             Merge::List(_) | Merge::Audit | Merge::Trace | Merge::Status => {}
@@ -195,7 +194,7 @@ impl Forwarding {
             return Ok(unknown(response, missing));
         }
         missing.sort_unstable();
-        merged(merge, &found, (paging, positions), missing)
+        merged(merge, &found, paging, positions, missing)
     }
 
     /// The members that can be asked, and the names of those that are down.
@@ -253,7 +252,8 @@ impl Forwarding {
     /// The events of all nodes.
     async fn streams(
         &self,
-        (asked, mut missing): (Vec<PeerName>, Vec<String>),
+        asked: Vec<PeerName>,
+        mut missing: Vec<String>,
         is_of_messages: bool,
         request: Request,
         next: Next,
@@ -356,7 +356,8 @@ fn at_position(merge: Merge, path: &str, position: Option<u64>) -> String {
 fn merged(
     merge: Merge,
     found: &[Found],
-    (paging, positions): (Paging, AuditCursor),
+    paging: Paging,
+    positions: AuditCursor,
     missing_nodes: Vec<String>,
 ) -> Answer<Response> {
     let limit = page::limit(paging.limit)?;

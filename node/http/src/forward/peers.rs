@@ -283,7 +283,7 @@ impl Peers {
                         is_last,
                     },
                     part,
-                ) => return Ok(response(exchange, (status, headers), part, is_last)),
+                ) => return Ok(response(exchange, status, headers, part, is_last)),
                 (Reply::Part { .. } | Reply::Cancelled, _) => {
                     return Err(SendError::Lost(Arc::clone(member)));
                 }
@@ -358,7 +358,8 @@ impl Exchange {
 /// The response of another node. The rest of its body is requested as the client reads it.
 fn response(
     exchange: Exchange,
-    (status, headers): (u16, Headers),
+    status: u16,
+    headers: Headers,
     part: Bytes,
     is_last: bool,
 ) -> Response {

@@ -205,18 +205,12 @@ fn all_unauthenticated_requests_share_a_second_limit() {
 
 #[test]
 fn a_full_limit_table_refuses_only_unauthenticated_requests() {
-    let unknown = Limit::new(
-        "unknown",
-        "too many",
-        ("unknown_per_minute", Some(5)),
-        60,
-        2,
-    )
-    .unwrap();
+    let unknown = Limit::new("unknown", "too many", "unknown_per_minute", Some(5), 60, 2).unwrap();
     let known = Limit::new(
         "operator",
         "too many",
-        ("operator_per_minute", Some(5)),
+        "operator_per_minute",
+        Some(5),
         60,
         2,
     )

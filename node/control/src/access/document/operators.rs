@@ -157,7 +157,8 @@ impl Access {
     pub fn set_deployer(
         &mut self,
         name: &Name,
-        (id, public): (String, Option<String>),
+        id: String,
+        public: Option<String>,
         made: ChangeRecord,
     ) -> Result<(), ChangeError> {
         let taken = self.operators.iter();

@@ -40,7 +40,8 @@ impl Access {
     /// Revokes one version of an agent.
     pub fn revoke_deployment(
         &mut self,
-        (agent, number): (&Address, u64),
+        agent: &Address,
+        number: u64,
         record: ChangeRecord,
     ) -> Result<(), ChangeError> {
         let key = format!("{agent}@{number}");

@@ -64,7 +64,8 @@ impl Access {
     pub fn block_tenant(
         &mut self,
         name: &TenantId,
-        (record, is_blocked): (ChangeRecord, bool),
+        record: ChangeRecord,
+        is_blocked: bool,
     ) -> Result<(), ChangeError> {
         if !self.tenants.contains_key(name) {
             // Blocking a tenant does not make the caller its owner.

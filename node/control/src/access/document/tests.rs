@@ -54,7 +54,7 @@ fn full() -> Access {
     access.revoke_token(token, record()).unwrap();
     let (agent, _) = deployment("acme/one@3").unwrap();
     access.revoke_agent(&agent, record()).unwrap();
-    access.revoke_deployment((&agent, 3), record()).unwrap();
+    access.revoke_deployment(&agent, 3, record()).unwrap();
     access.frozen = Some(record());
     access
 }
@@ -111,9 +111,9 @@ fn operator_can_be_reinstated_and_keeps_the_first_revocation() {
 #[test]
 fn tenant_can_be_blocked_and_unblocked() {
     let (mut access, tenant) = (full(), "acme".parse().unwrap());
-    access.block_tenant(&tenant, (record(), true)).unwrap();
+    access.block_tenant(&tenant, record(), true).unwrap();
     assert!(access.standing(issuers()).blocked_tenants.contains(&tenant));
-    access.block_tenant(&tenant, (record(), false)).unwrap();
+    access.block_tenant(&tenant, record(), false).unwrap();
     assert!(access.standing(issuers()).blocked_tenants.is_empty());
     let strange = [("wishes".to_owned(), 1)].into();
     let refused = access.set_tenant(&tenant, strange, record()).unwrap_err();

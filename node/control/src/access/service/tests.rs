@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use super::*;
 use crate::{
     access::issuer::TokenIssuer,
-    ca::{Protection, Terms, found_with},
+    ca::{Founder, Protection, Terms, found_with},
     cluster::{
         ca::{ACCESS, Ca, CaPlacement},
         testing::{ID, NODE, authority, elected, placement},
@@ -21,8 +21,8 @@ const LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// A node that founds a cluster, and leads.
 async fn founded(data: &Path) -> CaPlacement {
     let (now, terms) = (Environment::new().now(), Terms::default());
-    let place = (data, "acme.example", NODE);
-    found_with(place, &[], Protection::Plain, terms, LIFETIME, now).unwrap();
+    let founder = Founder::new(data, "acme.example", NODE);
+    found_with(founder, &[], Protection::Plain, terms, LIFETIME, now).unwrap();
     placement(data).await
 }
 

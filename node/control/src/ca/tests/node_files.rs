@@ -7,7 +7,7 @@ use caxton_pki::{SpiffeId, pem};
 use tempfile::TempDir;
 
 use super::{
-    super::{CaFolder, Issue, Renew, authority_folder, found_with},
+    super::{CaFolder, Founder, Issue, Renew, authority_folder, found_with},
     DAY, WORDS, cheap, made, now, open, phrase,
 };
 use crate::{
@@ -107,8 +107,8 @@ fn member_adopts_only_a_newer_certificate_issued_to_itself() {
     let root = TempDir::new().unwrap();
     let data = root.path().join("data");
     fs::create_dir(&data).unwrap();
-    let place = (data.as_path(), "test.example", "node-1");
-    found_with(place, &[], cheap(), Terms::default(), 90 * DAY, now()).unwrap();
+    let founder = Founder::new(data.as_path(), "test.example", "node-1");
+    found_with(founder, &[], cheap(), Terms::default(), 90 * DAY, now()).unwrap();
     let mut ca = CaFolder::open(&authority_folder(&data), Some(phrase(WORDS))).unwrap();
     let later = now() + DAY / 2;
     let leaf = || {

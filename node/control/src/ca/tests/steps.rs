@@ -189,7 +189,7 @@ fn founding_a_cluster_creates_its_ca_and_first_member() {
     let data = root.path().join("data");
     let found = |node: &str, cluster: &str| {
         found_with(
-            (&data, cluster, node),
+            Founder::new(&data, cluster, node),
             &[],
             cheap(),
             Terms::default(),

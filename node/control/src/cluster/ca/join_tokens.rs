@@ -124,7 +124,7 @@ fn read_token(file: &Path) -> Option<JoinToken> {
 mod tests {
     use super::*;
     use crate::{
-        ca::{Protection, Terms, found_with},
+        ca::{Founder, Protection, Terms, found_with},
         cluster::ca::restore::tests::open,
         environment::Environment,
     };
@@ -133,8 +133,8 @@ mod tests {
     async fn starts_of_a_development_node_share_one_join_token() {
         let data = tempfile::tempdir().unwrap();
         let (now, day) = (Environment::new().now(), Duration::from_secs(86_400));
-        let place = (data.path(), "acme.example", "node-1");
-        found_with(place, &[], Protection::Plain, Terms::default(), day, now).unwrap();
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
+        found_with(founder, &[], Protection::Plain, Terms::default(), day, now).unwrap();
         let ca = open(data.path(), Vec::new()).await;
         // As earlier releases left them.
         for _ in 0..3 {

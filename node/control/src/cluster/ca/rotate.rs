@@ -220,7 +220,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        ca::{Protection, Terms, authority_folder, found_with},
+        ca::{Founder, Protection, Terms, authority_folder, found_with},
         cluster::ca::restore::tests::open,
         environment::Environment,
     };
@@ -230,9 +230,9 @@ mod tests {
     #[tokio::test]
     async fn revocation_lists_are_published_although_rotation_fails() {
         let (data, now) = (tempfile::tempdir().unwrap(), Environment::new().now());
-        let place = (data.path(), "acme.example", "node-1");
+        let founder = Founder::new(data.path(), "acme.example", "node-1");
         let (terms, founded) = (Terms::default(), now - 400 * DAY);
-        found_with(place, &[], Protection::Plain, terms, DAY, founded).unwrap();
+        found_with(founder, &[], Protection::Plain, terms, DAY, founded).unwrap();
         let ca = open(data.path(), Vec::new()).await;
         let before = ca.published();
         // Half of the validity of these lists has passed.

@@ -9,7 +9,7 @@ use super::*;
 use crate::{
     access::document::Access,
     audit::{Audit, Owner},
-    ca::{CaFolder, Protection, Terms, Which, authority_folder, found_with},
+    ca::{CaFolder, Founder, Protection, Terms, Which, authority_folder, found_with},
     cluster::{
         api_calls::ApiCallsSlot,
         cosign::witness::MemberWitness,
@@ -93,8 +93,8 @@ fn next(ca: &CaFolder, held: &SignedState, bytes: usize, now: SystemTime) -> Sig
 async fn cluster_state_of_any_size_reaches_a_member() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let now = Environment::new().now();
-    let place = (data.path(), "acme.example", "node-1");
-    found_with(place, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+    let founder = Founder::new(data.path(), "acme.example", "node-1");
+    found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
     let founder = Membership::read(data.path(), now).unwrap().unwrap();
     let mut ca = CaFolder::open(&authority_folder(data.path()), None).unwrap();
     let keys = Keys::make().unwrap();

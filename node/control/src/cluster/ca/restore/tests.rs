@@ -5,7 +5,7 @@ use caxton_pki::{CertificateRequest, P384Key};
 use super::*;
 use crate::{
     access::document::ChangeRecord,
-    ca::{Protection, Terms, found_with},
+    ca::{Founder, Protection, Terms, found_with},
     cluster::{
         ca::{RevokedCertificates, Rotation},
         testing::placement,
@@ -41,8 +41,8 @@ fn copy(from: &Path, to: &Path) {
 /// A cluster whose CA has revoked a token and a certificate since the backup. Returns its state and the serial number.
 async fn later_state(data: &Path, backup: &Path) -> (Vec<u8>, String) {
     let now = Environment::new().now();
-    let place = (data, "acme.example", "node-1");
-    found_with(place, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+    let founder = Founder::new(data, "acme.example", "node-1");
+    found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
     copy(data, backup);
     let ca = open(data, Vec::new()).await;
     let mut access = Access::default();
@@ -131,8 +131,8 @@ async fn restored_store_merges_the_state_file_beside_it() {
 async fn restored_ca_retires_the_root_that_members_have_retired() {
     let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let now = Environment::new().now();
-    let place = (data.path(), "acme.example", "node-1");
-    found_with(place, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+    let founder = Founder::new(data.path(), "acme.example", "node-1");
+    found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
     let ca = open(data.path(), Vec::new()).await;
     ca.rotate(Rotation::Root).await.unwrap();
     copy(data.path(), backup.path());
