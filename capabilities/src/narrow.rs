@@ -69,7 +69,7 @@ pub(crate) fn check<'a>(blocks: impl IntoIterator<Item = &'a Block>) -> Result<(
     if !(1..=LIFETIME_SECONDS_MAX).contains(&end.seconds().saturating_sub(begin.seconds())) {
         return Err(ChainError::Lifetime);
     }
-    let mut stands = Standing {
+    let mut stands = NarrowedTerms {
         rights: &first.rights,
         caveats: first.caveats.clone(),
     };
@@ -88,12 +88,12 @@ pub(crate) fn check<'a>(blocks: impl IntoIterator<Item = &'a Block>) -> Result<(
     Ok(())
 }
 
-struct Standing<'a> {
+struct NarrowedTerms<'a> {
     rights: &'a Rights,
     caveats: Caveats,
 }
 
-impl Standing<'_> {
+impl NarrowedTerms<'_> {
     fn narrow(&mut self, rights: &Rights, caveats: &Caveats) -> Result<(), Widening> {
         if rights.beyond(self.rights.as_slice()).is_some() {
             return Err(Widening::Right);

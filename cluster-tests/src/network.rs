@@ -24,7 +24,7 @@ const IPTABLES: &str = "iptables";
 
 /// A fault at a machine. New faults of a machine replace the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum NetworkFault {
     /// Percentage of arriving packets that are lost, at random.
     Loss(u8),
     /// Percentage of sent packets that are duplicated.
@@ -142,23 +142,23 @@ impl Network {
     ///
     /// # Errors
     /// The system rejects the rules.
-    pub fn faults(&mut self, machine: usize, faults: &[Fault]) -> Result<()> {
+    pub fn faults(&mut self, machine: usize, faults: &[NetworkFault]) -> Result<()> {
         let (mut ingress, mut egress, mut latency) = (String::new(), String::new(), None);
         for fault in faults {
             match fault {
-                Fault::Loss(percent) => writeln!(
+                NetworkFault::Loss(percent) => writeln!(
                     ingress,
                     "meta l4proto udp numgen random mod 100 < {percent} drop"
                 )?,
-                Fault::Duplicate(percent) => writeln!(
+                NetworkFault::Duplicate(percent) => writeln!(
                     egress,
                     "meta l4proto udp numgen random mod 100 < {percent} dup to \"eth0\""
                 )?,
-                Fault::DropFrom(other) => {
+                NetworkFault::DropFrom(other) => {
                     writeln!(ingress, "ip saddr {} drop", self.address(*other))?;
                 }
-                Fault::DropAll => writeln!(ingress, "iifname \"eth0\" drop")?,
-                Fault::Delay(how) => latency = Some(*how),
+                NetworkFault::DropAll => writeln!(ingress, "iifname \"eth0\" drop")?,
+                NetworkFault::Delay(how) => latency = Some(*how),
             }
         }
         let mut rules = format!(

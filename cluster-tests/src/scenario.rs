@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::{
     Home, NodeProcess,
     latency::Latency,
-    network::{Fault, Network, Seed},
+    network::{Network, NetworkFault, Seed},
 };
 
 /// Each poll starts a process, so this many take half a minute at least.
@@ -43,7 +43,7 @@ pub const SLOW: Latency = Latency {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Replaces the faults of a machine.
-    Faults(usize, Vec<Fault>),
+    Faults(usize, Vec<NetworkFault>),
     /// Takes the link of a machine down and up this many times.
     FlapLink(usize, usize),
     /// Kills the node, as a power failure would.
@@ -98,17 +98,20 @@ impl Scenario {
             let other = (victim + 1 + seed.below(machines - 1)) % machines;
             steps.extend(match seed.below(if Network::can_delay() { 7 } else { 6 }) {
                 6 => vec![
-                    Step::Faults(victim, vec![Fault::Delay(SLOW)]),
+                    Step::Faults(victim, vec![NetworkFault::Delay(SLOW)]),
                     Step::ExpectNoneDown(observer, 20),
                     Step::Faults(victim, Vec::new()),
                 ],
                 0 => vec![
-                    Step::Faults(victim, vec![Fault::Loss(20), Fault::Duplicate(20)]),
+                    Step::Faults(
+                        victim,
+                        vec![NetworkFault::Loss(20), NetworkFault::Duplicate(20)],
+                    ),
                     Step::ExpectNoneDown(observer, 20),
                     Step::Faults(victim, Vec::new()),
                 ],
                 1 => vec![
-                    Step::Faults(victim, vec![Fault::DropFrom(other)]),
+                    Step::Faults(victim, vec![NetworkFault::DropFrom(other)]),
                     Step::ExpectNoneDown(other, 20),
                     Step::Faults(victim, Vec::new()),
                 ],
@@ -120,7 +123,7 @@ impl Scenario {
                     Step::Resume(victim),
                 ],
                 _ => vec![
-                    Step::Faults(victim, vec![Fault::DropAll]),
+                    Step::Faults(victim, vec![NetworkFault::DropAll]),
                     Step::ExpectState(victim, "isolated"),
                     Step::Faults(victim, Vec::new()),
                 ],
@@ -150,7 +153,9 @@ impl Scenario {
             return Ok(false);
         }
         let is_late = |step: &Step| match step {
-            Step::Faults(_, faults) => faults.iter().any(|fault| matches!(fault, Fault::Delay(_))),
+            Step::Faults(_, faults) => faults
+                .iter()
+                .any(|fault| matches!(fault, NetworkFault::Delay(_))),
             _ => false,
         };
         if self.steps.iter().any(is_late) && !Network::can_delay() {

@@ -9,7 +9,7 @@ use std::{net::UdpSocket, thread, time::Duration};
 use anyhow::{Result, ensure};
 use caxton_cluster_tests::{
     latency::{self, Latency},
-    network::{Fault, Network, Seed},
+    network::{Network, NetworkFault, Seed},
     scenario::{
         SLOW, Scenario,
         Step::{
@@ -53,7 +53,7 @@ fn injected_latency_delays_and_reorders_packets() -> Result<()> {
         ms: 40,
         jitter_ms: 40,
     };
-    network.faults(1, &[Fault::Delay(latency)])?;
+    network.faults(1, &[NetworkFault::Delay(latency)])?;
     let socket_at = |machine: usize| -> Result<UdpSocket> {
         let name = network.name(machine)?.to_owned();
         let address = (network.address(machine), 9_999);
@@ -84,7 +84,7 @@ fn injected_latency_delays_and_reorders_packets() -> Result<()> {
 
 #[test]
 fn lossy_slow_and_one_way_links_mark_no_member_down() -> Result<()> {
-    let bad = vec![Fault::Loss(20), Fault::Duplicate(10)];
+    let bad = vec![NetworkFault::Loss(20), NetworkFault::Duplicate(10)];
     let steps = vec![
         Faults(1, bad.clone()),
         Faults(2, bad),
@@ -93,14 +93,14 @@ fn lossy_slow_and_one_way_links_mark_no_member_down() -> Result<()> {
         Faults(1, Vec::new()),
         Faults(2, Vec::new()),
         // Delayed and reordered packets.
-        Faults(1, vec![Fault::Delay(SLOW), Fault::Loss(10)]),
-        Faults(2, vec![Fault::Delay(SLOW)]),
+        Faults(1, vec![NetworkFault::Delay(SLOW), NetworkFault::Loss(10)]),
+        Faults(2, vec![NetworkFault::Delay(SLOW)]),
         ExpectNoneDown(0, 40),
         ExpectNoneDown(2, 40),
         Faults(1, Vec::new()),
         Faults(2, Vec::new()),
         // Only one direction is cut: the member is reached through the third.
-        Faults(1, vec![Fault::DropFrom(0)]),
+        Faults(1, vec![NetworkFault::DropFrom(0)]),
         ExpectNoneDown(0, 40),
         ExpectNoneDown(2, 20),
         Faults(1, Vec::new()),
@@ -124,7 +124,7 @@ fn killed_isolated_and_paused_members_are_detected_and_rejoin() -> Result<()> {
         Start(2),
         ExpectMembers(0, ALIVE.into()),
         ExpectMembers(2, ALIVE.into()),
-        Faults(2, vec![Fault::DropAll]),
+        Faults(2, vec![NetworkFault::DropAll]),
         ExpectMembers(0, third_down.clone()),
         ExpectState(2, "isolated"),
         ExpectState(0, "degraded"),
@@ -163,7 +163,7 @@ fn absent_member_rejoins_after_an_emergency_rotation_unless_revoked() -> Result<
         ExpectMembers(0, ALIVE.into()),
         ExpectMembers(2, ALIVE.into()),
         // Under packet loss as well.
-        Faults(1, vec![Fault::Loss(20)]),
+        Faults(1, vec![NetworkFault::Loss(20)]),
         Run(0, rotate),
         Faults(1, Vec::new()),
         ExpectMembers(0, ALIVE.into()),

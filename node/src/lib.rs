@@ -80,7 +80,7 @@ use tokio::time::timeout;
 use crate::{
     node::{Node, notify_systemd},
     reload::Reloader,
-    signals::{Order, Signals},
+    signals::{SignalAction, Signals},
 };
 use caxton_config::Loaded;
 use caxton_store::OpenStoreError;
@@ -213,10 +213,10 @@ async fn wait(node: &Node, signals: &mut Signals, reloader: &mut Reloader) -> Op
     loop {
         tokio::select! {
             order = signals.next() => match order {
-                Order::Stop => return None,
-                Order::Reload => reloader.reload(&node.app),
-                Order::Report => caxton_http::report::log_all(&node.app),
-                Order::Ignore => {}
+                SignalAction::Stop => return None,
+                SignalAction::Reload => reloader.reload(&node.app),
+                SignalAction::Report => caxton_http::report::log_all(&node.app),
+                SignalAction::Ignore => {}
             },
             ended = root.ended() => return Some(ended.gave_up.unwrap_or_else(|| "the actors stopped".to_owned())),
             () = tokio::time::sleep(watchdog) => notify_systemd(&[sd_notify::NotifyState::Watchdog]),

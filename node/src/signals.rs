@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The reaction to a signal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Order {
+pub(crate) enum SignalAction {
     /// Drain and stop; the second time stop at once.
     Stop,
     /// Reload settings and certificates.
@@ -27,29 +27,29 @@ pub(crate) enum Order {
 }
 
 /// The signals whose default action would end the process. PIPE is ignored by Rust's runtime.
-const TABLE: [(&str, Number, Order); 14] = [
-    ("SIGTERM", Number::TERM, Order::Stop),
-    ("SIGINT", Number::INT, Order::Stop),
+const TABLE: [(&str, Number, SignalAction); 14] = [
+    ("SIGTERM", Number::TERM, SignalAction::Stop),
+    ("SIGINT", Number::INT, SignalAction::Stop),
     // Its default action writes a core dump with keys.
-    ("SIGQUIT", Number::QUIT, Order::Stop),
-    ("SIGPWR", Number::POWER, Order::Stop),
-    ("SIGXCPU", Number::XCPU, Order::Stop),
-    ("SIGHUP", Number::HUP, Order::Reload),
-    ("SIGUSR1", Number::USR1, Order::Report),
-    ("SIGUSR2", Number::USR2, Order::Ignore),
-    ("SIGALRM", Number::ALARM, Order::Ignore),
-    ("SIGVTALRM", Number::VTALARM, Order::Ignore),
-    ("SIGPROF", Number::PROF, Order::Ignore),
-    ("SIGIO", Number::IO, Order::Ignore),
-    ("SIGSTKFLT", Number::STKFLT, Order::Ignore),
+    ("SIGQUIT", Number::QUIT, SignalAction::Stop),
+    ("SIGPWR", Number::POWER, SignalAction::Stop),
+    ("SIGXCPU", Number::XCPU, SignalAction::Stop),
+    ("SIGHUP", Number::HUP, SignalAction::Reload),
+    ("SIGUSR1", Number::USR1, SignalAction::Report),
+    ("SIGUSR2", Number::USR2, SignalAction::Ignore),
+    ("SIGALRM", Number::ALARM, SignalAction::Ignore),
+    ("SIGVTALRM", Number::VTALARM, SignalAction::Ignore),
+    ("SIGPROF", Number::PROF, SignalAction::Ignore),
+    ("SIGIO", Number::IO, SignalAction::Ignore),
+    ("SIGSTKFLT", Number::STKFLT, SignalAction::Ignore),
     // The write that would exceed the limit fails instead, as on a full disk.
-    ("SIGXFSZ", Number::XFSZ, Order::Ignore),
+    ("SIGXFSZ", Number::XFSZ, SignalAction::Ignore),
 ];
 
 /// The signals of this process, from now on.
 #[derive(Debug)]
 pub(crate) struct Signals {
-    streams: Vec<(&'static str, Order, Signal)>,
+    streams: Vec<(&'static str, SignalAction, Signal)>,
     /// Whether the node was started in a terminal and stops with it.
     ends_with_terminal: bool,
 }
@@ -76,11 +76,11 @@ impl Signals {
     ///
     /// # Cancel safety
     /// No signal is lost.
-    pub(crate) async fn next(&mut self) -> Order {
+    pub(crate) async fn next(&mut self) -> SignalAction {
         let (name, order) = poll_fn(|context| self.poll(context)).await;
         // The kernel sends SIGHUP after it closed a terminal.
-        let is_closed = order == Order::Reload && self.ends_with_terminal && !has_terminal();
-        let order = if is_closed { Order::Stop } else { order };
+        let is_closed = order == SignalAction::Reload && self.ends_with_terminal && !has_terminal();
+        let order = if is_closed { SignalAction::Stop } else { order };
         tracing::info!(signal = name, ?order, "signal received");
         order
     }
@@ -90,10 +90,10 @@ impl Signals {
     /// # Cancel safety
     /// No signal is lost.
     pub(crate) async fn stop(&mut self) {
-        while self.next().await != Order::Stop {}
+        while self.next().await != SignalAction::Stop {}
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<(&'static str, Order)> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<(&'static str, SignalAction)> {
         for (name, order, stream) in &mut self.streams {
             if let Poll::Ready(Some(())) = stream.poll_recv(context) {
                 return Poll::Ready((name, *order));

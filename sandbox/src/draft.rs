@@ -79,13 +79,13 @@ pub(crate) enum QueueError {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Draft {
+pub(crate) struct ReactionDraft {
     reaction: Reaction,
     sent_bytes: usize,
     write_bytes: usize,
 }
 
-impl Draft {
+impl ReactionDraft {
     /// The reaction, after the program returned `ok`.
     pub(crate) fn finish(self) -> Reaction {
         self.reaction

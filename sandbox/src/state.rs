@@ -10,7 +10,7 @@ use wasmtime::{ResourceLimiter, Result, Trap, WasmBacktrace};
 use crate::backtrace;
 use crate::bindings::Level;
 use crate::clock::{self, PollClock};
-use crate::draft::{Draft, Over};
+use crate::draft::{Over, ReactionDraft};
 use crate::fault::{Fault, first_line};
 use crate::host::Host;
 use crate::limits::Limits;
@@ -35,7 +35,7 @@ pub(crate) struct State {
     pub(crate) environment: Arc<BTreeMap<String, String>>,
     /// `None` until the program calls a function of WASI.
     pub(crate) wasi: Option<Box<wasi::Context>>,
-    pub(crate) draft: Draft,
+    pub(crate) draft: ReactionDraft,
     pub(crate) memory: MemoryUse,
     logs: LogBudget,
     pub(crate) clock: Arc<PollClock>,
@@ -56,7 +56,7 @@ impl State {
         Self {
             logs: LogBudget::new(limits.log_lines_per_s, now),
             deadline: now + limits.wall,
-            draft: Draft::default(),
+            draft: ReactionDraft::default(),
             memory: MemoryUse::default(),
             clock: Arc::new(PollClock::new()),
             calls: 0,
@@ -81,7 +81,7 @@ impl State {
     /// Ends a reaction. Drops the rest of the draft: it belongs to no later reaction,
     /// and ten thousand idle agents must not hold two megabytes each.
     pub(crate) fn end(&mut self) {
-        self.draft = Draft::default();
+        self.draft = ReactionDraft::default();
         if self.wasi.is_some() {
             self.end_lines();
             self.wasi().end();

@@ -13,12 +13,12 @@ use super::order::Refusal;
 use crate::envelope::{Envelope, Performative, Step};
 
 /// The answer, or the reason why another node refused the request.
-type Outcome = Result<Arc<Envelope>, Box<Refusal>>;
+type WaitResult = Result<Arc<Envelope>, Box<Refusal>>;
 
 struct Waiter {
     operator: Name,
     asked: Arc<Envelope>,
-    answer: oneshot::Sender<Outcome>,
+    answer: oneshot::Sender<WaitResult>,
 }
 
 type Table = HashMap<ConversationId, Vec<Waiter>>;
@@ -164,7 +164,7 @@ fn locked(part: &Part) -> MutexGuard<'_, Table> {
 pub(crate) struct Ticket<'a> {
     waiting: &'a Waiting,
     asked: Arc<Envelope>,
-    answer: oneshot::Receiver<Outcome>,
+    answer: oneshot::Receiver<WaitResult>,
     /// Whether the answer was received: then the request is no longer in the table.
     is_answered: bool,
     /// Why another node refused the request.

@@ -2,7 +2,7 @@
 
 use super::{
     change::{Applied, Change, Entry},
-    messages::{CommitAnswer, ConsensusRequest, FollowRequest, News, Standing, read},
+    messages::{CommitAnswer, ConsensusRequest, FollowRequest, GroupView, News, read},
     news::{Copying, after},
     parts::Inbox,
     rows::Rows,
@@ -37,7 +37,7 @@ pub(crate) fn replicated(bytes: &[u8]) -> bool {
         }
         true
     });
-    let answers = read::<CommitAnswer>(bytes).is_ok() || read::<Standing>(bytes).is_ok();
+    let answers = read::<CommitAnswer>(bytes).is_ok() || read::<GroupView>(bytes).is_ok();
     let is_entry = Entry::decode(bytes).is_ok();
     let is_request = read::<ConsensusRequest>(bytes).is_ok();
     part.is_ok() || change || rows || news || request || answers || is_entry || is_request

@@ -20,7 +20,7 @@ use caxton_jwt::TOKEN_BYTES_MAX;
 use super::{
     credentials::Presented,
     extract::{Caller, Peer, RequestTrace, UnauthenticatedRequest},
-    forward::{ForwardedBy, Forwarding, Place, pass},
+    forward::{ForwardedBy, Forwarding, Responder, pass},
     forwarded::client,
     limits::{Budget, Kind, LimitStatus, set_headers},
     permit::HandlerContext,
@@ -145,7 +145,7 @@ async fn known_caller(
     }
     request.extensions_mut().insert(caller);
     let answer = match Forwarding::place(&request) {
-        Place::Here => next.run(request).await,
+        Responder::Here => next.run(request).await,
         // Boxed, so that requests that are answered here do not pay for its size.
         place => Box::pin(pass(plane.forwarding.as_ref(), place, request, next)).await,
     };

@@ -23,7 +23,7 @@ use rustls::{ClientConnection, ConnectionCommon, ServerConnection};
 
 mod papers;
 
-use papers::{DOMAIN, Outcome};
+use papers::{DOMAIN, Fallible};
 
 /// The key exchanges of the profile.
 const GROUPS: [(&str, u16); 2] = [("SecP384r1MLKEM1024", 0x11ed), ("X25519MLKEM768", 0x11ec)];
@@ -54,7 +54,7 @@ struct Seen {
     name: String,
 }
 
-fn main() -> Outcome<()> {
+fn main() -> Fallible<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let [name, program @ .., folder] = arguments.as_slice() else {
         return Err("usage: handshakes NAME PROGRAM [ARGUMENT...] FOLDER".into());
@@ -86,7 +86,7 @@ fn main() -> Outcome<()> {
 }
 
 impl Stage {
-    fn set(name: &str, program: &[String], folder: &Path) -> Outcome<Self> {
+    fn set(name: &str, program: &[String], folder: &Path) -> Fallible<Self> {
         let (ours, trust) = papers::issue(folder)?;
         Ok(Self {
             name: name.to_owned(),
@@ -98,7 +98,7 @@ impl Stage {
     }
 
     /// A handshake with this key exchange, and what both ends saw.
-    fn agrees(&self, they_dial: bool, group: &str, number: u16) -> Outcome<()> {
+    fn agrees(&self, they_dial: bool, group: &str, number: u16) -> Fallible<()> {
         let (papers, groups) = ("good", group);
         let case = Case {
             they_dial,
@@ -134,7 +134,7 @@ impl Stage {
     }
 
     /// A handshake that is refused, by us for `reason` where there is one.
-    fn refuses(&self, case: Case<'_>, reason: &str) -> Outcome<()> {
+    fn refuses(&self, case: Case<'_>, reason: &str) -> Fallible<()> {
         let (seen, said) = self.shake_hands(case)?;
         let what = case.words(&format!("{} papers, {}", case.papers, case.groups));
         let they_know = said.iter().any(|line| line.starts_with("refused"));
@@ -148,7 +148,7 @@ impl Stage {
     }
 
     /// What we saw, or why we refused or were; and the lines of the other end.
-    fn shake_hands(&self, case: Case<'_>) -> Outcome<(Result<Seen, String>, Vec<String>)> {
+    fn shake_hands(&self, case: Case<'_>) -> Fallible<(Result<Seen, String>, Vec<String>)> {
         let (seen, child, mut lines) = if case.they_dial {
             let listener = TcpListener::bind("127.0.0.1:0")?;
             let port = listener.local_addr()?.port();
@@ -180,7 +180,7 @@ impl Stage {
         &self,
         case: Case<'_>,
         port: u16,
-    ) -> Outcome<(Child, BufReader<std::process::ChildStdout>)> {
+    ) -> Fallible<(Child, BufReader<std::process::ChildStdout>)> {
         let (program, arguments) = self.program.split_first().ok_or("no program is named")?;
         let role = if case.they_dial { "dial" } else { "answer" };
         // For OpenSSL where its caller cannot say which groups are meant.

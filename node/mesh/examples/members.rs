@@ -22,7 +22,7 @@ use futures_util::future::BoxFuture;
 
 mod papers;
 
-use papers::{DOMAIN, Outcome};
+use papers::{DOMAIN, Fallible};
 
 /// How long the program may take to become a member.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -53,7 +53,7 @@ struct Stage {
 }
 
 #[tokio::main]
-async fn main() -> Outcome<()> {
+async fn main() -> Fallible<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let [name, program @ .., folder] = arguments.as_slice() else {
         return Err("usage: members NAME PROGRAM [ARGUMENT...] FOLDER".into());
@@ -71,7 +71,7 @@ async fn main() -> Outcome<()> {
 }
 
 impl Stage {
-    fn mesh(&self) -> Outcome<Mesh> {
+    fn mesh(&self) -> Fallible<Mesh> {
         let (credentials, trust) = papers::issue(&self.folder)?;
         Ok(Mesh::start(MeshConfig {
             wire: Wire::Udp(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?),
@@ -90,7 +90,7 @@ impl Stage {
     }
 
     /// The program dials us, and is a member then.
-    async fn is_dialled(&self, group: &str) -> Outcome<()> {
+    async fn is_dialled(&self, group: &str) -> Fallible<()> {
         let mesh = self.mesh()?;
         let port = mesh.advertised().port();
         let (child, lines) = self.start("dial", group, "good", port)?;
@@ -102,7 +102,7 @@ impl Stage {
     }
 
     /// We dial the program, and it is a member then.
-    async fn dials(&self, group: &str) -> Outcome<()> {
+    async fn dials(&self, group: &str) -> Fallible<()> {
         let mesh = self.mesh()?;
         let (child, mut lines) = self.start("answer", group, "good", 0)?;
         let name = mesh.dial(port_of(&mut lines)?).await?;
@@ -120,7 +120,7 @@ impl Stage {
     }
 
     /// With credentials of another authority it is refused, whoever dials.
-    async fn refuses_both_ways(&self) -> Outcome<()> {
+    async fn refuses_both_ways(&self) -> Fallible<()> {
         let group = "SecP384r1MLKEM1024";
         let mesh = self.mesh()?;
         let port = mesh.advertised().port();
@@ -143,7 +143,7 @@ impl Stage {
     }
 
     /// Waits until the mesh holds the program's certificate.
-    async fn is_met(&self, mesh: &Mesh) -> Outcome<()> {
+    async fn is_met(&self, mesh: &Mesh) -> Fallible<()> {
         let met = async {
             loop {
                 if let Some(certificate) = mesh.certificate_of("theirs") {
@@ -164,7 +164,7 @@ impl Stage {
         }
     }
 
-    async fn check_output(&self, child: Child, lines: Lines, group: &str) -> Outcome<()> {
+    async fn check_output(&self, child: Child, lines: Lines, group: &str) -> Fallible<()> {
         let said = self.ends(child, lines).await?;
         for line in [
             format!("group {group}"),
@@ -180,7 +180,7 @@ impl Stage {
     }
 
     /// The program's output until it ends, which closing its input causes; the mesh continues meanwhile.
-    async fn ends(&self, mut child: Child, mut lines: Lines) -> Outcome<String> {
+    async fn ends(&self, mut child: Child, mut lines: Lines) -> Fallible<String> {
         drop(child.stdin.take());
         let ended = tokio::task::spawn_blocking(move || {
             let mut said = String::new();
@@ -195,7 +195,7 @@ impl Stage {
         Err(format!("{} failed: {said}\n{errors}", self.name).into())
     }
 
-    fn start(&self, role: &str, group: &str, papers: &str, port: u16) -> Outcome<(Child, Lines)> {
+    fn start(&self, role: &str, group: &str, papers: &str, port: u16) -> Fallible<(Child, Lines)> {
         let (program, arguments) = self.program.split_first().ok_or("no program is named")?;
         let mut child = Command::new(program)
             .args(arguments)
@@ -213,7 +213,7 @@ impl Stage {
 type Lines = BufReader<ChildStdout>;
 
 /// The program's address, from its first line.
-fn port_of(lines: &mut Lines) -> Outcome<SocketAddr> {
+fn port_of(lines: &mut Lines) -> Fallible<SocketAddr> {
     let mut first = String::new();
     lines.read_line(&mut first)?;
     let port = first

@@ -19,7 +19,7 @@ use rcgen::{
 };
 
 type Cluster = ClusterAuthority<MlDsa87Key, P384Key>;
-type Outcome<T> = Result<T, Box<dyn Error>>;
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const DOMAIN: &str = "peers.example";
@@ -27,11 +27,11 @@ const DOMAIN: &str = "peers.example";
 struct Folder<'a>(&'a Path);
 
 impl Folder<'_> {
-    fn write(&self, name: &str, contents: impl AsRef<[u8]>) -> Outcome<()> {
+    fn write(&self, name: &str, contents: impl AsRef<[u8]>) -> Fallible<()> {
         Ok(fs::write(self.0.join(name), contents)?)
     }
 
-    fn certificate(&self, name: &str, certificate: &CertificateDer<'_>) -> Outcome<()> {
+    fn certificate(&self, name: &str, certificate: &CertificateDer<'_>) -> Fallible<()> {
         self.write(name, pem::encode_certificate(certificate))
     }
 
@@ -41,13 +41,13 @@ impl Folder<'_> {
         name: &str,
         chain: &[CertificateDer<'_>],
         key: &impl ExportableKey,
-    ) -> Outcome<()> {
+    ) -> Fallible<()> {
         self.write(&format!("{name}.pem"), pem::encode_certificates(chain))?;
         self.write(&format!("{name}.key.pem"), &*pem::encode_key(key)?)
     }
 }
 
-fn main() -> Outcome<()> {
+fn main() -> Fallible<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let [folder, seconds] = arguments.as_slice() else {
         return Err("usage: artefacts FOLDER SECONDS".into());
@@ -73,7 +73,7 @@ fn main() -> Outcome<()> {
     folder.write("bundle.pem", cluster.bundle()?.to_pem())
 }
 
-fn key() -> Outcome<MlDsa87Key> {
+fn key() -> Fallible<MlDsa87Key> {
     Ok(MlDsa87Key::generate()?)
 }
 
@@ -84,7 +84,7 @@ fn lifetimes() -> AuthorityLifetimes {
     }
 }
 
-fn new_cluster(now: SystemTime) -> Outcome<Cluster> {
+fn new_cluster(now: SystemTime) -> Fallible<Cluster> {
     let (keys, web) = ([key()?, key()?], P384Key::generate()?);
     let terms = ListTerms::default();
     Ok(ClusterAuthority::generate(
@@ -99,17 +99,17 @@ fn new_cluster(now: SystemTime) -> Outcome<Cluster> {
 
 fn certificate_of<S: Signer>(
     authority: Option<&caxton_pki::CertificateAuthority<S>>,
-) -> Outcome<CertificateDer<'static>> {
+) -> Fallible<CertificateDer<'static>> {
     Ok(authority.ok_or("its key is here")?.certificate().clone())
 }
 
-fn id() -> Outcome<SpiffeId> {
+fn id() -> Fallible<SpiffeId> {
     Ok(format!("spiffe://{DOMAIN}/node/n1").parse()?)
 }
 
 /// A good leaf, and one that is revoked, one that is expired, one of another cluster, and one that our own
 /// intermediate should never have signed.
-fn leaves(folder: &Folder<'_>, cluster: &mut Cluster, now: SystemTime) -> Outcome<()> {
+fn leaves(folder: &Folder<'_>, cluster: &mut Cluster, now: SystemTime) -> Fallible<()> {
     let issue = |cluster: &Cluster, key: &MlDsa87Key, lifetime, at| -> Result<_, IssueError> {
         let id = id().map_err(|_own| IssueError::HostName)?;
         let request = CertificateRequest::of_own(key);
@@ -150,7 +150,7 @@ fn foreign_leaf(
     cluster: &Cluster,
     key: &MlDsa87Key,
     now: SystemTime,
-) -> Outcome<CertificateDer<'static>> {
+) -> Fallible<CertificateDer<'static>> {
     let mut params = CertificateParams::new(vec!["localhost".to_owned()])?;
     let since = now.duration_since(UNIX_EPOCH)?;
     params.not_before = rcgen::date_time_ymd(1970, 1, 1) + since;
@@ -171,7 +171,7 @@ fn foreign_leaf(
 }
 
 /// The P-384 side: a good leaf and a revoked one.
-fn web(folder: &Folder<'_>, cluster: &mut Cluster, now: SystemTime) -> Outcome<()> {
+fn web(folder: &Folder<'_>, cluster: &mut Cluster, now: SystemTime) -> Fallible<()> {
     folder.certificate("web-root.pem", &certificate_of(cluster.web_root())?)?;
     for name in ["web", "web-revoked"] {
         let (root, key) = (
@@ -190,7 +190,7 @@ fn web(folder: &Folder<'_>, cluster: &mut Cluster, now: SystemTime) -> Outcome<(
 }
 
 /// Each list in a file of its own, named after its issuer's certificate, and all in one.
-fn lists(folder: &Folder<'_>, cluster: &Cluster) -> Outcome<()> {
+fn lists(folder: &Folder<'_>, cluster: &Cluster) -> Fallible<()> {
     let named = [
         ("root", cluster.mesh_root().map(|root| root.issuer_id())),
         (
@@ -217,7 +217,7 @@ fn lists(folder: &Folder<'_>, cluster: &Cluster) -> Outcome<()> {
 }
 
 /// A request, and one whose signature is of another key.
-fn requests(folder: &Folder<'_>) -> Outcome<()> {
+fn requests(folder: &Folder<'_>) -> Fallible<()> {
     let request = CertificateRequest::encode(&key()?)?;
     let mut forged = request.clone();
     if let Some(last) = forged.last_mut() {

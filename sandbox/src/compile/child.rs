@@ -10,7 +10,7 @@ use wasmtime::component::Component;
 
 use super::check::{self, Shape};
 use super::confine;
-use super::protocol::{self, Accepted, Order, Report};
+use super::protocol::{self, Accepted, CompileRequest, Report};
 use super::refusal::Refusal;
 use crate::{engine, link};
 
@@ -31,7 +31,7 @@ pub fn compile_child() -> ExitCode {
 }
 
 fn serve(input: &mut impl Read, output: &mut impl Write) -> std::io::Result<()> {
-    let order = Order::read(input)?;
+    let order = CompileRequest::read(input)?;
     confine::set_limits(order.cpu_s, order.address_space)?;
     let confined = confine::confine();
     let mut wasm = Vec::new();

@@ -8,7 +8,7 @@ use std::os::unix::process::ExitStatusExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-use super::protocol::{self, Order, REPORT_BYTES_MAX, Report};
+use super::protocol::{self, CompileRequest, REPORT_BYTES_MAX, Report};
 use super::refusal::detail;
 use super::{CompileError, CompileLimits, CompilerConfig};
 
@@ -69,7 +69,7 @@ async fn talk(child: &mut Child, limits: &CompileLimits, wasm: &[u8]) -> std::io
     let mut input = child.stdin.take().ok_or_else(missing)?;
     let output = child.stdout.take().ok_or_else(missing)?;
     let errors = child.stderr.take().ok_or_else(missing)?;
-    let order = Order {
+    let order = CompileRequest {
         cpu_s: limits.cpu.as_secs().max(1),
         address_space: limits.address_space,
         wasm_bytes: u64::try_from(wasm.len()).unwrap_or(u64::MAX),

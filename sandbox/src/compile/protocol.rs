@@ -18,13 +18,13 @@ pub(crate) const REPORT_BYTES_MAX: usize = 1 << 20;
 
 /// The request that precedes the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Order {
+pub(crate) struct CompileRequest {
     pub(crate) cpu_s: u64,
     pub(crate) address_space: u64,
     pub(crate) wasm_bytes: u64,
 }
 
-impl Order {
+impl CompileRequest {
     const BYTES: usize = 24;
 
     pub(crate) fn bytes(self) -> [u8; Self::BYTES] {
@@ -95,13 +95,16 @@ mod tests {
 
     #[test]
     fn compile_request_round_trips() {
-        let order = Order {
+        let order = CompileRequest {
             cpu_s: 1,
             address_space: 1 << 40,
             wasm_bytes: 3,
         };
-        assert_eq!(Order::read(&mut order.bytes().as_slice()).unwrap(), order);
-        assert!(Order::read(&mut &order.bytes()[..20]).is_err());
+        assert_eq!(
+            CompileRequest::read(&mut order.bytes().as_slice()).unwrap(),
+            order
+        );
+        assert!(CompileRequest::read(&mut &order.bytes()[..20]).is_err());
     }
 
     #[test]

@@ -79,7 +79,7 @@ fn small() -> Limits {
 #[test]
 fn reaction_reads_its_own_writes_and_deletions() {
     let (limits, host) = (small(), Committed::of(&["a", "b"]));
-    let mut draft = Draft::default();
+    let mut draft = ReactionDraft::default();
     draft
         .write(&limits, "a".into(), Some(b"new".to_vec()))
         .unwrap();
@@ -98,7 +98,7 @@ fn reaction_reads_its_own_writes_and_deletions() {
 fn listing_includes_written_keys_and_omits_deleted_ones() {
     let limits = Limits::default();
     let host = Committed::of(&["k/a", "k/c", "k/e", "other"]);
-    let mut draft = Draft::default();
+    let mut draft = ReactionDraft::default();
     for key in ["k/0", "k/b", "k/c", "k/z", "j"] {
         draft.write(&limits, key.into(), Some(vec![])).unwrap();
     }
@@ -117,7 +117,7 @@ fn listing_matches_a_plain_map_over_many_deleted_keys() {
     let limits = Limits::largest();
     let names: Vec<String> = (0..2_500).map(|n| format!("{n:05}")).collect();
     let host = Committed::of(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    let mut draft = Draft::default();
+    let mut draft = ReactionDraft::default();
     for name in names.iter().take(2_400) {
         draft.write(&limits, name.clone(), None).unwrap();
     }
@@ -129,7 +129,7 @@ fn listing_matches_a_plain_map_over_many_deleted_keys() {
 #[test]
 fn messages_over_a_limit_are_refused_with_the_limit() {
     let (limits, host) = (small(), Committed::of(&[]));
-    let mut draft = Draft::default();
+    let mut draft = ReactionDraft::default();
     let over = |result| match result {
         Err(QueueError::Over(over)) => over,
         other => panic!("{other:?}"),
@@ -157,7 +157,7 @@ fn messages_over_a_limit_are_refused_with_the_limit() {
 #[test]
 fn only_the_last_value_of_each_key_counts_as_written() {
     let limits = small();
-    let mut draft = Draft::default();
+    let mut draft = ReactionDraft::default();
     for _ in 0..100 {
         draft
             .write(&limits, "key".into(), Some(vec![0; 10]))

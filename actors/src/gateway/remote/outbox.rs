@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{denied, in_transit, refusal::Verdict};
+use super::{denied, in_transit, refusal::NextAttempt};
 use crate::{
     envelope::{Envelope, Performative, Step},
     gateway::{Gateway, Refusal, replied},
@@ -216,15 +216,15 @@ impl Gateway {
                 done.push(self.settle_outbox(outbox, Mark::Done(envelope.id), Vec::new()));
                 continue;
             };
-            match Verdict::of(&error) {
-                Verdict::Final => {
+            match NextAttempt::of(&error) {
+                NextAttempt::Final => {
                     let refusal = Refusal::of_remote(error, &envelope.receiver, node);
                     is_sent &= self.give_up(outbox, envelope, &refusal).await.is_ok();
                 }
-                Verdict::LaterForReceiver => {
+                NextAttempt::LaterForReceiver => {
                     pass.busy.insert(envelope.receiver.clone());
                 }
-                Verdict::LaterForNode => {
+                NextAttempt::LaterForNode => {
                     log_delay(node, &error);
                     is_sent = false;
                 }

@@ -127,7 +127,7 @@ impl Refusal {
 
 /// What the sender does with a durable message that another gateway did not accept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum NextAttempt {
     /// The message can never be accepted.
     Final,
     /// The receiver is busy. Messages to others continue.
@@ -136,7 +136,7 @@ pub(super) enum Verdict {
     LaterForNode,
 }
 
-impl Verdict {
+impl NextAttempt {
     pub(super) const fn of(error: &NotDelivered) -> Self {
         match error {
             NotDelivered::Refused { code, .. } => match *code {
@@ -158,9 +158,9 @@ mod tests {
     use super::*;
 
     /// A refusal that another gateway sends arrives with the same kind and text.
-    fn check(refusal: &Refusal, verdict: Verdict) {
+    fn check(refusal: &Refusal, verdict: NextAttempt) {
         let error = NotDelivered::refused(refusal);
-        assert_eq!(Verdict::of(&error), verdict, "{refusal}");
+        assert_eq!(NextAttempt::of(&error), verdict, "{refusal}");
         let receiver = "acme/one".parse().unwrap();
         let arrived = Refusal::of_remote(error, &receiver, &"node-2".parse().unwrap());
         assert_eq!(arrived.to_string(), refusal.to_string());
@@ -170,14 +170,17 @@ mod tests {
     #[test]
     fn refusals_keep_their_kind_and_text_between_nodes() {
         let receiver: Principal = "acme/one".parse().unwrap();
-        check(&Refusal::UnknownReceiver(receiver.clone()), Verdict::Final);
+        check(
+            &Refusal::UnknownReceiver(receiver.clone()),
+            NextAttempt::Final,
+        );
         check(
             &Refusal::Stopped(receiver.clone()),
-            Verdict::LaterForReceiver,
+            NextAttempt::LaterForReceiver,
         );
         check(
             &Refusal::DeniedRemotely("denied by policy".into()),
-            Verdict::Final,
+            NextAttempt::Final,
         );
         for with in [
             BusyWith::Mailbox,
@@ -187,7 +190,10 @@ mod tests {
             BusyWith::Restarting,
         ] {
             let receiver = receiver.clone();
-            check(&Refusal::Busy { receiver, with }, Verdict::LaterForReceiver);
+            check(
+                &Refusal::Busy { receiver, with },
+                NextAttempt::LaterForReceiver,
+            );
         }
     }
 
@@ -199,7 +205,11 @@ mod tests {
             NotDelivered::refused(&Refusal::NotDurable(LedgerError::DiskFull)),
             NotDelivered::unavailable("it is isolated"),
         ] {
-            assert_eq!(Verdict::of(&error), Verdict::LaterForNode, "{error}");
+            assert_eq!(
+                NextAttempt::of(&error),
+                NextAttempt::LaterForNode,
+                "{error}"
+            );
         }
     }
 }

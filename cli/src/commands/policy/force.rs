@@ -31,16 +31,16 @@ const LIST: &str = "caxton policy list";
 
 /// A document to apply.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Draft {
+struct PolicyText {
     name: Name,
     text: String,
     /// The version that must be in force, if the file has a version.
     follows: Option<u64>,
 }
 
-fn draft(file: &Path) -> Result<Draft, CliError> {
+fn draft(file: &Path) -> Result<PolicyText, CliError> {
     let document = document(file)?;
-    Ok(Draft {
+    Ok(PolicyText {
         name: document.name,
         text: document.text,
         follows: document.version.checked_sub(1),

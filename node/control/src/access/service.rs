@@ -29,7 +29,7 @@ use super::{
     document::{Access, ChangeRecord},
     local_freeze::LocalFreeze,
 };
-use crate::{cluster::authority::Authority, environment::Environment, replicated::ControlState};
+use crate::{cluster::authority::MemberCa, environment::Environment, replicated::ControlState};
 
 mod change;
 mod follower;
@@ -60,7 +60,7 @@ pub struct AccessParts {
     pub issuers: TrustedIssuers,
     pub control: Arc<ControlState>,
     /// The cluster's certificate authority, which publishes the document; none on a node without a cluster.
-    pub authority: Option<Arc<Authority>>,
+    pub authority: Option<Arc<MemberCa>>,
     pub environment: Arc<Environment>,
     /// The deadline after which this node has been isolated for too long to decide.
     pub contact: ContactDeadline,

@@ -43,7 +43,7 @@ const PREPARE_EVERY: Duration = Duration::from_secs(10);
 pub const NO_PASSPHRASE: &str = "no control node with the CA's passphrase is running, so nothing was changed: start one, or set security.ca_passphrase_file on another control node and restart it";
 
 /// The certificate authority of a cluster, as one of its members sees it.
-pub struct Authority {
+pub struct MemberCa {
     placement: CaPlacement,
     open: watch::Sender<Option<Arc<Ca>>>,
     /// The term in which the CA was opened.
@@ -55,13 +55,13 @@ pub struct Authority {
     copying: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for MemberCa {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority").finish_non_exhaustive()
+        f.debug_struct("MemberCa").finish_non_exhaustive()
     }
 }
 
-impl Authority {
+impl MemberCa {
     pub(crate) fn new(placement: CaPlacement) -> Self {
         Self {
             placement,
@@ -289,7 +289,7 @@ fn retry_after(failures: u32) -> Duration {
 }
 
 /// Follows the leadership of the control group until the node stops.
-pub async fn run(authority: Arc<Authority>, stop: CancellationToken) {
+pub async fn run(authority: Arc<MemberCa>, stop: CancellationToken) {
     let mut role = authority.placement.control.role();
     let (mut logged, mut failures) = (None, 0);
     loop {
@@ -372,10 +372,7 @@ mod tests {
         let control = Arc::clone(&placement.control);
         assert!(control.can_sign());
 
-        let (authority, stop) = (
-            Arc::new(Authority::new(placement)),
-            CancellationToken::new(),
-        );
+        let (authority, stop) = (Arc::new(MemberCa::new(placement)), CancellationToken::new());
         let tried = async {
             while control.can_sign() {
                 sleep(Duration::from_millis(10)).await;

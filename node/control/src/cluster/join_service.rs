@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
 use super::{
-    authority::Authority,
+    authority::MemberCa,
     ca::{Ca, VOTERS},
     maintenance::CA_FACT,
 };
@@ -27,13 +27,13 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The join service of a member.
 #[derive(Debug)]
 pub(crate) struct JoinService {
-    authority: Arc<Authority>,
+    authority: Arc<MemberCa>,
     control: Arc<ControlState>,
     mesh: OnceLock<Weak<Mesh>>,
 }
 
 impl JoinService {
-    pub(crate) fn new(authority: &Arc<Authority>, control: &Arc<ControlState>) -> Self {
+    pub(crate) fn new(authority: &Arc<MemberCa>, control: &Arc<ControlState>) -> Self {
         Self {
             authority: Arc::clone(authority),
             control: Arc::clone(control),

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::{
     api_calls::{API, ApiCallsSlot, PROGRAM},
-    authority::Authority,
+    authority::MemberCa,
     ca::{Ca, RenewRequest},
     cosign::witness::MemberWitness,
     decode,
@@ -58,7 +58,7 @@ pub(super) fn trust_by(held: &SignedState, mesh: &Mesh) {
 /// Answers calls of other members.
 pub(crate) struct Calls {
     pub(crate) environment: Arc<Environment>,
-    pub(crate) authority: Option<Arc<Authority>>,
+    pub(crate) authority: Option<Arc<MemberCa>>,
     pub(crate) control: Option<Arc<ControlState>>,
     pub(crate) state: watch::Receiver<Arc<SignedState>>,
     pub(crate) state_sync: Option<Arc<StateSync>>,

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use super::{
     api_addresses::is_to_be_named,
     api_calls::ApiCallsSlot,
-    authority::Authority,
+    authority::MemberCa,
     ca::{Ca, CaPlacement, CaServiceError, last_neighbour_token, rows::STATE},
     contact::Contact,
     cosign::witness::{MemberWitness, OpenWitnessError},
@@ -111,7 +111,7 @@ impl From<CaServiceError> for StartClusterError {
 pub struct Cluster {
     pub mesh: Arc<Mesh>,
     /// The cluster's certificate authority, which runs on this node while it leads.
-    pub authority: Arc<Authority>,
+    pub authority: Arc<MemberCa>,
     pub name: String,
     /// Where the node registers to receive messages for its agents.
     pub lanes: LaneSlot,
@@ -214,7 +214,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         own_lists::freshened(earlier, &seeds, data, passphrase.clone(), environment).await
     };
     let state_sync = Arc::new(StateSync::new(newest, data.to_owned()));
-    let authority = Arc::new(Authority::new(CaPlacement {
+    let authority = Arc::new(MemberCa::new(CaPlacement {
         cluster: cluster.clone(),
         node: certified.to_owned(),
         hosts: hosts(config, data, advertise, environment)?,
@@ -307,7 +307,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
 
 /// Opens the CA of a node that leads when it starts.
 async fn open_first(
-    authority: &Authority,
+    authority: &MemberCa,
     data: &Path,
     environment: &Environment,
 ) -> Result<(), StartClusterError> {

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use caxton_store::{Options, Store};
 
 use super::{
-    authority::Authority,
+    authority::MemberCa,
     ca::CaPlacement,
     files,
     import::{control_folder, open_control},
@@ -64,8 +64,8 @@ pub(crate) async fn placement(data: &Path) -> CaPlacement {
 }
 
 /// The certificate authority of this node, which leads.
-pub(crate) async fn authority(placement: CaPlacement) -> Arc<Authority> {
-    let authority = Arc::new(Authority::new(placement));
+pub(crate) async fn authority(placement: CaPlacement) -> Arc<MemberCa> {
+    let authority = Arc::new(MemberCa::new(placement));
     authority.open(true).await.unwrap();
     authority
 }

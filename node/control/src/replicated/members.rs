@@ -13,7 +13,7 @@ use super::{
     change::{Change, CommitError, Entry, is_same_group},
     control_state::{ControlState, Part},
     follow::{ASKED_AT_ONCE, reachable},
-    messages::{CONSENSUS, ConsensusRequest, Description, Standing, encode, read},
+    messages::{CONSENSUS, ConsensusRequest, Description, GroupView, encode, read},
     network::Sender,
     permission::members,
     role::{Leading, Role},
@@ -136,7 +136,7 @@ impl ControlState {
         sender: &Sender,
         view: &View,
         voter: VoterId,
-    ) -> Vec<(PeerName, Standing)> {
+    ) -> Vec<(PeerName, GroupView)> {
         let asked = reachable(view, &self.parts.name).into_iter();
         let asked: Vec<PeerName> = asked.cloned().collect();
         let calls = asked.into_iter().map(|member| {
@@ -152,13 +152,13 @@ impl ControlState {
 
     /// Whether this only voter leads the group rightfully. Its disk may have been restored from a time before the group had
     /// other members; then it begins again, and what it wrote alone is void.
-    async fn is_rightful(&self, answers: &[(PeerName, Standing)], leading: &Leading) -> bool {
+    async fn is_rightful(&self, answers: &[(PeerName, GroupView)], leading: &Leading) -> bool {
         let group = self.rows.with(|rows| rows.group());
         let own_cluster = self.rows.with(members).map(|(names, _)| names);
         let own_cluster = own_cluster.unwrap_or_default();
         // The leader of the cluster has all its members in the cluster state. So a leader that is not there belongs to a
         // cluster that this node joined later.
-        let is_foreign = |(name, standing): &(PeerName, Standing)| {
+        let is_foreign = |(name, standing): &(PeerName, GroupView)| {
             standing.leadership.is_some()
                 && !is_same_group(&standing.group, &group)
                 && !own_cluster.iter().any(|member| **member == **name)
@@ -180,7 +180,7 @@ impl ControlState {
             return !others.any(|(_, standing)| standing.has_other_voters);
         };
         let follows =
-            |(_, standing): &&(PeerName, Standing)| standing.leader.as_deref() == Some(&**leader);
+            |(_, standing): &&(PeerName, GroupView)| standing.leader.as_deref() == Some(&**leader);
         let followers = answers.iter().filter(follows).count();
         // INVARIANT: of two leaders, at most the one with the lower rank begins again.
         if other.rank < leading.rank() || followers * 2 <= answers.len() {

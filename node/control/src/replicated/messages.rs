@@ -29,8 +29,8 @@ pub(super) enum ConsensusRequest {
     /// Asks the receiver to take part in the group. The answer is a [`Description`] with its id, which is not `void`: the
     /// group removed that one.
     Invite { void: Option<VoterId> },
-    /// Asks what this voter may have promised, as [`Standing`]. The voter asks before it takes part after a start.
-    Standing { voter: VoterId },
+    /// Asks what this voter may have promised, as [`GroupView`]. The voter asks before it takes part after a start.
+    GroupView { voter: VoterId },
 }
 
 /// What a member can contribute to the group.
@@ -46,7 +46,7 @@ pub(super) struct Description {
 
 /// What a member knows of the group, and of the voter that asks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Standing {
+pub(super) struct GroupView {
     pub(super) group: GroupKey,
     /// The node that leads, as far as the receiver knows.
     pub(super) leader: Option<String>,

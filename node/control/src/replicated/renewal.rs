@@ -14,7 +14,7 @@ use super::{
     change::{CommitError, Entry, History, is_same_group},
     control_state::{ControlState, Part},
     members::StepError,
-    messages::Standing,
+    messages::GroupView,
     network::Sender,
     take_part::ask_one,
 };
@@ -28,9 +28,9 @@ impl ControlState {
     }
 
     /// Whether another member has a change of this group, or a later history, that this only voter lacks.
-    pub(super) fn has_lost_changes(&self, answers: &[(PeerName, Standing)]) -> bool {
+    pub(super) fn has_lost_changes(&self, answers: &[(PeerName, GroupView)]) -> bool {
         self.rows.with(|rows| {
-            let is_lost = |(_, standing): &(PeerName, Standing)| {
+            let is_lost = |(_, standing): &(PeerName, GroupView)| {
                 let mut changes = standing.last_changes.iter();
                 let is_later = standing.group > rows.group();
                 is_same_group(&standing.group, &rows.group())

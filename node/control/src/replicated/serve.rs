@@ -8,7 +8,7 @@ use caxton_mesh::{Caller, PeerName};
 use super::{
     control_state::ControlState,
     messages::{
-        COMMIT, CONSENSUS, ConsensusRequest, FOLLOW, Known, Leadership, Standing, encode, read,
+        COMMIT, CONSENSUS, ConsensusRequest, FOLLOW, GroupView, Known, Leadership, encode, read,
     },
     role::Role,
     voter_row::VoterRow,
@@ -56,7 +56,7 @@ impl ControlState {
                 encode(&self.describe(self.voter_file().map(|file| file.id)))
             }
             ConsensusRequest::Invite { void } => encode(&self.serve_invitation(from, void).await?),
-            ConsensusRequest::Standing { voter } => encode(&self.standing(voter)),
+            ConsensusRequest::GroupView { voter } => encode(&self.standing(voter)),
         }
     }
 
@@ -92,7 +92,7 @@ impl ControlState {
         status.is_some_and(|status| status.borrow().learners.contains(&voter))
     }
 
-    fn standing(&self, voter: VoterId) -> Standing {
+    fn standing(&self, voter: VoterId) -> GroupView {
         let leadership = self.leadership().map(|leading| {
             let status = &leading.status;
             let is_member = status.voters.contains(&voter) || status.learners.contains(&voter);
@@ -108,7 +108,7 @@ impl ControlState {
                 acknowledged: self.acknowledged(voter),
             }
         });
-        Standing {
+        GroupView {
             group: self.rows.with(|rows| rows.group()),
             leader: self.known_leader(),
             has_other_voters: self.has_other_voters(voter),

@@ -12,7 +12,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     control_state::{ControlState, OpenControlError, Part},
-    messages::{CONSENSUS, ConsensusRequest, Description, Known, Standing, encode, read},
+    messages::{CONSENSUS, ConsensusRequest, Description, GroupView, Known, encode, read},
     network::Sender,
     permission::is_public,
     serve::NOT_A_MEMBER,
@@ -33,7 +33,7 @@ const LEADERLESS_ROUNDS: u32 = 3;
 
 /// Whether a voter may take part after a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum Participation {
     TakePart,
     /// Its disk lacks what it acknowledged, or the group has removed it.
     BeginAgain,
@@ -43,22 +43,22 @@ enum Verdict {
 }
 
 /// Decides by the answers of other members. `last` is the last entry in this node's log.
-fn verdict(answers: &[Standing], last: u64) -> Verdict {
+fn verdict(answers: &[GroupView], last: u64) -> Participation {
     // SECURITY: a leader that never knew this voter has a disk from before. Its word must not erase later entries.
     let leaders = answers.iter().filter_map(|answer| answer.leadership);
     let leaders = leaders.filter(|leader| leader.voter != Known::Never);
     // Of two leaders, one was deposed or has a restored disk.
     let Some(leader) = leaders.max_by_key(|leader| leader.rank) else {
         return if answers.is_empty() {
-            Verdict::NoAnswer
+            Participation::NoAnswer
         } else {
-            Verdict::NoLeader
+            Participation::NoLeader
         };
     };
     if leader.voter == Known::Member && leader.acknowledged <= last {
-        Verdict::TakePart
+        Participation::TakePart
     } else {
-        Verdict::BeginAgain
+        Participation::BeginAgain
     }
 }
 
@@ -209,13 +209,15 @@ impl ControlState {
             }
             let found = verdict(&answers, last);
             let done = match found {
-                Verdict::NoAnswer => None,
-                Verdict::NoLeader if rounds < LEADERLESS_ROUNDS => {
+                Participation::NoAnswer => None,
+                Participation::NoLeader if rounds < LEADERLESS_ROUNDS => {
                     rounds += 1;
                     None
                 }
-                Verdict::NoLeader | Verdict::TakePart => Some(self.begin(file).await.map(drop)),
-                Verdict::BeginAgain => {
+                Participation::NoLeader | Participation::TakePart => {
+                    Some(self.begin(file).await.map(drop))
+                }
+                Participation::BeginAgain => {
                     tracing::warn!(
                         "this node's copy of the control group is out of date or was removed: the node begins again as a new member"
                     );
@@ -236,7 +238,7 @@ impl ControlState {
     }
 
     /// What the other members of the group, and the leaders that they name, know of a voter.
-    async fn ask_standing(&self, sender: &Sender, voter: VoterId) -> Vec<Standing> {
+    async fn ask_standing(&self, sender: &Sender, voter: VoterId) -> Vec<GroupView> {
         let known = self.group_members();
         let answers = self.ask_each(sender, voter, known).await;
         if !answers.is_empty() {
@@ -252,7 +254,7 @@ impl ControlState {
         sender: &Sender,
         voter: VoterId,
         mut members: Vec<PeerName>,
-    ) -> Vec<Standing> {
+    ) -> Vec<GroupView> {
         let mut answers = Vec::new();
         let mut next = 0;
         while let Some(member) = members.get(next).cloned() {
@@ -340,8 +342,8 @@ pub(super) async fn ask_one(
     sender: &Sender,
     member: &PeerName,
     voter: VoterId,
-) -> Option<Standing> {
-    let request = encode(&ConsensusRequest::Standing { voter }).ok()?;
+) -> Option<GroupView> {
+    let request = encode(&ConsensusRequest::GroupView { voter }).ok()?;
     let answer = sender
         .send(member, CONSENSUS, &request, ANSWER_TIMEOUT)
         .await;
@@ -356,7 +358,7 @@ mod tests {
         LeaderRank, Leadership,
     };
 
-    fn answer(leadership: Option<(u64, Known, u64)>) -> Standing {
+    fn answer(leadership: Option<(u64, Known, u64)>) -> GroupView {
         let leadership = leadership.map(|(term, voter, acknowledged)| Leadership {
             rank: LeaderRank {
                 is_confirmed: true,
@@ -367,7 +369,7 @@ mod tests {
             voter,
             acknowledged,
         });
-        Standing {
+        GroupView {
             group: [1; 16],
             leader: None,
             has_other_voters: true,
@@ -379,23 +381,23 @@ mod tests {
     #[test]
     fn voter_that_lost_entries_begins_again() {
         let cases = [
-            (vec![], Verdict::NoAnswer),
-            (vec![None, None], Verdict::NoLeader),
-            (vec![None, Some((2, Member, 10))], Verdict::TakePart),
-            (vec![Some((2, Member, 11))], Verdict::BeginAgain),
-            (vec![Some((2, Removed, 0))], Verdict::BeginAgain),
-            (vec![Some((9, Never, 0))], Verdict::NoLeader),
+            (vec![], Participation::NoAnswer),
+            (vec![None, None], Participation::NoLeader),
+            (vec![None, Some((2, Member, 10))], Participation::TakePart),
+            (vec![Some((2, Member, 11))], Participation::BeginAgain),
+            (vec![Some((2, Removed, 0))], Participation::BeginAgain),
+            (vec![Some((9, Never, 0))], Participation::NoLeader),
             (
                 vec![Some((9, Never, 0)), Some((2, Member, 10))],
-                Verdict::TakePart,
+                Participation::TakePart,
             ),
             (
                 vec![Some((3, Member, 11)), Some((2, Member, 0))],
-                Verdict::BeginAgain,
+                Participation::BeginAgain,
             ),
         ];
         for (answers, expected) in cases {
-            let answers: Vec<Standing> = answers.into_iter().map(answer).collect();
+            let answers: Vec<GroupView> = answers.into_iter().map(answer).collect();
             assert_eq!(verdict(&answers, 10), expected, "{answers:?}");
         }
     }

@@ -21,7 +21,7 @@ use super::{
     locations::{Leader, Locations},
     parts::{Part, Parts},
     peers::{Outgoing, Peers, SendError, no_leader},
-    routes::{self, Place},
+    routes::{self, Responder},
     wire::{Headers, Proof, REQUEST_PART_BYTES},
 };
 use crate::{
@@ -116,9 +116,11 @@ impl Forwarding {
     }
 
     /// Where a request is answered, by its method and route.
-    pub(crate) fn place(request: &Request) -> Place {
+    pub(crate) fn place(request: &Request) -> Responder {
         let route = request.extensions().get().map(MatchedPath::as_str);
-        route.map_or(Place::Here, |route| routes::place(request.method(), route))
+        route.map_or(Responder::Here, |route| {
+            routes::place(request.method(), route)
+        })
     }
 
     /// The member with this name, if it is another one.
@@ -321,7 +323,7 @@ fn proof_of_key(
 /// and no other node has forwarded the request.
 pub(crate) async fn pass(
     forwarding: Option<&Forwarding>,
-    place: Place,
+    place: Responder,
     request: Request,
     next: Next,
 ) -> Response {
@@ -331,20 +333,20 @@ pub(crate) async fn pass(
         return next.run(request).await;
     };
     let answered = match place {
-        Place::Here => Ok(next.run(request).await),
-        Place::Agent => {
+        Responder::Here => Ok(next.run(request).await),
+        Responder::Agent => {
             let agent = routes::agent(request.uri().path());
             let node = agent.and_then(|agent| forwarding.node_of(&agent));
             forwarding.to_node(node, request, next).await
         }
-        Place::Leader => forwarding.to_leader(request, next).await,
-        Place::Node => {
+        Responder::Leader => forwarding.to_leader(request, next).await,
+        Responder::Node => {
             let node = routes::node(request.uri().path());
             let node = node.and_then(|node| forwarding.member(&node));
             forwarding.to_node(node, request, next).await
         }
-        Place::Everywhere(merge) => forwarding.everywhere(merge, request, next).await,
-        Place::NodeByNode => forwarding.node_by_node(request, next).await,
+        Responder::Everywhere(merge) => forwarding.everywhere(merge, request, next).await,
+        Responder::NodeByNode => forwarding.node_by_node(request, next).await,
     };
     answered.unwrap_or_else(|failure| failure.into_response())
 }

@@ -35,7 +35,7 @@ mod wire;
 pub(super) use forwarding::{Forwarding, Resend, pass};
 pub(super) use merge::agent_key;
 pub(super) use peers::AnsweredElsewhere;
-pub(super) use routes::Place;
+pub(super) use routes::Responder;
 pub(super) use serve::{ApiService, ForwardedBy, VerifiedKey};
 #[cfg(any(test, fuzzing))]
 pub(super) use wire::is_call;

@@ -9,7 +9,7 @@ use super::merge::{List, Merge};
 
 /// The node that answers a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Place {
+pub(crate) enum Responder {
     /// The node that was asked. The handler may forward the request when it has read the body.
     Here,
     /// The node that leads the cluster: the request changes what the cluster agrees on, or reads what only that node has.
@@ -29,121 +29,129 @@ const PUT: Method = Method::PUT;
 const POST: Method = Method::POST;
 const DELETE: Method = Method::DELETE;
 
-const NODES: Place = Place::Everywhere(Merge::List(List::Nodes));
-const AGENTS: Place = Place::Everywhere(Merge::List(List::Agents));
-const TOKENS: Place = Place::Everywhere(Merge::List(List::Tokens));
-const LOG_LINES: Place = Place::Everywhere(Merge::List(List::LogLines));
-const TRACES: Place = Place::Everywhere(Merge::List(List::Traces));
-const DEAD_LETTERS: Place = Place::Everywhere(Merge::List(List::DeadLetters));
+const NODES: Responder = Responder::Everywhere(Merge::List(List::Nodes));
+const AGENTS: Responder = Responder::Everywhere(Merge::List(List::Agents));
+const TOKENS: Responder = Responder::Everywhere(Merge::List(List::Tokens));
+const LOG_LINES: Responder = Responder::Everywhere(Merge::List(List::LogLines));
+const TRACES: Responder = Responder::Everywhere(Merge::List(List::Traces));
+const DEAD_LETTERS: Responder = Responder::Everywhere(Merge::List(List::DeadLetters));
 
 /// The place of each method of each route. The most frequent ones come first.
-const PLACES: &[(&str, Method, Place)] = &[
+const PLACES: &[(&str, Method, Responder)] = &[
     // The gateway sends the message to the node that runs its receiver.
-    (paths::MESSAGES, POST, Place::Here),
-    (paths::LIVE, GET, Place::Here),
-    (paths::READY, GET, Place::Here),
-    (paths::METRICS, GET, Place::Here),
-    (paths::OPENAPI, GET, Place::Here),
-    (paths::WHOAMI, GET, Place::Here),
+    (paths::MESSAGES, POST, Responder::Here),
+    (paths::LIVE, GET, Responder::Here),
+    (paths::READY, GET, Responder::Here),
+    (paths::METRICS, GET, Responder::Here),
+    (paths::OPENAPI, GET, Responder::Here),
+    (paths::WHOAMI, GET, Responder::Here),
     (paths::NODES, GET, NODES),
-    (paths::NODE, GET, Place::Node),
-    (paths::LIMITS, GET, Place::Here),
-    (paths::ACTORS, GET, Place::Here),
-    (paths::ACTOR_RESTART, POST, Place::Here),
+    (paths::NODE, GET, Responder::Node),
+    (paths::LIMITS, GET, Responder::Here),
+    (paths::ACTORS, GET, Responder::Here),
+    (paths::ACTOR_RESTART, POST, Responder::Here),
     // The node of an agent fetches its program from the node that has it.
-    (paths::PROGRAMS, GET, Place::Here),
-    (paths::PROGRAMS, POST, Place::Here),
-    (paths::PROGRAM, GET, Place::Here),
+    (paths::PROGRAMS, GET, Responder::Here),
+    (paths::PROGRAMS, POST, Responder::Here),
+    (paths::PROGRAM, GET, Responder::Here),
     (paths::AGENTS, GET, AGENTS),
-    (paths::AGENT, GET, Place::Agent),
+    (paths::AGENT, GET, Responder::Agent),
     // `deploy` forwards a new agent to the node that the body chooses.
-    (paths::AGENT, PUT, Place::Agent),
-    (paths::AGENT, DELETE, Place::Agent),
-    (paths::AGENT_START, POST, Place::Agent),
-    (paths::AGENT_STOP, POST, Place::Agent),
-    (paths::AGENT_ROLLBACK, POST, Place::Agent),
-    (paths::AGENT_KEYS, GET, Place::Agent),
-    (paths::AGENT_KEY, GET, Place::Agent),
-    (paths::AGENT_KEY, PUT, Place::Agent),
-    (paths::AGENT_KEY, DELETE, Place::Agent),
-    (paths::AGENT_LOGS, GET, Place::Agent),
-    (paths::AGENT_LOGS_STREAM, GET, Place::Agent),
+    (paths::AGENT, PUT, Responder::Agent),
+    (paths::AGENT, DELETE, Responder::Agent),
+    (paths::AGENT_START, POST, Responder::Agent),
+    (paths::AGENT_STOP, POST, Responder::Agent),
+    (paths::AGENT_ROLLBACK, POST, Responder::Agent),
+    (paths::AGENT_KEYS, GET, Responder::Agent),
+    (paths::AGENT_KEY, GET, Responder::Agent),
+    (paths::AGENT_KEY, PUT, Responder::Agent),
+    (paths::AGENT_KEY, DELETE, Responder::Agent),
+    (paths::AGENT_LOGS, GET, Responder::Agent),
+    (paths::AGENT_LOGS_STREAM, GET, Responder::Agent),
     (paths::LOGS, GET, LOG_LINES),
-    (paths::LOGS_STREAM, GET, Place::Everywhere(Merge::LogStream)),
+    (
+        paths::LOGS_STREAM,
+        GET,
+        Responder::Everywhere(Merge::LogStream),
+    ),
     (
         paths::MESSAGES_STREAM,
         GET,
-        Place::Everywhere(Merge::MessageStream),
+        Responder::Everywhere(Merge::MessageStream),
     ),
-    (paths::MESSAGE, GET, Place::Everywhere(Merge::Status)),
+    (paths::MESSAGE, GET, Responder::Everywhere(Merge::Status)),
     (paths::TRACES, GET, TRACES),
-    (paths::TRACE, GET, Place::Everywhere(Merge::Trace)),
+    (paths::TRACE, GET, Responder::Everywhere(Merge::Trace)),
     (paths::DEAD_LETTERS, GET, DEAD_LETTERS),
-    (paths::DEAD_LETTERS_PURGE, POST, Place::NodeByNode),
-    (paths::DEAD_LETTERS_REPLAY, POST, Place::NodeByNode),
-    (paths::DEAD_LETTER, GET, Place::Everywhere(Merge::Only)),
+    (paths::DEAD_LETTERS_PURGE, POST, Responder::NodeByNode),
+    (paths::DEAD_LETTERS_REPLAY, POST, Responder::NodeByNode),
+    (paths::DEAD_LETTER, GET, Responder::Everywhere(Merge::Only)),
     (
         paths::DEAD_LETTER_REPLAY,
         POST,
-        Place::Everywhere(Merge::Only),
+        Responder::Everywhere(Merge::Only),
     ),
-    (paths::OPERATORS, GET, Place::Here),
-    (paths::OPERATOR, GET, Place::Here),
-    (paths::OPERATOR, PUT, Place::Leader),
-    (paths::DEPLOYER_KEYS, POST, Place::Leader),
-    (paths::DEPLOYER_KEY, DELETE, Place::Leader),
-    (paths::OPERATOR_REINSTATE, POST, Place::Leader),
-    (paths::OPERATOR_CERTIFICATES, POST, Place::Leader),
+    (paths::OPERATORS, GET, Responder::Here),
+    (paths::OPERATOR, GET, Responder::Here),
+    (paths::OPERATOR, PUT, Responder::Leader),
+    (paths::DEPLOYER_KEYS, POST, Responder::Leader),
+    (paths::DEPLOYER_KEY, DELETE, Responder::Leader),
+    (paths::OPERATOR_REINSTATE, POST, Responder::Leader),
+    (paths::OPERATOR_CERTIFICATES, POST, Responder::Leader),
     // A service token is valid on the node that issued it, which vouches for it elsewhere.
-    (paths::SERVICE_TOKENS, POST, Place::Here),
-    (paths::API_KEYS, GET, Place::Here),
-    (paths::API_KEYS, POST, Place::Leader),
-    (paths::TENANTS, GET, Place::Here),
-    (paths::TENANT, GET, Place::Here),
-    (paths::TENANT, PUT, Place::Leader),
-    (paths::TENANT_BLOCK, POST, Place::Leader),
-    (paths::TENANT_BLOCK, DELETE, Place::Leader),
-    (paths::POLICIES, GET, Place::Here),
-    (paths::POLICIES_EVALUATE, POST, Place::Here),
-    (paths::POLICY, GET, Place::Here),
-    (paths::POLICY, PUT, Place::Leader),
-    (paths::POLICY, DELETE, Place::Leader),
-    (paths::ACCESS_REVOCATIONS, GET, Place::Here),
-    (paths::ACCESS_REVOCATIONS, POST, Place::Leader),
-    (paths::AGENT_REINSTATE, POST, Place::Leader),
-    (paths::FREEZE, GET, Place::Here),
-    (paths::FREEZE, POST, Place::Leader),
-    (paths::FREEZE, DELETE, Place::Leader),
+    (paths::SERVICE_TOKENS, POST, Responder::Here),
+    (paths::API_KEYS, GET, Responder::Here),
+    (paths::API_KEYS, POST, Responder::Leader),
+    (paths::TENANTS, GET, Responder::Here),
+    (paths::TENANT, GET, Responder::Here),
+    (paths::TENANT, PUT, Responder::Leader),
+    (paths::TENANT_BLOCK, POST, Responder::Leader),
+    (paths::TENANT_BLOCK, DELETE, Responder::Leader),
+    (paths::POLICIES, GET, Responder::Here),
+    (paths::POLICIES_EVALUATE, POST, Responder::Here),
+    (paths::POLICY, GET, Responder::Here),
+    (paths::POLICY, PUT, Responder::Leader),
+    (paths::POLICY, DELETE, Responder::Leader),
+    (paths::ACCESS_REVOCATIONS, GET, Responder::Here),
+    (paths::ACCESS_REVOCATIONS, POST, Responder::Leader),
+    (paths::AGENT_REINSTATE, POST, Responder::Leader),
+    (paths::FREEZE, GET, Responder::Here),
+    (paths::FREEZE, POST, Responder::Leader),
+    (paths::FREEZE, DELETE, Responder::Leader),
     (paths::TOKENS, GET, TOKENS),
-    (paths::CLUSTER, GET, Place::Here),
-    (paths::MEMBERS, GET, Place::Here),
-    (paths::MEMBERS_STREAM, GET, Place::Here),
-    (paths::MEMBER, GET, Place::Here),
-    (paths::MEMBER, DELETE, Place::Leader),
+    (paths::CLUSTER, GET, Responder::Here),
+    (paths::MEMBERS, GET, Responder::Here),
+    (paths::MEMBERS_STREAM, GET, Responder::Here),
+    (paths::MEMBER, GET, Responder::Here),
+    (paths::MEMBER, DELETE, Responder::Leader),
     // The node that is asked leaves, or is drained.
-    (paths::CLUSTER_LEAVE, POST, Place::Here),
-    (paths::CLUSTER_DRAIN, POST, Place::Here),
-    (paths::CLUSTER_DRAIN, DELETE, Place::Here),
-    (paths::AUDIT_EVENTS, GET, Place::Everywhere(Merge::Audit)),
-    (paths::AUDIT_HEAD, GET, Place::Here),
-    (paths::AUTHORITY, GET, Place::Leader),
-    (paths::TRUST, GET, Place::Here),
-    (paths::ROTATIONS, POST, Place::Leader),
-    (paths::REVOCATIONS, POST, Place::Leader),
-    (paths::REVOCATION_LISTS, PUT, Place::Leader),
-    (paths::JOIN_TOKENS, GET, Place::Leader),
-    (paths::JOIN_TOKENS, POST, Place::Leader),
-    (paths::JOIN_TOKEN, DELETE, Place::Leader),
+    (paths::CLUSTER_LEAVE, POST, Responder::Here),
+    (paths::CLUSTER_DRAIN, POST, Responder::Here),
+    (paths::CLUSTER_DRAIN, DELETE, Responder::Here),
+    (
+        paths::AUDIT_EVENTS,
+        GET,
+        Responder::Everywhere(Merge::Audit),
+    ),
+    (paths::AUDIT_HEAD, GET, Responder::Here),
+    (paths::AUTHORITY, GET, Responder::Leader),
+    (paths::TRUST, GET, Responder::Here),
+    (paths::ROTATIONS, POST, Responder::Leader),
+    (paths::REVOCATIONS, POST, Responder::Leader),
+    (paths::REVOCATION_LISTS, PUT, Responder::Leader),
+    (paths::JOIN_TOKENS, GET, Responder::Leader),
+    (paths::JOIN_TOKENS, POST, Responder::Leader),
+    (paths::JOIN_TOKEN, DELETE, Responder::Leader),
 ];
 
 /// The place of a request, by its method and the route that it matched. Unknown routes are refused here.
-pub(super) fn place(method: &Method, route: &str) -> Place {
+pub(super) fn place(method: &Method, route: &str) -> Responder {
     // The router answers `HEAD` as `GET`.
     let is_head = *method == Method::HEAD;
     let is_same = |one: &Method| one == method || (is_head && *one == GET);
     let mut places = PLACES.iter();
     let found = places.find(|(path, one, _)| *path == route && is_same(one));
-    found.map_or(Place::Here, |(_, _, place)| *place)
+    found.map_or(Responder::Here, |(_, _, place)| *place)
 }
 
 /// The node in the path of a request.
@@ -189,7 +197,7 @@ mod tests {
         for (path, _, place) in PLACES {
             let filled = paths::fill(path, &["acme", "one"]);
             let address = agent(&filled).map(|address| address.to_string());
-            if *place == Place::Agent {
+            if *place == Responder::Agent {
                 assert_eq!(address.as_deref(), Some("acme/one"), "{path}");
             }
         }
@@ -206,8 +214,8 @@ mod tests {
     fn head_requests_go_where_get_requests_go() {
         let node = node(&paths::fill(paths::NODE, &["node-2"]));
         assert_eq!(node.unwrap().as_str(), "node-2");
-        assert_eq!(place(&Method::HEAD, paths::AGENT_LOGS), Place::Agent);
-        assert_eq!(place(&Method::GET, "unmatched"), Place::Here);
-        assert_eq!(place(&Method::DELETE, paths::POLICY), Place::Leader);
+        assert_eq!(place(&Method::HEAD, paths::AGENT_LOGS), Responder::Agent);
+        assert_eq!(place(&Method::GET, "unmatched"), Responder::Here);
+        assert_eq!(place(&Method::DELETE, paths::POLICY), Responder::Leader);
     }
 }

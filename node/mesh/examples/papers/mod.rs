@@ -20,7 +20,7 @@ use self::authority::new_authority;
 #[path = "../../../pki/testing/authority.rs"]
 mod authority;
 
-pub(crate) type Outcome<T> = Result<T, Box<dyn Error>>;
+pub(crate) type Fallible<T> = Result<T, Box<dyn Error>>;
 
 /// The trust domain of all of them.
 pub(crate) const DOMAIN: &str = "strangers.example";
@@ -34,12 +34,12 @@ pub(crate) fn now() -> SystemTime {
 
 /// Writes the credentials of the other end, `theirs`: `mesh-good`, `mesh-stranger` of another authority and
 /// `mesh-classical`, each with its key, and the root that it trusts. Returns this node's own.
-pub(crate) fn issue(folder: &Path) -> Outcome<(Credentials, Arc<Trust>)> {
+pub(crate) fn issue(folder: &Path) -> Fallible<(Credentials, Arc<Trust>)> {
     let now = now();
     let domain: TrustDomain = DOMAIN.parse()?;
     let authority = new_authority(&domain, 100 * DAY, now);
     let foreign = new_authority(&domain, 100 * DAY, now);
-    let issue = |authority: &ClusterAuthority<MlDsa87Key, P384Key>, name| -> Outcome<_> {
+    let issue = |authority: &ClusterAuthority<MlDsa87Key, P384Key>, name| -> Fallible<_> {
         let key = MlDsa87Key::generate()?;
         let (id, request) = (
             SpiffeId::node(domain.clone(), name)?,
@@ -73,7 +73,7 @@ fn write(
     papers: &str,
     chain: &[CertificateDer<'_>],
     key: &impl ExportableKey,
-) -> Outcome<()> {
+) -> Fallible<()> {
     let text = pem::encode_certificates(chain);
     fs::write(folder.join(format!("mesh-{papers}.pem")), text)?;
     let text = pem::encode_key(key)?;

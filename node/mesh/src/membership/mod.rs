@@ -34,7 +34,7 @@ pub(crate) mod tests;
 mod view;
 
 pub(crate) use self::bound::{Unbounded, has_room};
-use self::runner::{Order, Ordered, Parts, Runner};
+use self::runner::{MembershipCommand, Ordered, Parts, Runner};
 pub use self::{
     partition::{Partition, Side},
     swim::State,
@@ -95,19 +95,19 @@ impl Membership {
     }
 
     pub(crate) async fn admit(&self, member: PeerName) {
-        self.order(Order::Admit(member)).await;
+        self.order(MembershipCommand::Admit(member)).await;
     }
 
     pub(crate) async fn remove(&self, member: PeerName) {
-        self.order(Order::Remove(member)).await;
+        self.order(MembershipCommand::Remove(member)).await;
     }
 
     pub(crate) async fn leave(&self) {
-        self.order(Order::Leave).await;
+        self.order(MembershipCommand::Leave).await;
     }
 
     /// Until the view shows what came of it, or the node stops.
-    async fn order(&self, order: Order) {
+    async fn order(&self, order: MembershipCommand) {
         let (done, is_done) = oneshot::channel();
         if self.orders.send((order, done)).await.is_ok() {
             let _stopping = is_done.await;

@@ -69,7 +69,7 @@ pub(super) struct Parts {
 
 /// A command of the node to membership.
 #[derive(Debug)]
-pub(super) enum Order {
+pub(super) enum MembershipCommand {
     /// A member was admitted.
     Admit(PeerName),
     /// An operator removed a member.
@@ -79,7 +79,7 @@ pub(super) enum Order {
 }
 
 /// A command, and the channel that confirms it once its effect is visible.
-pub(super) type Ordered = (Order, oneshot::Sender<()>);
+pub(super) type Ordered = (MembershipCommand, oneshot::Sender<()>);
 
 struct Ack {
     member: PeerName,
@@ -271,14 +271,14 @@ impl Runner {
         }
     }
 
-    fn order(&mut self, order: Order) {
+    fn order(&mut self, order: MembershipCommand) {
         match order {
-            Order::Admit(member) => {
+            MembershipCommand::Admit(member) => {
                 self.net.table().readmit(&member);
                 self.partition.joined(Arc::clone(&member));
                 self.feed(SwimEvent::Joined { member });
             }
-            Order::Remove(member) => {
+            MembershipCommand::Remove(member) => {
                 self.partition.departed(&member);
                 for peer in self.net.table().remove(&member) {
                     peer.close(0x1a, "removed from the cluster");
@@ -287,7 +287,7 @@ impl Runner {
                 self.facts.remove(&member);
                 self.feed(SwimEvent::Removed { member });
             }
-            Order::Leave => {
+            MembershipCommand::Leave => {
                 for (_, peer) in self.net.table().links() {
                     self.net.tasks.spawn(async move {
                         let _told_or_gone = peer.ask(&Request::Leave, PROBE_TIMEOUT).await;

@@ -8,7 +8,7 @@ use std::{
 
 use caxton_files::full_disk::{NO_SPACE, is_full};
 
-use super::{disk::file_name, opening::Fault};
+use super::{disk::file_name, opening::SegmentsError};
 
 /// The log cannot be opened. What it contains is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -57,22 +57,22 @@ pub enum OpenLogError {
 }
 
 impl OpenLogError {
-    pub(super) fn of(folder: &Path, fault: Fault) -> Self {
+    pub(super) fn of(folder: &Path, fault: SegmentsError) -> Self {
         let path = |number| folder.join(file_name(number));
         match fault {
-            Fault::List(source) => Self::Io {
+            SegmentsError::List(source) => Self::Io {
                 path: folder.to_owned(),
                 source,
             },
-            Fault::Io(number, source) => Self::Io {
+            SegmentsError::Io(number, source) => Self::Io {
                 path: path(number),
                 source,
             },
-            Fault::Damaged(number, at) => Self::Damaged {
+            SegmentsError::Damaged(number, at) => Self::Damaged {
                 path: path(number),
                 at,
             },
-            Fault::Missing(number) => Self::Missing { path: path(number) },
+            SegmentsError::Missing(number) => Self::Missing { path: path(number) },
         }
     }
 }
@@ -136,15 +136,15 @@ impl LogError {
     }
 }
 
-impl From<Fault> for LogError {
-    fn from(fault: Fault) -> Self {
+impl From<SegmentsError> for LogError {
+    fn from(fault: SegmentsError) -> Self {
         match fault {
-            Fault::List(error) | Fault::Io(_, error) => Self::of(&error),
-            Fault::Damaged(number, at) => Self::Damaged {
+            SegmentsError::List(error) | SegmentsError::Io(_, error) => Self::of(&error),
+            SegmentsError::Damaged(number, at) => Self::Damaged {
                 file: file_name(number).into(),
                 at,
             },
-            Fault::Missing(number) => Self::Damaged {
+            SegmentsError::Missing(number) => Self::Damaged {
                 file: file_name(number).into(),
                 at: 0,
             },

@@ -37,7 +37,7 @@ pub(crate) use disk::Disk;
 pub use error::{LogError, OpenLogError};
 
 use disk::Folder;
-use opening::Fault;
+use opening::SegmentsError;
 use queue::Shared;
 use spares::Spares;
 use writer::Writer;
@@ -221,7 +221,7 @@ impl Log {
 }
 
 /// Verifies a log, and begins a new segment: what a crash left at the end of the last one is void from then on.
-fn prepare(disk: Arc<dyn Disk>) -> Result<Shared, Fault> {
+fn prepare(disk: Arc<dyn Disk>) -> Result<Shared, SegmentsError> {
     let opened = opening::open(&*disk)?;
     remove(&*disk, &opened.void);
     let spares = Spares::new(Arc::clone(&disk), opened.next);
@@ -234,7 +234,7 @@ fn prepare(disk: Arc<dyn Disk>) -> Result<Shared, Fault> {
     );
     writer
         .begin()
-        .map_err(|error| Fault::Io(opened.next, error))?;
+        .map_err(|error| SegmentsError::Io(opened.next, error))?;
     remove(&*disk, &opened.unneeded);
     Ok(Shared::new(disk, writer, spares))
 }

@@ -11,7 +11,7 @@ use super::{
 
 /// Why segments cannot be used.
 #[derive(Debug)]
-pub(super) enum Fault {
+pub(super) enum SegmentsError {
     /// The segments cannot be listed.
     List(io::Error),
     /// The disk reports an error.
@@ -99,8 +99,8 @@ fn follow(tails: &mut Tails, segments: &mut [Segment], record: Stored<'_>) {
 }
 
 /// Verifies everything that the log needs. The newest segment states which earlier ones those are.
-pub(super) fn open(disk: &dyn Disk) -> Result<Opened, Fault> {
-    let numbers = disk.segments().map_err(Fault::List)?;
+pub(super) fn open(disk: &dyn Disk) -> Result<Opened, SegmentsError> {
+    let numbers = disk.segments().map_err(SegmentsError::List)?;
     let next = numbers.last().map_or(1, |last| last.saturating_add(1));
     let mut segments: Vec<Segment> = Vec::new();
     let mut tails = Tails::new();
@@ -111,13 +111,14 @@ pub(super) fn open(disk: &dyn Disk) -> Result<Opened, Fault> {
             Stored::Drop(dropped) => kept.retain(|(number, _)| *number != dropped),
             _ => {}
         });
-        let scanned = scanned.map_err(|at| Fault::Damaged(newest, at))?;
-        rewrite(disk, newest, &content, &scanned).map_err(|error| Fault::Io(newest, error))?;
+        let scanned = scanned.map_err(|at| SegmentsError::Damaged(newest, at))?;
+        rewrite(disk, newest, &content, &scanned)
+            .map_err(|error| SegmentsError::Io(newest, error))?;
         drop(content);
         kept.push((newest, scanned.end));
         for (number, end) in kept {
             if !numbers.contains(&number) {
-                return Err(Fault::Missing(number));
+                return Err(SegmentsError::Missing(number));
             }
             segments.push(Segment {
                 number,
@@ -145,15 +146,15 @@ pub(super) fn open(disk: &dyn Disk) -> Result<Opened, Fault> {
 }
 
 /// The newest segment with a complete first batch. Newer ones are prepared, or were never completely written.
-fn newest(disk: &dyn Disk, numbers: &[u64]) -> Result<Option<(u64, Vec<u8>)>, Fault> {
+fn newest(disk: &dyn Disk, numbers: &[u64]) -> Result<Option<(u64, Vec<u8>)>, SegmentsError> {
     for number in numbers.iter().rev().copied() {
         let content = disk
             .read(number)
-            .map_err(|error| Fault::Io(number, error))?;
+            .map_err(|error| SegmentsError::Io(number, error))?;
         let is_written = match find(&content, number, 0) {
             Found::Batch(..) => true,
             Found::End => false,
-            Found::Damage => return Err(Fault::Damaged(number, 0)),
+            Found::Damage => return Err(SegmentsError::Damaged(number, 0)),
         };
         if is_written {
             return Ok(Some((number, content)));
@@ -178,12 +179,12 @@ fn read(
     number: u64,
     end: u64,
     visit: impl FnMut(Stored<'_>),
-) -> Result<(), Fault> {
+) -> Result<(), SegmentsError> {
     let content = disk
         .read(number)
-        .map_err(|error| Fault::Io(number, error))?;
+        .map_err(|error| SegmentsError::Io(number, error))?;
     let scanned = scan(&content, number, Some(end), visit);
-    scanned.map_err(|at| Fault::Damaged(number, at))?;
+    scanned.map_err(|at| SegmentsError::Damaged(number, at))?;
     Ok(())
 }
 

@@ -143,12 +143,12 @@ fn steps() -> Vec<Step> {
 
 /// What may be in the log: what was acknowledged, or also what has an unknown outcome.
 #[derive(Debug, Default)]
-struct Outcome {
+struct PossibleLogs {
     acknowledged: Model,
     uncertain: Option<Model>,
 }
 
-impl Outcome {
+impl PossibleLogs {
     fn allows(&self, found: &Model) -> bool {
         let uncertain = self.uncertain.clone().map(Model::visible);
         *found == self.acknowledged.clone().visible() || Some(found) == uncertain.as_ref()
@@ -167,9 +167,9 @@ fn marked(records: &[Record], attempt: usize) -> Vec<Record> {
 }
 
 /// Performs all steps and repeats those that fail. If the disk fails for good, the process ends at the first failure.
-fn work(disk: &Sim, plan: Plan) -> (Outcome, Option<Shared>) {
+fn work(disk: &Sim, plan: Plan) -> (PossibleLogs, Option<Shared>) {
     let ends = plan.count == u64::MAX;
-    let mut outcome = Outcome::default();
+    let mut outcome = PossibleLogs::default();
     let mut opened = None;
     for _ in 0..ATTEMPTS {
         opened = prepare(Arc::new(disk.clone())).ok();
@@ -211,7 +211,7 @@ fn work(disk: &Sim, plan: Plan) -> (Outcome, Option<Shared>) {
                     assert!(ends, "{plan:?}: {result:?}");
                     return (outcome, None);
                 }
-                outcome = Outcome {
+                outcome = PossibleLogs {
                     acknowledged: next,
                     uncertain: None,
                 };
@@ -222,7 +222,7 @@ fn work(disk: &Sim, plan: Plan) -> (Outcome, Option<Shared>) {
 }
 
 /// Opens the log, compares it, and uses it again.
-fn verify(disk: &Sim, outcome: &Outcome) -> Result<(), String> {
+fn verify(disk: &Sim, outcome: &PossibleLogs) -> Result<(), String> {
     let open = || prepare(Arc::new(disk.clone())).map_err(|fault| format!("{fault:?}"));
     let released = outcome.acknowledged.released;
     let log = open()?;

@@ -284,9 +284,9 @@ async fn dropping_a_future_does_not_cancel_its_write() {
 
 /// A clock that blocks while a test holds its lock. The store reads it before each write.
 #[derive(Debug, Default)]
-struct Held(Mutex<()>);
+struct BlockingClock(Mutex<()>);
 
-impl Clock for Held {
+impl Clock for BlockingClock {
     fn now(&self) -> SystemTime {
         let _hold = self.0.lock().unwrap();
         Noon.now()
@@ -296,7 +296,7 @@ impl Clock for Held {
 #[tokio::test]
 async fn full_queue_refuses_new_messages_but_accepts_settlements() {
     let folder = tempfile::tempdir().unwrap();
-    let clock = Arc::new(Held::default());
+    let clock = Arc::new(BlockingClock::default());
     let store = Store::open(folder.path(), Options::default(), Arc::clone(&clock) as _).unwrap();
     // Nothing is written until all operations are sent.
     let hold = clock.0.lock().unwrap();

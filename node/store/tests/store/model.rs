@@ -21,7 +21,7 @@ enum ModelMark {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-enum Place {
+enum Whereabouts {
     Waits {
         of: u8,
         sequence: u64,
@@ -39,7 +39,7 @@ enum Place {
     },
 }
 
-impl Place {
+impl Whereabouts {
     const fn sequence(self) -> u64 {
         match self {
             Self::Waits { sequence, .. }
@@ -52,7 +52,7 @@ impl Place {
 
 #[derive(Debug, Default)]
 struct Model {
-    places: BTreeMap<u128, Place>,
+    places: BTreeMap<u128, Whereabouts>,
     keys: BTreeMap<(u8, String), Vec<u8>>,
     /// The sequence number of the last change.
     changes: u64,
@@ -83,7 +83,7 @@ impl Model {
         let sequence = self.change();
         self.places.insert(
             number,
-            Place::Waits {
+            Whereabouts::Waits {
                 of,
                 sequence,
                 attempts: 0,
@@ -97,12 +97,14 @@ impl Model {
 
     fn die(&mut self, number: u128, at_ms: u64) {
         let sequence = self.change();
-        self.places.insert(number, Place::Dead { at_ms, sequence });
+        self.places
+            .insert(number, Whereabouts::Dead { at_ms, sequence });
         let mut dead = self.dead();
         while dead.len() as u64 > DEAD_MAX {
             let (_, oldest) = dead.pop_first().unwrap();
             let sequence = self.change();
-            self.places.insert(oldest, Place::Dropped { sequence });
+            self.places
+                .insert(oldest, Whereabouts::Dropped { sequence });
             self.dropped += 1;
         }
     }
@@ -112,8 +114,10 @@ impl Model {
             .places
             .iter()
             .filter_map(|(number, place)| match place {
-                Place::Dead { at_ms, .. } => Some((*at_ms, *number)),
-                Place::Waits { .. } | Place::Done { .. } | Place::Dropped { .. } => None,
+                Whereabouts::Dead { at_ms, .. } => Some((*at_ms, *number)),
+                Whereabouts::Waits { .. }
+                | Whereabouts::Done { .. }
+                | Whereabouts::Dropped { .. } => None,
             });
         dead.collect()
     }
@@ -189,7 +193,7 @@ impl Model {
             return true;
         };
         let sequence = match self.places.get(&number) {
-            Some(Place::Waits {
+            Some(Whereabouts::Waits {
                 of: owner,
                 sequence,
                 ..
@@ -200,12 +204,12 @@ impl Model {
         match (mark, sequence) {
             (ModelMark::Done(_), _) => {
                 let sequence = self.change();
-                self.places.insert(number, Place::Done { sequence });
+                self.places.insert(number, Whereabouts::Done { sequence });
             }
             (ModelMark::Retry(_, attempts), Some(sequence)) => {
                 self.places.insert(
                     number,
-                    Place::Waits {
+                    Whereabouts::Waits {
                         of,
                         sequence,
                         attempts,
@@ -234,15 +238,15 @@ impl Model {
             .places
             .iter()
             .filter_map(|(number, place)| match place {
-                Place::Waits {
+                Whereabouts::Waits {
                     of: owner,
                     sequence,
                     attempts,
                 } if *owner == of => Some((*sequence, *number, *attempts)),
-                Place::Waits { .. }
-                | Place::Done { .. }
-                | Place::Dead { .. }
-                | Place::Dropped { .. } => None,
+                Whereabouts::Waits { .. }
+                | Whereabouts::Done { .. }
+                | Whereabouts::Dead { .. }
+                | Whereabouts::Dropped { .. } => None,
             });
         let mut waiting: Vec<_> = waiting.collect();
         waiting.sort();

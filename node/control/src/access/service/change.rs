@@ -13,7 +13,7 @@ use crate::{
         lockout::Lockouts,
     },
     cluster::{
-        authority::{Authority, NO_PASSPHRASE},
+        authority::{MemberCa, NO_PASSPHRASE},
         ca::{ACCESS, Ca, CaServiceError, Propagation},
     },
     identity::IdentityError,
@@ -145,7 +145,7 @@ impl AccessService {
     }
 }
 
-fn without_ca(authority: &Authority) -> ChangeAccessError {
+fn without_ca(authority: &MemberCa) -> ChangeAccessError {
     if authority.lacks_passphrase() {
         return ChangeAccessError::NoPassphrase;
     }

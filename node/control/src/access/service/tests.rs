@@ -27,7 +27,7 @@ async fn founded(data: &Path) -> CaPlacement {
 }
 
 /// The access service of this node, with or without a cluster.
-async fn service(placement: &CaPlacement, authority: Option<Arc<Authority>>) -> Arc<AccessService> {
+async fn service(placement: &CaPlacement, authority: Option<Arc<MemberCa>>) -> Arc<AccessService> {
     let environment = Arc::clone(&placement.environment);
     let issuer = TokenIssuer::open(&placement.data, ID, &environment).unwrap();
     let parts = AccessParts {

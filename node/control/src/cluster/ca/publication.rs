@@ -108,7 +108,7 @@ impl Ca {
         let is_confirmed = !is_start && self.confirm(roster).await?;
         let version = next_version(last.state.version.max(floor), is_confirmed);
         let has_group = is_confirmed && self.has_successors();
-        let draft = Draft {
+        let draft = NextState {
             cluster: self.placement.cluster.clone(),
             members: roster.names(false),
             removed: roster.names(true),
@@ -175,7 +175,7 @@ impl Ca {
 }
 
 /// The contents of the next cluster state.
-struct Draft {
+struct NextState {
     cluster: String,
     members: Vec<String>,
     removed: Vec<String>,
@@ -185,7 +185,7 @@ struct Draft {
     unless: Option<Arc<SignedState>>,
 }
 
-impl Draft {
+impl NextState {
     fn sign(
         self,
         folder: &CaFolder,

@@ -8,7 +8,7 @@ use caxton_pki::{
 use super::*;
 use crate::cluster::files;
 
-type Authority = ClusterAuthority<MlDsa87Key, P384Key>;
+type TestCa = ClusterAuthority<MlDsa87Key, P384Key>;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const LIFETIMES: AuthorityLifetimes = AuthorityLifetimes {
@@ -25,7 +25,7 @@ fn key() -> MlDsa87Key {
     MlDsa87Key::generate().unwrap()
 }
 
-fn authority() -> Authority {
+fn authority() -> TestCa {
     let domain: TrustDomain = "test.example".parse().unwrap();
     let web = P384Key::generate().unwrap();
     ClusterAuthority::generate(
@@ -40,7 +40,7 @@ fn authority() -> Authority {
 }
 
 /// A state with this trust bundle, signed by this authority.
-fn signed_bytes(by: &Authority, bundle: &TrustBundle, version: u64, members: &[&str]) -> Vec<u8> {
+fn signed_bytes(by: &TestCa, bundle: &TrustBundle, version: u64, members: &[&str]) -> Vec<u8> {
     let state = State {
         version,
         cluster: "test.example".to_owned(),
@@ -53,16 +53,16 @@ fn signed_bytes(by: &Authority, bundle: &TrustBundle, version: u64, members: &[&
     assemble(&state, sign).unwrap()
 }
 
-fn state_bytes(by: &Authority, version: u64) -> Vec<u8> {
+fn state_bytes(by: &TestCa, version: u64) -> Vec<u8> {
     signed_bytes(by, &by.bundle().unwrap(), version, &["a"])
 }
 
-fn root_of(authority: &Authority) -> [u8; 32] {
+fn root_of(authority: &TestCa) -> [u8; 32] {
     let root = authority.mesh_root().unwrap();
     *fingerprint(root.certificate()).as_bytes()
 }
 
-fn held(authority: &Authority, version: u64) -> SignedState {
+fn held(authority: &TestCa, version: u64) -> SignedState {
     first(&state_bytes(authority, version), &root_of(authority), now()).unwrap()
 }
 
@@ -258,7 +258,7 @@ fn state_mark_contains_its_rank() {
 }
 
 /// A state with this access document.
-fn state_bytes_with_access(by: &Authority, version: u64, access: &Access) -> Vec<u8> {
+fn state_bytes_with_access(by: &TestCa, version: u64, access: &Access) -> Vec<u8> {
     let state = State {
         version,
         cluster: "test.example".to_owned(),
@@ -360,7 +360,7 @@ fn state_without_a_known_revocation_is_rejected() {
     let bytes = state_bytes_with_access(&ours, 10, &revoked);
     let held = held.next(&bytes, now()).unwrap().unwrap();
     let key = caxton_pki::pem::encode_key(ours.mesh_intermediate().signer()).unwrap();
-    let mut restored = Authority::load(
+    let mut restored = TestCa::load(
         &backup,
         vec![caxton_pki::pem::decode_key(&key).unwrap()],
         None,

@@ -6,7 +6,7 @@ use caxton_actors::ports::{Ledger as _, LedgerError, Mark, Settlement};
 use caxton_store::{DeadLetterFilter, MessageState, Options, Row, Store, export};
 use proptest::prelude::*;
 
-use super::{DEAD_MAX, KV_BYTES_MAX, Model, ModelMark, Place};
+use super::{DEAD_MAX, KV_BYTES_MAX, Model, ModelMark, Whereabouts};
 use crate::sample::{NOON_MS, agent, id, letter, message, open_with, settlement, writes};
 
 const AGENTS: u8 = 4;
@@ -128,18 +128,20 @@ async fn apply(store: &Store, model: &mut Model, step: &Step) {
                 .unwrap();
             if !matches!(
                 model.places.get(number),
-                Some(Place::Done { .. } | Place::Dead { .. })
+                Some(Whereabouts::Done { .. } | Whereabouts::Dead { .. })
             ) {
                 model.die(*number, now_ms);
             }
         }
         Step::Take(number) => {
             let taken = store.take_dead_letter(id(*number)).await.unwrap().is_some();
-            let dead = matches!(model.places.get(number), Some(Place::Dead { .. }));
+            let dead = matches!(model.places.get(number), Some(Whereabouts::Dead { .. }));
             assert_eq!(taken, dead);
             if dead {
                 let sequence = model.change();
-                model.places.insert(*number, Place::Dropped { sequence });
+                model
+                    .places
+                    .insert(*number, Whereabouts::Dropped { sequence });
             }
         }
         Step::Replay(number, of) => {
@@ -149,7 +151,7 @@ async fn apply(store: &Store, model: &mut Model, step: &Step) {
                 return;
             }
             let replayed = replayed.unwrap();
-            let dead = matches!(model.places.get(number), Some(Place::Dead { .. }));
+            let dead = matches!(model.places.get(number), Some(Whereabouts::Dead { .. }));
             let expected = dead.then(|| model.wait(*of, *number));
             assert_eq!(replayed.map(|replayed| replayed.acceptance), expected);
         }
@@ -190,11 +192,11 @@ fn compare(store: &Store, model: &Model) {
     }
     for number in 0..IDS {
         let expected = match model.places.get(&number) {
-            Some(Place::Waits { attempts, .. }) => MessageState::Pending {
+            Some(Whereabouts::Waits { attempts, .. }) => MessageState::Pending {
                 attempts: *attempts,
             },
-            Some(Place::Done { .. }) => MessageState::Done,
-            Some(Place::Dead { .. } | Place::Dropped { .. }) => MessageState::Dead,
+            Some(Whereabouts::Done { .. }) => MessageState::Done,
+            Some(Whereabouts::Dead { .. } | Whereabouts::Dropped { .. }) => MessageState::Dead,
             None => MessageState::Unknown,
         };
         assert_eq!(store.message_state(id(number)).unwrap(), expected);
@@ -275,11 +277,11 @@ fn compare_export(folder: &Path, model: &Model) {
     });
     exported.unwrap();
     assert_eq!(next, model.changes + 1);
-    let state = |place: &Place| match place {
-        Place::Waits { .. } => "pending",
-        Place::Done { .. } => "done",
-        Place::Dead { .. } => "dead",
-        Place::Dropped { .. } => "dropped",
+    let state = |place: &Whereabouts| match place {
+        Whereabouts::Waits { .. } => "pending",
+        Whereabouts::Done { .. } => "done",
+        Whereabouts::Dead { .. } => "dead",
+        Whereabouts::Dropped { .. } => "dropped",
     };
     let expected = model
         .places
