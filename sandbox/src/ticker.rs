@@ -13,15 +13,20 @@ use wasmtime::EngineWeak;
 
 /// Interval of interruptions.
 const TICK: Duration = Duration::from_millis(1);
-/// Ticks without a reaction after which the thread sleeps.
-const IDLE_TICKS: u32 = 100;
+/// Ticks without a reaction after which the thread sleeps. The next reaction wakes it, which takes longer than a short
+/// reaction itself; each tick costs about as much.
+const IDLE_TICKS: u32 = 20;
 /// Counters of running reactions. Threads use different ones, so that they do not contend for one cache line.
 const COUNTERS: usize = 16;
 
-/// The number of running reactions that one thread started.
+/// The reactions that one thread started.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct Counter(AtomicUsize);
+struct Counter {
+    running: AtomicUsize,
+    /// Whether one has started since the last tick. Most end before the next.
+    has_started: AtomicBool,
+}
 
 /// Numbers the threads that start reactions.
 static THREADS: AtomicUsize = AtomicUsize::new(0);
@@ -44,7 +49,14 @@ impl Shared {
 
     fn is_idle(&self) -> bool {
         let mut counters = self.running.iter();
-        counters.all(|counter| counter.0.load(SeqCst) == 0)
+        counters.all(|counter| counter.running.load(SeqCst) == 0)
+    }
+
+    /// Whether a reaction runs, or has run since the last call.
+    fn was_used(&self) -> bool {
+        let counters = self.running.iter();
+        let started = counters.filter(|counter| counter.has_started.swap(false, Relaxed));
+        started.count() > 0 || !self.is_idle()
     }
 }
 
@@ -62,17 +74,22 @@ pub(crate) struct Running(Arc<Counter>);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.0.fetch_sub(1, SeqCst);
+        self.0.running.fetch_sub(1, SeqCst);
     }
 }
 
 impl Ticker {
     pub(crate) fn start(engine: EngineWeak) -> std::io::Result<Self> {
+        Self::calling(move || engine.upgrade().map(|engine| engine.increment_epoch()))
+    }
+
+    /// A ticker that calls `interrupt` at each tick, until it returns `None`.
+    fn calling(interrupt: impl Fn() -> Option<()> + Send + 'static) -> std::io::Result<Self> {
         let shared = Arc::new(Shared::default());
         let for_thread = Arc::clone(&shared);
         let handle = thread::Builder::new()
             .name("caxton-epoch".to_owned())
-            .spawn(move || tick(&for_thread, &engine))?;
+            .spawn(move || tick(&for_thread, interrupt))?;
         Ok(Self {
             shared,
             thread: handle.thread().clone(),
@@ -85,7 +102,8 @@ impl Ticker {
         // INVARIANT: a counter is incremented before `stopped` and `asleep` are read, and the thread reads all counters
         // after it reads or sets those; so at least one sees the other, and no reaction runs without ticks.
         let counter = self.shared.running.get(COUNTER.with(|number| *number))?;
-        counter.0.fetch_add(1, SeqCst);
+        counter.has_started.store(true, Relaxed);
+        counter.running.fetch_add(1, SeqCst);
         let running = Running(Arc::clone(counter));
         if self.is_stopped() {
             return None;
@@ -107,16 +125,14 @@ impl Ticker {
     }
 }
 
-fn tick(shared: &Shared, engine: &EngineWeak) {
+fn tick(shared: &Shared, interrupt: impl Fn() -> Option<()>) {
     let mut idle = 0_u32;
     while !shared.is_over() {
         thread::park_timeout(TICK);
-        let Some(engine) = engine.upgrade() else {
+        if interrupt().is_none() {
             return;
-        };
-        engine.increment_epoch();
-        drop(engine);
-        if !shared.is_idle() {
+        }
+        if shared.was_used() {
             idle = 0;
             continue;
         }
@@ -125,10 +141,39 @@ fn tick(shared: &Shared, engine: &EngineWeak) {
             continue;
         }
         shared.asleep.store(true, SeqCst);
-        while shared.is_idle() && !shared.stopped.load(SeqCst) {
+        while !shared.was_used() && !shared.stopped.load(SeqCst) {
             thread::park();
         }
         shared.asleep.store(false, SeqCst);
         idle = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::sync_channel;
+
+    use super::*;
+
+    #[test]
+    fn reaction_between_two_ticks_ends_the_sleep() {
+        let (ticked, ticks) = sync_channel(1_024);
+        let ticker = Ticker::calling(move || ticked.try_send(()).ok()).unwrap();
+        let count_ticks = || {
+            for _ in 0..IDLE_TICKS {
+                ticks.recv_timeout(Duration::from_secs(30)).unwrap();
+            }
+            while !ticker.shared.asleep.load(SeqCst) {
+                thread::yield_now();
+            }
+        };
+        count_ticks();
+        assert_eq!(ticks.try_iter().count(), 0, "an idle ticker sleeps");
+        // Otherwise each of these reactions would have to wake the thread.
+        for _ in 0..3 {
+            drop(ticker.enter());
+            count_ticks();
+        }
+        ticker.stop();
     }
 }
