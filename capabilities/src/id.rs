@@ -78,21 +78,25 @@ fn write_id(f: &mut fmt::Formatter<'_>, prefix: &str, value: u128) -> fmt::Resul
     f.write_str(std::str::from_utf8(&text).unwrap_or_default())
 }
 
+/// The value of each byte as a digit. Ids are parsed several times for each message, and a processor cannot predict
+/// comparisons of random digits.
+#[expect(clippy::indexing_slicing, reason = "evaluated by the compiler")]
+const VALUES: [Option<u8>; 256] = {
+    let mut values = [None; 256];
+    let mut value = 0;
+    while value < 32 {
+        values[BASE32[value as usize] as usize] = Some(value);
+        value += 1;
+    }
+    values
+};
+
 fn read_base32(text: &str) -> Option<u128> {
     if text.len() != DIGITS || text.as_bytes().first()? > &b'7' {
         return None; // 26 digits hold 130 bits; the first may use three.
     }
     text.bytes().try_fold(0_u128, |value, byte| {
-        // Faster than a search in `BASE32`: ids are parsed several times for each message.
-        let digit = match byte {
-            b'0'..=b'9' => byte - b'0',
-            b'a'..=b'h' => byte - b'a' + 10,
-            b'j' | b'k' => byte - b'j' + 18,
-            b'm' | b'n' => byte - b'm' + 20,
-            b'p'..=b't' => byte - b'p' + 22,
-            b'v'..=b'z' => byte - b'v' + 27,
-            _ => return None,
-        };
+        let digit = (*VALUES.get(usize::from(byte))?)?;
         Some((value << 5) | u128::from(digit))
     })
 }

@@ -322,7 +322,10 @@ impl Driver {
                         return Left::Over(self.broken(peer, &impossible.to_string()));
                     }
                     // A lane that is closing waits for its last answer.
-                    if self.shared.state().flow.is_empty() {
+                    let state = self.shared.state();
+                    let is_done = state.is_closing && state.flow.is_empty();
+                    drop(state);
+                    if is_done {
                         self.shared.wake.notify_one();
                     }
                 }
