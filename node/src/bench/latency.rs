@@ -22,6 +22,8 @@ use super::{
 const TURN: usize = 200;
 /// Idle time before a waking request.
 const ASLEEP: Duration = Duration::from_millis(2);
+/// The target of a waking request, as a multiple of a channel's round trip after the same idle time.
+const WAKING_RATIO_MAX: f64 = 6.0;
 /// Sizes of the content, with their targets.
 const SIZES: [(usize, &str, Option<Target>); 2] = [
     (200, "request and reply, 200 B", Some(Target::AtMost(15.0))),
@@ -102,7 +104,7 @@ async fn waking(
                 "a bare wasmtime call and a channel's round trip, waking",
                 engine + channel,
             )
-            .held_to(Target::AtMost(60.0)),
+            .held_to(Target::AtMost(WAKING_RATIO_MAX * channel)),
         Figure::new("  a bare wasmtime call, 200 B, waking", "µs", engine),
         Figure::new("  a channel's round trip, waking", "µs", channel),
     ])
