@@ -149,7 +149,8 @@ mod tests {
     async fn start_does_not_wait_long_for_members_that_are_down() {
         let (data, environment) = (tempfile::tempdir().unwrap(), Environment::new());
         let data = data.path();
-        let (now, place) = (environment.now(), (data, "acme.example", "node-1"));
+        let now = environment.now();
+        let founder = Founder::new(data, "acme.example", "node-1");
         let terms = Terms::default();
         found_with(founder, &[], Protection::Plain, terms, DAY, now - 30 * DAY).unwrap();
         let held = files::read_state(data, now).unwrap().unwrap();
