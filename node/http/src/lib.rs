@@ -5,6 +5,7 @@
 //!   server ................ sockets and TLS
 //!   connection ............ HTTP on one connection, its limits and timeouts
 //!   activity .............. when a connection is idle or its client too slow
+//!   own_wakes ............. polls a connection again that has woken itself
 //!   write_timeout ......... fails writes to clients that do not read
 //!   connection_limit ...... open connections, in total and by address
 //!   request_body .......... keeps the body until the client has read the response
@@ -90,6 +91,7 @@ mod new_message;
 mod nodes;
 mod observe;
 mod openapi;
+mod own_wakes;
 mod owners;
 mod page;
 mod permit;

@@ -34,6 +34,7 @@ use super::{
     local_socket::{self, LocalSocket},
     observe::observe,
     openapi,
+    own_wakes::absorb_own_wakes,
     permit::HandlerContext,
     request_body::{Exchange, Kept},
     write_timeout::WriteTimeout,
@@ -163,7 +164,7 @@ impl Server {
         };
         let ended = connection
             .serve(|request| self.request(request, peer, shown.clone(), activity.begin()));
-        match ended.await {
+        match absorb_own_wakes(ended).await {
             Ended::Closed => {}
             Ended::TooSlow => tracing::debug!(%peer, "connection closed: the client is too slow"),
             Ended::Broken(error) => tracing::debug!(%peer, error = &*error, "connection failed"),
