@@ -37,7 +37,7 @@ impl types::Host for State {}
 impl log::Host for State {
     fn write(&mut self, level: Level, text: String) -> Result<()> {
         self.charge()?;
-        self.log_line(level, &text);
+        self.log(level, &text);
         Ok(())
     }
 }

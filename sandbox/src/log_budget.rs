@@ -52,8 +52,18 @@ impl LogBudget {
         }
         self.left = self.left.saturating_sub(LINE);
         LineDecision::Write {
-            dropped: std::mem::take(&mut self.dropped),
+            dropped: self.take_dropped(),
         }
+    }
+
+    /// Notes that a dropped line was written after all.
+    pub(crate) const fn forget_dropped(&mut self) {
+        self.dropped = self.dropped.saturating_sub(1);
+    }
+
+    /// The number of lines that were dropped and not reported yet.
+    pub(crate) fn take_dropped(&mut self) -> u64 {
+        std::mem::take(&mut self.dropped)
     }
 }
 

@@ -38,6 +38,8 @@ pub(crate) struct State {
     pub(crate) draft: ReactionDraft,
     pub(crate) memory: MemoryUse,
     logs: LogBudget,
+    /// The last error of the reaction, if the rate limit dropped it. Before a trap it is the text of a panic.
+    dropped_error: Option<String>,
     pub(crate) clock: Arc<PollClock>,
     pub(crate) deadline: Instant,
     /// Host calls of the reaction.
@@ -55,6 +57,7 @@ impl State {
         let now = clock::now();
         Self {
             logs: LogBudget::new(limits.log_lines_per_s, now),
+            dropped_error: None,
             deadline: now + limits.wall,
             draft: ReactionDraft::default(),
             memory: MemoryUse::default(),
@@ -82,6 +85,7 @@ impl State {
     /// and ten thousand idle agents must not hold two megabytes each.
     pub(crate) fn end(&mut self) {
         self.draft = ReactionDraft::default();
+        self.dropped_error = None;
         if self.wasi.is_some() {
             self.end_lines();
             self.wasi().end();
@@ -103,18 +107,45 @@ impl State {
             .map_err(|over| self.stop(over.into()))
     }
 
+    /// Writes a line of `log.write`.
+    pub(crate) fn log(&mut self, level: Level, text: &str) {
+        let is_dropped = !self.log_line(level, text);
+        if level == Level::Error {
+            self.dropped_error = is_dropped.then(|| one_line(text, self.limits.log_line_bytes));
+        }
+    }
+
     /// Writes one line to the agent's log; `false` if the rate limit drops it.
     pub(crate) fn log_line(&mut self, level: Level, text: &str) -> bool {
         let LineDecision::Write { dropped } = self.logs.line(clock::now()) else {
             return false;
         };
+        self.report_dropped(dropped);
+        self.host
+            .log(level, one_line(text, self.limits.log_line_bytes));
+        true
+    }
+
+    fn report_dropped(&self, dropped: u64) {
         if dropped > 0 {
             let text = format!("{dropped} log lines dropped: over the rate limit");
             self.host.log(Level::Warn, text);
         }
-        self.host
-            .log(level, one_line(text, self.limits.log_line_bytes));
-        true
+    }
+
+    /// Completes the log of an instance that ends by a fault: no later line can report what was dropped.
+    fn end_log(&mut self) {
+        if let Some(text) = self.dropped_error.take() {
+            self.log_above_limit(text);
+        }
+        let dropped = self.logs.take_dropped();
+        self.report_dropped(dropped);
+    }
+
+    /// Writes an error that the rate limit has dropped, because it names the cause of a fault.
+    pub(crate) fn log_above_limit(&mut self, line: String) {
+        self.logs.forget_dropped();
+        self.host.log(Level::Error, line);
     }
 
     /// Whether the program has exceeded a time limit. Called each millisecond while it runs.
@@ -153,6 +184,7 @@ impl State {
         if let Fault::Trap { exception, .. } | Fault::Exit { exception, .. } = &mut fault {
             *exception = self.exception();
         }
+        self.end_log();
         fault
     }
 

@@ -296,6 +296,24 @@ async fn flood_of_log_lines_is_limited_and_the_loss_is_reported() {
 }
 
 #[tokio::test]
+async fn error_before_a_trap_is_logged_above_the_rate_limit() {
+    let items = r#"(data (i32.const 3072) "noisepanic")"#;
+    let noise = "(call $log (i32.const 1) (i32.const 3072) (i32.const 5))".repeat(50);
+    let body =
+        format!("{noise} (call $log (i32.const 3) (i32.const 3077) (i32.const 5)) unreachable");
+    let limits = Limits::checked([("log_lines_per_s", 1)]).unwrap();
+    let (delivered, host) = deliver(&guest(items, &body), limits).await;
+    assert_eq!(delivered.result.unwrap_err().kind(), "trap");
+    let texts = host.texts();
+    let lines = |text: &String| match text.strip_suffix(" log lines dropped: over the rate limit") {
+        Some(dropped) => dropped.parse().unwrap(),
+        None => 1,
+    };
+    assert_eq!(texts.iter().map(lines).sum::<u32>(), 51, "{texts:?}");
+    assert!(texts.len() < 20 && texts.contains(&"panic".to_owned()));
+}
+
+#[tokio::test]
 async fn flood_of_messages_gets_a_quota_error_and_earlier_ones_are_kept() {
     let limits = Limits::checked([("outgoing_messages", 10)]).unwrap();
     let body = "(loop $again (call $send (i32.const 1024) (i32.const 256))

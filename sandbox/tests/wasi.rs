@@ -221,7 +221,8 @@ async fn flood_before_a_trap_is_logged_in_few_short_lines() {
     assert_eq!(delivered.result.unwrap_err().kind(), "trap");
     let logged = host.texts();
     assert!((20..50).contains(&logged.len()), "{}", logged.len());
-    assert!(logged.iter().all(|line| line.len() <= 16), "{logged:?}");
+    let mut own = logged.iter().filter(|line| !line.ends_with("rate limit"));
+    assert!(own.all(|line| line.len() <= 16), "{logged:?}");
 }
 
 #[tokio::test]

@@ -159,7 +159,7 @@ impl State {
         let more = unlogged.lines().count().saturating_sub(UNLIMITED_LINES_MAX);
         for line in unlogged.lines().skip(more) {
             let line = one_line(line, self.limits.log_line_bytes);
-            self.host.log(Level::Error, line);
+            self.log_above_limit(line);
         }
         self.wasi().exception.text()
     }
