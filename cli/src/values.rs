@@ -57,6 +57,20 @@ pub fn parse_pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// Parses an idempotency key, which is sent as a header.
+///
+/// # Errors
+/// The key is empty, or has a character that the API does not accept.
+pub fn parse_idempotency_key(text: &str) -> Result<String, String> {
+    match text.chars().find(|character| !character.is_ascii_graphic()) {
+        Some(other) => Err(format!(
+            "a key has only visible ASCII characters, not {other:?}"
+        )),
+        None if text.is_empty() => Err("the key is empty".to_owned()),
+        None => Ok(text.to_owned()),
+    }
+}
+
 /// Whole milliseconds for the API.
 #[must_use]
 pub fn millis(duration: Duration) -> u64 {
@@ -182,6 +196,20 @@ pub fn tilde(home: Option<&str>, path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idempotency_key_has_only_visible_ascii() {
+        assert_eq!(parse_idempotency_key("order/17").unwrap(), "order/17");
+        for (key, cause) in [
+            ("ä", "'ä'"),
+            ("a b", "' '"),
+            ("a\r", "'\\r'"),
+            ("", "empty"),
+        ] {
+            let error = parse_idempotency_key(key).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
 
     #[test]
     fn times_are_absolute_or_durations_before_now() {

@@ -46,12 +46,21 @@ pub enum LimitError {
         unit: &'static str,
     },
     /// Two values contradict each other.
-    #[error("limit `{smaller}` must not exceed limit `{larger}`")]
+    #[error(
+        "limit `{smaller}` is {value} {unit}, but must not exceed limit `{larger}` of {max} {unit}: lower `{smaller}` too, or \
+         raise `{larger}`"
+    )]
     Order {
         /// The limit that must be the smaller one.
         smaller: &'static str,
         /// The limit that must be the larger one.
         larger: &'static str,
+        /// The value of the first.
+        value: u64,
+        /// The value of the second.
+        max: u64,
+        /// The unit of both.
+        unit: &'static str,
     },
 }
 
@@ -229,8 +238,17 @@ impl Limits {
             limits.put(name, value);
         }
         for (smaller, larger) in ORDER {
-            if limits.get(smaller) > limits.get(larger) {
-                return Err(LimitError::Order { smaller, larger });
+            let [value, max] = [smaller, larger].map(|name| limits.get(name).unwrap_or_default());
+            if value > max {
+                let info = LIMITS.iter().find(|info| info.name == *smaller);
+                let unit = info.map_or("", |info| info.unit);
+                return Err(LimitError::Order {
+                    smaller,
+                    larger,
+                    value,
+                    max,
+                    unit,
+                });
             }
         }
         Ok(limits)
@@ -298,12 +316,16 @@ mod tests {
             Limits::checked([("memory", 1)]),
             Err(LimitError::Unknown { .. })
         ));
-        assert_eq!(
+        assert!(matches!(
             Limits::checked([("message_bytes", 2 << 20)]),
             Err(LimitError::Order {
                 smaller: "message_bytes",
-                larger: "copy_bytes"
+                larger: "copy_bytes",
+                ..
             })
-        );
+        ));
+        let error = Limits::checked([("cpu", 900), ("wall", 500)]).unwrap_err();
+        let start = "limit `cpu` is 900 ms, but must not exceed limit `wall` of 500 ms";
+        assert!(error.to_string().starts_with(start), "{error}");
     }
 }

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::{Paging, Watching};
 use crate::{
     complete,
-    values::{parse_duration, parse_time},
+    values::{parse_duration, parse_idempotency_key, parse_time},
 };
 
 /// `caxton message …`.
@@ -76,7 +76,7 @@ pub struct LetterFilter {
     /// Only dead letters to this agent: NAME or TENANT/NAME
     #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub agent: Option<String>,
-    /// Only dead letters with this fault, such as trap or agent-removed
+    /// Only dead letters with this fault, such as trap, exit (an exception) or agent-removed
     #[arg(long, value_name = "FAULT")]
     pub fault: Option<String>,
     /// Only dead letters since this time: 30m, 2d or 2026-11-21T12:00:00Z
@@ -213,7 +213,7 @@ pub struct SendArgs {
     #[arg(long)]
     pub sign: bool,
     /// Send the message only once, even if the command is repeated with the same key
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", value_parser = parse_idempotency_key)]
     pub idempotency_key: Option<String>,
     /// Interaction protocol of the conversation
     #[arg(long, value_name = "PROTOCOL")]

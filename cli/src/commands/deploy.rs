@@ -316,6 +316,9 @@ fn about(error: CliError, target: &str) -> CliError {
     match error.code.as_str() {
         "CX0413" => error.about(format!("{target} cannot run here")),
         "CX0414" => error.about(format!("{target} failed its trial")),
+        "CX0409" if error.why.iter().any(|why| why.starts_with("+ ")) => {
+            error.fix("repeat the command with --grant")
+        }
         _ => error,
     }
 }

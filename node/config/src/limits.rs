@@ -64,7 +64,10 @@ fn contradiction(from: &mut Resolver<'_>, overrides: &BTreeMap<String, u64>) {
     let given = overrides
         .iter()
         .map(|(name, value)| (name.as_str(), *value));
-    if let Err(LimitError::Order { smaller, larger }) = Limits::checked(given) {
+    if let Err(LimitError::Order {
+        smaller, larger, ..
+    }) = Limits::checked(given)
+    {
         let [smaller, larger] = [key(smaller), key(larger)];
         let message = format!("`{smaller}` must not be above `{larger}`");
         let help = format!("lower `{smaller}` or raise `{larger}`");

@@ -76,7 +76,11 @@ pub(crate) fn outline(wasm: &[u8]) -> Result<Shape, Refusal> {
             Payload::ImportSection(section) if depth == 0 => {
                 for import in section.into_imports() {
                     let import = import.map_err(Refusal::invalid)?;
-                    core_imports.push(import.module.to_owned());
+                    core_imports.push(match import.module {
+                        // Linkers import undefined symbols from there, and their author needs the name.
+                        "env" => format!("env.{}", import.name),
+                        module => module.to_owned(),
+                    });
                 }
             }
             Payload::CustomSection(section) if depth == 0 => {

@@ -126,11 +126,11 @@ fn hint(name: &str) -> &'static str {
          files, sockets and HTTP are not available"
     } else if name.starts_with(crate::bindings::PACKAGE) {
         "build the program against the WIT of `caxton:agent@0.1.0`"
-    } else if name == "env" || name.starts_with("__wbindgen") {
+    } else if name == "env" || name.starts_with("env.") || name.starts_with("__wbindgen") {
         "such imports come from AssemblyScript, wasm-bindgen or an unresolved C symbol; build with a Caxton \
          SDK or with wit-bindgen"
     } else {
-        "programs can import log, messaging, kv, secrets, tools and authority of `caxton:agent@0.1.0`, and clocks, \
+        "programs can import log, messaging, kv and authority of `caxton:agent@0.1.0`, and clocks, \
          random numbers, environment and output of WASI 0.2"
     }
 }

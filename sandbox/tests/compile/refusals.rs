@@ -110,6 +110,14 @@ async fn unknown_imports_are_named_with_a_fix() {
     let newer = "(component (import \"wasi:clocks/monotonic-clock@0.3.0\" (instance)))";
     let core = "(module (import \"wasi_unstable\" \"fd_write\"
         (func (param i32 i32 i32 i32) (result i32))))";
+    let world = include_str!("../../wit/agent.wit");
+    let undefined = format!(
+        "(module
+           (import \"env\" \"price_of\" (func))
+           (memory (export \"memory\") 1)
+           (func (export \"cabi_realloc\") (param i32 i32 i32 i32) (result i32) (i32.const 16))
+           (func (export \"{HANDLE}\") (param i32) (result i32) (i32.const 16)))"
+    );
     for (wasm, import, way_out) in [
         (
             wat(http),
@@ -123,9 +131,14 @@ async fn unknown_imports_are_named_with_a_fix() {
         ),
         (wat(core), "wasi_unstable", "version 0.2"),
         (
+            with_type(&undefined, world),
+            "env.price_of",
+            "unresolved C symbol",
+        ),
+        (
             wat("(component (import \"acme:db/rows\" (instance)))"),
             "acme:db/rows",
-            "log, messaging, kv, secrets, tools and authority",
+            "log, messaging, kv and authority",
         ),
         (
             wat(
