@@ -37,39 +37,50 @@ pub(super) async fn run(app: &App, args: Develop) -> Result<Exit, CliError> {
         grant: args.grant,
         ..Deploy::default()
     };
-    let planned = deploy::plan(&deployment, &client.target().tenant)?;
-    let agent = planned.first().map(|one| one.agent.to_string());
-    let agent = agent.unwrap_or_default();
+    let tenant = &client.target().tenant;
+    let mut agent = agent_of(&deployment, tenant)?;
     // Without a node the error names the command that starts one, before a long build.
     let _caller: Whoami = client.call(Request::get(paths::WHOAMI)).await?;
-    let sources = Sources::open(project.folder())?;
-    let deployed = Notify::new();
-    let work = Work {
-        app,
-        agent: &agent,
-        deployment,
-        send: args.send,
-        deployed: &deployed,
-    };
-    tokio::select! {
-        ended = work.repeat(sources) => ended,
-        ended = follow_log(app, &agent, &deployed) => ended,
+    let mut sources = Sources::open(project.folder(), &deployment.settings.variable_files)?;
+    loop {
+        let deployed = Notify::new();
+        let work = Work {
+            app,
+            agent: &agent,
+            tenant,
+            deployment: &deployment,
+            send: args.send.as_deref(),
+            deployed: &deployed,
+        };
+        agent = tokio::select! {
+            renamed = work.repeat(&mut sources) => renamed?,
+            ended = follow_log(app, &agent, &deployed) => return ended,
+        };
     }
+}
+
+/// The agent that the project has now.
+fn agent_of(deployment: &Deploy, tenant: &str) -> Result<String, CliError> {
+    let planned = deploy::plan(deployment, tenant)?;
+    let agent = planned.first().map(|one| one.agent.to_string());
+    Ok(agent.unwrap_or_default())
 }
 
 /// What happens after each change.
 struct Work<'a> {
     app: &'a App,
     agent: &'a str,
-    deployment: Deploy,
+    tenant: &'a str,
+    deployment: &'a Deploy,
     /// The text to send after each deployment.
-    send: Option<String>,
+    send: Option<&'a str>,
     /// Notified after each deployment.
     deployed: &'a Notify,
 }
 
 impl Work<'_> {
-    async fn repeat(&self, mut sources: Sources) -> Result<Exit, CliError> {
+    /// Deploys after each change, until the project names another agent. Returns that agent.
+    async fn repeat(&self, sources: &mut Sources) -> Result<String, CliError> {
         loop {
             self.app.terminal.hint("  building and deploying …");
             if let Err(error) = self.once().await {
@@ -90,6 +101,17 @@ impl Work<'_> {
             };
             let hint = format!("  changed: {}{more}", names.join(", "));
             self.app.terminal.hint(&hint);
+            // An invalid project file is reported by the deployment.
+            if let Ok(agent) = agent_of(self.deployment, self.tenant)
+                && agent != self.agent
+            {
+                let hint = format!(
+                    "  the agent is now {agent}; {} remains deployed",
+                    self.agent
+                );
+                self.app.terminal.hint(&hint);
+                return Ok(agent);
+            }
         }
     }
 
@@ -99,7 +121,7 @@ impl Work<'_> {
         quiet.terminal.quiet = true;
         deploy::run(&quiet, self.deployment.clone()).await?;
         self.deployed.notify_one();
-        if let Some(text) = &self.send {
+        if let Some(text) = self.send {
             self.app.terminal.hint(&format!("  sending `{text}`"));
             let content = format!("--content={text}");
             let message: SendArgs = arguments(&["--to", self.agent, &content, "--wait"])?;

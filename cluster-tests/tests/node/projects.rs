@@ -141,8 +141,8 @@ impl Development {
     fn start(home: &Home, folder: &Path) -> Result<Self> {
         let mut command = home.command(["agent", "dev", "--send", "hello"]);
         let command = command.current_dir(folder).stdin(Stdio::null());
-        let command = command.stdout(File::create(home.path().join("dev.out"))?);
-        let command = command.stderr(File::create(home.path().join("dev.err"))?);
+        let command = command.stdout(File::create(folder.join("dev.out"))?);
+        let command = command.stderr(File::create(folder.join("dev.err"))?);
         Ok(Self(command.spawn()?))
     }
 
@@ -174,7 +174,7 @@ async fn dev_deploys_each_saved_change_and_keeps_the_last_good_version() -> Resu
     };
     let printed = async |file: &str, text: &str| {
         until(text, async || {
-            let all = fs::read_to_string(home.path().join(file))?;
+            let all = fs::read_to_string(folder.join(file))?;
             Ok(all.contains(text).then_some(()))
         })
         .await
@@ -192,7 +192,16 @@ async fn dev_deploys_each_saved_change_and_keeps_the_last_good_version() -> Resu
     tag("B").await?;
     fs::write(folder.join("source.bin"), journal('C', "")?)?;
     tag("C").await?;
+    let file = folder.join("caxton.toml");
+    fs::write(&file, fs::read_to_string(&file)?.replace(AGENT, "renamed"))?;
+    until("the renamed agent has received the message", async || {
+        let agent = operator.agent("renamed").await;
+        Ok(agent.is_ok_and(|agent| agent.handled > 0).then_some(()))
+    })
+    .await?;
     assert_eq!(development.interrupt()?, Some(130));
+    let printed = fs::read_to_string(folder.join("dev.err"))?;
+    assert!(!printed.contains("dev.err"), "its own output is no change");
     tag("C").await?;
     Ok(())
 }

@@ -11,11 +11,14 @@ use std::{
     hash::{DefaultHasher, Hasher as _},
     io,
     os::{fd::OwnedFd, unix::fs::MetadataExt as _},
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
     time::Duration,
 };
 
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use rustix::fs::{
+    fstat,
+    inotify::{self, CreateFlags, WatchFlags},
+};
 use tokio::{
     io::unix::AsyncFd,
     time::{Instant, timeout},
@@ -25,6 +28,8 @@ use crate::{error::CliError, exit::Exit, explain};
 
 /// Folders that compilers and package managers write.
 const GENERATED: &[&str] = &["target", "node_modules", "__pycache__"];
+/// Where CMake, Python's packaging and the C template write. A file of this name is a script.
+const BUILD_FOLDER: &str = "build";
 /// More files than a project of one agent has: about 10 MB of memory, and 50 ms for a comparison.
 const FILES_MAX: usize = 20_000;
 /// Files above this size are compared by their times only.
@@ -60,6 +65,10 @@ struct SourceFile {
 #[derive(Debug)]
 pub(super) struct Sources {
     folder: PathBuf,
+    /// Files that are sources wherever they are and whatever their names.
+    named: Vec<PathBuf>,
+    /// Device and inode of the files to which the command's own output goes.
+    outputs: Vec<(u64, u64)>,
     /// The events of the system; `None` if it provides none.
     events: Option<AsyncFd<OwnedFd>>,
     is_watched: bool,
@@ -69,11 +78,12 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// Reads the files as they are now. Must be called in a runtime.
+    /// Reads the files in `folder`, and the `named` ones, as they are now. Must be called in a runtime.
     ///
     /// # Errors
     /// The folder cannot be read, or it has too many files.
-    pub(super) fn open(folder: &Path) -> Result<Self, CliError> {
+    pub(super) fn open(folder: &Path, named: &[PathBuf]) -> Result<Self, CliError> {
+        let outputs = [fstat(io::stdout()), fstat(io::stderr())];
         let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK);
         #[expect(
             deprecated,
@@ -82,6 +92,10 @@ impl Sources {
         let events = events.map_err(io::Error::from).and_then(AsyncFd::new);
         let mut sources = Self {
             folder: folder.to_owned(),
+            named: named.iter().flat_map(path::absolute).collect(),
+            outputs: (outputs.iter().flatten())
+                .map(|file| (file.st_dev, file.st_ino))
+                .collect(),
             events: events.ok(),
             is_watched: false,
             files: BTreeMap::new(),
@@ -201,7 +215,9 @@ impl Sources {
                 }
                 let name = folder.join(entry.file_name());
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    folders.push(name);
+                    if name != Path::new(BUILD_FOLDER) {
+                        folders.push(name);
+                    }
                 } else if let Some(file) = self.read(&name) {
                     found.insert(name, file);
                 }
@@ -212,6 +228,11 @@ impl Sources {
                         .fix("keep the project in a folder of its own"));
                 }
             }
+        }
+        for path in &self.named {
+            self.is_watched &= path.parent().is_some_and(|folder| self.watch(folder));
+            let name = path.strip_prefix(&self.folder).unwrap_or(path);
+            found.extend(self.read(name).map(|file| (name.to_owned(), file)));
         }
         Ok(found)
     }
@@ -228,10 +249,13 @@ impl Sources {
         events.is_some_and(|events| inotify::add_watch(events.get_ref(), folder, flags).is_ok())
     }
 
-    /// A file with its hash. `None` if it is not a regular file or does not exist any more.
+    /// A file with its hash. `None` if it is not a regular file, does not exist any more, or is the output of the command.
     fn read(&self, name: &Path) -> Option<SourceFile> {
         let path = self.folder.join(name);
         let file = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+        if self.outputs.contains(&(file.dev(), file.ino())) {
+            return None;
+        }
         let stamp = Stamp {
             inode: file.ino(),
             length: file.len(),
@@ -282,7 +306,7 @@ mod tests {
             fs::create_dir(folder.path().join("src")).unwrap();
             fs::write(folder.path().join("src/lib.rs"), "one").unwrap();
             fs::write(folder.path().join("README.md"), "one").unwrap();
-            let sources = Sources::open(folder.path()).unwrap();
+            let sources = Sources::open(folder.path(), &[folder.path().join(".env")]).unwrap();
             Self { folder, sources }
         }
 
@@ -346,11 +370,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn named_file_and_build_script_are_sources() {
+        let mut project = Fixture::new();
+        for name in [".env", "build"] {
+            project.write(name, "one");
+            assert_eq!(project.changed().await, [name]);
+        }
+    }
+
+    #[tokio::test]
     async fn generated_and_unchanged_files_are_no_change() {
         let mut project = Fixture::new();
         for name in [
             "target/debug/x.rs",
             "node_modules/x.js",
+            "build/test",
             ".venv/x.py",
             ".git/index",
             "src/lib.rs~",
