@@ -110,6 +110,16 @@ pub fn has_joined(data: &Path) -> bool {
     used_token(data).is_some()
 }
 
+/// Records that a member has joined. Release 50082ae kept no token, and its members without a CA are the ones that joined;
+/// a control node later has a copy of the CA too.
+pub(crate) fn keep_joined(data: &Path) {
+    if !has_joined(data)
+        && let Err(error) = keep_used_token(data, "")
+    {
+        tracing::warn!(%error, "cannot record that this node has joined its cluster");
+    }
+}
+
 /// Saves the id, so that a token that stays in the configuration is not tried at each start.
 pub(crate) fn keep_used_token(data: &Path, id: &str) -> Result<(), IdentityError> {
     let path = data.join(PKI).join(TOKEN);

@@ -63,6 +63,9 @@ pub async fn open_control(
     let environment = Arc::clone(&parts.environment);
     let founded = control_folder(data).join(FOUNDED);
     let has_joined = is_member(data) && CaView::find(&authority_folder(data))?.is_none();
+    if has_joined {
+        super::files::keep_joined(data);
+    }
     if has_joined && founded.exists() {
         // The group is from the time before this node joined another's cluster.
         forget_control(data);
@@ -303,11 +306,28 @@ mod tests {
     use crate::{
         ca::{CaFolder, Founder, Protection, Terms, found_with},
         cluster::{
-            files::write_state,
+            files::{has_joined, write_state},
             state::{CONTEXT, State, assemble, group_version},
             testing::{NODE, control},
         },
     };
+
+    #[tokio::test]
+    async fn member_without_token_and_ca_has_joined() {
+        for has_ca in [true, false] {
+            let data = tempfile::tempdir().unwrap();
+            let (data, environment) = (data.path(), Arc::new(Environment::new()));
+            let (now, day) = (environment.now(), Duration::from_secs(86_400));
+            let founder = Founder::new(data, "acme.example", NODE);
+            found_with(founder, &[], Protection::Plain, Terms::default(), day, now).unwrap();
+            if !has_ca {
+                fs::remove_dir_all(authority_folder(data)).unwrap();
+            }
+            let store = Store::open(data, Options::default(), environment.clone()).unwrap();
+            control(data, &store, &environment).await.stop().await;
+            assert_eq!(has_joined(data), !has_ca);
+        }
+    }
 
     #[tokio::test]
     async fn old_copy_of_the_only_ca_leads_no_group_once_others_have_continued_it() {
