@@ -86,9 +86,12 @@ pub(crate) struct Tender {
 impl Tender {
     /// Starts the first round with all counters that have not missed a timeout.
     pub(crate) fn new(counters: &[Participant]) -> Self {
-        let first = |counter: &Participant| match counter.silent {
-            true => Reply::Failed,
-            false => Reply::Waiting,
+        let first = |counter: &Participant| {
+            if counter.silent {
+                Reply::Failed
+            } else {
+                Reply::Waiting
+            }
         };
         Self {
             round: 0,
