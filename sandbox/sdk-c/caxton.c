@@ -394,6 +394,17 @@ static void answer_probe(const caxton_message_t *message) {
   }
 }
 
+#ifdef __wasi__
+// Weak, so that it links no standard output, and none of its imports, into a program that does not print.
+extern FILE *const stdout __attribute__((weak));
+
+// The C library buffers output that goes to no terminal: a line would be logged with a later message, or lost in a
+// trap. The node joins the pieces of a line.
+__attribute__((constructor(101))) static void unbuffer_output(void) {
+  if (&stdout != NULL) setvbuf(stdout, NULL, _IONBF, 0);
+}
+#endif
+
 bool exports_caxton_agent_handler_handle_message(exports_caxton_agent_handler_message_t *from,
                                                  exports_caxton_agent_handler_list_outgoing_t *returned,
                                                  exports_caxton_agent_handler_agent_error_t *error) {

@@ -78,7 +78,8 @@ typedef struct {
 // The program: handles one message.
 void caxton_handle(const caxton_message_t *message);
 
-// Answers the sender in the same conversation, as text/plain.
+// Answers the sender in the same conversation and protocol, as text/plain. For an answer without a protocol, call
+// `caxton_send` with `.protocol = "none"` and `.in_reply_to`.
 void caxton_reply(const caxton_message_t *message, caxton_performative_t performative, const char *text);
 // The same for other content.
 void caxton_reply_bytes(const caxton_message_t *message, caxton_performative_t performative, const char *content_type,
