@@ -41,6 +41,8 @@ export interface Received {
 export interface ReplyOptions {
   /** The default is `text/plain`. */
   contentType?: string;
+  /** A reply has the protocol of its message by default. `none` for no protocol, also where one would be inherited. */
+  protocol?: 'request' | 'query' | 'contract-net' | 'none';
   /** The mark that the answer must carry in `inReplyTo`. */
   replyWith?: string;
   /**
@@ -55,8 +57,6 @@ export interface ReplyOptions {
 export interface OutgoingOptions extends ReplyOptions {
   /** The default is the conversation of the message being handled. */
   conversationId?: string;
-  /** `none` for no protocol, also where one would be inherited. */
-  protocol?: 'request' | 'query' | 'contract-net' | 'none';
   /** The `replyToken` of the answered message. An answer to an earlier message needs it. */
   inReplyTo?: string;
 }
@@ -108,7 +108,7 @@ export function subConversation(parent: string, part: string): string;
 
 export type Returned = Outgoing | Outgoing[] | undefined | void;
 
-/** An agent: the default export of its module. It cannot be `async`. */
+/** An agent: the default export of its module. It cannot be `async`, and a promise fails its reaction. */
 export type Program = ((message: Message) => Returned) | { handle(message: Message): Returned };
 
 /** The content type of health probes. The SDK answers them before the agent is called. */

@@ -107,7 +107,7 @@ export class Message {
    */
   reply(performative, content = '', options = {}) {
     const answer = new Outgoing(performative, this.sender, content, { ...options, inReplyTo: this.replyToken });
-    answer.protocol = this.protocol;
+    answer.protocol ??= this.protocol;
     return answer;
   }
 

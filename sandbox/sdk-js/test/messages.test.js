@@ -64,3 +64,8 @@ test('text is converted as the Encoding Standard says', () => {
   }
   assert.equal(decode(undefined), '');
 });
+
+test('reply can leave the protocol', () => {
+  const received = message('?', 'cfp', { protocol: 'contract-net' });
+  assert.equal(received.reply('inform', 'news', { protocol: 'none' }).protocol, 'none');
+});

@@ -49,3 +49,8 @@ def test_wrong_words_and_types_are_reported() -> None:
         message().reply("inform", content_type=5)  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="receiver: expected str, not NoneType"):
         Outgoing("inform", None)  # type: ignore[arg-type]
+
+
+def test_reply_can_leave_the_protocol() -> None:
+    received = message("?", "cfp", protocol="contract-net")
+    assert received.reply("inform", "news", protocol="none").protocol == "none"

@@ -147,17 +147,18 @@ class Message:
         content: str | bytes = b"",
         *,
         content_type: str = "text/plain",
+        protocol: str | None = None,
         reply_with: str | None = None,
         reply_within: float | timedelta | None = None,
         delivery: Delivery | str | None = None,
     ) -> Outgoing:
-        """An answer to the sender in the same conversation."""
+        """An answer to the sender in the same conversation and protocol. With `protocol="none"` it has no protocol."""
         return Outgoing(
             performative,
             self.sender,
             content,
             content_type=content_type,
-            protocol=self.protocol,
+            protocol=self.protocol if protocol is None else protocol,
             reply_with=reply_with,
             in_reply_to=self.reply_token,
             delivery=delivery,
