@@ -1,6 +1,6 @@
-// The agent's log, and the text of an exception in it.
+// The agent's log, and the text of values and exceptions in it.
 
-import { current } from './host.js';
+import { current, isReacting } from './host.js';
 
 /** The frames of an exception that are logged: the place and its callers. */
 const FRAMES_MAX = 4;
@@ -8,22 +8,120 @@ const FRAMES_MAX = 4;
 /** A node cuts a line at 1 KiB by default, and the place must fit in behind the message. */
 const MESSAGE_CHARS_MAX = 500;
 
-/** @type {(level: import('./host.js').Level) => (text: unknown) => void} */
-const at = (level) => (text) => current().writeLog(level, String(text));
+/** The causes of an exception that are logged, each with one frame and a shorter message. Causes can form a cycle. */
+const CAUSES_MAX = 3;
+const CAUSE_CHARS_MAX = 200;
+
+/** Half of a surrogate pair, which a cut text can end with. The engine panics if an import gets one. */
+const LONE_SURROGATE = /[\ud800-\udfff]/gu;
+
+/** @type {(level: import('./host.js').Level) => (value: unknown) => void} */
+const at = (level) => (value) => current().writeLog(level, textOf(value).replace(LONE_SURROGATE, '\ufffd'));
 
 export const log = { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') };
 
+/** @type {(write: (text: string) => void) => (...values: unknown[]) => void} */
+const printing =
+  (write) =>
+  (...values) => {
+    // Packages print while they are imported, during the build.
+    if (isReacting()) write(values.map(inspect).join(' '));
+  };
+
+/** The global `console` of a compiled program. */
+export const console = {
+  debug: printing(log.debug),
+  trace: printing(log.debug),
+  log: printing(log.info),
+  info: printing(log.info),
+  dir: printing(log.info),
+  table: printing(log.info),
+  warn: printing(log.warn),
+  error: printing(log.error),
+};
+
+/** A value as its own text, or else as `inspect` shows it. Never throws. @param {unknown} value */
+function textOf(value) {
+  try {
+    const text = String(value);
+    return text === '[object Object]' ? inspect(value) : text;
+  } catch {
+    return inspect(value);
+  }
+}
+
 /**
- * An exception in one line: `TypeError: text at agent.js:12 in price, called from agent.js:30 in order`.
+ * A value as `console` shows it: an object as JSON, an error with its place. Never throws.
+ * @param {unknown} value
+ * @returns {string}
+ */
+function inspect(value) {
+  try {
+    if (value instanceof Error) return describe(value);
+    return typeof value === 'object' ? String(JSON.stringify(value, replacer())) : String(value);
+  } catch {
+    // A getter, `toJSON` or a proxy has thrown.
+    return '[unprintable]';
+  }
+}
+
+/** A replacer for one call of `JSON.stringify`, for the values that it refuses or shows as `{}`. */
+function replacer() {
+  /** The objects around the current value, and their replacements. @type {{ value: object, shown: object }[]} */
+  const parents = [];
+  /** @this {object} @param {string} _key @param {unknown} value */
+  return function (_key, value) {
+    if (typeof value === 'bigint') return `${value}n`;
+    if (value instanceof Error) return describe(value);
+    if (typeof value !== 'object' || value === null) return value;
+    while (parents.length > 0 && parents.at(-1)?.shown !== this) parents.pop();
+    if (parents.some((parent) => parent.value === value)) return '[circular]';
+    const shown = value instanceof Map || value instanceof Set ? [...value] : value;
+    parents.push({ value, shown });
+    return shown;
+  };
+}
+
+/**
+ * An exception in one line: `TypeError: text at agent.js:12 in price, called from agent.js:30 in order; caused by …`.
  * @param {unknown} exception
  */
 export function describe(exception) {
-  if (!(exception instanceof Error)) return `thrown: ${String(exception).slice(0, MESSAGE_CHARS_MAX)}`;
-  const frames = (exception.stack ?? '').split('\n').flatMap(frameOf).slice(0, FRAMES_MAX);
-  const place = frames.join(', called from ');
-  const text = exception.message.slice(0, MESSAGE_CHARS_MAX);
-  return exception.name + (text && `: ${text}`) + (place && ` at ${place}`);
+  if (!(exception instanceof Error)) return `thrown: ${textOf(exception).slice(0, MESSAGE_CHARS_MAX)}`;
+  const parts = [summaryOf(exception, MESSAGE_CHARS_MAX, FRAMES_MAX)];
+  let cause = exception.cause;
+  while (cause instanceof Error && parts.length <= CAUSES_MAX) {
+    parts.push(summaryOf(cause, CAUSE_CHARS_MAX, 1));
+    cause = cause.cause;
+  }
+  if (cause !== undefined && !(cause instanceof Error)) parts.push(textOf(cause).slice(0, CAUSE_CHARS_MAX));
+  return parts.join('; caused by ');
 }
+
+/** An error without its cause. @param {Error} error @param {number} charsMax @param {number} framesMax */
+function summaryOf(error, charsMax, framesMax) {
+  const classes = classesOf(error);
+  const frames = String(error.stack).split('\n').flatMap(frameOf);
+  // QuickJS begins a stack with the constructors of the error's classes, the base class first.
+  for (const name of [...classes].reverse()) if (frames[0]?.endsWith(` in ${name}`)) frames.shift();
+  const place = frames.slice(0, framesMax).join(', called from ');
+  const text = String(error.message).slice(0, charsMax);
+  // A class that sets no `name` inherits that of its base class.
+  const name = (classes.includes(error.name) && classes[0]) || error.name;
+  return name + (text && `: ${text}`) + (place && ` at ${place}`);
+}
+
+/** The names of an error's class and of its base classes. @param {Error} error */
+function classesOf(error) {
+  const names = [];
+  for (let kind = error.constructor; kind?.prototype; kind = Object.getPrototypeOf(kind)) {
+    names.push(unbundled(kind.name));
+  }
+  return names;
+}
+
+/** The bundler adds a number to a name that exists twice. @param {string} name */
+const unbundled = (name) => name.replace(/\$\d+$/, '');
 
 /**
  * A line of a stack as `file:line in function`. Nothing for lines of the SDK and of the engine.
@@ -35,8 +133,7 @@ function frameOf(text) {
   /** @type {Sources | undefined} */
   const sources = /** @type {any} */ (globalThis).caxtonSources;
   const place = sources ? placeIn(sources, Number(line), Number(column)) : placeInNode(file, line);
-  // The bundler adds a number to a name that exists twice.
-  return place ? [place + (name ? ` in ${name.replace(/\$\d+$/, '')}` : '')] : [];
+  return place ? [place + (name ? ` in ${unbundled(name)}` : '')] : [];
 }
 
 /**
