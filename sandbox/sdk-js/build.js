@@ -21,6 +21,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
 import { placeIn } from './src/logs.js';
+import { NO_JOBS } from './src/program.js';
 
 const SDK = dirname(realpathSync(fileURLToPath(import.meta.url)));
 
@@ -58,12 +59,18 @@ async function bundle(agent, jco, hasAuthority) {
     if (log.code === 'UNRESOLVED_IMPORT') missing.push(/Could not resolve .*/.exec(log.message)?.[0] ?? log.message);
     else report(level, log);
   };
+  /** @type {Syntax[]} */
+  let functions = [];
+  /** @this {{ parse(code: string): Syntax }} @param {object} _options @param {Record<string, { code?: string }>} files */
+  function generateBundle(_options, files) {
+    functions = Object.values(files).flatMap(({ code }) => (code ? asyncFunctionsIn(this.parse(code)) : []));
+  }
   const build = await rolldown({
     input: join(SDK, 'src/component.js'),
     cwd: dirname(agent),
     platform: 'neutral',
     resolve: { mainFields: ['module', 'main'] },
-    plugins: [{ name: 'caxton', resolveId }],
+    plugins: [{ name: 'caxton', resolveId, generateBundle }],
     onLog,
   });
   const { output } = await build.generate({
@@ -78,8 +85,63 @@ async function bundle(agent, jco, hasAuthority) {
   }
   const { code, map } = output[0];
   const sources = sourcesOf(map, dirname(agent));
-  const text = code.replace(/\n\/\/# sourceMappingURL=.*\s*$/, '');
+  refuseOwn(functions, code, sources);
+  const text = guarded(functions, code).replace(/\n\/\/# sourceMappingURL=.*\s*$/, '');
   return { code: `${text}\nglobalThis.caxtonSources = ${JSON.stringify(sources)};\n`, sources };
+}
+
+/**
+ * A node of a syntax tree (ESTree).
+ * @typedef {{ type: string, start: number, end: number, async?: boolean, body: Syntax }} Syntax
+ */
+
+/** The `async` functions of a syntax tree. @param {Syntax} tree */
+function asyncFunctionsIn(tree) {
+  /** @type {Syntax[]} */
+  const found = [];
+  for (const open = [tree]; open.length > 0;) {
+    const node = /** @type {Syntax} */ (open.pop());
+    if (node.async === true) found.push(node);
+    for (const child of Object.values(node)) {
+      if (typeof child === 'object' && child !== null) open.push(child);
+    }
+  }
+  return found.sort((left, right) => left.start - right.start);
+}
+
+/**
+ * Throws if the project's own files have `async` functions. Those of packages pass: many have some beside their
+ * synchronous interface.
+ * @param {Syntax[]} functions
+ * @param {string} code
+ * @param {import('./src/logs.js').Sources} sources
+ */
+function refuseOwn(functions, code, sources) {
+  const errors = functions.flatMap(({ start }) => {
+    const lines = code.slice(0, start).split('\n');
+    const place = placeIn(sources, lines.length, lines[lines.length - 1].length + 1);
+    return place && !/(^|[\\/])node_modules[\\/]/.test(place) ? [`${place}: a function cannot be \`async\``] : [];
+  });
+  if (errors.length > 0) throw new Error(`${errors.join('\n')}\nRemove \`async\` and \`await\`: ${NO_JOBS}.`);
+}
+
+/**
+ * The code in which each of the functions fails the reaction that calls it, see src/globals.js. No line moves.
+ * @param {Syntax[]} functions
+ * @param {string} code
+ */
+function guarded(functions, code) {
+  const guard = 'globalThis.caxtonRefusePromise()';
+  const insertions = functions.flatMap(({ body }) =>
+    body.type === 'BlockStatement'
+      ? [{ at: body.start + 1, text: `${guard};` }]
+      : [
+          { at: body.start, text: `(${guard}, ` },
+          { at: body.end, text: ')' },
+        ],
+  );
+  insertions.sort((left, right) => right.at - left.at);
+  return insertions.reduce((code, { at, text }) => code.slice(0, at) + text + code.slice(at), code);
 }
 
 /**

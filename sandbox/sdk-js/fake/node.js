@@ -1,8 +1,10 @@
 // The fake node of one agent.
 
+import { promiseHooks } from 'node:v8';
+
 import { Invalid, Quota } from '../src/errors.js';
 import { Message } from '../src/messages.js';
-import { handlerOf, react } from '../src/program.js';
+import { handlerOf, react, refusePromise } from '../src/program.js';
 import { encode, toBytes } from '../src/text.js';
 import { Authority } from './authority.js';
 import { Conversations, PROTOCOLS, Refused } from './conversations.js';
@@ -70,7 +72,8 @@ export class Node {
     conversations.step({ conversation, peer, protocol, act, isSent: false });
     this.calls = [];
     const reaction = new Reaction(this, received, new Authority(this.calls, this.rule, delegated));
-    react(handlerOf(program), received, reaction).forEach((answer) => reaction.send(answer));
+    const answers = refusingPromises(() => react(handlerOf(program), received, reaction));
+    answers.forEach((answer) => reaction.send(answer));
     this.kv = reaction.kv;
     this.#conversations = conversations;
     const sent = reaction.sent.filter((message) => this.#route(message, received));
@@ -100,6 +103,26 @@ export class Node {
       this.log.push(`node: ${act} to ${peer} was refused: illegal-act: ${refusal.message}`);
       return false;
     }
+  }
+}
+
+/**
+ * Runs a reaction that fails if it creates a promise, as on a node. Each call of an `async` function creates one.
+ * @param {() => Outgoing[]} run
+ */
+function refusingPromises(run) {
+  /** @type {Promise<unknown>[]} */
+  const promises = [];
+  const stop = promiseHooks.onInit((promise) => {
+    promises.push(promise);
+    refusePromise();
+  });
+  try {
+    return run();
+  } finally {
+    stop();
+    // Node.js does run their jobs. The reaction has failed already, and their rejections would fail another test.
+    for (const promise of promises) promise.catch(() => {});
   }
 }
 

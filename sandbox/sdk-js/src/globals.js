@@ -2,11 +2,14 @@
 //
 // A program is a snapshot of the engine after the build, seed included: without this, `Math.random` would repeat after
 // each start. Its numbers come from the node instead, as do those of `crypto`.
+//
+// The engine runs promise jobs only during the build, and a program cannot start them. So a promise fails its reaction.
 
 import { getRandomBytes } from 'wasi:random/random@0.2.12';
 
 import { isReacting } from './host.js';
-import { log } from './logs.js';
+import { console } from './logs.js';
+import { refusePromise } from './program.js';
 import { decode, encode } from './text.js';
 
 /** Bytes that one call to the node returns: 128 numbers. */
@@ -70,22 +73,44 @@ class TextDecoder {
   }
 }
 
-/** @type {(write: (text: unknown) => void) => (...values: unknown[]) => void} */
-const printing =
-  (write) =>
-  (...values) => {
-    // Packages print while they are imported, during the build.
-    if (isReacting())
-      write(values.map((value) => (typeof value === 'object' ? JSON.stringify(value) : String(value))).join(' '));
-  };
-const console = {
-  debug: printing(log.debug),
-  log: printing(log.info),
-  info: printing(log.info),
-  warn: printing(log.warn),
-  error: printing(log.error),
-};
-
 for (const [name, value] of Object.entries({ TextDecoder, TextEncoder, console, crypto })) {
   if (!(name in globalThis)) Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
 }
+
+// The engine subtracts the clock of the build from that of the instance, which begins at zero. This clock continues from
+// its last reading in the build.
+const nowOfEngine = performance.now.bind(performance);
+let endOfBuild = 0;
+/** @type {number | undefined} */
+let origin;
+
+function now() {
+  const time = nowOfEngine();
+  if (!isReacting()) return (endOfBuild = time);
+  origin ??= time;
+  return endOfBuild + (time - origin);
+}
+
+/** A function that fails the reaction that calls it. @template {Function} F @param {F} target @returns {F} */
+const refused = (target) =>
+  new Proxy(target, {
+    apply: (target, self, values) => (refusePromise(), Reflect.apply(target, self, values)),
+    construct: (target, values, kind) => (refusePromise(), Reflect.construct(target, values, kind)),
+  });
+
+// `catch` and `finally` call `then`, and the static functions of `Promise` call the constructor.
+Promise.prototype.then = refused(Promise.prototype.then);
+Promise.prototype.constructor = refused(Promise);
+
+Object.assign(globalThis, {
+  performance: {
+    now,
+    get timeOrigin() {
+      return Date.now() - now();
+    },
+  },
+  Promise: Promise.prototype.constructor,
+  queueMicrotask: refused(queueMicrotask),
+  // build.js inserts a call into each `async` function of a package.
+  caxtonRefusePromise: refusePromise,
+});

@@ -1,10 +1,24 @@
 // One reaction of an agent.
 
 import { ContractError } from './errors.js';
-import { reacting } from './host.js';
+import { isReacting, reacting } from './host.js';
 import { describe } from './logs.js';
 import { HEALTH_CONTENT_TYPE, outgoing } from './messages.js';
 import { nameOf } from './text.js';
+
+/** The reason why a program has no asynchronous code. */
+export const NO_JOBS = 'the engine runs no promise jobs, so their writes and exceptions would be lost';
+
+/**
+ * The error for the first promise of the current reaction.
+ * @type {TypeError | undefined}
+ */
+let promiseError;
+
+/** Fails the current reaction when it returns. An exception here could be caught, or only reject the promise. */
+export function refusePromise() {
+  if (isReacting()) promiseError ??= new TypeError(`a reaction cannot use \`async\` or promises: ${NO_JOBS}`);
+}
 
 /**
  * The function of an agent.
@@ -30,11 +44,17 @@ export function react(handle, message, host) {
     return message.isAnswer ? [] : [message.reply('inform', '{"status":"ok"}', { contentType: HEALTH_CONTENT_TYPE })];
   }
   return reacting(host, () => {
+    const outer = promiseError;
+    promiseError = undefined;
     try {
-      return outgoing(handle(message));
+      const answers = outgoing(handle(message));
+      if (promiseError) throw promiseError;
+      return answers;
     } catch (exception) {
       if (!(exception instanceof ContractError)) host.report(describe(exception));
       throw exception;
+    } finally {
+      promiseError = outer;
     }
   });
 }

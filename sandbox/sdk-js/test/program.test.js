@@ -6,6 +6,8 @@ import { test } from 'node:test';
 import { HEALTH_CONTENT_TYPE, Invalid, Outgoing, Quota, decode, env, find, kv, log, send } from 'caxton';
 import { Node, message } from 'caxton/fake';
 
+import { console } from '../src/logs.js';
+
 /** @typedef {import('caxton').Message} Message */
 
 test('function and object handle messages', () => {
@@ -105,4 +107,85 @@ test('misuse is reported with its cause', () => {
     );
   }
   assert.throws(() => deliver(() => new Outgoing('inform', 'Billing')), /receiver/);
+});
+
+test('promise fails its reaction', () => {
+  async function record() {
+    await null;
+    kv.set('money', '5');
+  }
+  async function check() {
+    throw new Error('not valid');
+  }
+  for (const start of [record, check, () => Promise.resolve().then(record), () => Promise.reject(new Error('no'))]) {
+    const node = new Node();
+    const forgets = (/** @type {Message} */ received) => {
+      kv.set('asked', '1');
+      start();
+      return received.reply('inform', 'ok');
+    };
+    assert.throws(() => node.deliver(forgets, message()), /cannot use `async` or promises/);
+    assert.match(node.log[0], /^error: TypeError: .* at \S*program\.test\.js:\d+.* in forgets/);
+    assert.deepEqual([node.keys(), node.sent], [[], []]);
+    assert.equal(node.deliver((received) => received.reply('inform'), message()).length, 1);
+  }
+});
+
+/** The log of a reaction that may fail. @param {() => void} program */
+function logOf(program) {
+  const node = new Node();
+  try {
+    node.deliver(program, message());
+  } catch {
+    // The log has the exception.
+  }
+  return node.log;
+}
+
+test('every value can be logged', () => {
+  const shared = { a: 1 };
+  const cycle = { twice: [shared, shared], map: new Map() };
+  cycle.map.set('up', cycle);
+  const logs = () => {
+    console.log({ total: 5n }, null, undefined, Symbol('s'));
+    console.log(cycle);
+    console.warn({ toJSON: () => assert.fail('unprintable') });
+    log.info(Object.create(null));
+    log.info(shared);
+    log.info('😀😀'.slice(0, 3));
+  };
+  assert.deepEqual(logOf(logs), [
+    'info: {"total":"5n"} null undefined Symbol(s)',
+    'info: {"twice":[{"a":1},{"a":1}],"map":[["up","[circular]"]]}',
+    'warn: [unprintable]',
+    'info: {}',
+    'info: {"a":1}',
+    'info: 😀\ufffd',
+  ]);
+  const [line] = logOf(() => console.error('failed:', new RangeError('sold out')));
+  assert.match(line, /^error: failed: RangeError: sold out at \S*program\.test\.js:\d+/);
+});
+
+test('exception is logged with its class and the line that threw', () => {
+  class ShopError extends Error {}
+  class OutOfStock extends ShopError {}
+  const error = new OutOfStock('pen');
+  // The stack as QuickJS writes it.
+  error.stack = '    at ShopError (shop.js:1:1)\n    at OutOfStock (shop.js:2:1)\n    at sell (shop.js:9:3)\n';
+  const sells = () => {
+    throw error;
+  };
+  assert.deepEqual(logOf(sells), ['error: OutOfStock: pen at shop.js:9 in sell']);
+  error.name = 'SoldOut';
+  assert.deepEqual(logOf(sells), ['error: SoldOut: pen at shop.js:9 in sell']);
+});
+
+test('exception is logged with its causes', () => {
+  const cause = new RangeError('sold out', { cause: { item: 'pen' } });
+  const orders = () => {
+    throw new Error('no order', { cause });
+  };
+  assert.match(logOf(orders)[0], /no order at .*; caused by RangeError: sold out at .*; caused by {"item":"pen"}$/);
+  cause.cause = cause;
+  assert.equal(logOf(orders)[0].split('; caused by ').length, 4);
 });
