@@ -1,7 +1,7 @@
 """The errors of the contract. A node raises them, and an agent may raise them to refuse a message.
 
 An error that leaves the agent undoes the reaction. The sender receives `failure`, and `not-understood` for `Invalid`.
-Any other exception is a fault of the program: it is logged, and the message is retried.
+Any other exception is a fault of the program: it is logged, and a durable message is retried.
 """
 
 

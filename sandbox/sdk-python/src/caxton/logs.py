@@ -13,7 +13,13 @@ _FRAMES_MAX = 4
 _MESSAGE_CHARS_MAX = 500
 """A node cuts a line at 1 KiB by default, and the place must fit in behind the message."""
 
+_CAUSES_MAX = 3
+"""The causes of an exception that are logged, each with its place and a shorter message. Causes can form a cycle."""
+
+_CAUSE_CHARS_MAX = 200
+
 _SDK = os.path.dirname(__file__)
+_STANDARD_LIBRARY = os.path.dirname(traceback.__file__) + os.sep
 
 
 class Log(logging.Handler):
@@ -61,15 +67,36 @@ log = Log()
 
 
 def describe(exception: BaseException) -> str:
-    """An exception in one line: `KeyError: 'price' at app.py:12 in price, called from app.py:30 in order`."""
-    frames = [
-        f"{_relative(frame.filename)}:{frame.lineno} in {frame.name}"
-        for frame in traceback.extract_tb(exception.__traceback__)
-        if not frame.filename.startswith(_SDK)
-    ]
-    text = str(exception)[:_MESSAGE_CHARS_MAX]
-    place = ", called from ".join(reversed(frames[-_FRAMES_MAX:]))
+    """An exception in one line: `KeyError: 'a' at app.py:12 in price, called from app.py:30 in order; caused by …`."""
+    parts = [_summary(exception, _MESSAGE_CHARS_MAX, _FRAMES_MAX)]
+    while exception.__cause__ is not None and len(parts) <= _CAUSES_MAX:
+        exception = exception.__cause__
+        parts.append(_summary(exception, _CAUSE_CHARS_MAX, 1))
+    return "; caused by ".join(parts)
+
+
+def _summary(exception: BaseException, chars_max: int, frames_max: int) -> str:
+    """An exception without its cause: the innermost frames, and always the innermost frame of the project."""
+    stack = reversed(traceback.extract_tb(exception.__traceback__))
+    frames = [frame for frame in stack if not frame.filename.startswith(_SDK)]
+    place = ", called from ".join(map(_place, frames[:frames_max]))
+    own = next((at for at, frame in enumerate(frames) if _is_in_project(frame.filename)), 0)
+    if own >= frames_max:
+        place += f", called {'indirectly ' if own > frames_max else ''}from {_place(frames[own])}"
+    text = str(exception)[:chars_max]
     return type(exception).__name__ + (f": {text}" if text else "") + (f" at {place}" if place else "")
+
+
+def _place(frame: traceback.FrameSummary) -> str:
+    return f"{_relative(frame.filename)}:{frame.lineno} in {frame.name}"
+
+
+def _is_in_project(path: str) -> bool:
+    """Whether a source is neither the standard library nor a package. In a component the project is folder 0."""
+    first = path.removeprefix("/").partition("/")[0]
+    if first.isdecimal():
+        return first == "0"
+    return not path.startswith((_STANDARD_LIBRARY, "<")) and "site-packages" not in path
 
 
 def _relative(path: str) -> str:
