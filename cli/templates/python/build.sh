@@ -18,4 +18,9 @@ if ! $python -c 'import componentize_py, pytest' 2>/dev/null; then
   $python -m pip install --quiet componentize-py==0.25.1 pytest
 fi
 packages=$($python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
-RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w agent componentize -p . -p sdk -p "$packages" app -o "{{name}}.wasm"
+# The SDK is imported first: it must see which generators of random numbers get a seed, and reseeds the others.
+entry=$(mktemp -d)
+trap 'rm -rf "$entry"' EXIT
+printf 'import caxton\nfrom app import Handler\n' >"$entry/caxton_entry.py"
+RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w agent componentize -p . -p sdk -p "$packages" -p "$entry" \
+  caxton_entry -o "{{name}}.wasm"

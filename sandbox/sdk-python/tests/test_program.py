@@ -2,6 +2,8 @@
 
 import logging
 import os
+import random
+import re
 from pathlib import Path
 
 import pytest
@@ -9,6 +11,7 @@ import pytest
 import caxton
 from caxton import Message, Outgoing, kv, log
 from caxton.fake import Node, message
+from caxton.program import UnseededGenerators
 
 
 def test_function_and_class_handle_messages() -> None:
@@ -132,3 +135,49 @@ def test_misuse_is_reported_with_its_cause() -> None:
             Node().deliver(lambda _, wrong=wrong: wrong, message())
     with pytest.raises(caxton.Quota, match="100 messages"):
         Node().deliver(lambda received: [received.reply("inform")] * 101, message())
+
+
+def test_exception_of_a_library_is_logged_with_the_line_of_the_project() -> None:
+    def matches(_: Message) -> None:
+        re.compile("(a")
+
+    node = Node()
+    with pytest.raises(re.error):
+        node.deliver(matches, message())
+    place = f"{Path(__file__).name}:{matches.__code__.co_firstlineno + 1} in matches"
+    assert "called indirectly from" in node.log[0] and node.log[0].endswith(place), node.log
+
+
+def test_exception_is_logged_with_its_causes() -> None:
+    def orders(received: Message) -> None:
+        try:
+            int("x")
+        except ValueError as error:
+            if received.text == "cycle":
+                error.__cause__ = error
+            raise RuntimeError("no order") from error
+
+    node = Node()
+    for text in ("once", "cycle"):
+        with pytest.raises(RuntimeError):
+            node.deliver(orders, message(text))
+    assert re.search(r"no order at .*; caused by ValueError: invalid literal .* in orders$", node.log[0]), node.log
+    assert [line.count("; caused by ") for line in node.log] == [1, 3]
+
+
+def test_only_unseeded_generators_are_reseeded_and_only_once() -> None:
+    method = random.Random.seed
+    older = random.Random()
+    generators = UnseededGenerators()
+    unseeded, seeded, seeded_later, restored = random.Random(), random.Random(0), random.Random(), random.Random()
+    seeded_later.seed("text")
+    restored.setstate(seeded.getstate())
+
+    def changes() -> list[bool]:
+        states = {one: one.getstate() for one in (older, unseeded, seeded, seeded_later, restored)}
+        generators.reseed()
+        return [one.getstate() != state for one, state in states.items()]
+
+    assert changes() == [True, True, False, False, False]
+    assert not any(changes())
+    assert random.Random.seed is method

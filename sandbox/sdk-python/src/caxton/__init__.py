@@ -27,6 +27,10 @@ from .host import find, kv, send
 from .logs import log
 from .messages import HEALTH_CONTENT_TYPE, Delivery, Message, Outgoing, Performative, sub_conversation
 from .program import agent
+from .program import import_component as _import_component
+
+# In a build it must see how the importing module seeds its generators of random numbers.
+_import_component()
 
 __all__ = [
     "HEALTH_CONTENT_TYPE",

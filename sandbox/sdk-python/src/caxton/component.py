@@ -3,6 +3,7 @@
 `wit_world` and `componentize_py_types` are made by componentize-py from wit/agent.wit. They exist only in a component.
 """
 
+import importlib
 import os
 import sys
 from collections.abc import Callable
@@ -14,12 +15,19 @@ from wit_world.imports import kv, log, messaging, types
 from . import errors
 from .authority import Narrowing
 from .messages import Delivery, Message, Outgoing, Performative, to_bytes
-from .program import Returned, react
+from .program import Returned, UnseededGenerators, react
 
 try:
     from wit_world.imports import authority
 except ImportError:
     authority = None  # The world `agent` has no such import.
+
+# The standard library imports these modules at their first use, when a program has no files.
+_ENCODINGS = "ascii latin_1 iso8859_15 cp1252 utf_8_sig utf_16 utf_16_be utf_16_le utf_32 utf_32_be utf_32_le"
+for _module in ("_strptime", *(f"encodings.{name}" for name in _ENCODINGS.split())):
+    importlib.import_module(_module)
+
+_GENERATORS = UnseededGenerators()
 
 _ERRORS = {
     errors.Denied: types.AgentError_Denied,
@@ -47,6 +55,7 @@ def handler(program: Callable[[Message], Returned]) -> type:
 
 
 def _handle(program: Callable[[Message], Returned], received: Any) -> list[Any]:
+    _GENERATORS.reseed()
     fields = {**vars(received), "performative": Performative[received.performative.name]}
     message = Message(**{**fields, "delivery": Delivery[received.delivery.name]})
     try:

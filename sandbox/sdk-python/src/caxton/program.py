@@ -1,11 +1,14 @@
 """`agent` makes a function or a class the program of a module, and `react` runs one reaction of it."""
 
+import gc
 import importlib
 import inspect
+import random
 import sys
 from collections.abc import Callable, Iterable
 from types import ModuleType
 from typing import Any, Protocol, TypeVar, cast
+from weakref import WeakValueDictionary
 
 from .errors import Error
 from .host import Host, reacting
@@ -36,13 +39,13 @@ def agent(program: P) -> P:
     if inspect.iscoroutinefunction(getattr(program, "handle", program)):
         raise TypeError("an agent cannot be `async`: it handles one message at a time")
 
-    if component := _component():
+    if component := import_component():
         # componentize-py looks for a class with the name of the exported interface in the module that it is given.
         setattr(sys.modules[program.__module__], "Handler", component.handler(Instance(program)))
     return program
 
 
-def _component() -> ModuleType | None:
+def import_component() -> ModuleType | None:
     """The module `component` in a build, which must import it: a compiled program has no files."""
     try:
         return importlib.import_module(".component", __package__)
@@ -50,6 +53,45 @@ def _component() -> ModuleType | None:
         if error.name in ("componentize_py_types", "wit_world"):
             return None
         raise
+
+
+class UnseededGenerators:
+    """Records each `random.Random` that gets no explicit seed or state, until `reseed`.
+
+    SECURITY: a program is a snapshot of the interpreter after the build, so every instance would repeat their numbers.
+    The seed of a generator that is older than this object is unknown: it counts as unseeded.
+    """
+
+    def __init__(self) -> None:
+        # By id, because a subclass may be unhashable.
+        older = {id(found): found for found in gc.get_objects() if issubclass(type(found), random.Random)}
+        self._generators = WeakValueDictionary(older)
+        self._methods = {"seed": random.Random.seed, "setstate": random.Random.setstate}
+
+        def seed(generator: random.Random, a: Any = None, version: int = 2) -> None:
+            self._methods["seed"](generator, a, version)
+            if a is None:
+                self._generators[id(generator)] = generator
+            else:
+                self._generators.pop(id(generator), None)
+
+        def setstate(generator: random.Random, state: Any) -> None:
+            self._methods["setstate"](generator, state)
+            self._generators.pop(id(generator), None)
+
+        setattr(random.Random, "seed", seed)
+        setattr(random.Random, "setstate", setstate)
+        self._is_recording = True
+
+    def reseed(self) -> None:
+        """Ends the recording and seeds the generators from the system's random numbers. Later calls do nothing."""
+        if not self._is_recording:
+            return
+        self._is_recording = False
+        for name, method in self._methods.items():
+            setattr(random.Random, name, method)
+        for generator in list(self._generators.values()):
+            random.Random.seed(generator)
 
 
 class Instance:
