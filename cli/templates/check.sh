@@ -49,7 +49,10 @@ END
             # As `npm install` does it, but with the compiler from the cache: Node.js also searches the folders above.
             ln -sfn "$npm_modules" "$home/node_modules"
             mkdir "$project/node_modules"
-            ln -s ../sdk "$project/node_modules/caxton" ;;
+            ln -s ../sdk "$project/node_modules/caxton"
+            mkdir "$project/node_modules/deferred"
+            printf '%s\n' 'export async function later() { await null; }' 'export const soon = async (value) => value;' \
+                >"$project/node_modules/deferred/index.js" ;;
         python)
             "$python_env/bin/python" -c 'import pytest' 2>/dev/null || "$python_env/bin/pip" install --quiet pytest
             (cd "$root/sandbox/sdk-python" && "$python_env/bin/python" -m pytest --quiet -p no:cacheprovider)
@@ -77,14 +80,32 @@ deploy() {
 # place FILE TEXT: `FILE:LINE` of the only line with this text in a program of check/.
 place() { echo "$1:$(grep -nF "$2" "$here/check/$1" | cut -d: -f1)"; }
 
+# check_random NAME TEXT: the first answers of two instances differ.
+check_random() {
+    local first second
+    first=$(ask "$1" "$2")
+    caxton agent stop --quiet "$1"
+    caxton agent start --quiet "$1"
+    second=$(ask "$1" "$2")
+    [[ -n $first && $first != "$second" ]] || fail "the random numbers of two instances are \`$first\` and \`$second\`"
+}
+
+# check_promises NAME PROJECT: a promise fails its reaction, and an `async` function of the project fails the build.
+check_promises() {
+    local text refusal
+    for text in async 'then'; do
+        if ask "$1" "$text" >/dev/null; then fail "the agent answered \`$text\`"; fi
+    done
+    [[ $(caxton agent logs "$1" | grep -c 'cannot use .async. or promises') == 2 ]] || fail "a promise was not logged"
+    printf '%s\n' 'export default () => void record();' 'async function record() {}' >"$2/async.js"
+    if refusal=$(cd "$2" && node sdk/build.js async.js -o async.wasm 2>&1); then fail "async.js was built"; fi
+    [[ $refusal == *'async.js:2: a function cannot be'* ]] || fail "the build failed with: $refusal"
+}
+
 # check_node NAME TEXT...: the texts are parts of the failure in the agent's log.
 check_node() {
-    local name=$1 first second off text
-    first=$(ask "$name" random)
-    caxton agent stop --quiet "$name"
-    caxton agent start --quiet "$name"
-    second=$(ask "$name" random)
-    [[ -n $first && $first != "$second" ]] || fail "the random numbers of two instances are \`$first\` and \`$second\`"
+    local name=$1 off text
+    check_random "$name" random
     off=$(($(date +%s) - $(ask "$name" time)))
     ((off >= -1 && off <= 60)) || fail "the clock is $off s slow"
     [[ $(ask "$name" variable) == hello ]] || fail "the environment variable is missing"
@@ -104,6 +125,9 @@ check() {
     deploy "$project"
     answer=$(ask "$name" hello)
     [[ $answer == "$name heard: hello" ]] || fail "the answer is \`$answer\`"
+    if [[ $lang == c ]] && grep -q wasi_snapshot_preview1 "$project/$name.wasm"; then
+        fail "a program that does not print imports WASI"
+    fi
     printf '\n[environment]\nGREETING = "hello"\n' >>"$project/caxton.toml"
     case $lang in
         rust) cp "$here/check/lib.rs" "$project/src/" ;;
@@ -114,15 +138,20 @@ check() {
     deploy "$project"
     case $lang in
         rust) check_node "$name" "src/$(place lib.rs 'no such price')" 'no such price' ;;
-        c) check_node "$name" price_of caxton_handle ;;
-        js) check_node "$name" "Error: no price of pen at $(place agent.js 'throw new') in priceOf" ;;
+        c) check_node "$name" price_of caxton_handle 'looking for book' 'looking for pen' ;;
+        js) check_node "$name" "NoPrice: no price of pen at $(place agent.js 'throw new') in priceOf" ;;
         python) check_node "$name" "KeyError: 'pen' at $(place app.py '[item]') in price_of" ;;
     esac
     # The exception and its place are one line, without a panic of the language's runtime.
     case $lang in
         js | python)
             [[ $(grep -c ' error ' "$home/$name.log") == 1 ]] \
-                || { cat "$home/$name.log" >&2; fail "the log has more than one error"; } ;;
+                || { cat "$home/$name.log" >&2; fail "the log has more than one error"; }
+            [[ $(ask "$name" library) == ok ]] || fail "the standard library does not work" ;;
+    esac
+    case $lang in
+        js) check_promises "$name" "$project" ;;
+        python) check_random "$name" generator ;;
     esac
 }
 

@@ -2,6 +2,10 @@
 
 import random
 import time
+from datetime import datetime
+
+# Before the import of the SDK, as in a package that is imported first.
+UNSEEDED, SEEDED = random.Random(), random.Random(7)
 
 import caxton
 
@@ -17,6 +21,14 @@ def handle(message: caxton.Message):
             return message.reply("inform", str(int(time.time())))
         case "random":
             return message.reply("inform", str(random.getrandbits(64)))
+        case "generator":
+            return message.reply("inform", str(UNSEEDED.getrandbits(64)))
+        case "library":
+            assert SEEDED.random() == random.Random(7).random()
+            assert datetime.strptime("29 Feb 2024", "%d %b %Y") == datetime(2024, 2, 29)
+            for encoding in ("cp1252", "utf-8-sig", "latin-1", "utf-16", "utf-16-le"):
+                assert "é".encode(encoding).decode(encoding) == "é"
+            return message.reply("inform", "ok")
         case "variable":
             return message.reply("inform", caxton.env["GREETING"])
         case item:

@@ -1,11 +1,14 @@
-// What an agent gets from its node, for `check.sh`: time, random numbers, a variable, and a trap with names.
+// What an agent gets from its node, for `check.sh`: time, random numbers, a variable, output, and a trap with names.
 
+#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
 #include "sdk/caxton.h"
 
 __attribute__((noinline)) static int price_of(const char *item) {
+  puts("price list opened");
+  printf("looking for %s", item);
   if (strcmp(item, "book") != 0) __builtin_trap();
   return 12;
 }
