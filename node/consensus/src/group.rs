@@ -9,6 +9,7 @@ use std::{
 };
 
 use caxton_store::log::Log;
+use futures_util::future::BoxFuture;
 use openraft::{
     RaftMetrics, ReadPolicy,
     async_runtime::WatchReceiver as _,
@@ -140,18 +141,22 @@ impl Group {
     ///
     /// # Errors
     /// Log or snapshot is missing, damaged or another member's.
-    pub async fn open(
+    pub fn open(
         log: Log,
         settings: Settings,
         machine: Arc<dyn StateMachine>,
         transport: Arc<dyn Transport>,
-    ) -> Result<Self, OpenGroupError> {
-        let parts = Parts {
+    ) -> BoxFuture<'static, Result<Self, OpenGroupError>> {
+        // Boxed, so that the engine is compiled once, here, and not in each crate that polls this future.
+        Box::pin(Self::start(Parts {
             log,
             settings,
             machine,
             transport,
-        };
+        }))
+    }
+
+    async fn start(parts: Parts) -> Result<Self, OpenGroupError> {
         let instance = Instance::start(&parts).await?;
         let inner = Arc::new(Inner {
             parts,
