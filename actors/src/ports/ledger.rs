@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use caxton_capabilities::{AgentId, ConversationId, Digest, MessageId, Principal, TraceId};
+use caxton_capabilities::{AgentId, ConversationId, Digest, MessageId, Name, Principal, TraceId};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -162,6 +162,15 @@ pub trait Ledger: Send + Sync + 'static {
     /// Stores a message for `agent`, once for each id. Fails if `agent` was removed.
     fn accept(
         &self,
+        agent: AgentId,
+        envelope: Arc<Envelope>,
+    ) -> BoxFuture<'static, Result<Acceptance, LedgerError>>;
+
+    /// [`Self::accept`] for a message of another node, which may send its last ones again after any time: these are
+    /// duplicates also when their ids are no longer remembered.
+    fn accept_from(
+        &self,
+        from: &Name,
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>>;

@@ -127,6 +127,16 @@ impl Ledger for Memory {
         Box::pin(async move { accepted })
     }
 
+    /// This ledger forgets no id.
+    fn accept_from(
+        &self,
+        _from: &caxton_capabilities::Name,
+        agent: AgentId,
+        envelope: Arc<Envelope>,
+    ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
+        self.accept(agent, envelope)
+    }
+
     fn settle(
         &self,
         settlement: Settlement,

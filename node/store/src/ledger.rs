@@ -9,11 +9,12 @@ use caxton_actors::{
         Settlement, has_idempotency_key,
     },
 };
-use caxton_capabilities::{AgentId, MessageId};
+use caxton_capabilities::{AgentId, MessageId, Name};
 use futures_util::future::BoxFuture;
 
 use super::{
     agent_row::encode_agent,
+    arrivals::Arrival,
     letters::letter_row,
     queue::{WAITING_MAX, WAITING_NEW_MAX},
     requests::{RequestRow, StoredReply},
@@ -32,6 +33,26 @@ impl Ledger for Store {
             Ok(new) => {
                 let bytes = SMALL_BYTES + new.envelope.len();
                 self.submit(bytes, WAITING_NEW_MAX, move |group| group.accept(&new))
+            }
+            Err(error) => refused(error),
+        }
+    }
+
+    fn accept_from(
+        &self,
+        from: &Name,
+        agent: AgentId,
+        envelope: Arc<Envelope>,
+    ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
+        match new_message(agent, &envelope) {
+            Ok(new) => {
+                let (bytes, arrival) = (
+                    SMALL_BYTES + new.envelope.len(),
+                    Arrival::of(from, &envelope),
+                );
+                self.submit(bytes, WAITING_NEW_MAX, move |group| {
+                    group.accept_arrival(&new, &arrival)
+                })
             }
             Err(error) => refused(error),
         }

@@ -9,7 +9,7 @@
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `letters`: the changes of each operation to them;
 //!   `sweep`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
-//! - `requests`: requests with an idempotency key and their replies.
+//! - `requests`: requests with an idempotency key and their replies; `arrivals`: the last messages of other nodes.
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has two versions.
 //! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
 //! - `read`: reads them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
@@ -29,6 +29,7 @@
 
 mod agent_keys;
 mod agent_row;
+mod arrivals;
 mod changes;
 mod check;
 mod checksums;

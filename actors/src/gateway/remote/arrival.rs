@@ -257,7 +257,7 @@ impl Gateway {
         let prepared = prepared.map_err(|refusal| NotDelivered::refused(&refusal))?;
         let (agent, envelope) = prepared.stored().ok_or_else(malformed)?;
         Ok(Storing {
-            accepted: self.0.parts.ledger.accept(agent, envelope),
+            accepted: self.0.parts.ledger.accept_from(from, agent, envelope),
             gateway: self.clone(),
             from: from.clone(),
             prepared,

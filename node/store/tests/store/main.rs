@@ -6,6 +6,7 @@
 )]
 
 mod agents;
+mod arrivals;
 mod crash;
 mod dead_letters;
 mod files;

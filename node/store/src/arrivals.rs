@@ -1,0 +1,80 @@
+//! The last durable messages that each other node has sent, however old they are.
+//!
+//! A node sends a message again until it learns that the message was stored, also after days of absence. By then `sweep` may
+//! have deleted its id. Only the last messages of a node can be in that state, so their fingerprints are kept in a ring, in
+//! rows of `meta` (docs/spec/store.md).
+
+use caxton_actors::{envelope::Envelope, ports::Acceptance};
+use caxton_capabilities::{Digest, Name, hex::hex};
+
+use super::{
+    tables::{decode, encode},
+    transaction::{Applied, Group, StoredMessage},
+};
+
+/// Messages of each node, at about 200 bytes of disk each: sixteen times what an outbox sends at once.
+const ARRIVALS_MAX: u64 = 1_024;
+/// Bytes of a fingerprint.
+const FINGERPRINT_BYTES: usize = 16;
+
+/// A message of another node.
+#[derive(Debug)]
+pub(super) struct Arrival {
+    /// The name of the row with the number of the node's messages, and the prefix of its other rows.
+    node: String,
+    fingerprint: String,
+}
+
+impl Arrival {
+    /// The id alone would also match a later message with the same idempotency key.
+    pub(super) fn of(from: &Name, envelope: &Envelope) -> Self {
+        let ids = [
+            envelope.id.uuid().as_u128(),
+            envelope.conversation.uuid().as_u128(),
+            envelope.trace.trace.as_u128(),
+        ];
+        let digest = Digest::of(ids.map(u128::to_be_bytes).as_flattened());
+        Self {
+            node: format!("arrived/{from}"),
+            fingerprint: hex(digest.0.get(..FINGERPRINT_BYTES).unwrap_or_default()),
+        }
+    }
+
+    fn row(&self, name: &str) -> String {
+        [&self.node, "/", name].concat()
+    }
+}
+
+impl Group<'_> {
+    /// Stores a message of another node, unless it is one of the last that were stored for that node.
+    pub(super) fn accept_arrival(
+        &mut self,
+        new: &StoredMessage,
+        arrival: &Arrival,
+    ) -> Applied<Acceptance> {
+        let known = arrival.row(&arrival.fingerprint);
+        if let Some(row) = self.meta.get(&known)? {
+            return Ok(Acceptance {
+                sequence: decode("meta", row.value())?,
+                duplicate: true,
+            });
+        }
+        let count: u64 = match self.meta.get(&arrival.node)? {
+            Some(row) => decode("meta", row.value())?,
+            None => 0,
+        };
+        let slot = arrival.row(&format!("#{}", count % ARRIVALS_MAX));
+        let oldest: Option<String> = match self.meta.get(&slot)? {
+            Some(row) => Some(decode("meta", row.value())?),
+            None => None,
+        };
+        let acceptance = self.accept(new)?;
+        if let Some(oldest) = oldest {
+            self.meta.remove(&arrival.row(&oldest))?;
+        }
+        self.put_meta(&known, &encode(&acceptance.sequence)?)?;
+        self.put_meta(&slot, &encode(&arrival.fingerprint)?)?;
+        self.put_meta(&arrival.node, &encode(&count.wrapping_add(1))?)?;
+        Ok(acceptance)
+    }
+}

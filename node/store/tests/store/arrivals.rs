@@ -1,0 +1,53 @@
+//! Messages of other nodes, which send them again after any time.
+
+use std::sync::Arc;
+
+use caxton_actors::{
+    envelope::Envelope,
+    ports::{Ledger as _, Mark},
+};
+use caxton_capabilities::{ConversationId, Name};
+use caxton_store::{MessageState, Options, Store};
+use futures_util::future::join_all;
+use uuid::Uuid;
+
+use crate::sample::{agent, id, message, open_with, settlement};
+
+/// Accepts and settles a message. Returns whether it was a duplicate.
+async fn arrive(store: &Store, from: &str, envelope: Arc<Envelope>) -> bool {
+    let (from, done): (Name, _) = (from.parse().unwrap(), Mark::Done(envelope.id));
+    let accepted = store.accept_from(&from, agent(0), envelope).await.unwrap();
+    if !accepted.duplicate {
+        store.settle(settlement(0, done)).await.unwrap();
+    }
+    accepted.duplicate
+}
+
+#[tokio::test]
+async fn last_messages_of_a_node_are_duplicates_after_their_ids_were_deleted() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options {
+        tombstones_max: 5,
+        ..Options::default()
+    };
+    let store = open_with(folder.path(), options);
+    assert!(!arrive(&store, "node-1", message(1)).await);
+    // More than the ring of a node has.
+    let others = (100..1_200).map(|number| arrive(&store, "node-2", message(number)));
+    assert!(!join_all(others).await.contains(&true));
+    drop(store);
+
+    let store = open_with(folder.path(), options);
+    assert_eq!(store.message_state(id(1)).unwrap(), MessageState::Unknown);
+    assert!(arrive(&store, "node-1", message(1)).await);
+    assert!(arrive(&store, "node-2", message(176)).await);
+    assert!(
+        !arrive(&store, "node-2", message(175)).await,
+        "the ring is bounded"
+    );
+    let with_the_same_key = Envelope {
+        conversation: ConversationId::from_uuid(Uuid::from_u128(0xabc)),
+        ..Envelope::clone(&message(1))
+    };
+    assert!(!arrive(&store, "node-1", Arc::new(with_the_same_key)).await);
+}
