@@ -2,7 +2,7 @@
 //!
 //! A node without a cluster has none of them.
 
-use std::{fmt, sync::Arc};
+use std::{collections::HashSet, fmt, sync::Arc};
 
 use caxton_capabilities::{
     Address, AgentId, ConversationId, Digest, HolderPublic, KeyId, MessageId, Name, Principal,
@@ -57,6 +57,11 @@ pub trait AgentDirectory: Send + Sync + 'static {
 
     /// Removes the entry of an agent that was removed. An entry of another node stays.
     fn leave(&self, agent: &AgentRecord) -> BoxFuture<'static, Result<(), DirectoryError>>;
+
+    /// The agents that were removed from this node, as far as the cluster has recorded it. A restored disk can contain them.
+    fn removed(&self) -> Arc<HashSet<AgentId>> {
+        Arc::default()
+    }
 }
 
 /// A message on its way between the gateways of two nodes.

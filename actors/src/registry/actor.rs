@@ -15,6 +15,7 @@ use super::{
     handle::{RegistryError, Reply},
     operation::{After, Answer, Finished, Runner},
     page::PageOf,
+    revived::STOP_REVIVED_EVERY,
     room::room,
     token::{expires_soon, refused},
 };
@@ -44,6 +45,8 @@ pub(crate) enum RegistryMessage {
     List(PageOf, Reply<Vec<AgentRecord>>),
     /// Renew the tokens that expire soon.
     RenewTokens,
+    /// Stop the agents that the cluster has removed.
+    StopRevived,
     /// An operation is over.
     Finished(Box<Finished>),
 }
@@ -77,6 +80,7 @@ pub(crate) struct RegistryState {
     under_way: BTreeMap<Address, UnderWay>,
     operations: JoinSet<()>,
     _renewals: Ticker,
+    _revivals: Ticker,
 }
 
 /// A running operation.
@@ -113,7 +117,11 @@ impl Actor for RegistryActor {
         let renewals = Ticker::start(&arguments.mailbox, RENEW_EVERY, || {
             RegistryMessage::RenewTokens
         });
+        let revivals = Ticker::start(&arguments.mailbox, STOP_REVIVED_EVERY, || {
+            RegistryMessage::StopRevived
+        });
         Ok(RegistryState {
+            _revivals: revivals,
             _renewals: renewals,
             arguments,
             records,
@@ -168,6 +176,7 @@ impl Actor for RegistryActor {
                 let _gone = reply.send(Ok(page.of(&state.records)));
             }
             RegistryMessage::RenewTokens => state.renew_tokens(),
+            RegistryMessage::StopRevived => state.stop_revived(),
             RegistryMessage::Finished(finished) => state.finish(*finished),
         }
         Ok(())
@@ -279,6 +288,22 @@ impl RegistryState {
             let (after, result) = working.await;
             (after, Answer::Record(reply, result))
         });
+    }
+
+    /// Starts to stop the running agents that the cluster has removed. A busy one is stopped at the next call.
+    fn stop_revived(&mut self) {
+        let removed = self.arguments.runner.removed();
+        if removed.is_empty() {
+            return;
+        }
+        let revived: Vec<Address> = (self.records.values())
+            .filter(|record| record.desired == Desired::Running && removed.contains(&record.id))
+            .map(|record| record.address.clone())
+            .collect();
+        for address in revived {
+            let (reply, _unread) = oneshot::channel();
+            self.change(&address, reply, Runner::stop_revived);
+        }
     }
 
     /// Starts to renew the tokens of running agents that expire soon.

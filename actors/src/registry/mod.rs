@@ -6,6 +6,7 @@
 //! - `actor`: keeps the records, runs one operation at a time for each agent.
 //! - `operation`: the operations on one agent.
 //! - `page`: selects records for a list; pure.
+//! - `revived`: stops removed agents that a restored disk contains.
 //! - `room`: checks the tenant's quota; pure.
 //! - `token`: whether the token of a version is still valid; pure.
 //! - `handle`: the handle for the rest of the node.
@@ -15,6 +16,7 @@ mod core;
 mod handle;
 mod operation;
 mod page;
+mod revived;
 mod room;
 mod token;
 

@@ -111,6 +111,7 @@ impl Runner {
         record: &mut AgentRecord,
         version: Arc<Version>,
     ) -> Result<Handover, RegistryError> {
+        self.refuse_revived(record)?;
         let is_new = record.sequence == 0;
         let version = self.with_token(record, version)?;
         let order = StartOrder {
@@ -264,6 +265,11 @@ impl Runner {
         mut record: AgentRecord,
         desired: Desired,
     ) -> (After, Result<AgentRecord, RegistryError>) {
+        if desired == Desired::Running
+            && let Err(error) = self.refuse_revived(&record)
+        {
+            return (After::Unchanged, Err(error));
+        }
         record.desired = desired;
         record.sequence = match self.ledger().save_agent(record.clone()).await {
             Ok(sequence) => sequence,
@@ -419,7 +425,7 @@ impl Runner {
         }
     }
 
-    async fn stop(&self, port: &AgentPort) -> Result<(), RegistryError> {
+    pub(super) async fn stop(&self, port: &AgentPort) -> Result<(), RegistryError> {
         port.set_desired(Desired::Stopped);
         match self.agents.remove_child(&port.address.to_string()).await {
             Ok(()) | Err(ChildError::Unknown { .. }) => Ok(()),

@@ -4,20 +4,24 @@
 //! it deploys it. Agents that an earlier version deployed under one name on several nodes all go on: each of these nodes
 //! finds its own, and the others find the one that was entered first.
 //!
-//! - this file: reads and writes entries
+//! - this file: reads entries
+//! - `own_entries`: writes the entries of this node
+//! - `removals`: records removed agents, so that a restored disk does not revive them
 //! - `index`: the entries as the data path reads them
 //! - `repair`: compares the entries with the agents of this node
 //! - `node_keys`: the keys with which nodes issue and hold tokens
 
 mod index;
 mod node_keys;
+mod own_entries;
+mod removals;
 mod repair;
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     fmt,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -26,12 +30,11 @@ use std::{
 use arc_swap::ArcSwap;
 use caxton_actors::ports::{
     AgentRecord, Desired,
-    remote::{AgentDirectory, DirectoryError, RemoteAgents},
+    remote::{DirectoryError, RemoteAgents},
 };
 use caxton_capabilities::{
-    Address, HolderPublic, Issuer, Issuers, KeyId, Moment, Name, TenantId, TrustDomain,
+    Address, AgentId, HolderPublic, Issuer, Issuers, KeyId, Moment, Name, TenantId, TrustDomain,
 };
-use futures_util::future::BoxFuture;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
@@ -41,18 +44,18 @@ use tokio_util::sync::CancellationToken;
 use index::Index;
 use node_keys::ISSUERS;
 pub use node_keys::NodeKeys;
+pub use own_entries::OwnEntries;
+use removals::Removals;
 pub use repair::Repair;
 
 use crate::{
     access::service::AccessService,
     cluster::state::{SignedState, has_control_group},
-    replicated::{AGENTS, AgentRow, Change, CommitError, ControlState},
+    replicated::{AGENTS, AgentRow, Change, ControlState},
 };
 
 /// Agents that a search returns.
 const FOUND_MAX: usize = 64;
-/// Attempts to write an entry while others change it.
-const ATTEMPTS_MAX: u32 = 5;
 /// How long a writer waits for the change that its own conflicts with.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// Delay before keys are written or trusted again after an error.
@@ -77,6 +80,9 @@ type MemberKeys = (Arc<[u8]>, Arc<NodeKeys>);
 pub struct Directory {
     parts: DirectoryParts,
     index: Index,
+    removals: Removals,
+    /// New agents that are entered, and that no comparison has found in the ledger yet.
+    deploying: Mutex<HashSet<AgentId>>,
     /// The keys of all members, each with its row.
     keys: ArcSwap<HashMap<Name, MemberKeys>>,
     /// The members whose tokens are valid on this node.
@@ -104,6 +110,8 @@ impl Directory {
         let directory = Self {
             index: Index::new(parts.own.clone()),
             parts,
+            removals: Removals::default(),
+            deploying: Mutex::default(),
             keys: ArcSwap::default(),
             trusted: watch::Sender::default(),
             updated: watch::Sender::default(),
@@ -111,6 +119,7 @@ impl Directory {
             is_without_group: AtomicBool::new(false),
         };
         directory.index.update(directory.parts.control.list(AGENTS));
+        directory.read_removals();
         directory.read_keys();
         Arc::new(directory)
     }
@@ -127,6 +136,7 @@ impl Directory {
                 revision.mark_unchanged();
                 state.mark_unchanged();
                 self.index.update(self.parts.control.list(AGENTS));
+                self.read_removals();
                 self.updated.send_replace(());
                 is_due |= self.read_keys();
                 let took = begun.elapsed();
@@ -276,69 +286,6 @@ impl Directory {
         timeout(CATCH_UP, known).await.is_ok()
     }
 
-    /// Writes the entry of an agent, unless another member runs an agent with this name.
-    async fn write(&self, address: &Address, row: &AgentRow) -> Result<(), DirectoryError> {
-        let name = row_name(address);
-        let bytes = row.encode();
-        let mut last = CommitError::Unavailable;
-        for _ in 0..ATTEMPTS_MAX {
-            let mut revision = self.parts.control.revision();
-            revision.mark_unchanged();
-            let present = self.parts.control.get(&name);
-            if present
-                .as_ref()
-                .is_some_and(|present| *present.bytes == *bytes)
-            {
-                return Ok(());
-            }
-            let entry = present
-                .as_ref()
-                .and_then(|row| AgentRow::decode(&row.bytes).ok());
-            if let Some(entry) = entry
-                && entry.node != row.node
-                && self.members().contains(&entry.node)
-                && let Ok(node) = entry.node.parse()
-            {
-                let agent = address.clone();
-                return Err(DirectoryError::Taken { agent, node });
-            }
-            let condition = present.map_or(0, |present| present.revision);
-            let change = Change {
-                conditions: vec![(name.clone(), condition)],
-                writes: vec![(name.clone(), Some(bytes.clone()))],
-            };
-            last = match self.parts.control.commit(change).await {
-                Ok(_) => return Ok(()),
-                // The copy of this node is a moment old, or the answer was lost.
-                Err(error @ (CommitError::Conflict(_) | CommitError::Unknown)) => error,
-                Err(error) => return Err(DirectoryError::Unavailable(error.to_string())),
-            };
-            let _late = timeout(CATCH_UP, revision.changed()).await;
-        }
-        Err(DirectoryError::Unavailable(last.to_string()))
-    }
-
-    /// Deletes the entry of an agent of this node.
-    async fn delete(&self, address: &Address, row: &AgentRow) -> Result<(), DirectoryError> {
-        let name = row_name(address);
-        let Some(present) = self.parts.control.get(&name) else {
-            return Ok(());
-        };
-        let entry = AgentRow::decode(&present.bytes);
-        if !entry.is_ok_and(|entry| entry.node == row.node && entry.id == row.id) {
-            return Ok(());
-        }
-        let change = Change {
-            conditions: vec![(name.clone(), present.revision)],
-            writes: vec![(name, None)],
-        };
-        match self.parts.control.commit(change).await {
-            // Another agent was deployed under this name since.
-            Ok(_) | Err(CommitError::Conflict(_)) => Ok(()),
-            Err(error) => Err(DirectoryError::Unavailable(error.to_string())),
-        }
-    }
-
     /// Whether the cluster has a control group, and with it a directory. That of an earlier version gets one when its node
     /// with the CA is upgraded.
     async fn has_group(&self) -> bool {
@@ -394,6 +341,22 @@ pub fn member_of(control: &ControlState, state: &SignedState, agent: &Address) -
     running_member(&entry.bytes, &state.state.members)
 }
 
+/// The tenants that have agents on members, each with the creation of its oldest one in Unix milliseconds.
+#[must_use]
+pub fn tenants(control: &ControlState, state: &SignedState) -> BTreeMap<TenantId, u64> {
+    let mut tenants = BTreeMap::new();
+    for (name, row) in control.list(AGENTS) {
+        if let Some(Ok(address)) = name.strip_prefix(AGENTS).map(str::parse::<Address>)
+            && let Ok(entry) = AgentRow::decode(&row.bytes)
+            && state.state.members.contains(&entry.node)
+        {
+            let oldest = tenants.entry(address.tenant).or_insert(u64::MAX);
+            *oldest = entry.created_ms.min(*oldest);
+        }
+    }
+    tenants
+}
+
 fn running_member(entry: &[u8], members: &[String]) -> Option<Name> {
     let node = AgentRow::decode(entry).ok()?.node;
     members.contains(&node).then(|| node.parse().ok()).flatten()
@@ -438,27 +401,8 @@ impl RemoteAgents for Directory {
     }
 }
 
-/// Writes the entries of this node's agents.
-#[derive(Clone, Debug)]
-pub struct OwnEntries(pub Arc<Directory>);
-
-impl AgentDirectory for OwnEntries {
-    fn enter(&self, agent: &AgentRecord) -> BoxFuture<'static, Result<(), DirectoryError>> {
-        let (directory, address) = (Arc::clone(&self.0), agent.address.clone());
-        let row = directory.row_of(agent);
-        Box::pin(async move { directory.changed(directory.write(&address, &row)).await })
-    }
-
-    fn leave(&self, agent: &AgentRecord) -> BoxFuture<'static, Result<(), DirectoryError>> {
-        let (directory, address) = (Arc::clone(&self.0), agent.address.clone());
-        let row = directory.row_of(agent);
-        Box::pin(async move { directory.changed(directory.delete(&address, &row)).await })
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use caxton_capabilities::AgentId;
     use uuid::Uuid;
 
     use super::*;

@@ -1,7 +1,7 @@
 //! Compares the directory with the agents of this node: when it starts, because it may have crashed in the middle of a
 //! deployment or removal, been restored, or been upgraded from a version without a directory; after a change of an entry has
-//! failed, because the cluster could not agree on it; and when all entries were replaced, because the only control node was
-//! restored from a backup.
+//! failed, because the cluster could not agree on it; when all entries were replaced, because the only control node was
+//! restored from a backup; and when its own entries change, because a restored node first compares with its old copy of them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,17 +9,19 @@ use caxton_actors::{
     gateway::Gateway,
     ports::{AgentRecord, Ledger, remote::DirectoryError},
 };
-use caxton_capabilities::Address;
+use caxton_capabilities::{Address, AgentId};
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Directory, member_of};
+use super::{Directory, member_of, removals::REMOVED};
 use crate::replicated::{AGENTS, AgentRow, Change};
 
 /// Entries of one transaction. At the first start after an upgrade, all agents are entered.
 const BATCH: usize = 256;
 /// Delay before failed changes are tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Pause between two readings of this node's rows, which decode the whole directory.
+const READ_EVERY: Duration = Duration::from_secs(1);
 
 /// The differences between the directory and the agents of this node.
 #[derive(Debug)]
@@ -27,6 +29,8 @@ pub struct Repair {
     directory: Arc<Directory>,
     /// The id of the control group whose entries were compared.
     group: [u8; 16],
+    /// The rows of this node that were compared.
+    own_rows: Vec<(String, AgentId)>,
     missing: Vec<(Address, AgentRow)>,
     /// Entries without an agent, with their revisions.
     stale: Vec<(String, u64)>,
@@ -39,26 +43,30 @@ impl Directory {
     pub fn compare(self: &Arc<Self>, agents: &[AgentRecord]) -> Repair {
         // Read first: if the entries are replaced meanwhile, they are compared again.
         let group = self.parts.control.group();
+        let own_rows = self.own_rows();
         let mut rows: BTreeMap<String, _> = self.parts.control.list(AGENTS).into_iter().collect();
         let mut missing = Vec::new();
         for agent in agents {
+            self.deploying().remove(&agent.id);
+            if self.is_removed(agent.id) {
+                continue;
+            }
             let row = self.row_of(agent);
             let present = rows.remove(&super::row_name(&agent.address));
             if present.is_none_or(|present| *present.bytes != *row.encode()) {
                 missing.push((agent.address.clone(), row));
             }
         }
-        let is_own = |row: &AgentRow| row.node == self.parts.own.as_str();
         let stale = rows.into_iter().filter_map(|(name, row)| {
-            let entry = AgentRow::decode(&row.bytes).ok();
-            entry
-                .is_some_and(|entry| is_own(&entry))
-                .then_some((name, row.revision))
+            let id = self.own_id(&row)?;
+            let is_stale = !name.starts_with(REMOVED) && !self.deploying().contains(&id);
+            is_stale.then_some((name, row.revision))
         });
         Repair {
             stale: stale.collect(),
             missing,
             group,
+            own_rows,
             directory: Arc::clone(self),
         }
     }
@@ -76,12 +84,13 @@ impl Repair {
                     .iter()
                     .map(|(agent, _)| agent.clone())
                     .collect();
-                let group = repair.group;
+                let (group, own_rows) = (repair.group, std::mem::take(&mut repair.own_rows));
                 if repair.repair(&gateway).await {
                     tokio::select! {
                         () = directory.failed.notified() => {}
                         () = directory.until_free(&missing) => {}
                         () = directory.until_replaced(group) => {}
+                        () = directory.until_changed(&own_rows) => {}
                     }
                 }
                 repair = loop {
@@ -100,7 +109,7 @@ impl Repair {
     /// deployed or removed meanwhile.
     async fn repair(self, gateway: &Gateway) -> bool {
         let control = &self.directory.parts.control;
-        let mut is_unchanged = self.stale.is_empty();
+        let mut is_unchanged = self.directory.record_removals().await && self.stale.is_empty();
         for (name, revision) in self.stale {
             let change = Change {
                 conditions: vec![(name.clone(), revision)],
@@ -119,10 +128,10 @@ impl Repair {
             is_unchanged &= !self.directory.enter_again(address, row, gateway).await;
         }
         for batch in free.chunks(BATCH) {
-            let conditions = batch.iter().map(|(address, _)| {
+            let conditions = batch.iter().flat_map(|(address, row)| {
                 let name = super::row_name(address);
                 let revision = control.get(&name).map_or(0, |row| row.revision);
-                (name, revision)
+                [(name, revision), self.directory.not_removed(row.id)]
             });
             let writes = batch
                 .iter()
@@ -172,6 +181,17 @@ impl Directory {
         }
     }
 
+    /// Waits until this node has other entries or removals than these.
+    async fn until_changed(&self, own_rows: &[(String, AgentId)]) {
+        let mut updated = self.updated.subscribe();
+        while self.own_rows() == own_rows {
+            if updated.changed().await.is_err() {
+                return;
+            }
+            sleep(READ_EVERY).await;
+        }
+    }
+
     /// Enters an agent that exists on this node, as soon as the cluster can agree on it. Returns whether it was entered.
     async fn enter_again(&self, address: &Address, row: &AgentRow, gateway: &Gateway) -> bool {
         let exists = || {
@@ -200,7 +220,8 @@ impl Directory {
 mod tests {
     use std::path::Path;
 
-    use caxton_capabilities::{AgentId, IssuerKey};
+    use caxton_actors::ports::{Desired, remote::AgentDirectory as _};
+    use caxton_capabilities::IssuerKey;
     use futures_util::FutureExt as _;
     use tokio::time::timeout;
     use uuid::Uuid;
@@ -212,7 +233,7 @@ mod tests {
             ca::CaPlacement,
             testing::{NODE, placement},
         },
-        directory::{DirectoryParts, NodeKeys, row_name},
+        directory::{DirectoryParts, NodeKeys, OwnEntries, row_name},
         environment::Environment,
     };
 
@@ -262,6 +283,50 @@ mod tests {
         let both = async { tokio::join!(publishing, losing) };
         timeout(Duration::from_secs(60), both).await.unwrap();
         control.stop().await;
+    }
+
+    fn agent(sequence: u64) -> AgentRecord {
+        AgentRecord {
+            id: AgentId::from_uuid(Uuid::from_u128(1)),
+            address: "acme/quotes".parse().unwrap(),
+            created_ms: 1,
+            owner: "operator:admin".parse().unwrap(),
+            desired: Desired::Running,
+            current: 1,
+            versions: Vec::new(),
+            sequence,
+        }
+    }
+
+    #[tokio::test]
+    async fn removed_agent_is_not_entered_again() {
+        let data = tempfile::tempdir().unwrap();
+        let (directory, placement) = directory(data.path()).await;
+        let (entries, agents) = (OwnEntries(Arc::clone(&directory)), [agent(1)]);
+        // As after an upgrade: the agent has no entry, and was not removed.
+        assert_eq!(directory.compare(&agents).missing.len(), 1);
+        entries.enter(&agents[0]).await.unwrap();
+        entries.leave(&agents[0]).await.unwrap();
+        let repair = directory.compare(&agents);
+        assert!(repair.missing.is_empty() && repair.stale.is_empty());
+        entries.enter(&agents[0]).await.unwrap();
+        let control = &placement.control;
+        assert!(control.get(&row_name(&agents[0].address)).is_none());
+        directory.read_removals();
+        assert!(entries.removed().contains(&agents[0].id));
+        control.stop().await;
+    }
+
+    #[tokio::test]
+    async fn running_deployment_keeps_its_entry_and_a_failed_one_leaves_no_row() {
+        let data = tempfile::tempdir().unwrap();
+        let (directory, placement) = directory(data.path()).await;
+        let entries = OwnEntries(Arc::clone(&directory));
+        entries.enter(&agent(0)).await.unwrap();
+        assert!(directory.compare(&[]).stale.is_empty());
+        entries.leave(&agent(0)).await.unwrap();
+        assert!(directory.own_rows().is_empty());
+        placement.control.stop().await;
     }
 
     #[tokio::test]

@@ -7,12 +7,16 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, TokenId};
-use caxton_control::access::document::{Access, ChangeError, ChangeRecord, deployment};
+use caxton_control::{
+    access::document::{Access, ChangeError, ChangeRecord, deployment},
+    directory::member_of,
+};
 
 use super::change_record;
 use crate::{
     action_events::ActionEvent,
     agents::agent_record,
+    app::App,
     convert::rfc3339_ms,
     extract::{AgentPath, Caller, JsonBody, NoQuery, QueryParams, name, shown},
     nodes::PageQuery,
@@ -116,6 +120,13 @@ fn address(text: &str) -> Answer<Address> {
     Ok(Address::new(name("tenant", tenant)?, name("agent", agent)?))
 }
 
+/// Whether a member runs the agent. That member is not asked: it may be down.
+fn is_in_directory(node: &App, agent: &Address) -> bool {
+    node.cluster.as_ref().is_some_and(|cluster| {
+        member_of(&cluster.control, &cluster.state().borrow(), agent).is_some()
+    })
+}
+
 /// Revokes a token, key, operator, agent or deployment.
 ///
 /// When this returns, the revocation is in force on this node, for open connections and queued messages too, and on
@@ -138,7 +149,9 @@ pub(crate) async fn revoke(
             "the owner of the node cannot be revoked: no other operator could reverse a mistake";
         return Err(Failure::new(caxton_api::codes::CONFLICT, detail));
     }
-    if let Revoked::Agent(address) | Revoked::Deployment(address, _) = &revoked {
+    if let Revoked::Agent(address) | Revoked::Deployment(address, _) = &revoked
+        && !is_in_directory(&node, address)
+    {
         agent_record(&node, address).await?;
     }
     let record = change_record(&node, new.reason)?;

@@ -10,7 +10,7 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
-use caxton_control::access::document::TenantRow;
+use caxton_control::{access::document::TenantRow, directory};
 
 use super::{change_record, missing};
 use crate::{
@@ -36,8 +36,8 @@ pub(crate) async fn list_tenants(
     let node = plane.seen(&caller);
     let in_force = node.access.in_force();
     let mut names: BTreeSet<TenantId> = in_force.access.tenants.keys().cloned().collect();
-    let ports = node.tree.gateway.routes().all();
-    names.extend(ports.iter().map(|port| port.address.tenant.clone()));
+    let begun = begun(&node);
+    names.extend(begun.keys().cloned());
     let may = |tenant: &TenantId| {
         let requested =
             RequestedAction::new(PolicyAction::Read, ResourceId::Tenant(tenant.clone()));
@@ -46,7 +46,6 @@ pub(crate) async fn list_tenants(
     let names = names
         .into_iter()
         .filter(|name| name.as_str() > after.as_str());
-    let begun = begun(&node);
     let tenants: Vec<Tenant> = names
         .filter(may)
         .take(limit + 1)
@@ -73,11 +72,11 @@ pub(crate) async fn get_tenant(
 fn find_tenant(node: &Permitted<'_>, tenant: &TenantId) -> Answer<Tenant> {
     let in_force = node.access.in_force();
     let row = in_force.access.tenants.get(tenant);
-    let ports = node.tree.gateway.routes().all();
-    if row.is_none() && !ports.iter().any(|port| port.address.tenant == *tenant) {
+    let begun = begun(node);
+    if row.is_none() && !begun.contains_key(tenant) {
         return Err(missing("tenant", tenant.as_str()));
     }
-    Ok(shape(tenant, row, &begun(node), node))
+    Ok(shape(tenant, row, &begun, node))
 }
 
 /// Creates or updates a tenant.
@@ -174,9 +173,17 @@ async fn block(
     find_tenant(&node, &tenant).map(Json)
 }
 
-/// When the first agent of each tenant was created. This is the start of tenants that no operator created.
+/// When the first agent of each tenant was created, on any member. This is the start of tenants that no operator created.
 fn begun(node: &App) -> BTreeMap<TenantId, u64> {
-    first_agents(node.store.agents().unwrap_or_default())
+    let mut begun = first_agents(node.store.agents().unwrap_or_default());
+    if let Some(cluster) = &node.cluster {
+        let state = cluster.state().borrow().clone();
+        for (tenant, created_ms) in directory::tenants(&cluster.control, &state) {
+            let first = begun.entry(tenant).or_insert(created_ms);
+            *first = created_ms.min(*first);
+        }
+    }
+    begun
 }
 
 fn first_agents(agents: Vec<AgentRecord>) -> BTreeMap<TenantId, u64> {

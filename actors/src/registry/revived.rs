@@ -1,0 +1,52 @@
+//! Revived agents: the cluster has removed them, but a disk that was restored from a backup contains them.
+//!
+//! They are stopped and cannot be started or updated. Their data stays until an operator removes them again.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use caxton_capabilities::AgentId;
+
+use super::{
+    handle::RegistryError,
+    operation::{After, Runner},
+};
+use crate::ports::{AgentRecord, Desired};
+
+/// How often the registry looks for revived agents: one runs at most this long after the node has caught up.
+pub(super) const STOP_REVIVED_EVERY: Duration = Duration::from_secs(1);
+
+impl Runner {
+    /// The agents that the cluster has removed from this node.
+    pub(super) fn removed(&self) -> Arc<HashSet<AgentId>> {
+        let others = self.gateway.others();
+        others.map_or_else(Arc::default, |others| others.directory.removed())
+    }
+
+    /// Refuses to run a revived agent.
+    pub(super) fn refuse_revived(&self, record: &AgentRecord) -> Result<(), RegistryError> {
+        if self.removed().contains(&record.id) {
+            return Err(RegistryError::Stopped(
+                "the agent was removed from the cluster, and this copy is from a backup: remove it, then deploy it again",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Stops a revived agent, also if its record cannot be stored.
+    pub(super) async fn stop_revived(
+        self,
+        record: AgentRecord,
+    ) -> (After, Result<AgentRecord, RegistryError>) {
+        let port = self.gateway.routes().get(&record.address);
+        if let Some(port) = port.filter(|port| port.desired() == Desired::Running) {
+            tracing::error!(
+                agent = %record.address,
+                "agent stopped: it was removed from the cluster, and this copy is from a backup. Its data is kept, and it hides any other agent with its name from this node. Remove it through this node"
+            );
+            if let Err(error) = self.stop(&port).await {
+                return (After::Unchanged, Err(error));
+            }
+        }
+        self.set_desired(record, Desired::Stopped).await
+    }
+}
