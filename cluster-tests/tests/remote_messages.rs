@@ -1,5 +1,7 @@
 //! Agents on two nodes of one cluster: real processes that exchange messages over the mesh.
 
+use std::{fs, path::Path, process::Command};
+
 use anyhow::{Result, ensure};
 use caxton_api::{
     paths::{self, fill},
@@ -16,6 +18,8 @@ use caxton_cluster_tests::{
 };
 
 const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+/// The data folder of the second node, in the home.
+const SECOND_DATA: &str = ".local/share/caxton/dev/node-2";
 
 /// Two nodes, and an operator of each. The asker on the first node sends what it receives to the helper on the second one,
 /// which sends it to the tool on the first one.
@@ -255,4 +259,119 @@ async fn messages_for_a_removed_node_can_be_delivered_to_its_successor() -> Resu
     let status: MessageStatus = one.client.call(replay).await?;
     assert_eq!(status.state, "pending");
     handled(&one, 1).await
+}
+
+/// Runs a command through the node of this context. Returns its standard output if it succeeds.
+fn through(home: &Home, context: &str, command: &str) -> Result<Option<String>> {
+    let output = home.run(["--context", context].into_iter().chain(command.split(' ')))?;
+    Ok((output.code == 0).then(|| output.text()))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restrictions_are_accepted_while_the_node_of_an_agent_is_down() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let first = home.start_node(&[])?;
+    let second = home.start_node(&["--join", &first.mesh_address()?])?;
+    operator(&home, "node-2")?.run("echo", "demo:echo").await?;
+    second.kill()?;
+    ensure!(through(&home, "dev", "revoke agent other --yes")?.is_none());
+    for command in [
+        "revoke deployment echo@1 --yes",
+        "revoke agent echo --yes",
+        "agent freeze --all --yes",
+        // A repeated freeze changes nothing, and still names the member.
+        "agent freeze --all --yes",
+    ] {
+        let text = through(&home, "dev", command)?.unwrap_or_default();
+        ensure!(text.contains("pending on    node-2"), "{command}: {text}");
+    }
+    let block = fill(paths::TENANT_BLOCK, &["default"]);
+    let block = Request::new("POST".parse()?, block);
+    let _tenant: serde_json::Value = operator(&home, "dev")?.client.call(block).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn freeze_applies_on_a_node_that_cannot_save_it() -> Result<()> {
+    let Cluster {
+        home,
+        first: _first,
+        second: _second,
+        ..
+    } = cluster().await?;
+    // A file cannot replace a folder, and the bundle is the first file of a state.
+    let bundle = home.path().join(SECOND_DATA).join("pki/trust-bundle.pem");
+    fs::remove_file(&bundle)?;
+    fs::create_dir(&bundle)?;
+    ensure!(through(&home, "dev", "agent freeze --all --yes")?.is_some());
+    until("the second node is frozen", async || {
+        let text = through(&home, "node-2", "agent freeze")?;
+        Ok(text.filter(|text| text.contains("are stopped")))
+    })
+    .await?;
+    fs::remove_dir(&bundle)?;
+    until("the state is saved", async || {
+        Ok(bundle.is_file().then_some(()))
+    })
+    .await
+}
+
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    ensure!(
+        Command::new("cp")
+            .arg("-a")
+            .args([from, to])
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
+    let Cluster {
+        home,
+        first: _first,
+        second,
+        ..
+    } = cluster().await?;
+    for agent in ["gone", "moved"] {
+        operator(&home, "node-2")?.run(agent, "demo:echo").await?;
+    }
+    ensure!(second.stop()?.success());
+    let (data, backup) = (home.path().join(SECOND_DATA), home.path().join("backup"));
+    copy(&data, &backup)?;
+    let second = home.start_node(&["--name", "node-2"])?;
+    operator(&home, "node-2")?.run("late", "demo:echo").await?;
+    for command in ["agent remove gone --yes", "agent remove moved --yes"] {
+        ensure!(through(&home, "node-2", command)?.is_some());
+    }
+    let one = operator(&home, "dev")?;
+    one.run("moved", "demo:echo").await?;
+    second.kill()?;
+    fs::remove_dir_all(&data)?;
+    fs::rename(&backup, &data)?;
+
+    let _second = home.start_node(&["--name", "node-2"])?;
+    let two = operator(&home, "node-2")?;
+    for agent in ["gone", "moved"] {
+        until("the removed agent is stopped", async || {
+            Ok((two.agent(agent).await?.state == "stopped").then_some(()))
+        })
+        .await?;
+        ensure!(two.control(paths::AGENT_START, agent).await.is_err());
+    }
+    ensure!(home.log()?.contains("this copy is from a backup"));
+    until("the name of the lost agent is free", async || {
+        Ok(one.run("late", "demo:echo").await.ok())
+    })
+    .await?;
+    ensure!(two.agent("helper").await?.state != "stopped");
+    // The removal of the copy leaves the agent that has its name now.
+    ensure!(through(&home, "node-2", "agent remove moved --yes")?.is_some());
+    let answer = two
+        .ask(message("default/moved", "request", "hello"))
+        .await?;
+    ensure!(answer.contains("hello"), "{answer}");
+    Ok(())
 }

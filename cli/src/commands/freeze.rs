@@ -7,9 +7,8 @@ use caxton_api::{
     types::{Freeze as Frozen, Health, HealthCheck, NewFreeze},
 };
 use reqwest::Method;
-use serde_json::Value;
 
-use super::{App, confirm_effect};
+use super::{App, confirm_effect, revoke::members};
 use crate::{
     args::Freeze,
     client::{Client, Request},
@@ -27,6 +26,7 @@ pub(super) async fn run(app: &App, args: Freeze) -> Result<Exit, CliError> {
         return lift(app).await;
     }
     let client = app.client()?;
+    let mut changed = None;
     if args.all {
         let effect = "the programs of `all` tenants stop immediately, until caxton agent unfreeze";
         confirm_effect(app, effect, "all", args.yes)?;
@@ -38,23 +38,33 @@ pub(super) async fn run(app: &App, args: Freeze) -> Result<Exit, CliError> {
         let advised = |error| {
             if is_local { error } else { without_disk(error) }
         };
-        send(&client, request).await.map_err(advised)?;
+        changed = Some(client.call(request).await.map_err(advised)?);
     }
-    show(app, &client).await
+    show(app, &client, changed).await
 }
 
 /// Lets the programs of all tenants run again.
 pub(super) async fn lift(app: &App) -> Result<Exit, CliError> {
     let client = app.client()?;
-    send(&client, Request::new(Method::DELETE, paths::FREEZE)).await?;
-    show(app, &client).await
+    let request = Request::new(Method::DELETE, paths::FREEZE);
+    let changed = client.call(request).await?;
+    show(app, &client, Some(changed)).await
 }
 
-/// Shows the actual state, not the response to a change.
-async fn show(app: &App, client: &Client) -> Result<Exit, CliError> {
-    let now: Frozen = client.call(Request::get(paths::FREEZE)).await?;
+/// Shows the actual state, and of the response to a change only the members that have confirmed it.
+async fn show(app: &App, client: &Client, changed: Option<Frozen>) -> Result<Exit, CliError> {
+    let mut now: Frozen = client.call(Request::get(paths::FREEZE)).await?;
+    if let Some(changed) = changed {
+        now.effective_on = changed.effective_on;
+        now.awaited = changed.awaited;
+    }
     app.terminal
-        .item_as(&shapes::FREEZE, &now, |_| summary(&now) + "\n")?;
+        .item_as(&shapes::FREEZE, &now, |_| report(&now))?;
+    if now.frozen && !now.awaited.is_empty() {
+        app.terminal.hint(
+            "  pending members get the freeze by gossip, and run programs until then\n  next  sudo caxton --local DATA agent freeze --all --yes    on each of them",
+        );
+    }
     if now.frozen {
         let undo = undo(&now, app.global.local.as_deref());
         app.terminal
@@ -92,8 +102,13 @@ pub(super) async fn details(client: &Client) -> Option<String> {
     now.frozen.then(|| summary(&now))
 }
 
-async fn send(client: &Client, request: Request) -> Result<Value, CliError> {
-    client.call_or_empty(request).await
+/// The state, and the members if some have not confirmed its change.
+fn report(now: &Frozen) -> String {
+    let mut text = summary(now) + "\n";
+    if !now.awaited.is_empty() {
+        text += &members(&now.effective_on, &now.awaited);
+    }
+    text
 }
 
 /// Suggests the command that works without the disk, if the disk was the reason.
@@ -150,6 +165,8 @@ mod tests {
             since: None,
             by: Some("operator:ada".to_owned()),
             reason: None,
+            effective_on: Vec::new(),
+            awaited: Vec::new(),
         };
         let local = Some(Path::new("/data"));
         assert_eq!(undo(&now, None), "caxton agent unfreeze");
@@ -166,6 +183,8 @@ mod tests {
             since: None,
             by: None,
             reason: None,
+            effective_on: Vec::new(),
+            awaited: Vec::new(),
         };
         assert_eq!(summary(&now), "programs run");
         now.frozen = true;

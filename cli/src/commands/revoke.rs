@@ -179,14 +179,20 @@ fn row(revoked: &AccessRevocation) -> Value {
 }
 
 fn summary(revoked: &AccessRevocation) -> String {
-    let line = |text: String| sanitize(&text, false) + "\n";
-    let mut text = line(format!("✓ {} {} revoked", revoked.kind, revoked.id));
-    for (label, members) in [
-        ("effective on", &revoked.effective_on),
-        ("pending on", &revoked.awaited),
-    ] {
+    let text = line(&format!("✓ {} {} revoked", revoked.kind, revoked.id));
+    text + &members(&revoked.effective_on, &revoked.awaited)
+}
+
+fn line(text: &str) -> String {
+    sanitize(text, false) + "\n"
+}
+
+/// The lines that name the members that have confirmed a change, and those that have not.
+pub(super) fn members(effective_on: &[String], awaited: &[String]) -> String {
+    let mut text = String::new();
+    for (label, members) in [("effective on", effective_on), ("pending on", awaited)] {
         if !members.is_empty() {
-            text += &line(format!("  {label:12}  {}", members.join(", ")));
+            text += &line(&format!("  {label:12}  {}", members.join(", ")));
         }
     }
     text

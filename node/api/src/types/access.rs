@@ -354,6 +354,12 @@ pub struct Freeze {
     /// Reason for the freeze.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Members that have confirmed the change, this node included; only in the response to a change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effective_on: Vec<String>,
+    /// Members that are down or have not confirmed the change in time; they receive it from other members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaited: Vec<String>,
 }
 
 /// A freeze of the programs of all tenants.

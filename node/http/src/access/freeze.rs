@@ -7,7 +7,10 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{PolicyAction, ResourceId};
-use caxton_control::access::{document::ChangeRecord, service::ChangeAccessError};
+use caxton_control::{
+    access::{document::ChangeRecord, service::ChangeAccessError},
+    cluster::ca::Propagation,
+};
 
 use super::change_record;
 use crate::{
@@ -48,13 +51,14 @@ pub(crate) async fn freeze(
         .permit(&caller, PolicyAction::Freeze, ResourceId::Cluster)
         .await?;
     let record = change_record(&node, new.reason)?;
-    node.change(&caller, EventType::Frozen, |access| {
-        access.frozen.get_or_insert(record);
-        Ok(())
-    })
-    .await?;
+    let ((), reached) = node
+        .change(&caller, EventType::Frozen, |access| {
+            access.frozen.get_or_insert(record);
+            Ok(())
+        })
+        .await?;
     tracing::warn!("programs of all tenants frozen");
-    Ok(Json(shape(&node)))
+    Ok(Json(changed(&node, reached)))
 }
 
 /// Unfreezes the programs of all tenants.
@@ -69,13 +73,14 @@ pub(crate) async fn unfreeze(
     let node = plane
         .permit(&caller, PolicyAction::Freeze, ResourceId::Cluster)
         .await?;
-    node.change(&caller, EventType::Unfrozen, |access| {
-        access.frozen = None;
-        Ok(())
-    })
-    .await?;
+    let ((), reached) = node
+        .change(&caller, EventType::Unfrozen, |access| {
+            access.frozen = None;
+            Ok(())
+        })
+        .await?;
     tracing::warn!("programs of all tenants unfrozen");
-    Ok(Json(shape(&node)))
+    Ok(Json(changed(&node, reached)))
 }
 
 /// Freezes or unfreezes the programs of this node only, for the user that runs the node. A freeze of the whole
@@ -142,6 +147,15 @@ fn not_durable(error: ChangeAccessError, is_frozen: bool) -> Failure {
     }
 }
 
+/// The freeze after a change, with the members that have confirmed it.
+fn changed(node: &App, reached: Propagation) -> Freeze {
+    Freeze {
+        effective_on: reached.effective_on,
+        awaited: reached.awaited,
+        ..shape(node)
+    }
+}
+
 fn shape(node: &App) -> Freeze {
     let of_cluster = node.access.in_force().access.frozen.clone();
     let frozen = of_cluster.or_else(|| node.access.frozen_here());
@@ -151,6 +165,8 @@ fn shape(node: &App) -> Freeze {
         since: field(|record| rfc3339_ms(record.at_ms)),
         by: field(|record| record.by.clone()),
         reason: field(|record| record.reason.clone()).filter(|reason| !reason.is_empty()),
+        effective_on: Vec::new(),
+        awaited: Vec::new(),
     }
 }
 

@@ -93,10 +93,11 @@ impl AccessService {
             None => None,
         };
         let (answer, epoch) = self.change_here(by, ca.as_deref(), change).await?;
-        let reached = match (&ca, epoch) {
-            // Without the lock: a member that does not respond delays no other change.
-            (Some(ca), Some(_)) => ca.push().await,
-            _ => Propagation::default(),
+        let reached = match &ca {
+            // Without the lock: a member that does not respond delays no other change. Also if nothing was changed: a
+            // repeated freeze or revocation must report the members that still lack it.
+            Some(ca) => ca.push().await,
+            None => Propagation::default(),
         };
         Ok(Changed {
             answer,
