@@ -1,5 +1,5 @@
 //! The node that founded a cluster is destroyed: the others take over, it can be replaced, and its old disk brings nothing
-//! back.
+//! back. A voter that was away counts again when the leader is lost.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -55,11 +55,19 @@ fn cluster(home: &Home) -> Result<[NodeProcess; 3]> {
     let second = home.start_node(&["--join", &address])?;
     let third = home.start_node(&["--join", &address])?;
     for context in ["dev", "node-2", "node-3"] {
-        eventually(home, context, &["cluster", "status"], |status| {
-            status["control_nodes"] == 3 && status["state"] == "healthy"
-        })?;
+        until_healthy(home, context)?;
     }
     Ok([first, second, third])
+}
+
+/// Waits as an operator does before stopping the next of three nodes.
+fn until_healthy(home: &Home, context: &str) -> Result<()> {
+    let wait = ["cluster", "status", "--wait", "healthy", "--timeout", "60s"];
+    let status = ask(home, context, &wait)?.context("the cluster is not healthy")?;
+    let has_leader = status.get("leader").is_some_and(Value::is_string);
+    let has_three = status.get("control_nodes").is_some_and(|count| count == 3);
+    ensure!(has_leader && has_three, "{status}");
+    Ok(())
 }
 
 /// Starts another node with a join token of the node that leads.
@@ -144,6 +152,54 @@ fn destroyed_founder_is_replaced_under_its_name() -> Result<()> {
         })?;
     }
     for node in [first, third, second] {
+        ensure!(node.stop()?.success());
+    }
+    Ok(())
+}
+
+#[test]
+fn voter_that_missed_an_election_keeps_its_vote_and_a_change_outlasts_the_leader() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let [first, second, third] = cluster(&home)?;
+    let address = second.mesh_address()?;
+    let create = |context: &str, tenant: &str| -> Result<()> {
+        home.run(["--context", context, "tenant", "create", tenant])?
+            .expect(0)?;
+        Ok(())
+    };
+    let voter_id = || -> Result<u64> {
+        let file = fs::read(
+            home.path()
+                .join(".local/share/caxton/dev/node-3/control/voter"),
+        )?;
+        // A version, then the id in groups of seven bits, of which the first eight are enough.
+        let id = file.get(1..).and_then(<[u8]>::first_chunk);
+        Ok(u64::from_le_bytes(*id.context("the file has no id")?))
+    };
+    let id = voter_id()?;
+    ensure!(third.stop()?.success());
+    create(leader(&home, &["dev", "node-2"])?, "aaa")?;
+    ensure!(first.stop()?.success());
+    let first = home.start_node(&["--name", "node-1"])?;
+    create(leader(&home, &["dev", "node-2"])?, "bbb")?;
+    let third = home.start_node(&["--name", "node-3", "--join", &address])?;
+    until_healthy(&home, "node-3")?;
+    ensure!(voter_id()? == id, "node-3 has discarded its part");
+
+    let mut nodes = vec![("dev", first), ("node-2", second), ("node-3", third)];
+    let leads = leader(&home, &["dev", "node-2", "node-3"])?;
+    let position = nodes.iter().position(|(context, _)| *context == leads);
+    nodes.remove(position.context("no leader")?).1.kill()?;
+    // This node still regards the killed one as the leader. A slow election ends with CX0503, which changes nothing.
+    let (context, _) = nodes.first().context("no survivor")?;
+    let created = home.run(["--context", context, "tenant", "create", "ccc"])?;
+    if created.stderr.contains("CX0503") {
+        let rest: Vec<&str> = nodes.iter().map(|(context, _)| *context).collect();
+        create(leader(&home, &rest)?, "ccc")?;
+    } else {
+        created.expect(0)?;
+    }
+    for (_, node) in nodes {
         ensure!(node.stop()?.success());
     }
     Ok(())

@@ -138,16 +138,34 @@ async fn wait(app: &App, client: &Client, timeout: Duration) -> Result<Exit, Cli
         if tokio::time::Instant::now() >= deadline {
             let status = last?;
             let what = format!("the cluster is not healthy after {timeout:?}");
-            let why = format!(
-                "the cluster is {}: {} of {} members are alive, {} suspected, {} down",
-                status.state, status.alive, status.agreed, status.suspect, status.down
-            );
+            let (why, fix) = cause(&status);
             return Err(CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
                 .why(why)
-                .fix("caxton cluster members shows the missing members"));
+                .fix(fix));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+/// Why a cluster is not healthy, and where to look.
+fn cause(status: &ClusterStatus) -> (String, &'static str) {
+    let state = &status.state;
+    if status.suspect + status.down > 0 || status.alive < status.agreed {
+        let why = format!(
+            "the cluster is {state}: {} of {} members are alive, {} suspected, {} down",
+            status.alive, status.agreed, status.suspect, status.down
+        );
+        return (why, "caxton cluster members shows the missing members");
+    }
+    let group = if status.leader.is_some() {
+        "the control group lacks a member, or one has not caught up"
+    } else {
+        "no node leads the control group"
+    };
+    (
+        format!("the cluster is {state}: all members are alive, but {group}"),
+        "caxton cluster members -o wide shows the control group",
+    )
 }
 
 fn line(member: &Member, wide: bool) -> String {

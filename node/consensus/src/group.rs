@@ -24,11 +24,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub use crate::instance::OpenGroupError;
 use crate::{
     engine::{Engine, Proposal},
+    floor::Floor,
     incoming::Incoming,
     instance::{Instance, Parts},
     ports::{StateMachine, Transport, VoterId},
     status::Status,
-    wire::{self, Answer, Refusal},
+    wire::{self, Answer, Refusal, Request},
 };
 
 /// An entry is at most 4 MiB: it is sent to each member in one request.
@@ -47,6 +48,8 @@ pub struct Settings {
     pub folder: PathBuf,
     /// This member. An empty disk needs a new id.
     pub id: VoterId,
+    /// An entry that was committed when this member started, if its disk can be older than that.
+    pub floor: Option<Floor>,
     /// The time between two heartbeats of the leader.
     pub heartbeat: Duration,
     /// The time without a heartbeat after which a member asks for an election; each draws from this range.
@@ -63,6 +66,7 @@ impl Settings {
         Self {
             folder,
             id,
+            floor: None,
             heartbeat: Duration::from_millis(250),
             election: Duration::from_millis(750)..Duration::from_millis(1_250),
             request_timeout: Duration::from_secs(2),
@@ -262,9 +266,13 @@ impl Group {
 
     /// Answers a request that the transport of the member `from` sent. The caller has authenticated `from`.
     pub async fn receive(&self, from: VoterId, request: Vec<u8>) -> Vec<u8> {
-        let answer = match (wire::decode(&request), self.0.instance()) {
+        let answer = match (wire::decode::<Request>(&request), self.0.instance()) {
             (None, _) => Err(Refusal::Malformed),
             (_, None) => Err(Refusal::Stopped),
+            // SECURITY: the candidate may lack entries that this member acknowledged and has forgotten.
+            (Some(request), _) if request.is_below(self.0.parts.settings.floor) => {
+                Err(Refusal::Blank)
+            }
             (Some(request), Some(instance)) => {
                 instance.answer(from, request, &self.0.incoming).await
             }

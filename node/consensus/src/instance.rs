@@ -67,6 +67,7 @@ impl Parts {
         Peers {
             transport: Arc::clone(&self.transport),
             timeout: self.settings.request_timeout,
+            floor: self.settings.floor,
         }
     }
 

@@ -9,6 +9,7 @@
 //! | `group` | the handle of a group: found, propose, confirm, receive, stop |
 //! | `membership` | adding and removing members, handing over leadership |
 //! | `disk` | what a member has on its disk, and erasing it |
+//! | `floor` | the oldest log that a member may vote for |
 //! | `status` | what a member publishes about its group |
 //! | `instance` | one run of the engine, and starting it again after a failed write |
 //! | `engine` | the engine's types and settings |
@@ -24,6 +25,7 @@
 mod disk;
 mod engine;
 mod entries;
+mod floor;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
@@ -43,6 +45,7 @@ mod writer;
 
 pub use disk::{EraseError, erase, is_only_voter, last_entry};
 pub use entries::OpenEntriesError;
+pub use floor::Floor;
 pub use group::{
     ENTRY_BYTES_MAX, FoundError, Group, OpenGroupError, ProposeError, Proposed, Settings,
 };

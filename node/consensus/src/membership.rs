@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures_util::future::join_all;
 use openraft::{
     ChangeMembers,
     errors::{ClientWriteError, RaftError},
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     engine::{Engine, SNAPSHOT_TIMEOUT},
@@ -34,6 +35,9 @@ pub enum MembershipError {
 
 /// A new member that does not answer for this long is given up, so that other changes need not wait for it.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Time between two questions to a member that is about to apply an entry.
+const APPLIED_RETRY: Duration = Duration::from_millis(50);
 
 type Change = ChangeMembers<u64, ()>;
 
@@ -114,6 +118,29 @@ impl Group {
         let bound = self.0.parts.settings.commit_timeout;
         let leads = self.wait(bound, |status| status.leader == Some(to)).await;
         leads.then_some(()).ok_or(ProposeError::Unavailable.into())
+    }
+
+    /// Whether this member leads, and all others run and apply its last entry within `bound`. They are asked: the leader
+    /// still has the position of a member that was stopped.
+    pub async fn is_caught_up(&self, bound: Duration) -> bool {
+        let status = self.0.status.borrow().clone();
+        let (peers, own) = (&self.0.parts.peers(), self.0.parts.settings.id);
+        let target = status.applied;
+        let others = status.voters.union(&status.learners).copied();
+        let asked = others.filter(|id| *id != own).map(|id| async move {
+            while let Ok(Answer::Applied(applied)) = peers.ask(id, &Request::Applied, bound).await {
+                if applied >= target {
+                    return true;
+                }
+                sleep(APPLIED_RETRY).await;
+            }
+            false
+        });
+        let asked = join_all(asked);
+        status.leads
+            && timeout(bound, asked)
+                .await
+                .is_ok_and(|all| !all.contains(&false))
     }
 
     async fn change(&self, change: Change) -> Result<(), MembershipError> {

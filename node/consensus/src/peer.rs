@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::{
     engine::{Engine, SNAPSHOT_TIMEOUT, Vote},
+    floor::Floor,
     ports::{Transport, VoterId},
     state::Contents,
     wire::{self, Answer, Appended, PART_BYTES_MAX, Request, SnapshotPart},
@@ -33,6 +34,7 @@ pub(crate) struct Peers {
     pub(crate) transport: Arc<dyn Transport>,
     /// The time after which a request is given up.
     pub(crate) timeout: Duration,
+    pub(crate) floor: Option<Floor>,
 }
 
 impl RaftNetworkFactory<Engine> for Peers {
@@ -64,6 +66,10 @@ impl Peers {
         request: &Request,
         bound: Duration,
     ) -> Result<Answer, String> {
+        // SECURITY: a candidate votes for itself.
+        if request.is_below(self.floor) {
+            return Err("this member stands for election only after it has caught up".to_owned());
+        }
         let request = wire::encode(request).ok_or("request is too large")?;
         let call: BoxFuture<'static, _> = self.transport.call(to, request);
         // Without this bound, one lost answer stops replication to the member forever.

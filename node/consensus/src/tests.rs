@@ -1,5 +1,6 @@
 //! Members in one process, with real files and a network in memory.
 
+mod floor;
 mod membership;
 
 use std::{

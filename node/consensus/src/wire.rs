@@ -67,7 +67,7 @@ pub(crate) enum Refusal {
     Malformed,
     #[error("sender was removed from the group")]
     Removed,
-    #[error("member has no entries yet and cannot vote")]
+    #[error("member lacks entries and cannot give this vote")]
     Blank,
     #[error("part of a snapshot is missing")]
     PartMissing,

@@ -34,6 +34,11 @@ pub(super) fn part<'a>(node: &'a Permitted<'_>) -> Answer<&'a Cluster> {
         .ok_or_else(|| Failure::not_found("this node is not a member of a cluster".to_owned()))
 }
 
+/// Whether the control group allows stopping a node. A cluster has no group until its node with the CA is upgraded.
+async fn is_group_complete(cluster: &Cluster) -> bool {
+    cluster.has_former_ca() || cluster.control.is_complete().await
+}
+
 /// Shows the cluster, as this node sees it.
 #[utoipa::path(get, path = paths::CLUSTER, tag = "cluster",
     responses((status = 200, description = "The cluster", body = ClusterStatus)))]
@@ -51,8 +56,9 @@ pub(super) async fn get_cluster(
         of(MemberState::Suspect),
         of(MemberState::Down),
     );
+    let are_all_alive = suspect + down == 0 && alive >= view.agreed;
     let state = match view.side {
-        Side::Majority if suspect + down == 0 && alive >= view.agreed => "healthy",
+        Side::Majority if are_all_alive && is_group_complete(cluster).await => "healthy",
         Side::Majority => "degraded",
         Side::Minority => "minority",
         Side::Isolated => "isolated",

@@ -75,6 +75,11 @@ fn is_current(member: &Member) -> bool {
     })
 }
 
+/// Whether a member is known to run a version without the control group. Its facts can arrive later than the member.
+pub(super) fn is_old(member: &Member) -> bool {
+    !member.facts.is_empty() && !is_current(member)
+}
+
 const fn is_live(member: &Member) -> bool {
     matches!(member.state, State::Alive | State::Suspect)
 }
@@ -117,8 +122,7 @@ impl ControlState {
             let described = remembered.described.get(name).map(|one| one.description);
             let described = described.filter(|_| member.is_some_and(is_live));
             let known = known_id(name);
-            let is_old = !member.is_some_and(is_current);
-            has_old_members |= is_old;
+            has_old_members |= !member.is_some_and(is_current);
             let contact = if described.is_some() {
                 remembered.down_since.remove(name);
                 Contact::Reachable
@@ -191,7 +195,7 @@ async fn describe_all(
     }
 }
 
-async fn describe(sender: &Sender, member: &PeerName) -> Option<Description> {
+pub(super) async fn describe(sender: &Sender, member: &PeerName) -> Option<Description> {
     let request = encode(&ConsensusRequest::Describe).ok()?;
     let answer = sender
         .send(member, CONSENSUS, &request, ANSWER_TIMEOUT)

@@ -27,7 +27,7 @@ use super::{
     network::{Network, Sender},
     parts::Inbox,
     published::{Published, SharedRows},
-    role::{Acknowledged, Leading, Role},
+    role::{Leading, Role},
     voter_file::{VoterFile, VoterFileError},
     voter_row::VoterRow,
 };
@@ -95,7 +95,6 @@ pub struct ControlState {
     pub(super) role: watch::Sender<Role>,
     /// The leader that the followed member names.
     pub(super) followed_leader: watch::Sender<Option<PeerName>>,
-    pub(super) acknowledged: Mutex<Acknowledged>,
     /// When the leader of the group last sent a request to this member.
     pub(super) heartbeat: Mutex<Option<Instant>>,
     /// Since when no node leads, as far as this node knows.
@@ -144,7 +143,6 @@ impl ControlState {
             sender: watch::Sender::new(None),
             role: watch::Sender::new(Role::Follower { leader: None }),
             followed_leader: watch::Sender::new(None),
-            acknowledged: Mutex::default(),
             heartbeat: Mutex::default(),
             leaderless: Mutex::new(Some(Instant::now())),
             is_locked: AtomicBool::new(false),

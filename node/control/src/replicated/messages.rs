@@ -31,6 +31,8 @@ pub(super) enum ConsensusRequest {
     Invite { void: Option<VoterId> },
     /// Asks what this voter may have promised, as [`GroupView`]. The voter asks before it takes part after a start.
     GroupView { voter: VoterId },
+    /// Asks whether the receiver leads a group that has all its members, none of which lags. The answer is a `bool`.
+    IsComplete,
 }
 
 /// What a member can contribute to the group.
@@ -74,7 +76,7 @@ pub(super) struct Leadership {
     /// Decides between two leaders of one group, one of which has a restored disk.
     pub(super) rank: LeaderRank,
     pub(super) voter: Known,
-    /// The last entry that this voter may have acknowledged.
+    /// The last entry that this voter has acknowledged to this leader in its term; 0 without one.
     pub(super) acknowledged: u64,
 }
 

@@ -14,6 +14,7 @@
 //! | `published` | the rows as readers get them |
 //! | `news`, `follow` | nodes outside the group copy its rows |
 //! | `candidates`, `voters`, `members` | the leader chooses the members of the group |
+//! | `health` | whether the group can lose a node now, and whether a member answers |
 //! | `renewal` | the only voter was restored from a backup: the other nodes copy its rows again |
 //! | `take_part` | this node's part in the group: its disk, and whether it may vote after a start |
 //! | `network`, `parts`, `messages`, `transport` | calls over the mesh |
@@ -28,6 +29,7 @@ mod follow;
 #[cfg(any(test, fuzzing))]
 #[path = "../../fuzz/replicated.rs"]
 pub(crate) mod fuzz;
+mod health;
 mod members;
 mod messages;
 mod network;

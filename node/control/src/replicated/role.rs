@@ -1,12 +1,11 @@
 //! Who leads the control group, and whether this node may act as the leader.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, PoisonError},
     time::Duration,
 };
 
-use caxton_consensus::{Status, VoterId};
+use caxton_consensus::Status;
 use caxton_mesh::PeerName;
 use tokio::{
     sync::watch,
@@ -49,16 +48,6 @@ impl Leading {
             voter: self.part.id,
         }
     }
-}
-
-/// What this node knows of other voters' disks while it leads.
-#[derive(Debug, Default)]
-pub(super) struct Acknowledged {
-    term: u64,
-    /// The last entry when this node was elected: a voter that has not answered since may have acknowledged all of them
-    /// to an earlier leader.
-    before: u64,
-    seen: BTreeMap<VoterId, u64>,
 }
 
 impl ControlState {
@@ -104,7 +93,6 @@ impl ControlState {
 
     /// The role of a member that knows the leader of its group.
     fn role_in_group(&self, part: &Part, status: &Status) -> Option<Role> {
-        self.note_positions(status);
         if status.may_act(Instant::now(), LEASE) {
             return Some(Role::Leader { term: status.term });
         }
@@ -178,40 +166,6 @@ impl ControlState {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         leaderless.map(|since| since.elapsed())
-    }
-
-    /// Notes what other voters have on their disks, for [`Self::acknowledged`].
-    fn note_positions(&self, status: &Status) {
-        if !status.leads {
-            return;
-        }
-        let mut known = self
-            .acknowledged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        if known.term != status.term {
-            *known = Acknowledged {
-                term: status.term,
-                // The last one is this leader's own first entry.
-                before: status.applied.saturating_sub(1),
-                seen: BTreeMap::new(),
-            };
-        }
-        for (voter, position) in &status.positions {
-            if let Some(position) = position {
-                let seen = known.seen.entry(*voter).or_default();
-                *seen = (*seen).max(*position);
-            }
-        }
-    }
-
-    /// The last entry that a voter may have acknowledged, as far as this leader knows.
-    pub(super) fn acknowledged(&self, voter: VoterId) -> u64 {
-        let known = self
-            .acknowledged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        known.seen.get(&voter).copied().unwrap_or(known.before)
     }
 
     /// This node's part, with its status, if it leads and may act.

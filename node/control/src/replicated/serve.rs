@@ -57,6 +57,7 @@ impl ControlState {
             }
             ConsensusRequest::Invite { void } => encode(&self.serve_invitation(from, void).await?),
             ConsensusRequest::GroupView { voter } => encode(&self.standing(voter)),
+            ConsensusRequest::IsComplete => encode(&self.leads_complete_group().await),
         }
     }
 
@@ -105,7 +106,7 @@ impl ControlState {
                 } else {
                     Known::Never
                 },
-                acknowledged: self.acknowledged(voter),
+                acknowledged: status.positions.get(&voter).copied().flatten().unwrap_or(0),
             }
         });
         GroupView {

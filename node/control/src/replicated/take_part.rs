@@ -3,10 +3,13 @@
 //! SECURITY: a disk that was emptied or restored from a backup has forgotten entries and votes that others rely on. With its
 //! vote, a node without these entries could lead, and they would be lost. So a voter of a larger group asks the others before
 //! it takes part after a start. If its log is behind what it acknowledged, it begins again as a new member with a new id.
+//!
+//! A leader knows only what was acknowledged in its own term, so a shorter log proves nothing else: the voter may just have been
+//! away. It keeps its id and its log, and votes for no log that lacks what the leader had committed (its [`Floor`]).
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use caxton_consensus::{FoundError, Group, Settings, VoterId};
+use caxton_consensus::{Floor, FoundError, Group, Settings, VoterId};
 use caxton_mesh::{Caller, PeerName};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -34,7 +37,8 @@ const LEADERLESS_ROUNDS: u32 = 3;
 /// Whether a voter may take part after a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Participation {
-    TakePart,
+    /// A leader of several voters names a floor.
+    TakePart(Option<Floor>),
     /// Its disk lacks what it acknowledged, or the group has removed it.
     BeginAgain,
     /// Others answer, but no node leads.
@@ -56,7 +60,14 @@ fn verdict(answers: &[GroupView], last: u64) -> Participation {
         };
     };
     if leader.voter == Known::Member && leader.acknowledged <= last {
-        Participation::TakePart
+        // A leader that may act has applied an entry of its own. The learner of an only voter needs no floor: it gets a vote
+        // only after it has caught up.
+        let rank = leader.rank;
+        Participation::TakePart(rank.is_confirmed.then_some(Floor {
+            term: rank.term,
+            leader: rank.voter,
+            index: rank.applied,
+        }))
     } else {
         Participation::BeginAgain
     }
@@ -68,6 +79,7 @@ impl ControlState {
             id: VoterId(u64::from_le_bytes(self.parts.environment.bytes())),
             is_blank: true,
             has_others,
+            floor: None,
         }
     }
 
@@ -133,7 +145,10 @@ impl ControlState {
             rows: Arc::clone(&self.rows),
             sender: self.sender.subscribe(),
         };
-        let settings = Settings::new(folder, file.id);
+        let settings = Settings {
+            floor: file.floor,
+            ..Settings::new(folder, file.id)
+        };
         let machine = Arc::clone(&self.rows);
         let group = Group::open(log, settings, machine, Arc::new(transport)).await?;
         let noted = self.keep_voter(VoterFile {
@@ -148,6 +163,21 @@ impl ControlState {
         let part = Part { id: file.id, group };
         self.part.send_replace(Some(part.clone()));
         Ok(part)
+    }
+
+    /// Raises the floor, first on the disk and then in `file`, and begins this node's part.
+    async fn begin_above(
+        &self,
+        file: &mut VoterFile,
+        floor: Option<Floor>,
+    ) -> Result<(), OpenControlError> {
+        let raised = VoterFile {
+            floor: file.floor.max(floor),
+            ..*file
+        };
+        self.keep_voter(raised)?;
+        *file = raised;
+        self.begin(raised).await.map(drop)
     }
 
     /// Erases what an earlier member of the group left in log and folder, and the rows that only members have.
@@ -176,7 +206,7 @@ impl ControlState {
 
     /// Lets a voter of a larger group take part again after a start, once others confirmed that its disk is complete.
     pub(super) async fn take_part_again(self: Arc<Self>) {
-        let Some(file) = self.voter_file() else {
+        let Some(mut file) = self.voter_file() else {
             return;
         };
         if file.is_blank || !file.has_others {
@@ -214,9 +244,8 @@ impl ControlState {
                     rounds += 1;
                     None
                 }
-                Participation::NoLeader | Participation::TakePart => {
-                    Some(self.begin(file).await.map(drop))
-                }
+                Participation::NoLeader => Some(self.begin(file).await.map(drop)),
+                Participation::TakePart(floor) => Some(self.begin_above(&mut file, floor).await),
                 Participation::BeginAgain => {
                     tracing::warn!(
                         "this node's copy of the control group is out of date or was removed: the node begins again as a new member"
@@ -363,7 +392,7 @@ mod tests {
             rank: LeaderRank {
                 is_confirmed: true,
                 term,
-                applied: 0,
+                applied: 20,
                 voter: VoterId(1),
             },
             voter,
@@ -380,17 +409,20 @@ mod tests {
 
     #[test]
     fn voter_that_lost_entries_begins_again() {
+        let take_part = Participation::TakePart(Some(Floor {
+            term: 2,
+            leader: VoterId(1),
+            index: 20,
+        }));
         let cases = [
+            (vec![Some((2, Member, 0))], take_part),
             (vec![], Participation::NoAnswer),
             (vec![None, None], Participation::NoLeader),
-            (vec![None, Some((2, Member, 10))], Participation::TakePart),
+            (vec![None, Some((2, Member, 10))], take_part),
             (vec![Some((2, Member, 11))], Participation::BeginAgain),
             (vec![Some((2, Removed, 0))], Participation::BeginAgain),
             (vec![Some((9, Never, 0))], Participation::NoLeader),
-            (
-                vec![Some((9, Never, 0)), Some((2, Member, 10))],
-                Participation::TakePart,
-            ),
+            (vec![Some((9, Never, 0)), Some((2, Member, 10))], take_part),
             (
                 vec![Some((3, Member, 11)), Some((2, Member, 0))],
                 Participation::BeginAgain,

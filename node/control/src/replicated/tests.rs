@@ -1,5 +1,6 @@
 //! Several nodes in one process, with real files and a simulated mesh.
 
+mod lagging;
 mod restored;
 
 use std::{

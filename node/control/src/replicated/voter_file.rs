@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use caxton_consensus::VoterId;
+use caxton_consensus::{Floor, VoterId};
 use caxton_files::{FileError, durable};
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,9 @@ use crate::cluster::decode_exact;
 
 const FILE: &str = "voter";
 /// The format of the file.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
+/// The format without a floor.
+const FIRST_VERSION: u8 = 1;
 
 /// This node's part in the control group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +25,8 @@ pub(super) struct VoterFile {
     pub(super) is_blank: bool,
     /// The group has other members. They are asked before this node takes part after a start.
     pub(super) has_others: bool,
+    /// What a leader had committed when this voter last started. It is kept for a start at which no node leads.
+    pub(super) floor: Option<Floor>,
 }
 
 /// The file cannot be used. It is unchanged.
@@ -47,6 +51,8 @@ impl VoterFile {
         };
         let file = match bytes.split_first() {
             Some((&VERSION, file)) => decode_exact(file).ok(),
+            // A zero byte encodes `None`.
+            Some((&FIRST_VERSION, file)) => decode_exact(&[file, &[0]].concat()).ok(),
             Some(_) | None => None,
         };
         file.map(Some).ok_or(VoterFileError::Malformed(path))
@@ -73,9 +79,21 @@ mod tests {
             id: VoterId(u64::MAX),
             is_blank: false,
             has_others: true,
+            floor: Some(Floor {
+                term: 2,
+                leader: VoterId(3),
+                index: 4,
+            }),
         };
         file.write(folder).unwrap();
         assert_eq!(VoterFile::read(folder).unwrap(), Some(file));
+        std::fs::write(folder.join(FILE), [FIRST_VERSION, 7, 0, 1]).unwrap();
+        let first = VoterFile {
+            id: VoterId(7),
+            floor: None,
+            ..file
+        };
+        assert_eq!(VoterFile::read(folder).unwrap(), Some(first));
         std::fs::write(folder.join(FILE), b"").unwrap();
         let damaged = VoterFile::read(folder).unwrap_err().to_string();
         assert!(damaged.contains("damaged"), "{damaged}");

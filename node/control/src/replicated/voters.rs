@@ -64,7 +64,7 @@ pub(super) enum Step {
 }
 
 /// The largest odd number up to `count`.
-const fn odd(count: usize) -> usize {
+pub(super) const fn odd(count: usize) -> usize {
     if count.is_multiple_of(2) {
         count.saturating_sub(1)
     } else {
