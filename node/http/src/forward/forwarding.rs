@@ -209,7 +209,14 @@ impl Forwarding {
                 }
                 Some(Leader::There(node)) => node,
             };
-            let error = match self.ask_leader(&node, &outgoing, &first, &mut parts).await {
+            // The connection to a killed node looks open for seconds. The outcome of a request on it would be unknown, so
+            // that it could not be repeated. Price: one more round trip for each change.
+            let sent = if self.locations.is_answering(&node, deadline).await {
+                self.ask_leader(&node, &outgoing, &first, &mut parts).await
+            } else {
+                Err(SendError::Unreachable(node))
+            };
+            let error = match sent {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };

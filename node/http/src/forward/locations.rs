@@ -97,6 +97,18 @@ impl Locations {
         }
     }
 
+    /// Whether `leader` answers before `deadline`, and before this node knows another leader or none.
+    pub(super) async fn is_answering(&self, leader: &PeerName, deadline: Instant) -> bool {
+        let mut role = self.control.role();
+        let known = Role::Follower {
+            leader: Some(Arc::clone(leader)),
+        };
+        tokio::select! {
+            answer = timeout_at(deadline, self.control.is_answering(leader)) => answer == Ok(true),
+            _other = role.wait_for(|role| *role != known) => false,
+        }
+    }
+
     /// Returns some time after another node than `former` was elected: `former` may be gone without a trace.
     pub(super) async fn replaced(&self, former: &PeerName) {
         let mut role = self.control.role();
