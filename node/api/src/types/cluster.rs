@@ -12,7 +12,7 @@ pub struct ClusterStatus {
     pub name: String,
     /// The node that reports this view.
     pub node: String,
-    /// `healthy` (every agreed member is alive), `degraded` (more than half are), `minority` or `isolated`.
+    /// `healthy` (all members are alive, a node leads, and the control group is complete), `degraded` (more than half of the members are alive), `minority` or `isolated`.
     pub state: String,
     /// Members in the roster, reachable or not.
     pub agreed: u64,
