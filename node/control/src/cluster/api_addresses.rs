@@ -23,8 +23,10 @@ use super::{
 
 /// How often it is checked whether the certificate was replaced.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Delay after a failed request to the CA.
-const RETRY: Duration = Duration::from_secs(60);
+/// Delay after the first failed request to the CA, which may not be elected yet. It doubles with each failure.
+const RETRY_FIRST: Duration = Duration::from_secs(1);
+/// The longest such delay.
+const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// Keeps the addresses in the certificate up to date until the node stops.
 pub async fn run(context: MemberContext) {
@@ -36,20 +38,26 @@ pub async fn run(context: MemberContext) {
 
 async fn maintain(context: &MemberContext) {
     let cluster = &*context.cluster;
-    let mut seen = None;
+    let (mut seen, mut delays) = (None, retry_delays());
     loop {
         let is_news = seen != Some(context.identity.edition());
         if is_news && (cluster.ca().is_some() || is_connected(cluster)) {
             if let Err(error) = replace(context).await {
                 tracing::warn!(%error, "the HTTPS certificate does not include the API's address; the request will be retried");
-                sleep(RETRY).await;
+                sleep(delays.next().unwrap_or(RETRY_MAX)).await;
                 continue;
             }
             // The CA has certified the address that it sees: the same request would have the same result.
             seen = Some(context.identity.edition());
+            delays = retry_delays();
         }
         sleep(LOOK_EVERY).await;
     }
+}
+
+/// The delays after failures in a row.
+fn retry_delays() -> impl Iterator<Item = Duration> {
+    std::iter::successors(Some(RETRY_FIRST), |delay| Some((*delay * 2).min(RETRY_MAX)))
 }
 
 fn is_connected(cluster: &Cluster) -> bool {
@@ -125,5 +133,14 @@ mod tests {
         check(&["10.0.0.5", "10.0.0.7"], false);
         check(&["::ffff:10.0.0.5"], false);
         check(&["10.0.0.5", "::ffff:10.0.0.6"], false);
+    }
+
+    #[test]
+    fn failed_request_is_retried_soon_and_then_less_often() {
+        let delays: Vec<u64> = retry_delays()
+            .take(8)
+            .map(|delay| delay.as_secs())
+            .collect();
+        assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60]);
     }
 }
