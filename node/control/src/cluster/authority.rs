@@ -4,6 +4,7 @@
 //! an election adds almost nothing to the time without a CA.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     sync::{
         Arc, Mutex, OnceLock, PoisonError, Weak,
@@ -12,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_mesh::{Mesh, membership::Member};
+use caxton_mesh::{Mesh, PeerName, membership::Member};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -121,6 +122,19 @@ impl MemberCa {
             Role::Leader { term } => Some(term),
             Role::Follower { .. } => None,
         }
+    }
+
+    /// The other members that are connected.
+    fn connected(&self) -> Vec<PeerName> {
+        let Some(mesh) = self.mesh.get().and_then(Weak::upgrade) else {
+            return Vec::new();
+        };
+        let view = mesh.view().borrow().clone();
+        let others = view
+            .members
+            .iter()
+            .filter(|member| !member.is_own && member.is_connected);
+        others.map(|member| Arc::clone(&member.name)).collect()
     }
 
     /// Opens the CA if this node leads.
@@ -282,6 +296,18 @@ impl MemberCa {
     }
 }
 
+/// Whether the CA was not opened only for lack of a passphrase, while a connected control node can sign and take over.
+fn is_expected(
+    error: &CaServiceError,
+    can_sign: &BTreeMap<String, bool>,
+    connected: &[PeerName],
+) -> bool {
+    matches!(error, CaServiceError::NoPassphrase)
+        && connected
+            .iter()
+            .any(|name| can_sign.get(&**name) == Some(&true))
+}
+
 /// The delay after so many failures in a row.
 fn retry_after(failures: u32) -> Duration {
     let doubled = 2_u32.saturating_pow(failures.saturating_sub(1));
@@ -308,15 +334,24 @@ pub async fn run(authority: Arc<MemberCa>, stop: CancellationToken) {
         if authority.ca_of(term).is_none() && !authority.must_wait() {
             let opened = authority.open(false).await;
             authority.placement.control.note_authority(opened.is_ok());
-            let error = opened.err().map(|error| error.to_string());
-            if let Some(error) = error
-                .as_ref()
-                .filter(|error| logged.as_ref() != Some(*error))
-            {
-                tracing::error!(%error, "the cluster's certificate authority cannot be opened on this node");
+            let failure = opened.err().map(|error| {
+                let signers = authority.placement.control.control_nodes();
+                (
+                    error.to_string(),
+                    is_expected(&error, &signers, &authority.connected()),
+                )
+            });
+            match &failure {
+                Some((_, true)) if failure != logged => tracing::info!(
+                    "this node leads without the CA's passphrase: a control node that has it will take over"
+                ),
+                Some((error, false)) if failure != logged => {
+                    tracing::error!(%error, "the cluster's certificate authority cannot be opened on this node");
+                }
+                _ => {}
             }
-            failures = if error.is_some() { failures + 1 } else { 0 };
-            logged = error;
+            failures = if failure.is_some() { failures + 1 } else { 0 };
+            logged = failure;
         } else {
             failures = 0;
         }
@@ -423,5 +458,14 @@ mod tests {
         let again = former.ca().unwrap();
         assert_eq!(again.published().bundle, next.published().bundle);
         assert!(again.token_revoke(token.id()).await.unwrap());
+    }
+
+    #[test]
+    fn missing_passphrase_is_an_error_only_if_no_other_node_can_take_over() {
+        let can_sign = BTreeMap::from([("a".to_owned(), true), ("b".to_owned(), false)]);
+        let (missing, both) = (CaServiceError::NoPassphrase, ["a".into(), "b".into()]);
+        assert!(is_expected(&missing, &can_sign, &both));
+        assert!(!is_expected(&missing, &can_sign, &both[1..]));
+        assert!(!is_expected(&CaServiceError::State, &can_sign, &both));
     }
 }
