@@ -138,6 +138,8 @@ pub struct OtherMembers {
     pub(crate) connected: usize,
     /// This node was removed from the cluster.
     pub(crate) is_removed: bool,
+    /// This node's certificate was revoked. That is the only sign of its removal once another node has its name.
+    pub(crate) is_revoked: bool,
 }
 
 /// The nodes that decide for the cluster.
@@ -236,6 +238,7 @@ fn members(other_members: OtherMembers) -> Check {
         known,
         connected,
         is_removed,
+        is_revoked,
     } = other_members;
     let name = "members";
     if is_removed {
@@ -243,6 +246,15 @@ fn members(other_members: OtherMembers) -> Check {
             name,
             "this node was removed from its cluster",
             "stop the node; to add it again, start it with --join and a new join token: its data is kept",
+        );
+    }
+    if is_revoked {
+        return Check::fail(
+            name,
+            "this node's certificate was revoked: by an operator, or by its removal if another node has its name now",
+            "stop the node; if caxton cluster members on another node shows a running node with this name, this data \
+             folder is obsolete; otherwise run caxton cluster remove there, and start this node with --join and a new \
+             join token",
         );
     }
     match (known, connected) {

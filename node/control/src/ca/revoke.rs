@@ -4,8 +4,8 @@ use std::{path::Path, time::SystemTime};
 
 pub use caxton_api::types::RevokedCertificate as Revoked;
 use caxton_pki::{
-    CertificateSummary, IssuerId, RevocationList, RevocationReason, Serial, SpiffeId, TrustBundle,
-    pem,
+    CertificateDer, CertificateSummary, IssuerId, RevocationList, RevocationReason, Serial,
+    SpiffeId, TrustBundle, pem,
 };
 
 use super::{
@@ -123,6 +123,57 @@ impl CaFolder {
             Ok(authority.renew_lists(now)?)
         })?;
         Ok(true)
+    }
+
+    /// Renews the revocation lists if they are due, and keeps old entries too: a clock that no member has confirmed may be
+    /// ahead, and the certificates may still be valid.
+    ///
+    /// # Errors
+    /// A list cannot be signed or written.
+    pub(crate) fn renew_complete_lists(&mut self, now: SystemTime) -> Result<(), CaError> {
+        if !self.authority.are_lists_due(now) {
+            return Ok(());
+        }
+        let before = self.bundle()?;
+        self.change(None, now, |authority, state| {
+            state.note_list_lifetime();
+            authority.renew_lists(now)?;
+            Ok(authority.adopt(&before, now)?)
+        })
+    }
+
+    /// Revokes a certificate of this authority that it has no record of. Returns false if there is a record, or it was
+    /// revoked before.
+    ///
+    /// # Errors
+    /// A list cannot be signed or written.
+    pub(crate) fn revoke_unrecorded(
+        &mut self,
+        leaf: &CertificateDer<'_>,
+        now: SystemTime,
+    ) -> Result<bool, CaError> {
+        let Ok(serial) = Serial::of(leaf) else {
+            return Ok(false);
+        };
+        let shown = serial.to_string();
+        let mut entries = self
+            .authority
+            .revocations()
+            .lists()
+            .flat_map(RevocationList::revocations);
+        if self.state.issued.iter().any(|noted| noted.serial == shown)
+            || entries.any(|entry| entry.serial == serial)
+        {
+            return Ok(false);
+        }
+        drop(entries);
+        let Some(issuer) = self.bundle()?.issuer_of(leaf) else {
+            return Ok(false);
+        };
+        let what = (format!("revoked {shown}"), "its key was revoked before");
+        self.change(Some(what), now, |authority, _| {
+            Ok(authority.revoke(issuer, &serial, RevocationReason::PrivilegeWithdrawn, now)?)
+        })
     }
 
     fn by_serial(&self, bundle: &TrustBundle, text: &str) -> Result<Vec<Target>, CaError> {

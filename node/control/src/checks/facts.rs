@@ -80,6 +80,7 @@ pub fn other_members(cluster: &Cluster) -> OtherMembers {
         known: others().count(),
         connected: others().filter(|member| member.is_connected).count(),
         is_removed: (cluster.state().borrow().state.removed.iter()).any(|name| name == own),
+        is_revoked: cluster.is_revoked(),
     }
 }
 
@@ -109,7 +110,10 @@ pub fn of_expiry(expiry: Expiry) -> Validity {
         Subject::Contact => Kind::Contact,
     };
     let late = expiry.until.duration_since(expiry.due);
-    Validity::new(kind, expiry.until).warn_before(late.unwrap_or_default())
+    Validity {
+        not_before: expiry.from,
+        ..Validity::new(kind, expiry.until).warn_before(late.unwrap_or_default())
+    }
 }
 
 /// The validity of the cluster's roots and intermediates.

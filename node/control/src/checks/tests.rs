@@ -44,6 +44,7 @@ pub(crate) fn healthy() -> Facts {
             known: 2,
             connected: 1,
             is_removed: false,
+            is_revoked: false,
         }),
         control_group: Some(GROUP),
         validities: vec![
@@ -129,6 +130,7 @@ fn failed_check_reports_its_cause() {
                     known: 2,
                     connected: 0,
                     is_removed: true,
+                    is_revoked: false,
                 })
             },
             "members: fail: this node was removed from its cluster",
@@ -175,6 +177,7 @@ fn isolated_member_is_told_to_set_mesh_join() {
         known: 2,
         connected: 0,
         is_removed: false,
+        is_revoked: false,
     });
     let remedy = check.remedy.unwrap_or_default();
     assert!(remedy.contains("mesh.join"), "{remedy}");
@@ -204,6 +207,7 @@ fn conditions_that_need_an_operator_soon_are_warnings() {
                     known: 2,
                     connected: 0,
                     is_removed: false,
+                    is_revoked: false,
                 })
             },
             "members: warn: isolated: no connection to any of 2 other members",
@@ -297,4 +301,16 @@ fn sizes_and_durations_are_human_readable() {
         spans,
         ["1 second", "119 seconds", "2 minutes", "2 hours", "3 days"]
     );
+}
+
+#[test]
+fn node_with_a_revoked_certificate_is_not_ready() {
+    let check = members(OtherMembers {
+        known: 2,
+        connected: 0,
+        is_removed: false,
+        is_revoked: true,
+    });
+    assert_eq!(check.outcome, CheckStatus::Fail);
+    assert!(check.text.contains("was revoked"), "{}", check.text);
 }

@@ -158,12 +158,24 @@ impl Kind {
         }
     }
 
+    /// The wrong clock is either this machine's, or was the CA's.
+    const fn remedy_before_start(self) -> &'static str {
+        match self {
+            Self::Certificate | Self::RevocationList => {
+                "set the clock of this machine (timedatectl status), then restart the node; if the clock is right now \
+                 and was ahead before, restart the control nodes with the CA's passphrase"
+            }
+            _ => "set the clock of this machine (timedatectl status), then restart the node",
+        }
+    }
+
     /// Members refuse an expired certificate, so the node cannot request a new one.
     const fn remedy_after_end(self) -> &'static str {
         match self {
             Self::Certificate => {
                 "make a token with `caxton token create --join` on another node, and start this node with \
-                 --join HOST:PORT --token-stdin: its agents stay"
+                 --join HOST:PORT --token-stdin: its agents stay. If the certificates of all nodes have expired, first \
+                 restart the control nodes with the CA's passphrase"
             }
             other => other.remedy(),
         }
@@ -191,7 +203,7 @@ impl Kind {
     }
 
     /// The check for all objects of this kind; none if there are none.
-    pub(super) fn check(self, all: &[&Validity], now: SystemTime) -> Option<Check> {
+    pub(crate) fn check(self, all: &[&Validity], now: SystemTime) -> Option<Check> {
         let one = self.decisive(all, now)?;
         let (name, noun, end) = (self.word(), self.noun(), date(one.not_after));
         let invalid = match self {
@@ -205,9 +217,7 @@ impl Kind {
                 date(from),
                 date(now)
             );
-            let remedy =
-                "set the clock of this machine (timedatectl status), then restart the node";
-            return Some(invalid(name, text, remedy));
+            return Some(invalid(name, text, self.remedy_before_start()));
         }
         let left = match one.not_after.duration_since(now) {
             Ok(left) => left,

@@ -4,6 +4,7 @@
 //! - `join_tokens`: creates and revokes join tokens
 //! - `issue`: admits members, and issues certificates to members and operators
 //! - `revocation`: removes members, and revokes certificates
+//! - `presented`: revokes certificates that members present for revoked keys
 //! - `rotate`: new intermediates and roots
 //! - `publication`: signs the cluster state and sends it to the members
 //! - `restore`: merges a later state of the members after a restore from a backup
@@ -44,6 +45,7 @@ use crate::{
 
 mod issue;
 mod join_tokens;
+mod presented;
 mod publication;
 mod restore;
 mod revocation;

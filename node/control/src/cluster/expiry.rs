@@ -41,27 +41,39 @@ impl Subject {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
     pub(crate) subject: Subject,
+    /// The start of the validity of a revocation list.
+    pub(crate) from: Option<SystemTime>,
     /// When it should have been renewed: half of its time has passed.
     pub(crate) due: SystemTime,
     pub(crate) until: SystemTime,
 }
 
 impl Expiry {
-    /// The revocation list that ends first, overdue ones before others.
+    /// The revocation list that ends first; those that are not valid yet or overdue before others.
     pub(crate) fn of_lists(revocations: &Revocations, now: SystemTime) -> Option<Self> {
-        let of = |list: &RevocationList| Self {
-            subject: Subject::RevocationList,
-            due: list.half_time() + DISTRIBUTION,
-            until: list.next_update(),
+        let of = |newest: &RevocationList| {
+            // An earlier list stays in use beside one that was signed with a wrong clock.
+            let kept = revocations
+                .fallbacks()
+                .find(|kept| kept.issuer() == newest.issuer());
+            let kept = kept.filter(|kept| kept.is_valid_at(now) && !newest.is_valid_at(now));
+            let list = kept.unwrap_or(newest);
+            Self {
+                subject: Subject::RevocationList,
+                from: Some(list.this_update()),
+                due: list.half_time() + DISTRIBUTION,
+                until: list.next_update(),
+            }
         };
         let all = revocations.lists().map(of);
-        all.min_by_key(|one| (!one.is_due(now), one.until))
+        all.min_by_key(|one| (one.from <= Some(now), !one.is_due(now), one.until))
     }
 
     /// The end of a node's isolation period after its last contact.
     pub(crate) fn of_contact(last: SystemTime) -> Self {
         Self {
             subject: Subject::Contact,
+            from: None,
             due: last + ISOLATION_MAX / 2,
             until: last + ISOLATION_MAX,
         }

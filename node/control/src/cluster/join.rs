@@ -167,7 +167,8 @@ async fn rejoin(
         Err(error) => return Err(error),
     };
     let Some(FoundToken { token, is_given }) = found else {
-        if is_expired {
+        // A node that can sign may replace its certificate later in its start, and reports it there.
+        if is_expired && config.security.ca_passphrase_file.is_none() {
             tracing::error!(
                 "this node's certificate has expired, and no member accepts it: make a token with `caxton token create --join` on a member, and start this node with --join and --token-file; its agents stay"
             );

@@ -23,6 +23,7 @@ use super::{
     expiry::{Countdown, Subject},
     files,
     member_service::trust_by,
+    own_certificates::InterimRenewal,
     reconnect::{Search, reconnect},
     renew::renew,
     start::Cluster,
@@ -61,6 +62,7 @@ pub async fn run(context: MemberContext) {
     let mut applied = Applied::default();
     let mut useless = UselessStates::default();
     let mut countdowns = [Countdown::default(), Countdown::default()];
+    let mut interim = InterimRenewal::default();
     held.mark_changed();
     // The first state has no news: it may be years old.
     let mut has_applied = false;
@@ -97,6 +99,7 @@ pub async fn run(context: MemberContext) {
                 }
                 cluster.observe_contact(context.environment.now());
                 count_down(&context, &mut countdowns);
+                interim.request_if_due(cluster);
                 fetch_newer_state(&context, &mut useless).await;
                 if is_connected_or_alone(&cluster.mesh) {
                     search.ended(Instant::now());

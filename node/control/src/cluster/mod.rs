@@ -6,7 +6,8 @@
 //! - `authority`: opens the certificate authority on the node that leads
 //! - `ca`: admits members, renews their certificates and rotates the authority
 //! - `import`: the first rows of the replicated state, from the data folder
-//! - `own_lists`: replaces expired revocation lists when the node starts
+//! - `own_lists`: replaces revocation lists that are not valid when the node starts; `own_certificates`: the same for its
+//!   certificates
 //! - `join_service`: serves nodes that want to join
 //! - `join`: joins a cluster at the first start; `provided_certificate`: a certificate that an operator issued by hand
 //! - `cosign`: members cosign each other's audit logs
@@ -45,6 +46,7 @@ pub mod join_service;
 mod leave;
 pub mod maintenance;
 pub mod member_service;
+mod own_certificates;
 mod own_lists;
 pub mod provided_certificate;
 mod reconnect;

@@ -1,12 +1,13 @@
-//! Replaces expired revocation lists on a node that starts: by those of other members, or without a leader by its own.
+//! Replaces revocation lists that are not valid on a node that starts: by those of other members, or without a leader by
+//! its own.
 //!
-//! Without valid lists no member trusts another. So if the whole cluster was off for longer than its lists are valid, no
-//! node could be elected that renews them. Each node that can sign then does this for itself, before it is elected, and the
-//! others receive its state without the mesh.
+//! Without valid lists no member trusts another. So if the whole cluster was off for longer than its lists are valid, or
+//! they were signed while its clocks were ahead, no node could be elected that renews them. Each node that can sign then
+//! does this for itself, before it is elected, and the others receive its state without the mesh.
 //!
-//! SECURITY: the new state differs only in its lists, which revoke at least what the old ones did. The node refuses requests
-//! meanwhile, because its last contact to a leader was too long ago. An old copy of a node gains nothing: members with a
-//! later state ignore this one.
+//! SECURITY: the new state differs only in its lists, which revoke at least what the old ones did. An old copy of a node
+//! gains nothing: members with a later state ignore this one. A node that reaches a running CA signs nothing, because then
+//! its own clock is the wrong one. If it does not, members keep their valid lists beside the ones that it has signed.
 
 use std::{
     net::SocketAddr,
@@ -15,10 +16,17 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use caxton_mesh::{
+    join::{self, JoinError, Renewal},
+    root_hash,
+};
+use caxton_pki::TrustBundle;
+use tokio::time::timeout;
+
 use super::{
     ca::CaServiceError,
     files,
-    state::{CONTEXT, SignedState, State, assemble, next_version},
+    state::{CONTEXT, SignedState, State, assemble, has_valid_lists, next_version},
     state_transfer::ask_all,
 };
 use crate::{
@@ -26,56 +34,124 @@ use crate::{
     environment::Environment,
 };
 
-/// How long a member with expired revocation lists waits for newer ones at its start. It asks again while it runs.
+/// How long a member without valid revocation lists waits for newer ones at its start. It asks again while it runs.
 const LISTS_TIMEOUT: Duration = Duration::from_secs(10);
+/// A running CA responds at once. Members without one wait longer for an election.
+const CA_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The cluster state, or a newer one if its revocation lists have expired: without valid lists no certificate is
-/// trusted, so the CA cannot be asked over the mesh.
+/// The newest cluster state that a starting node has found or signed.
+#[derive(Debug)]
+pub(super) struct Freshened {
+    pub(super) state: SignedState,
+    /// Whether another node has responded as the CA.
+    pub(super) is_ca_running: bool,
+}
+
+/// The cluster state, or a newer one if its revocation lists or this node's certificate are not valid: then the CA cannot
+/// be asked over the mesh.
 pub(super) async fn freshened(
     held: SignedState,
+    has_valid_certificate: bool,
     seeds: &[SocketAddr],
     data: &Path,
     passphrase: Option<Arc<Passphrase>>,
     environment: &Environment,
-) -> SignedState {
+) -> Freshened {
     let now = environment.now();
-    if has_valid_lists(&held, now) {
-        return held;
+    let is_usable =
+        |state: &SignedState| has_valid_certificate && has_valid_lists(&state.bundle, now);
+    if is_usable(&held) {
+        return Freshened {
+            state: held,
+            is_ca_running: false,
+        };
     }
-    let mut newest = held.clone();
-    let adopt = |bytes: Vec<u8>| match newest.next(&bytes, now) {
-        Ok(Some(newer)) => {
-            newest = newer;
-            true
-        }
-        Ok(None) => false,
-        Err(error) => {
-            tracing::warn!(%error, "the cluster's state was refused");
-            false
+    let (mut newest, mut has_response) = (held.clone(), false);
+    let adopt = |bytes: Vec<u8>| {
+        has_response = true;
+        match newest.next(&bytes, now) {
+            Ok(Some(newer)) => {
+                newest = newer;
+                true
+            }
+            Ok(None) => false,
+            Err(error) => {
+                tracing::warn!(%error, "the cluster's state was refused");
+                false
+            }
         }
     };
     // Each member that is down costs seconds, and there may be hundreds.
-    let _late = tokio::time::timeout(LISTS_TIMEOUT, ask_all(&held, seeds, adopt)).await;
-    if newest.rank == held.rank {
-        tracing::warn!("the revocation lists have expired, and no member has newer ones");
-        match renewed(&held, data, passphrase, now).await {
-            Ok(Some(renewed)) => newest = renewed,
-            Ok(None) => return newest,
-            Err(error) => {
-                tracing::warn!(%error, "this node cannot renew the revocation lists");
-                return newest;
+    let _late = timeout(LISTS_TIMEOUT, ask_all(&held, seeds, adopt)).await;
+    let is_ca_running =
+        has_response && !is_usable(&newest) && reaches_ca(&newest.bundle, seeds).await;
+    if !has_valid_lists(&newest.bundle, now) {
+        if is_ca_running {
+            tracing::warn!(
+                "the revocation lists of the running CA are not valid now: check the clock of this machine"
+            );
+        } else {
+            tracing::warn!(
+                "the revocation lists have expired or are not valid yet, and no member has valid ones"
+            );
+            match renewed(&newest, data, passphrase, now).await {
+                Ok(Some(renewed)) => newest = renewed,
+                Ok(None) => {}
+                Err(error) => tracing::warn!(%error, "this node cannot renew the revocation lists"),
             }
         }
     }
-    if let Err(error) = files::write_state(data, &newest) {
+    if newest.rank != held.rank
+        && let Err(error) = files::write_state(data, &newest)
+    {
         tracing::warn!(%error, "the cluster's state could not be saved");
     }
-    newest
+    Freshened {
+        state: newest,
+        is_ca_running,
+    }
 }
 
-fn has_valid_lists(held: &SignedState, now: SystemTime) -> bool {
-    let mut lists = held.bundle.revocations().lists();
-    lists.all(|list| list.next_update() > now)
+/// Whether a member acts as the CA. Only the CA refuses an empty renewal, in every release, and it changes nothing for it.
+async fn reaches_ca(bundle: &TrustBundle, seeds: &[SocketAddr]) -> bool {
+    let empty = Renewal {
+        name: String::new(),
+        mesh_request: Vec::new(),
+        web_request: Vec::new(),
+    };
+    let ask = async {
+        for root in bundle.mesh_roots().iter().map(root_hash) {
+            if let Err(JoinError::Refused { .. }) = join::renew(seeds, root, &empty).await {
+                return true;
+            }
+        }
+        false
+    };
+    timeout(CA_TIMEOUT, ask).await.unwrap_or(false)
+}
+
+/// Opens this node's copy of the authority; none if it has no copy with the intermediates of `bundle`, or no passphrase.
+///
+/// # Errors
+/// The copy cannot be read, or the passphrase is wrong.
+pub(super) fn open_copy(
+    folder: &Path,
+    bundle: &TrustBundle,
+    passphrase: Option<Arc<Passphrase>>,
+) -> Result<Option<CaFolder>, CaServiceError> {
+    let Some(view) = CaView::find(folder)? else {
+        return Ok(None);
+    };
+    let passphrase = match (view.is_sealed(), passphrase) {
+        (false, _) => None,
+        (true, Some(passphrase)) => Some(passphrase.share()),
+        (true, None) => return Ok(None),
+    };
+    let ca = CaFolder::open(folder, passphrase)?;
+    let known = ca.bundle()?;
+    let mut intermediates = bundle.intermediates().iter();
+    let is_current = intermediates.all(|one| known.intermediates().contains(one));
+    Ok(is_current.then_some(ca))
 }
 
 /// The state with renewed lists; none if this node has no current copy of the authority, or cannot open it.
@@ -87,22 +163,11 @@ async fn renewed(
 ) -> Result<Option<SignedState>, CaServiceError> {
     let (held, folder) = (held.clone(), authority_folder(data));
     let signed = tokio::task::spawn_blocking(move || {
-        let Some(view) = CaView::find(&folder)? else {
+        let Some(mut ca) = open_copy(&folder, &held.bundle, passphrase)? else {
             return Ok(None);
         };
-        let passphrase = match (view.is_sealed(), passphrase) {
-            (false, _) => None,
-            (true, Some(passphrase)) => Some(passphrase.share()),
-            (true, None) => return Ok(None),
-        };
-        let mut ca = CaFolder::open(&folder, passphrase)?;
-        let known = ca.bundle()?;
-        let mut intermediates = held.bundle.intermediates().iter();
-        if !intermediates.all(|one| known.intermediates().contains(one)) {
-            return Ok(None);
-        }
         ca.adopt(&held.bundle, now)?;
-        ca.renew_lists(now)?;
+        ca.renew_complete_lists(now)?;
         let state = State {
             version: next_version(held.state.version, false),
             bundle: ca.bundle()?.encode(),
@@ -123,7 +188,11 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::ca::{Founder, Protection, Terms, found_with};
+    use crate::{
+        ca::{Founder, Protection, Terms, found_with},
+        checks::{CheckStatus, Kind, facts::of_expiry},
+        cluster::{expiry::Expiry, state},
+    };
 
     const DAY: Duration = Duration::from_secs(86_400);
 
@@ -135,10 +204,10 @@ mod tests {
         let (terms, founded) = (Terms::default(), now - 30 * DAY);
         found_with(founder, &[], Protection::Plain, terms, 60 * DAY, founded).unwrap();
         let held = files::read_state(data.path(), now).unwrap().unwrap();
-        assert!(!has_valid_lists(&held, now));
+        assert!(!has_valid_lists(&held.bundle, now));
         let next = renewed(&held, data.path(), None, now).await.unwrap();
         let next = next.unwrap();
-        assert!(has_valid_lists(&next, now) && next.rank > held.rank);
+        assert!(has_valid_lists(&next.bundle, now) && next.rank > held.rank);
         assert_eq!(next.state.members, held.state.members);
         let empty = tempfile::tempdir().unwrap();
         let none = renewed(&held, empty.path(), None, now).await.unwrap();
@@ -160,8 +229,94 @@ mod tests {
         let silent: Vec<UdpSocket> = (0..64).map(|_| silent()).collect();
         let seeds = silent.iter().map(|socket| socket.local_addr().unwrap());
         let (seeds, begun) = (seeds.collect::<Vec<_>>(), Instant::now());
-        let same = freshened(held.clone(), &seeds, data, None, &environment).await;
-        assert_eq!(same.rank, held.rank);
+        let same = freshened(held.clone(), true, &seeds, data, None, &environment).await;
+        assert_eq!(same.state.rank, held.rank);
         assert!(begun.elapsed() < LISTS_TIMEOUT + Duration::from_secs(1));
+    }
+
+    /// The state of a cluster that was founded at this time, and has revoked the certificates of its node.
+    fn with_revocation(data: &Path, founded: SystemTime) -> SignedState {
+        let founder = Founder::new(data, "acme.example", "node-1");
+        found_with(
+            founder,
+            &[],
+            Protection::Plain,
+            Terms::default(),
+            90 * DAY,
+            founded,
+        )
+        .unwrap();
+        let held = files::read_state(data, founded).unwrap().unwrap();
+        let mut ca = CaFolder::open(&authority_folder(data), None).unwrap();
+        ca.revoke_member("node-1", founded).unwrap();
+        let state = State {
+            bundle: ca.bundle().unwrap().encode(),
+            ..held.state
+        };
+        let bytes = assemble(&state, |body| ca.sign_statement(CONTEXT, body).ok());
+        state::own(&bytes.unwrap(), founded).unwrap()
+    }
+
+    fn revocations(held: &SignedState) -> usize {
+        held.bundle
+            .revocations()
+            .lists()
+            .map(|list| list.revocations().len())
+            .sum()
+    }
+
+    fn check(held: &SignedState, now: SystemTime) -> CheckStatus {
+        let validity = of_expiry(Expiry::of_lists(held.bundle.revocations(), now).unwrap());
+        Kind::RevocationList
+            .check(&[&validity], now)
+            .unwrap()
+            .outcome
+    }
+
+    #[tokio::test]
+    async fn lists_from_a_clock_that_was_ahead_are_renewed_with_all_revocations() {
+        for ahead in [10 * DAY, 120 * DAY] {
+            let (data, environment) = (tempfile::tempdir().unwrap(), Environment::new());
+            let (data, now) = (data.path(), environment.now());
+            let held = with_revocation(data, now - DAY);
+            let early = renewed(&held, data, None, now + ahead)
+                .await
+                .unwrap()
+                .unwrap();
+            // As it is read from the disk, without the lists that were valid before.
+            let early = state::own(&early.bytes, now).unwrap();
+            assert_eq!(check(&early, now), CheckStatus::Fail);
+            let next = freshened(early, true, &[], data, None, &environment)
+                .await
+                .state;
+            assert_eq!(check(&next, environment.now()), CheckStatus::Pass);
+            assert_eq!((revocations(&held), revocations(&next)), (2, 2));
+            assert_eq!(
+                files::read_state(data, now).unwrap().unwrap().rank,
+                next.rank
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn lists_of_one_node_with_a_wrong_clock_do_not_stop_the_others() {
+        let now = Environment::new().now();
+        for wrong in [now - 10 * DAY, now + 10 * DAY] {
+            let data = tempfile::tempdir().unwrap();
+            let old = with_revocation(data.path(), now - 30 * DAY);
+            let held = renewed(&old, data.path(), None, now)
+                .await
+                .unwrap()
+                .unwrap();
+            let theirs = renewed(&held, data.path(), None, wrong)
+                .await
+                .unwrap()
+                .unwrap();
+            let next = held.next(&theirs.bytes, now).unwrap().unwrap();
+            assert_eq!(
+                (check(&next, now), revocations(&next)),
+                (CheckStatus::Pass, 2)
+            );
+        }
     }
 }

@@ -83,7 +83,7 @@ fn report_renewed(context: &MemberContext, ca: &str) {
 }
 
 /// Renews the HTTPS certificate of a node that leads when it starts, before it is ready, if its addresses have changed or
-/// the certificate has expired.
+/// the certificate is not valid now.
 pub(super) async fn for_hosts(identity: &Identity, ca: &Ca, mesh: &Mesh, now: SystemTime) {
     let made = async {
         let Some(there) = Membership::read(ca.data(), now)? else {
@@ -91,7 +91,7 @@ pub(super) async fn for_hosts(identity: &Identity, ca: &Ca, mesh: &Mesh, now: Sy
         };
         let leaf = there.web_chain.first();
         let leaf = leaf.and_then(|leaf| CertificateSummary::parse(leaf).ok());
-        let leaf = leaf.filter(|leaf| leaf.not_after > now);
+        let leaf = leaf.filter(|leaf| (leaf.not_before..leaf.not_after).contains(&now));
         let there: BTreeSet<String> = leaf.into_iter().flat_map(|leaf| leaf.hosts).collect();
         let wanted = ca.own_hosts(mesh.advertised());
         let wanted: BTreeSet<String> = wanted.iter().map(|host| host.to_str().into()).collect();

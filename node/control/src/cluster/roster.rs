@@ -139,6 +139,14 @@ impl Roster {
         row.is_some_and(|row| row.removed_ms.is_none() && now_ms < row.ends_ms)
     }
 
+    /// The same for a member that has authenticated with a certificate for this key. If it has issued that one to itself,
+    /// the certificate in the roster may have expired.
+    pub(crate) fn may_renew_with(&self, now_ms: u64, name: &str, key: &Digest) -> bool {
+        let is_own = |row: &NameRow| row.keys().any(|held| held == key);
+        !self.is_revoked(key)
+            && (self.may_renew(now_ms, name) || self.names.get(name).is_some_and(is_own))
+    }
+
     /// Whether the certificates of a member were not revoked, even if they have expired.
     pub(crate) fn is_trusted(&self, name: &str) -> bool {
         self.names.get(name).is_some_and(|row| !row.is_revoked())

@@ -11,26 +11,25 @@ use std::{
 use caxton_actors::ports::LedgerError;
 use caxton_config::{Config, Mode};
 use caxton_mesh::{Mesh, MeshConfig, OpenMeshError, PeerName, Trust, Wire, join::Door};
-use caxton_pki::ServerName;
 use caxton_store::Store;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::{
-    api_addresses::is_to_be_named,
     api_calls::ApiCallsSlot,
     authority::MemberCa,
     ca::{Ca, CaPlacement, CaServiceError, last_neighbour_token, rows::STATE},
     contact::Contact,
     cosign::witness::{MemberWitness, OpenWitnessError},
     expiry::Expiry,
-    files::{self, Membership},
-    import::{fetch_member_states, host_names, replace_former},
+    files,
+    import::{fetch_member_states, replace_former},
     join::NeighbourToken,
     join_service::{JoinService, authorities},
     maintenance::is_former_ca,
     member_service::Calls,
-    own_lists,
+    own_certificates,
+    own_lists::{Freshened, freshened},
     socket::MeshSocket,
     state::SignedState,
     state_sync::StateSync,
@@ -128,6 +127,9 @@ pub struct Cluster {
     /// The last contact to another member.
     pub(super) contact: Contact,
     pub(super) data: PathBuf,
+    pub(super) identity: Arc<Identity>,
+    /// The edition of the certificates that this node has issued to itself at its start, if it has.
+    pub(super) interim_edition: Option<u64>,
     _neighbour_token: Option<NeighbourToken>,
 }
 
@@ -208,16 +210,31 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
             .await
             .iter()
             .any(is_later);
-    let newest = if acts {
-        earlier
+    let is_valid = own_certificates::is_valid(identity, environment.now());
+    let Freshened {
+        state: newest,
+        is_ca_running,
+    } = if acts {
+        Freshened {
+            state: earlier,
+            is_ca_running: false,
+        }
     } else {
-        own_lists::freshened(earlier, &seeds, data, passphrase.clone(), environment).await
+        freshened(
+            earlier,
+            is_valid,
+            &seeds,
+            data,
+            passphrase.clone(),
+            environment,
+        )
+        .await
     };
     let state_sync = Arc::new(StateSync::new(newest, data.to_owned()));
-    let authority = Arc::new(MemberCa::new(CaPlacement {
+    let placement = CaPlacement {
         cluster: cluster.clone(),
         node: certified.to_owned(),
-        hosts: hosts(config, data, advertise, environment)?,
+        hosts: own_certificates::hosts(config, data, advertise, environment)?,
         lifetime: config.security.certificate_lifetime,
         data: data.to_owned(),
         passphrase,
@@ -225,7 +242,13 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         state: Arc::clone(&state_sync),
         audit: Arc::clone(audit),
         environment: Arc::clone(environment),
-    }));
+    };
+    let mut interim_edition = None;
+    if !is_valid && !acts {
+        interim_edition = own_certificates::replace(&placement, identity, is_ca_running).await;
+    }
+    let credentials = identity.credentials().unwrap_or(credentials);
+    let authority = Arc::new(MemberCa::new(placement));
     if acts {
         replace_former(control, data, store, environment).await?;
         open_first(&authority, data, environment).await?;
@@ -298,6 +321,8 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         witness,
         contact,
         data: data.to_owned(),
+        identity: Arc::clone(identity),
+        interim_edition,
         _neighbour_token: left,
     };
     cluster.await_contact(environment).await;
@@ -321,30 +346,6 @@ async fn open_first(
             Err(too_early(from, environment.now()).unwrap_or_else(|| error.into()))
         }
     }
-}
-
-/// Host names of this node's HTTPS API for certificates that it issues to itself: the names in its current certificate,
-/// and its current addresses.
-fn hosts(
-    config: &Config,
-    data: &Path,
-    advertise: SocketAddr,
-    environment: &Environment,
-) -> Result<Vec<ServerName<'static>>, StartClusterError> {
-    let membership = Membership::read(data, environment.now())?;
-    let names = membership.as_ref().map(host_names).unwrap_or_default();
-    let here = [advertise.ip(), config.api.listen.ip()];
-    let here = here
-        .into_iter()
-        .map(|ip| ip.to_canonical())
-        .filter(|ip| is_to_be_named(*ip));
-    let mut hosts: Vec<ServerName<'static>> = names
-        .into_iter()
-        .filter_map(|name| ServerName::try_from(name).ok())
-        .chain(here.map(ServerName::from))
-        .collect();
-    hosts.dedup();
-    Ok(hosts)
 }
 
 fn is_sealed(data: &Path) -> Result<bool, CaError> {

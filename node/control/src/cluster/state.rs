@@ -17,6 +17,11 @@ use serde::{Deserialize, Serialize};
 use super::decode_exact;
 use crate::access::{document::Access, merge::forgets};
 
+mod lists;
+
+pub(super) use lists::has_valid_lists;
+use lists::{lacks, supersedes};
+
 /// The context of the signature.
 pub(crate) const CONTEXT: &str = "cluster state";
 /// 4 MiB: a bundle with two roots has 58 KB, a full revocation list 406 KB, 1,024 names 64 KB.
@@ -230,7 +235,12 @@ fn signer(
     Ok((found, own().map(since).max().unwrap_or_default()))
 }
 
-fn is_revoked(certificate: &CertificateDer<'_>, trusted: &TrustBundle, now: SystemTime) -> bool {
+/// Whether a list of `trusted` revokes the certificate, even a list that is not valid now.
+pub(super) fn is_revoked(
+    certificate: &CertificateDer<'_>,
+    trusted: &TrustBundle,
+    now: SystemTime,
+) -> bool {
     let roots = trusted.mesh_roots().iter();
     let mut above = roots.chain(trusted.intermediates());
     above.any(|above| {
@@ -350,24 +360,6 @@ impl State {
     }
 }
 
-/// Authorities drop a revocation from their lists after 100 days, when the certificate has expired.
-const REVOCATION_KEPT: Duration = Duration::from_secs(99 * 24 * 60 * 60);
-
-/// Whether the revocation lists of `later` lack a recent revocation of `earlier`.
-fn lacks(later: &TrustBundle, earlier: &TrustBundle, now: SystemTime) -> bool {
-    earlier.revocations().lists().any(|list| {
-        let Some(later) = later.revocations().list(list.issuer()) else {
-            return false;
-        };
-        if later.der() == list.der() {
-            return false;
-        }
-        let kept: BTreeSet<_> = later.revocations().map(|entry| entry.serial).collect();
-        list.revocations()
-            .any(|entry| !kept.contains(&entry.serial) && entry.at + REVOCATION_KEPT > now)
-    })
-}
-
 impl SignedState {
     /// Verifies that an authority of this cluster signed `bytes`.
     ///
@@ -417,11 +409,17 @@ impl SignedState {
         if !vouched(&self.bundle, &offered, now) {
             return Err(StateError::Root);
         }
-        // Revocation lists that are newer here are kept.
-        let mut bundle = self
-            .bundle
-            .replaced_by(offered)
-            .map_err(StateError::Bundle)?;
+        // Lists that a node has signed without a leader may have higher numbers than the CA's, or the same. They must not
+        // hide its later revocations.
+        let mut bundle =
+            if is_provisional(self.state.version) && supersedes(&offered, &self.bundle, now) {
+                offered
+            } else {
+                // Revocation lists that are newer here are kept.
+                self.bundle
+                    .replaced_by(offered)
+                    .map_err(StateError::Bundle)?
+            };
         if self.state.is_forgotten_by(&state) || lacks(&bundle, &self.bundle, now) {
             return Err(StateError::Forgets);
         }

@@ -95,7 +95,8 @@ impl Ca {
         let requests = Requests::read(&request.mesh_request, &request.web_request)?;
         let id = self.id(member)?;
         let mut roster = self.roster.lock().await;
-        if !roster.may_renew(self.now_ms(), member) {
+        let key = self.presented(member).map(|presented| presented.key);
+        if !key.is_some_and(|key| roster.may_renew_with(self.now_ms(), member, &key)) {
             return Err(format!(
                 "`{member}` is not a member with a valid certificate"
             ));

@@ -88,6 +88,7 @@ impl Ca {
         // What could not be published, for example on a full disk, is published now.
         let is_due =
             || self.is_unpublished.load(Ordering::Acquire) || self.is_newly_confirmed(&roster);
+        self.revoke_presented(&roster, self.all_presented()).await?;
         // Members have valid lists for another half of the lifetime. The clock watch logs the problem.
         if self.check_clock().is_err() {
             return if is_due() {

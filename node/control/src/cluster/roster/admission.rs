@@ -118,7 +118,8 @@ impl Roster {
         }
     }
 
-    fn is_revoked(&self, key: &Digest) -> bool {
+    /// Whether the key belongs to a node that was revoked or removed.
+    pub(crate) fn is_revoked(&self, key: &Digest) -> bool {
         let mut revoked = self.names.values().filter(|row| row.is_revoked());
         self.revoked_keys.contains(key) || revoked.any(|row| row.keys().any(|held| held == key))
     }

@@ -394,3 +394,38 @@ fn state_of_a_later_format_is_reported_as_newer() {
     let longer = [state_bytes(&ours, 6), vec![0]].concat();
     assert_eq!(held.next(&longer, now()), Err(StateError::Malformed));
 }
+
+#[test]
+fn lists_signed_without_a_leader_do_not_hide_revocations_of_the_ca() {
+    let mut ca = authority();
+    let mut own = ca.bundle().unwrap();
+    let issuer = ca.mesh_intermediate().issuer_id();
+    let number = own.revocations().list(issuer).unwrap().number() + 5;
+    let list = ca
+        .mesh_intermediate()
+        .revocation_list(number, &[], DAY, now());
+    own.add_list(list.unwrap().der()).unwrap();
+    let bytes = signed_bytes(&ca, &own, next_version(CONFIRMED_STEP, false), &["a"]);
+    let held = first(&bytes, &root_of(&ca), now()).unwrap();
+    let serial = "0102".parse().unwrap();
+    ca.revoke(
+        issuer,
+        &serial,
+        caxton_pki::RevocationReason::KeyCompromise,
+        now(),
+    )
+    .unwrap();
+    let next = held
+        .next(&state_bytes(&ca, 2 * CONFIRMED_STEP), now())
+        .unwrap()
+        .unwrap();
+    assert_eq!(
+        next.bundle
+            .revocations()
+            .list(issuer)
+            .unwrap()
+            .revocations()
+            .len(),
+        1
+    );
+}
