@@ -28,7 +28,6 @@ use super::{
     renew::renew,
     start::Cluster,
     state::{Rank, SignedState, StateError},
-    state_sync::StateSyncError,
     state_transfer::{fetch, pass},
 };
 use crate::access::document::Access;
@@ -285,13 +284,9 @@ async fn adopt_state(context: &MemberContext, peer: &str, state: &[u8]) -> bool 
     }
     match cluster.state_sync.receive(state, now) {
         Ok(()) => cluster.state.borrow().rank > before,
-        Err(StateSyncError::File(error)) => {
-            tracing::error!(%error, "the cluster's state could not be saved");
-            false
-        }
         Err(error) => {
             tracing::warn!(peer, %error, "the cluster's state was refused");
-            if let StateSyncError::State(StateError::Forgets) = error {
+            if matches!(error, StateError::Forgets) {
                 send_back(cluster).await;
             }
             false

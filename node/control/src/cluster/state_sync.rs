@@ -19,15 +19,6 @@ use crate::identity::IdentityError;
 /// Delay before a state that could not be saved is written again.
 const SAVE_AGAIN: Duration = Duration::from_secs(2);
 
-/// The state was not accepted. The current one stays.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum StateSyncError {
-    #[error(transparent)]
-    State(#[from] StateError),
-    #[error(transparent)]
-    File(#[from] IdentityError),
-}
-
 /// The newest cluster state of this node.
 #[derive(Debug)]
 pub(crate) struct StateSync {
@@ -96,7 +87,7 @@ impl StateSync {
     }
 
     /// Verifies a state from a member, and adopts it if it is newer. It is in effect even if the file cannot be written.
-    pub(crate) fn receive(&self, bytes: &[u8], now: SystemTime) -> Result<(), StateSyncError> {
+    pub(crate) fn receive(&self, bytes: &[u8], now: SystemTime) -> Result<(), StateError> {
         if let Some(newer) = self.current().next(bytes, now)?
             && let Err(error) = self.take(newer)
         {
