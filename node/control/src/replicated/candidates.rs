@@ -8,7 +8,7 @@ use std::{
 
 use caxton_mesh::{
     PeerName,
-    membership::{Member, State, View},
+    membership::{Facts, Member, State, View},
 };
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
@@ -30,6 +30,8 @@ const LOST_AFTER: Duration = Duration::from_secs(300);
 const ANSWER_VALID: Duration = Duration::from_secs(5);
 /// How long that of any other node is valid, which is asked again when it is invited: there can be a thousand.
 const OTHER_ANSWER_VALID: Duration = Duration::from_secs(600);
+/// A fact that every release publishes, after its protocol.
+const VERSION: &str = "version";
 /// The fact with a member's protocol, and the first one with the control group.
 const PROTOCOL: &str = "protocol";
 const PROTOCOL_WITH_GROUP: u32 = 3;
@@ -66,8 +68,8 @@ impl Described {
 }
 
 /// Whether a member runs a version with the control group.
-fn is_current(member: &Member) -> bool {
-    let protocol = member.facts.get(PROTOCOL);
+fn is_current(facts: &Facts) -> bool {
+    let protocol = facts.get(PROTOCOL);
     protocol.is_some_and(|number| {
         number
             .parse()
@@ -75,9 +77,10 @@ fn is_current(member: &Member) -> bool {
     })
 }
 
-/// Whether a member is known to run a version without the control group. Its facts can arrive later than the member.
-pub(super) fn is_old(member: &Member) -> bool {
-    !member.facts.is_empty() && !is_current(member)
+/// Whether a member is known to run a version without the control group. A member that starts publishes only the
+/// facts of the mesh at first.
+pub(super) fn is_old(facts: &Facts) -> bool {
+    facts.contains_key(VERSION) && !is_current(facts)
 }
 
 const fn is_live(member: &Member) -> bool {
@@ -101,7 +104,7 @@ impl ControlState {
         let live = others
             .iter()
             .filter_map(|(_, member)| member.filter(|member| is_live(member)));
-        let live: Vec<&Member> = live.filter(|member| is_current(member)).collect();
+        let live: Vec<&Member> = live.filter(|member| is_current(&member.facts)).collect();
         let rows = self.rows.with(VoterRow::all);
         let in_group: BTreeSet<&str> = rows.values().map(|row| row.name.as_str()).collect();
         describe_all(sender, &live, &in_group, remembered).await;
@@ -122,7 +125,7 @@ impl ControlState {
             let described = remembered.described.get(name).map(|one| one.description);
             let described = described.filter(|_| member.is_some_and(is_live));
             let known = known_id(name);
-            has_old_members |= !member.is_some_and(is_current);
+            has_old_members |= !member.is_some_and(|member| is_current(&member.facts));
             let contact = if described.is_some() {
                 remembered.down_since.remove(name);
                 Contact::Reachable
@@ -206,6 +209,21 @@ pub(super) async fn describe(sender: &Sender, member: &PeerName) -> Option<Descr
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn starting_member_is_not_taken_for_an_old_one() {
+        for (facts, expected) in [
+            (&[][..], false),
+            (&[("incarnation", "0")], false),
+            (&[(VERSION, "0.1.0"), (PROTOCOL, "3")], false),
+            (&[(VERSION, "0.1.0"), (PROTOCOL, "2")], true),
+            (&[(VERSION, "0.1.0")], true),
+        ] {
+            let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
+            let facts: Facts = facts.iter().map(owned).collect();
+            assert_eq!(is_old(&facts), expected, "{facts:?}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn nodes_outside_the_group_are_asked_seldom() {

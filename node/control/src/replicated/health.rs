@@ -74,7 +74,7 @@ impl ControlState {
             let view = view.map(|view| Arc::clone(&view.borrow()));
             let others = names.iter().filter(|name| ***name != *self.parts.name);
             let known = others.filter_map(|name| view.as_ref()?.member(name));
-            let old = known.filter(|member| is_old(member)).count();
+            let old = known.filter(|member| is_old(&member.facts)).count();
             let sizes = Sizes {
                 wanted: self.parts.voters,
                 current: names.len() - old,
