@@ -1,12 +1,13 @@
 //! A disk without space.
 
-use std::{fs, path::Path, process::Command, sync::Arc};
+use std::{fs, path::Path, process::Command, sync::Arc, thread, time::Duration};
 
 use caxton_actors::{
     envelope::Envelope,
     ports::{Ledger as _, LedgerError},
 };
 use caxton_store::check;
+use tokio::time::Instant;
 
 use crate::sample::{agent, id, message, open, writes};
 
@@ -59,8 +60,14 @@ async fn store_recovers_from_a_full_disk_without_loss() {
     assert!(matches!(&refusal, LedgerError::DiskFull), "{refusal}");
     assert!(!accepted.is_empty());
     let waiting = || -> Vec<_> {
-        let pending = store.pending(agent(0), 0, usize::MAX).unwrap();
-        pending.iter().map(|pending| pending.envelope.id).collect()
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            match store.pending(agent(0), 0, usize::MAX) {
+                // Reads fail while the writer reopens the database, which it does after each save that finds no space.
+                Err(LedgerError::Unreadable(_)) if Instant::now() < deadline => thread::yield_now(),
+                read => break read.unwrap().iter().map(|one| one.envelope.id).collect(),
+            }
+        }
     };
     assert_eq!(waiting(), accepted);
     fs::remove_file(&ballast).unwrap();
