@@ -331,9 +331,9 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
     let Cluster {
         home,
+        address,
         first: _first,
         second,
-        ..
     } = cluster().await?;
     for agent in ["gone", "moved"] {
         operator(&home, "node-2")?.run(agent, "demo:echo").await?;
@@ -341,7 +341,7 @@ async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
     ensure!(second.stop()?.success());
     let (data, backup) = (home.path().join(SECOND_DATA), home.path().join("backup"));
     copy(&data, &backup)?;
-    let second = home.start_node(&["--name", "node-2"])?;
+    let second = home.start_node(&["--name", "node-2", "--join", &address])?;
     operator(&home, "node-2")?.run("late", "demo:echo").await?;
     for command in ["agent remove gone --yes", "agent remove moved --yes"] {
         ensure!(through(&home, "node-2", command)?.is_some());
@@ -352,7 +352,7 @@ async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
     fs::remove_dir_all(&data)?;
     fs::rename(&backup, &data)?;
 
-    let _second = home.start_node(&["--name", "node-2"])?;
+    let _second = home.start_node(&["--name", "node-2", "--join", &address])?;
     let two = operator(&home, "node-2")?;
     for agent in ["gone", "moved"] {
         until("the removed agent is stopped", async || {
