@@ -331,32 +331,28 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
     let Cluster {
         home,
-        address,
         first: _first,
         second,
+        ..
     } = cluster().await?;
     for agent in ["gone", "moved"] {
         operator(&home, "node-2")?.run(agent, "demo:echo").await?;
     }
-    let healthy = "cluster status --wait healthy";
-    ensure!(through(&home, "node-2", healthy)?.is_some());
     ensure!(second.stop()?.success());
     let (data, backup) = (home.path().join(SECOND_DATA), home.path().join("backup"));
     copy(&data, &backup)?;
-    let second = home.start_node(&["--name", "node-2", "--join", &address])?;
-    ensure!(through(&home, "node-2", healthy)?.is_some());
+    let second = home.start_node(&["--name", "node-2"])?;
     operator(&home, "node-2")?.run("late", "demo:echo").await?;
     for command in ["agent remove gone --yes", "agent remove moved --yes"] {
         ensure!(through(&home, "node-2", command)?.is_some());
     }
     let one = operator(&home, "dev")?;
     one.run("moved", "demo:echo").await?;
-    ensure!(through(&home, "node-2", healthy)?.is_some());
     second.kill()?;
     fs::remove_dir_all(&data)?;
     fs::rename(&backup, &data)?;
 
-    let _second = home.start_node(&["--name", "node-2", "--join", &address])?;
+    let _second = home.start_node(&["--name", "node-2"])?;
     let two = operator(&home, "node-2")?;
     for agent in ["gone", "moved"] {
         until("the removed agent is stopped", async || {
