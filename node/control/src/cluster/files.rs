@@ -7,9 +7,10 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    time::{SystemTime, UNIX_EPOCH},
+    time::SystemTime,
 };
 
+use caxton_actors::ports::unix_ms;
 use caxton_files::{Draft, FileError, durable};
 use caxton_mesh::{Credentials, PeerName, join::Admitted};
 use caxton_pki::{
@@ -46,8 +47,9 @@ const AGREED: &str = "members";
 
 /// Returns the number of this start. It is higher than the last, and on disk before any member learns it.
 ///
-/// It is at least the Unix time in seconds, so that members accept a node whose folder was restored from a backup. If
-/// two processes use copies of one folder, members ask the connected one to tell them apart.
+/// It is at least the Unix time in milliseconds, so that members accept a node whose folder was restored from a backup:
+/// a start takes longer than that, so no earlier one has reached this number. If two processes use copies of one folder,
+/// members ask the connected one to tell them apart.
 pub(crate) fn next_generation(data: &Path, now: SystemTime) -> Result<u64, IdentityError> {
     let path = data.join(GENERATION);
     let last = match fs::read_to_string(&path) {
@@ -62,8 +64,7 @@ pub(crate) fn next_generation(data: &Path, now: SystemTime) -> Result<u64, Ident
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         Err(source) => return Err(IdentityError::File(FileError { path, source })),
     };
-    let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let next = last.saturating_add(1).max(seconds.as_secs());
+    let next = last.saturating_add(1).max(unix_ms(now));
     durable::write(&path, format!("{next}\n").as_bytes(), 0o600)?;
     Ok(next)
 }
@@ -455,10 +456,23 @@ fn content(path: &Path, error: &dyn std::fmt::Display) -> IdentityError {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
     use crate::ca::{Founder, Protection, Terms, found_with};
+
+    #[test]
+    fn restored_folder_gets_a_later_generation_within_the_same_second() {
+        let (original, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (original, backup) = (original.path(), backup.path());
+        let at = |ms: u64| UNIX_EPOCH + Duration::from_millis(1_800_000_000_000 + ms);
+        next_generation(original, at(0)).unwrap();
+        fs::copy(original.join(GENERATION), backup.join(GENERATION)).unwrap();
+        let lost = next_generation(original, at(300)).unwrap();
+        assert!(next_generation(backup, at(600)).unwrap() > lost);
+        // A clock that was set back does not lower it.
+        assert!(next_generation(original, at(0)).unwrap() > lost);
+    }
 
     #[test]
     fn renewed_certificates_do_not_replace_a_later_state() {
