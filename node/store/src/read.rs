@@ -68,6 +68,8 @@ pub struct KvEntry {
 /// A read failed. Nothing was changed.
 pub(super) enum ReadError {
     Store(String),
+    /// The database had failed before, and the writer reopens it.
+    Reopening(Arc<str>),
     Ledger(LedgerError),
 }
 
@@ -75,6 +77,7 @@ impl From<ReadError> for LedgerError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Store(reason) => Self::Unreadable(reason.into()),
+            ReadError::Reopening(reason) => Self::Unreadable(reason),
             ReadError::Ledger(error) => error,
         }
     }
@@ -88,6 +91,12 @@ impl From<RowError> for ReadError {
 
 impl From<StorageError> for ReadError {
     fn from(error: StorageError) -> Self {
+        if matches!(
+            error,
+            StorageError::PreviousIo | StorageError::DatabaseClosed
+        ) {
+            return Self::Reopening(error.to_string().into());
+        }
         Self::Store(damage(&error).unwrap_or_else(|| error.to_string()))
     }
 }
@@ -100,9 +109,7 @@ impl Reader<'_> {
     fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
         match &*self.0.access.read().unwrap_or_else(PoisonError::into_inner) {
             Access::Open(open) => Ok(select(&open.tables)),
-            Access::Failed(reason) => {
-                Err(ReadError::Ledger(LedgerError::Unreadable(reason.clone())))
-            }
+            Access::Failed(reason) => Err(ReadError::Reopening(reason.clone())),
             Access::Closed => Err(ReadError::Ledger(LedgerError::Closed)),
         }
     }

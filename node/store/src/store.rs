@@ -7,7 +7,7 @@ use std::{
     sync::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
-        mpsc::{SyncSender, TrySendError, sync_channel},
+        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     },
     thread::{self, JoinHandle},
     time::{Duration, SystemTime},
@@ -38,6 +38,8 @@ use super::{
 pub const KEY_BYTES_MAX: usize = 256;
 /// The assumed size of an operation without content.
 pub(super) const SMALL_BYTES: usize = 128;
+/// How long a read blocks its thread while the database is reopened. Only a large one takes longer.
+const REOPENING_MAX: Duration = Duration::from_secs(2);
 
 /// How long a program is kept that no agent uses: it may have been uploaded for a deployment.
 pub const UNUSED_KEPT: Duration = Duration::from_secs(60 * 60);
@@ -331,19 +333,33 @@ impl Store {
         Ok(removed)
     }
 
-    /// Reads from the last committed state.
+    /// Reads from the last committed state. If the writer has to reopen the database, this waits for it.
     pub(super) fn read<T>(
         &self,
-        read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError>,
+        read: impl Fn(&Reader<'_>) -> Result<T, ReadError>,
     ) -> Result<T, LedgerError> {
-        let done = read(&Reader(&self.shared)).map_err(LedgerError::from);
+        let mut done = read(&Reader(&self.shared));
+        if matches!(done, Err(ReadError::Reopening(_))) {
+            let _ended_or_late = self.reopen().recv_timeout(REOPENING_MAX);
+            done = read(&Reader(&self.shared));
+        }
+        let done = done.map_err(LedgerError::from);
         if matches!(done, Err(LedgerError::Unreadable(_))) {
-            // After a failed read redb returns only errors. An empty operation makes the writer reopen the
-            // database; the caller does not wait for it.
-            self.shared.has_failed_read.store(true, Ordering::Release);
-            drop(self.submit(SMALL_BYTES, WAITING_MAX, |_group| Ok(())));
+            // After a failed read redb returns only errors. The caller does not wait.
+            drop(self.reopen());
         }
         done
+    }
+
+    /// Makes the writer reopen the database if it has failed. The channel closes when the writer has tried.
+    fn reopen(&self) -> Receiver<()> {
+        let (open, closed) = sync_channel(0);
+        self.shared.has_failed_read.store(true, Ordering::Release);
+        drop(self.submit(SMALL_BYTES, WAITING_MAX, move |_group| {
+            let _dropped_with_the_operation = &open;
+            Ok(())
+        }));
+        closed
     }
 
     /// Sends an operation to the writer. The future waits until its group is durable.
@@ -394,5 +410,20 @@ fn remove_drafts(folder: &Path) {
             // The next start tries again.
             let _ = fs::remove_file(entry.path());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::Noon;
+
+    #[tokio::test]
+    async fn read_waits_until_a_failed_database_is_reopened() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path(), Options::default(), Arc::new(Noon)).unwrap();
+        store.meta_put("name", b"value".to_vec()).await.unwrap();
+        *store.shared.access.write().unwrap() = Access::Failed("no space".into());
+        assert_eq!(store.meta_get("name").unwrap().unwrap(), b"value");
     }
 }

@@ -60,14 +60,8 @@ async fn store_recovers_from_a_full_disk_without_loss() {
     assert!(matches!(&refusal, LedgerError::DiskFull), "{refusal}");
     assert!(!accepted.is_empty());
     let waiting = || -> Vec<_> {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            match store.pending(agent(0), 0, usize::MAX) {
-                // Reads fail while the writer reopens the database, which it does after each save that finds no space.
-                Err(LedgerError::Unreadable(_)) if Instant::now() < deadline => thread::yield_now(),
-                read => break read.unwrap().iter().map(|one| one.envelope.id).collect(),
-            }
-        }
+        let pending = store.pending(agent(0), 0, usize::MAX).unwrap();
+        pending.iter().map(|one| one.envelope.id).collect()
     };
     assert_eq!(waiting(), accepted);
     fs::remove_file(&ballast).unwrap();
