@@ -267,7 +267,9 @@ fn of_compile(error: &CompileError) -> Failure {
     match error {
         CompileError::Refused(refusal) => Failure::new(codes::PROGRAM_REFUSED, refusal.to_string()),
         CompileError::TooExpensive { .. } => {
-            Failure::new(codes::PROGRAM_REFUSED, error.to_string())
+            Failure::new(codes::PROGRAM_REFUSED, error.to_string()).remedy(
+                "if the node was busy, try again; otherwise make the program smaller, or raise the limit in the section `compile` of the node's configuration",
+            )
         }
         CompileError::Busy { .. } => {
             Failure::new(codes::BUSY, error.to_string()).retry_after(RETRY_AFTER_S)

@@ -100,6 +100,12 @@ impl Failure {
         self
     }
 
+    /// Replaces the remedy of the code, for a cause that needs another one.
+    pub(super) fn remedy(mut self, remedy: &'static str) -> Self {
+        self.0.code.remedy = remedy;
+        self
+    }
+
     /// The public detail.
     #[cfg(test)]
     pub(super) fn detail(&self) -> &str {
