@@ -31,8 +31,6 @@ use crate::{
 pub const KEY_FILE: &str = "deployer.key";
 /// The prefix of the file's contents, the same as for any issuer key.
 const PREFIX: &str = "cxis1.";
-/// The pauses between requests that a node cannot accept yet. Few, because each request counts for the rate limit.
-const REPEAT_PAUSES_MS: [u64; 5] = [50, 200, 750, 1_500, 2_500];
 
 /// The default timeout of a deployment. A program with an interpreter takes seconds to compile, and many times as long on a
 /// busy machine.
@@ -112,33 +110,15 @@ impl<'a> Signer<'a> {
             Err(error) if error.code == codes::UNKNOWN_DEPLOYER.code => error,
             answer => return answer,
         };
-        // A node that has just joined cannot forward changes at once, and receives the key a moment after the leader.
-        let early = [codes::NOT_READY.code, codes::CONFLICT.code];
-        let introduced = repeat_while(&early, async || introduce(client, &self.key).await);
-        introduced.await.map_err(|refused| {
+        introduce(client, &self.key).await.map_err(|refused| {
             let file = self.file.with_extension("key.pub");
             error.why(refused.what).fix(format!(
                 "ask an administrator: caxton operator key NAME --add {}",
                 file.display()
             ))
         })?;
-        repeat_while(&[codes::UNKNOWN_DEPLOYER.code], send).await
+        send().await
     }
-}
-
-/// Repeats a request for about five seconds while it is refused with one of these codes.
-async fn repeat_while<T>(
-    refusals: &[&str],
-    request: impl AsyncFn() -> Result<T, CliError>,
-) -> Result<T, CliError> {
-    for pause in REPEAT_PAUSES_MS {
-        match request().await {
-            Err(error) if refusals.iter().any(|code| error.code == *code) => {}
-            answer => return answer,
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(pause)).await;
-    }
-    request().await
 }
 
 /// [`deploy`] for an agent given as tenant and name.

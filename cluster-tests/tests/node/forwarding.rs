@@ -29,7 +29,7 @@ struct Cluster {
 }
 
 /// Three nodes, once each of them accepts requests that the others forward.
-async fn cluster() -> Result<Cluster> {
+fn cluster() -> Result<Cluster> {
     let home = Home::new(BINARY)?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
@@ -42,13 +42,10 @@ async fn cluster() -> Result<Cluster> {
     let operators = CONTEXTS.iter().map(|context| operator(context));
     let operators = operators.collect::<Result<Vec<_>>>()?;
     // The list of join tokens is on the node that leads. Each node has an operator key of its own, for which it can only
-    // vouch as a control node.
-    for context in CONTEXTS {
-        until("the node belongs to the control group", async || {
-            let listed = home.run(["--context", context, "token", "list", "--join"])?;
-            Ok((listed.code == 0).then_some(()))
-        })
-        .await?;
+    // vouch as a control node: the request waits for that.
+    for context in CONTEXTS.iter().rev() {
+        let list = ["--context", context, "token", "list", "--join"];
+        home.run(list)?.expect(0)?;
     }
     Ok(Cluster {
         home,
@@ -72,7 +69,7 @@ async fn every_node_serves_agents_of_the_whole_cluster() -> Result<()> {
         home,
         mut nodes,
         operators,
-    } = cluster().await?;
+    } = cluster()?;
     let [one, two, three] = &operators[..] else {
         panic!("three operators")
     };
@@ -178,7 +175,7 @@ async fn stream_continues_when_another_node_restarts() -> Result<()> {
         home,
         mut nodes,
         operators,
-    } = cluster().await?;
+    } = cluster()?;
     let [one, _, three] = &operators[..] else {
         panic!("three operators")
     };
@@ -216,7 +213,7 @@ async fn stream_continues_when_another_node_restarts() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_changes_what_the_cluster_agrees_on() -> Result<()> {
-    let Cluster { home, nodes, .. } = cluster().await?;
+    let Cluster { home, nodes, .. } = cluster()?;
     for (context, node) in CONTEXTS.into_iter().zip(["one", "two", "three"]) {
         let tenant = format!("tenant-{node}");
         let create = ["--context", context, "tenant", "create", &tenant];
@@ -258,7 +255,7 @@ async fn every_node_changes_what_the_cluster_agrees_on() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trace_and_logs_cover_the_cluster() -> Result<()> {
-    let cluster = cluster().await?;
+    let cluster = cluster()?;
     let [one, two, three] = &cluster.operators[..] else {
         panic!("three operators")
     };
@@ -324,7 +321,7 @@ async fn trace_and_logs_cover_the_cluster() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_requests_and_streams_reach_other_nodes() -> Result<()> {
-    let cluster = cluster().await?;
+    let cluster = cluster()?;
     let [one, two, three] = &cluster.operators[..] else {
         panic!("three operators")
     };
@@ -366,7 +363,7 @@ async fn name_of_an_agent_that_was_removed_without_a_majority_is_free_later() ->
         home,
         mut nodes,
         operators,
-    } = cluster().await?;
+    } = cluster()?;
     let one = operators.first().context("an operator")?;
     one.run("near", "demo:echo").await?;
     for node in nodes.drain(1..) {

@@ -163,10 +163,18 @@ impl Forwarding {
         let is_kept = |name: &HeaderName| matters(name) && *name != header::CONTENT_LENGTH;
         headers.extend(Headers::of(request.headers, is_kept).0);
         add_authorization(&mut outgoing, request.headers);
+        self.until_trusted(&outgoing).await;
         let mut parts = Parts::new(Body::from(body), REQUEST_PART_BYTES);
         let first = parts.next(FIRST_PART).await.map_err(SendError::from)?;
         let sent = self.peers.send(&request.to, &outgoing, &first, &mut parts);
         Ok(sent.await?)
+    }
+
+    /// Lets a node that has just joined become a control node, if only such a one may forward this request.
+    async fn until_trusted(&self, outgoing: &Outgoing) {
+        if outgoing.proof != Proof::Header {
+            self.locations.until_authority().await;
+        }
     }
 
     /// Sends a request to another node; without one, runs it here.
@@ -180,6 +188,7 @@ impl Forwarding {
             return Ok(next.run(request).await);
         };
         let outgoing = self.outgoing_of(&request)?;
+        self.until_trusted(&outgoing).await;
         let mut parts = Parts::new(request.into_body(), REQUEST_PART_BYTES);
         let first = parts.next(FIRST_PART).await.map_err(SendError::from)?;
         let sent = self.peers.send(&node, &outgoing, &first, &mut parts);
@@ -192,11 +201,12 @@ impl Forwarding {
         if self.locations.leads() || !self.locations.has_group() {
             return Ok(next.run(request).await);
         }
-        let deadline = Instant::now() + ELECTION;
         let outgoing = Outgoing {
             is_for_leader: true,
             ..self.outgoing_of(&request)?
         };
+        self.until_trusted(&outgoing).await;
+        let deadline = Instant::now() + ELECTION;
         let (head, body) = request.into_parts();
         let mut parts = Parts::new(body, REQUEST_PART_BYTES);
         let first = parts.next(FIRST_PART).await.map_err(SendError::from)?;

@@ -12,13 +12,17 @@ use caxton_control::{
 use caxton_mesh::PeerName;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use crate::app::About;
 
 /// How long a former leader may take to answer a request that it received before another node was elected.
 const REPLACED_GRACE: Duration = Duration::from_secs(1);
+/// How long a request waits until its node is a control node. One that has just joined needs about a second.
+const INVITATION: Duration = Duration::from_secs(5);
+/// Pause between two questions to the leader meanwhile.
+const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// The node that leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +125,16 @@ impl Locations {
             std::future::pending::<()>().await;
         }
         sleep(REPLACED_GRACE).await;
+    }
+
+    /// Waits until other members trust what this node reports about clients, or the control group is complete without it.
+    pub(super) async fn until_authority(&self) {
+        let invited = async {
+            while !self.is_authority(self.own.as_str()) && !self.control.is_complete().await {
+                sleep(ASK_EVERY).await;
+            }
+        };
+        let _late = timeout(INVITATION, invited).await;
     }
 
     /// Whether a member is trusted with what it reports about clients.
