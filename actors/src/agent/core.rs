@@ -217,17 +217,25 @@ impl Core {
             }
             return ArrivalDecision::Run(job);
         }
-        // On a retry the protocol was already checked at the first attempt.
-        if job.attempts > 0 || !self.conversations.are_watched() {
+        if !self.conversations.are_watched() {
             return ArrivalDecision::Run(job);
         }
         let label = envelope.label();
-        match self
-            .conversations
-            .received(act(envelope, &envelope.sender, &label, None))
-        {
-            Ok(()) => ArrivalDecision::Run(job),
-            Err(illegal) => ArrivalDecision::Illegal(job, illegal),
+        let act = act(envelope, &envelope.sender, &label, None);
+        let asked = envelope.in_reply_to.as_deref();
+        let in_time = asked.map_or(Ok(()), |asked| self.conversations.refuse_late(act, asked));
+        match in_time.and_then(|()| self.conversations.received(act)) {
+            Err(illegal) if job.attempts == 0 => ArrivalDecision::Illegal(job, illegal),
+            // A retry was checked at its first attempt. A replayed dead letter opens its conversation again if it can.
+            Ok(()) | Err(_) => ArrivalDecision::Run(job),
+        }
+    }
+
+    /// Ends the conversation of a message that the runtime answers for the agent, as the answer does at the sender.
+    pub(crate) fn answered_by_node(&mut self, asked: &Envelope) {
+        if self.conversations.open() > 0 {
+            let key = (asked.conversation, asked.sender.clone());
+            self.conversations.answered_by_node(&key, &asked.label());
         }
     }
 

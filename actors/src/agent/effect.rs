@@ -220,13 +220,15 @@ impl AgentState {
             },
         );
         let answer = gateway.runtime_answer(&job.envelope, performative, kind, reason);
-        let mark = Mark::Done(job.envelope.id);
+        // INVARIANT: a durable message was acknowledged, so it is handled or becomes a dead letter.
+        let mark = Mark::Dead(self.dead_letter(&job, kind, reason));
         let ended = self.end(&job, mark, answer.as_ref()).await;
         // A durable message that is not settled is refused again, so its answer waits until then.
-        if let Some(answer) = answer
-            && (ended.is_ok() || job.sequence.is_none())
-        {
-            gateway.deliver_answer(&answer, job.envelope.id);
+        if ended.is_ok() || job.sequence.is_none() {
+            if let Some(answer) = answer {
+                gateway.deliver_answer(&answer, job.envelope.id);
+            }
+            gateway.report_to_sender(&job.envelope, kind, reason);
         }
         ended
     }
@@ -250,19 +252,23 @@ impl AgentState {
         gateway.answer_for(&job.envelope, Performative::Refuse, kind, reason);
     }
 
+    fn dead_letter(&self, job: &Job, kind: &str, reason: &str) -> DeadLetter {
+        DeadLetter {
+            envelope: Arc::clone(&job.envelope),
+            at_ms: self.now_ms(),
+            attempts: job.attempts,
+            kind: kind.to_owned(),
+            reason: reason.to_owned(),
+        }
+    }
+
     async fn bury(
         &mut self,
         job: &Job,
         fault: &ProgramFailure,
         answer: Option<&Arc<Envelope>>,
     ) -> Result<(), ActorProcessingErr> {
-        let letter = DeadLetter {
-            envelope: Arc::clone(&job.envelope),
-            at_ms: self.now_ms(),
-            attempts: job.attempts,
-            kind: fault.kind.to_owned(),
-            reason: fault.reason.clone(),
-        };
+        let letter = self.dead_letter(job, fault.kind, &fault.reason);
         if job.sequence.is_none() {
             let buried = self.arguments.gateway.parts().ledger.bury(letter.clone());
             if let Err(error) = buried.await {
@@ -286,6 +292,9 @@ impl AgentState {
         answer: Option<&Arc<Envelope>>,
     ) -> Result<(), ActorProcessingErr> {
         let mark = job.sequence.map_or(Mark::None, |_| mark);
+        if answer.is_some() {
+            self.core.answered_by_node(&job.envelope);
+        }
         let request = answer.and_then(|answer| replied(&job.envelope, answer));
         let replies = request.into_iter().zip(answer.cloned()).collect();
         self.settle(mark, BTreeMap::new(), Vec::new(), replies)

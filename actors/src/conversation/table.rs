@@ -37,7 +37,10 @@ pub struct Act<'a> {
 #[path = "../../fuzz/kept.rs"]
 pub(super) mod fuzz;
 
-pub(super) type Key = (ConversationId, Principal);
+/// Missed deadlines that are remembered.
+const GIVEN_UP_MAX: usize = 256;
+
+pub(crate) type Key = (ConversationId, Principal);
 
 #[derive(Clone, Debug)]
 pub(super) struct Open {
@@ -66,6 +69,8 @@ pub struct Conversations {
     changed: BTreeSet<Key>,
     /// Deadlines of the owner that were not reported yet.
     by_time: ByTime,
+    /// The last messages whose answers were reported as missing, the oldest first.
+    given_up: VecDeque<Overdue>,
 }
 
 impl Conversations {
@@ -80,6 +85,7 @@ impl Conversations {
             open_max: open_max.max(1),
             changed: BTreeSet::new(),
             by_time: ByTime::default(),
+            given_up: VecDeque::new(),
         }
     }
 
@@ -153,6 +159,37 @@ impl Conversations {
         ended.iter().for_each(|key| self.close(key));
     }
 
+    /// Ends the conversation with `peer` if its last message has `label`: the runtime has answered that for the owner.
+    pub(crate) fn answered_by_node(&mut self, key: &Key, label: &str) {
+        if self.open.get(key).is_some_and(|open| &*open.label == label) {
+            self.close(key);
+        }
+    }
+
+    /// Refuses an answer to a message whose deadline was reported. An answer without a protocol would be legal otherwise.
+    ///
+    /// # Errors
+    /// The answer is late.
+    pub(crate) fn refuse_late(&self, act: Act<'_>, in_reply_to: &str) -> Result<(), Illegal> {
+        let late = self.given_up.iter().find(|overdue| {
+            (overdue.conversation, &overdue.peer, &*overdue.label)
+                == (act.conversation, act.peer, in_reply_to)
+        });
+        // The owner may have asked again under the same label.
+        let is_open = || {
+            self.open
+                .contains_key(&(act.conversation, act.peer.clone()))
+        };
+        match late {
+            Some(late) if !is_open() && begins(act.performative).is_none() => Err(Illegal {
+                act: act.performative,
+                protocol: late.protocol,
+                state: State::Start,
+            }),
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// When the next answer is due: milliseconds since the Unix epoch.
     pub(crate) fn next_due(&self) -> Option<u64> {
         self.by_time.next()
@@ -189,6 +226,10 @@ impl Conversations {
             .is_some_and(|open| open.awaited == Some(overdue.awaited));
         if waits {
             self.close(&key);
+            if self.given_up.len() == GIVEN_UP_MAX {
+                self.given_up.pop_front();
+            }
+            self.given_up.push_back(overdue.clone());
         }
         waits
     }

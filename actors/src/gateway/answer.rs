@@ -16,7 +16,7 @@ use crate::{
     agent::{AgentMessage, Job},
     conversation::Overdue,
     envelope::{Delivery, Envelope, Performative, Step, TraceParent},
-    ports::ProgramFailure,
+    ports::{ProgramFailure, RefusedMessage},
 };
 
 impl Gateway {
@@ -31,6 +31,26 @@ impl Gateway {
         if let Some(answer) = self.runtime_answer(asked, performative, kind, reason) {
             self.deliver_answer(&answer, asked.id);
         }
+    }
+
+    /// Logs and counts a message that was refused after its reaction had ended, if an agent of this node sent it.
+    pub(crate) fn report_to_sender(
+        &self,
+        envelope: &Arc<Envelope>,
+        kind: &'static str,
+        reason: &str,
+    ) {
+        let sender = envelope.sender.as_agent();
+        let Some(port) = sender.and_then(|sender| self.0.routes.get(sender)) else {
+            return;
+        };
+        port.status.note_refused(envelope, kind, reason);
+        let refused = RefusedMessage {
+            envelope: Arc::clone(envelope),
+            kind,
+            reason: reason.to_owned(),
+        };
+        self.0.parts.refusals.refused(port.id, &[refused]);
     }
 
     /// The runtime's answer to `asked`; `None` if its sender waits for none.

@@ -38,7 +38,7 @@ use super::{
 use crate::{
     envelope::{Delivery, Envelope, Performative, Step},
     ports::{
-        Directory as _, RefusedMessage, has_idempotency_key,
+        Directory as _, has_idempotency_key,
         remote::{NotDelivered, OtherNodes, PostResult, RemoteMessage, RepeatedRequest},
         unix_ms,
     },
@@ -325,17 +325,7 @@ impl Gateway {
         self.record_refused(envelope, refusal);
         let (kind, reason) = (refusal.kind(), refusal.to_string());
         self.answer_for(envelope, performative, kind, &reason);
-        let sender = envelope.sender.as_agent();
-        let Some(port) = sender.and_then(|sender| self.0.routes.get(sender)) else {
-            return;
-        };
-        port.status.note_refused(envelope, kind, &reason);
-        let refused = RefusedMessage {
-            envelope: Arc::clone(envelope),
-            kind,
-            reason,
-        };
-        self.0.parts.refusals.refused(port.id, &[refused]);
+        self.report_to_sender(envelope, kind, &reason);
     }
 
     /// Sends an answer to the other nodes at which the operator waits for it. Returns `false` if no such node is known.

@@ -199,3 +199,23 @@ async fn refused_messages_are_reported_and_counted_as_failures_of_their_sender()
         "{error}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn message_that_the_protocol_of_its_receiver_refuses_is_reported_to_its_sender() {
+    let sent =
+        Sent::by(|world, _call| vec![apart(world, Performative::Agree, "acme/strict")]).await;
+    let stage = &sent.stage;
+    stage.play("acme/strict", |_| Ok(Reaction::default()));
+    stage.deploy("acme/strict", &[Protocol::Request]).await;
+    sent.call().await;
+    // Time advances only when all tasks wait.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let notifier = NOTIFIER.parse().unwrap();
+    let port = stage.tree.gateway.routes().get(&notifier).unwrap();
+    let refused = stage.world.refused.lock().unwrap().clone();
+    let reported = refused
+        .iter()
+        .map(|(agent, message)| (*agent, message.kind));
+    assert_eq!(reported.collect::<Vec<_>>(), [(port.id, "illegal-act")]);
+    assert_eq!(port.status.failed.load(Ordering::Relaxed), 1);
+}

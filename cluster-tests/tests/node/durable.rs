@@ -2,7 +2,10 @@
 //! letters.
 
 use anyhow::Result;
-use caxton_api::{paths, types::SendMessage};
+use caxton_api::{
+    paths,
+    types::{Deployment, SendMessage},
+};
 use caxton_cluster_tests::{
     guest::{TRAP_ON_BANG, journal},
     operator::{Operator, durable, message, until},
@@ -124,5 +127,39 @@ async fn messages_to_a_stopped_agent_survive_a_node_restart() -> Result<()> {
     }
     let lines = operator.lines(AGENT, &first.conversation).await?;
     assert_eq!(lines, ["0A", "1A", "2A", "3A"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_of_an_agent_with_a_protocol_are_handled_when_replayed() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    let deploy = async |program: Vec<u8>| -> Result<()> {
+        let deployment = Deployment {
+            program: operator.upload(program).await?,
+            protocols: Some(vec!["request".to_owned()]),
+            ..Deployment::default()
+        };
+        operator.deploy(AGENT, &deployment).await?;
+        Ok(())
+    };
+    deploy(journal('A', TRAP_ON_BANG)?).await?;
+    let failed = durable(AGENT, "request", "!failed");
+    let failed = operator.send(&failed, None).await?;
+    wait_for_state(&operator, &failed.message, "dead").await?;
+    // The failure has ended the conversation, so its sender may ask again, but not cancel.
+    let in_it = |performative: &str, content: &str| SendMessage {
+        conversation: Some(failed.conversation.clone()),
+        ..durable(AGENT, performative, content)
+    };
+    assert_eq!(operator.ask(in_it("request", "again")).await?, "A");
+    let refused = operator.send(&in_it("cancel", "refused"), None).await?;
+    wait_for_state(&operator, &refused.message, "dead").await?;
+
+    deploy(journal('B', "")?).await?;
+    let replay = ["message", "dead-letters", "replay", "--all", "--yes"];
+    home.run(replay)?.expect(0)?;
+    wait_for_state(&operator, &refused.message, "done").await?;
+    let lines = operator.lines(AGENT, &failed.conversation).await?;
+    assert_eq!(lines, ["againA", "!failedB", "refusedB"]);
     Ok(())
 }

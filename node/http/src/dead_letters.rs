@@ -243,7 +243,7 @@ pub(super) async fn replay_dead_letter(
     let status = MessageStatus {
         message: text,
         state: "pending".to_owned(),
-        attempts: 0,
+        attempts: 1,
         sequence: Some(replayed.acceptance.sequence),
     };
     Ok((StatusCode::ACCEPTED, Json(status)))

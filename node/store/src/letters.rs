@@ -122,7 +122,7 @@ impl Group<'_> {
         Ok(purged)
     }
 
-    /// Deletes a dead letter and queues its message for `agent`, like a newly accepted one. In an outbox it has a new id, and
+    /// Deletes a dead letter and queues its message for `agent`, like a message that has failed once. In an outbox it has a new id, and
     /// answers still name the old one.
     pub(super) fn replay(&mut self, id: &IdKey, agent: &IdKey) -> Applied<Option<Replayed>> {
         self.refuse_on_full_disk()?;
@@ -132,6 +132,8 @@ impl Group<'_> {
         };
         let mut envelope = Envelope {
             delivery: Delivery::AtLeastOnce,
+            // It has passed, and the message would become a dead letter again.
+            reply_by: None,
             ..Envelope::clone(&letter.envelope)
         };
         if is_outbox(AgentId::from_uuid(Uuid::from_bytes(*agent))) {
@@ -149,7 +151,8 @@ impl Group<'_> {
         let row = encode(&MessageRow::Pending {
             agent: *agent,
             sequence,
-            attempts: 0,
+            // Not the first attempt: its conversation has ended, and its protocol would refuse it.
+            attempts: 1,
         })?;
         let body = encode(&envelope)?;
         self.dead.remove(&key)?;

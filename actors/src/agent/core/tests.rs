@@ -151,3 +151,33 @@ async fn message_past_its_reply_by_is_not_run() {
         ArrivalDecision::TooLate(_)
     ));
 }
+
+#[tokio::test]
+async fn late_answer_is_refused_also_without_a_protocol() {
+    let mut core = core();
+    core.declare(vec![Protocol::Request]);
+    let request = Envelope {
+        performative: Performative::Request,
+        reply_with: Some("question".into()),
+        reply_by: Some(100),
+        ..envelope(Uuid::from_u128(1), "acme/self", "acme/peer")
+    };
+    let inform = |in_reply_to: &str| {
+        let answer = Envelope {
+            performative: Performative::Inform,
+            conversation: request.conversation,
+            in_reply_to: Some(in_reply_to.into()),
+            ..envelope(Uuid::from_u128(2), "acme/peer", "acme/self")
+        };
+        Job::new(Arc::new(answer), None, None, Instant::now())
+    };
+    core.says(&request, false).unwrap();
+    let mut report = job(None, 1);
+    report.overdue = core.overdue(101).map(Box::new);
+    run(core.recovered(report, 101));
+    let late = core.offered(inform("question"), 102).unwrap();
+    assert!(matches!(late, ArrivalDecision::Illegal(..)), "{late:?}");
+    run(core.offered(inform("another"), 102).unwrap());
+    core.says(&request, false).unwrap();
+    run(core.offered(inform("question"), 103).unwrap());
+}

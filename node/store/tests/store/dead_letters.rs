@@ -155,6 +155,7 @@ async fn replayed_dead_letter_is_queued_as_the_newest_message() {
     let store = open(folder.path());
     let volatile = Envelope {
         delivery: Delivery::AtMostOnce,
+        reply_by: Some(4),
         ..Envelope::clone(&message(1))
     };
     store
@@ -170,7 +171,7 @@ async fn replayed_dead_letter_is_queued_as_the_newest_message() {
             duplicate: false
         }
     );
-    // The message is now durable and must be settled.
+    // The message is now durable and must be settled, whenever that is.
     assert_eq!(*replayed.envelope, *message(1));
     let pending = store.pending(agent(0), 0, 10).unwrap();
     assert_eq!(
@@ -180,7 +181,7 @@ async fn replayed_dead_letter_is_queued_as_the_newest_message() {
             .collect::<Vec<_>>(),
         [id(2), id(1)]
     );
-    assert_eq!(pending[1].attempts, 0);
+    assert_eq!(pending[1].attempts, 1);
     assert_eq!(store.dead_letter_count().unwrap(), 0);
     assert_eq!(store.replay(id(1), agent(0)).await.unwrap(), None);
     store
