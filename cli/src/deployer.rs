@@ -4,7 +4,7 @@
 //! know the public key, the command registers it; if the user may not do that, the error names the command for an
 //! administrator.
 
-use std::{fs, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path};
+use std::{fs, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path, str::FromStr};
 
 use aws_lc_rs::rand;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -188,10 +188,9 @@ fn signed(
     let number = u64::try_from(now.as_microsecond()).unwrap_or(1).max(1);
     let seconds = u64::try_from(now.as_second()).unwrap_or_default();
     let services = deployment.services.iter().flatten();
-    let grants = deployment.rights.iter().flatten().map(|text| text.parse());
-    let grants: Vec<_> = grants
-        .collect::<Result<_, _>>()
-        .map_err(|error| invalid("a right", &error))?;
+    let grants = deployment.rights.iter().flatten();
+    let grants = grants.map(|text| parsed("right", text));
+    let grants: Vec<_> = grants.collect::<Result<_, _>>()?;
     let contents = Contents {
         trust_domain: None,
         address: agent.clone(),
@@ -201,9 +200,8 @@ fn signed(
         imports: imports.into_iter().collect(),
         protocols: deployment.protocols.iter().flatten().cloned().collect(),
         services: services
-            .map(|text| text.parse())
-            .collect::<Result<_, _>>()
-            .map_err(|error| invalid("a service", &error))?,
+            .map(|text| parsed("service", text))
+            .collect::<Result<_, _>>()?,
         rights: if grants.is_empty() {
             None
         } else {
@@ -332,6 +330,11 @@ fn make(file: &Path) -> Result<(), CliError> {
 
 fn tempfile_beside(file: &Path) -> std::path::PathBuf {
     file.with_extension(format!("{}.draft", std::process::id()))
+}
+
+fn parsed<T: FromStr<Err: std::error::Error>>(what: &str, text: &str) -> Result<T, CliError> {
+    let named = || format!("the {what} `{}`", text.escape_debug());
+    text.parse().map_err(|error| invalid(&named(), &error))
 }
 
 pub(crate) fn invalid(what: &str, error: &dyn std::error::Error) -> CliError {

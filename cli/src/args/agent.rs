@@ -152,7 +152,7 @@ pub enum KvCommand {
         /// The key
         key: String,
     },
-    /// Set a key; the agent reads the new value at its next call
+    /// Set a key; a reaction that is running can overwrite it
     Set(SetKey),
     /// List keys with the sizes of their values
     #[command(

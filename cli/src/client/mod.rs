@@ -343,6 +343,23 @@ impl Client {
         }
     }
 
+    /// [`Self::list`] up to the limit of the user, who is told if there are more items.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub async fn list_limited<T: DeserializeOwned>(
+        &self,
+        request: Request,
+        limit: usize,
+    ) -> Result<Vec<T>, CliError> {
+        let mut items = self.list(request, limit.saturating_add(1)).await?;
+        if let Some(terminal) = self.terminal.as_ref().filter(|_| items.len() > limit) {
+            terminal.hint(&format!("only the first {limit} are shown: raise --limit"));
+        }
+        items.truncate(limit);
+        Ok(items)
+    }
+
     /// Reads a list, page after page, up to `limit` items.
     ///
     /// # Errors

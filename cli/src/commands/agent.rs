@@ -64,7 +64,8 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
     let tenant = app.global.tenant.clone();
     watched(app, args.watching, async |app| {
         let request = Request::get(paths::AGENTS).query_if("tenant", tenant.as_deref());
-        let agents: Result<Vec<Agent>, CliError> = client.list(request, args.paging.limit).await;
+        let agents: Result<Vec<Agent>, CliError> =
+            client.list_limited(request, args.paging.limit).await;
         let agents = agents.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
         app.terminal.list(&shapes::AGENT, &agents)?;
         freeze::hint(app, &client).await;

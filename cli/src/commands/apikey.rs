@@ -23,7 +23,7 @@ pub(super) async fn run(app: &App, command: ApiKeyCommand) -> Result<Exit, CliEr
         ApiKeyCommand::Create(args) => create(app, &args).await,
         ApiKeyCommand::List { paging } => {
             let request = Request::get(paths::API_KEYS);
-            let keys: Vec<ApiKey> = app.client()?.list(request, paging.limit).await?;
+            let keys: Vec<ApiKey> = app.client()?.list_limited(request, paging.limit).await?;
             app.terminal.list(&shapes::API_KEY, &keys)?;
             Ok(Exit::Ok)
         }

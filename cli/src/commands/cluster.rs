@@ -50,7 +50,7 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
         ClusterCommand::Members { paging, watching } => {
             watched(app, watching, async |app| {
                 let members: Vec<Member> = client
-                    .list(Request::get(paths::MEMBERS), paging.limit)
+                    .list_limited(Request::get(paths::MEMBERS), paging.limit)
                     .await?;
                 app.terminal.list(&shapes::MEMBER, &members)
             })

@@ -43,7 +43,7 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
                 .query_if("until", selection.until);
             watched(app, watching, async |app| {
                 let letters: Result<Vec<DeadLetter>, CliError> =
-                    client.list(request.clone(), paging.limit).await;
+                    client.list_limited(request.clone(), paging.limit).await;
                 let letters = letters.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
                 app.terminal.list(&shapes::DEAD_LETTER, &letters)
             })

@@ -35,7 +35,7 @@ pub(super) async fn run(app: &App, command: KvCommand) -> Result<Exit, CliError>
             let client = app.client()?;
             let request = Request::get(path_of(&client, &agent, paths::AGENT_KEYS)?)
                 .query_if("prefix", prefix);
-            let keys: Vec<StoredKey> = match client.list(request, paging.limit).await {
+            let keys: Vec<StoredKey> = match client.list_limited(request, paging.limit).await {
                 Err(error) => return Err(suggest_agent(&client, &agent.name, error).await),
                 Ok(keys) => keys,
             };

@@ -26,7 +26,7 @@ pub(super) async fn run(app: &App, command: NodeCommand) -> Result<Exit, CliErro
             let client = app.client()?;
             watched(app, watching, async |app| {
                 let nodes: Vec<Node> = client
-                    .list(Request::get(paths::NODES), paging.limit)
+                    .list_limited(Request::get(paths::NODES), paging.limit)
                     .await?;
                 app.terminal.list(&shapes::NODE, &nodes)
             })

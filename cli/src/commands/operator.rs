@@ -28,7 +28,8 @@ pub(super) async fn run(app: &App, command: OperatorCommand) -> Result<Exit, Cli
     match command {
         OperatorCommand::List { paging } => {
             let request = Request::get(paths::OPERATORS);
-            let operators: Vec<Operator> = app.client()?.list(request, paging.limit).await?;
+            let operators: Vec<Operator> =
+                app.client()?.list_limited(request, paging.limit).await?;
             app.terminal.list(&shapes::OPERATOR, &operators)?;
         }
         OperatorCommand::Show { name } => {

@@ -28,7 +28,8 @@ pub(super) async fn run(app: &App, command: RevokeCommand) -> Result<Exit, CliEr
         RevokeCommand::Deployment { version, options } => deployment(app, &version, options).await,
         RevokeCommand::List { paging } => {
             let request = Request::get(paths::ACCESS_REVOCATIONS);
-            let all: Vec<AccessRevocation> = app.client()?.list(request, paging.limit).await?;
+            let all: Vec<AccessRevocation> =
+                app.client()?.list_limited(request, paging.limit).await?;
             let rows: Vec<Value> = all.iter().map(row).collect();
             app.terminal.list(&shapes::ACCESS_REVOCATION, &rows)?;
             Ok(Exit::Ok)

@@ -26,7 +26,7 @@ pub(super) async fn run(app: &App, command: TenantCommand) -> Result<Exit, CliEr
     match command {
         TenantCommand::List { paging } => {
             let request = Request::get(paths::TENANTS);
-            let tenants: Vec<Tenant> = client.list(request, paging.limit).await?;
+            let tenants: Vec<Tenant> = client.list_limited(request, paging.limit).await?;
             app.terminal.list(&shapes::TENANT, &tenants)?;
         }
         TenantCommand::Show { name } => {

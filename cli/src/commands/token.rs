@@ -33,14 +33,15 @@ pub(super) async fn run(app: &App, command: TokenCommand) -> Result<Exit, CliErr
         } => capability::check(app, &token_file, &issuer, &domain),
         TokenCommand::List { join: true, paging } => {
             let request = Request::get(paths::JOIN_TOKENS);
-            let tokens: Vec<JoinToken> = app.client()?.list(request, paging.limit).await?;
+            let tokens: Vec<JoinToken> = app.client()?.list_limited(request, paging.limit).await?;
             let tokens: Vec<JoinToken> = tokens.into_iter().map(with_creator).collect();
             app.terminal.list(&shapes::JOIN_TOKEN, &tokens)?;
             Ok(Exit::Ok)
         }
         TokenCommand::List { paging, .. } => {
             let request = Request::get(paths::TOKENS);
-            let tokens: Vec<CapabilityToken> = app.client()?.list(request, paging.limit).await?;
+            let tokens: Vec<CapabilityToken> =
+                app.client()?.list_limited(request, paging.limit).await?;
             app.terminal.list(&shapes::CAPABILITY_TOKEN, &tokens)?;
             Ok(Exit::Ok)
         }

@@ -27,7 +27,7 @@ pub(super) async fn run(app: &App, command: TraceCommand) -> Result<Exit, CliErr
             let client = app.client()?;
             watched(app, watching, async |app| {
                 let traces: Vec<TraceSummary> = client
-                    .list(Request::get(paths::TRACES), paging.limit)
+                    .list_limited(Request::get(paths::TRACES), paging.limit)
                     .await?;
                 app.terminal.list(&shapes::TRACE_SUMMARY, &traces)
             })

@@ -220,6 +220,10 @@ async fn dead_letters_are_filtered_purged_and_replayed_in_order() -> Result<()> 
     };
     assert_eq!(count(&["--fault", "trap"])?, 4);
     assert_eq!(count(&["--fault", "quota"])?, 0);
+    for (limit, is_cut) in [("3", true), ("4", false)] {
+        let listed = letters(&home, &["list", "--limit", limit])?.expect(0)?;
+        assert_eq!(listed.stderr.contains("raise --limit"), is_cut, "{limit}");
+    }
     assert_eq!(count(&["--agent", AGENT, "--since", "1h"])?, 3);
     assert_eq!(count(&["--until", "1h"])?, 0);
     let found = letters(&home, &["list", "--agent", "other", "-o", "name"])?;

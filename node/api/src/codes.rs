@@ -59,7 +59,7 @@ codes! {
     PROGRAM_REFUSED = ("CX0413", 422, "the program cannot run here", "build it against the world caxton:agent: caxton agent new --lang rust|c|js|python NAME writes a working project",
         "A program is a WebAssembly component of the world `caxton:agent`, or a core module that embeds that component type. It may import only `caxton:agent/*` and the part of WASI 0.2 that docs/limits.md lists, must export `caxton:agent/handler`, and must compile within the limits of the compile process.");
     /// The new version failed its trial.
-    TRIAL_FAILED = ("CX0414", 422, "the new version failed its trial", "read the reason and the agent's log; the previous version keeps running",
+    TRIAL_FAILED = ("CX0414", 422, "the new version failed its trial", "read the reason; if the agent exists, its log has more, and its previous version keeps running",
         "Before a new version replaces the current one, an instance is started and receives a health message (content type application/vnd.caxton.health+json). After a trap, a timeout or the answer `failure` the current version stays in use. The findings have the text of an exception.");
     /// The body is too large.
     TOO_LARGE = ("CX0416", 413, "too large", "send less; the limit is in the detail",

@@ -11,7 +11,7 @@ use crate::{commands::files::read_text, error::CliError, exit::Exit, explain};
 /// Maximum size of a file: 16 times the values that an environment may have, for comments.
 const FILE_BYTES_MAX: usize = 256 << 10;
 
-const UNNAMED: &str = "expected NAME=VALUE";
+const UNNAMED: &str = "expected NAME=VALUE, with only letters, digits and `_` in the name";
 const SUBSTITUTED: &str = "`${…}` is not replaced by the value of a variable: write the value itself, or put the text in single quotes";
 
 /// A line that is no variable.

@@ -145,11 +145,21 @@ impl Reader<'_> {
             self.mismatch("signed", "true or false", item);
         }
         Accepts {
-            senders: self.list(table, "senders").unwrap_or_default(),
-            performatives: self.list(table, "performatives").unwrap_or_default(),
+            senders: self.accepted(table, "senders"),
+            performatives: self.accepted(table, "performatives"),
             rate: self.text(table, "rate"),
             signed: signed.and_then(Item::as_bool).unwrap_or_default(),
         }
+    }
+
+    /// SECURITY: an empty list reads like "none", but a deployment without entries accepts all.
+    fn accepted(&mut self, table: &dyn TableLike, name: &str) -> Vec<String> {
+        let list = self.list(table, name);
+        if list.as_ref().is_some_and(Vec::is_empty) {
+            let why = format!("`{name}` is empty: name at least one, or remove it to accept all");
+            self.report(table.get(name).and_then(Item::span), why);
+        }
+        list.unwrap_or_default()
     }
 
     /// Reports the fields of a table that do not exist.
@@ -327,6 +337,10 @@ signed = true
             (
                 "program = ['a.wasm']\nzebra = 1",
                 &[(1, "must be a text"), (2, "expected one of name, program")],
+            ),
+            (
+                "program = 'a.wasm'\n[accepts]\nsenders = []\nperformatives = []",
+                &[(3, "`senders` is empty"), (4, "`performatives` is empty")],
             ),
             ("name = 'a'", &[(1, "`program` is missing")]),
             (

@@ -130,7 +130,7 @@ fn summary(applied: &PolicyApplied) -> String {
 
 pub(super) async fn list(app: &App, paging: Paging) -> Result<Exit, CliError> {
     let request = Request::get(paths::POLICIES);
-    let policies: Vec<Policy> = app.client()?.list(request, paging.limit).await?;
+    let policies: Vec<Policy> = app.client()?.list_limited(request, paging.limit).await?;
     app.terminal.list(&shapes::POLICY, &policies)?;
     Ok(Exit::Ok)
 }
