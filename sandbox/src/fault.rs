@@ -24,7 +24,7 @@ pub enum Fault {
         exception: String,
     },
     /// The program called `exit`, in a reaction or in a start function. The instance has ended.
-    #[error("the program ended itself with status {status}")]
+    #[error("{}", exit_text(*.status, .exception))]
     Exit {
         /// The status that the program gave.
         status: u8,
@@ -113,6 +113,15 @@ impl Fault {
             Self::AtCapacity { .. } => "at-capacity",
             Self::Stopped => "stopped",
         }
+    }
+}
+
+/// Python and JavaScript end with status 1 after they have written an exception.
+fn exit_text(status: u8, exception: &str) -> String {
+    if status == 1 && !exception.is_empty() {
+        "the program ended with an error; see its log".to_owned()
+    } else {
+        format!("the program ended itself with status {status}")
     }
 }
 
