@@ -12,7 +12,7 @@ void fake_reset(void);
 
 // A message as a node delivers it, from `acme/tester` to `acme/agent`. Other fields can be changed before the delivery.
 caxton_message_t fake_message(const char *id, caxton_performative_t performative, const char *content);
-// Runs one reaction. Returns false if it failed and was rolled back.
+// Runs one reaction. Returns false if it failed and was rolled back; that ends the conversation with the sender.
 bool fake_deliver(caxton_message_t message);
 // The error of the last reaction; NULL if it succeeded.
 const char *fake_error(void);

@@ -2,6 +2,7 @@
 #undef NDEBUG
 #include <assert.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "fake.h"
@@ -183,6 +184,40 @@ static void sub_conversations_have_the_same_ids_in_all_sdks(void) {
   assert(fake_deliver(request("")) && is(fake_sent(0)->text, "cnv_5fe49hjn2fyy6v29m7xrjbtkq9"));
 }
 
+static void writes_large_values(const caxton_message_t *message) {
+  static char value[60001];
+  memset(value, 'x', sizeof value - 1);
+  for (int n = 0; n < 40; n++) caxton_kv_set(caxton_format("m%d", n % atoi(message->content)), value);
+}
+
+static void last_write_of_each_key_counts_towards_the_limit_of_a_reaction(void) {
+  program = writes_large_values;
+  assert(!fake_deliver(request("18")) && fake_keys()[0] == NULL);
+  assert(is(fake_error(), "limit `kv_write_bytes` exceeded: 1080044, allowed are 1048576"));
+  assert(fake_deliver(request("17")));
+}
+
+static void calls_often(const caxton_message_t *message) {
+  caxton_kv_set("k", "v");
+  caxton_log(CAXTON_INFO, "reading");
+  for (int n = 2; n < atoi(message->content); n++) caxton_kv_get("k");
+  caxton_take_error();
+}
+
+static void too_many_calls_fail_the_reaction_even_if_the_error_is_cleared(void) {
+  program = calls_often;
+  assert(!fake_deliver(request("10500")) && fake_keys()[0] == NULL);
+  assert(is(fake_error(), "limit `host_calls` exceeded: 10001, allowed are 10000"));
+  assert(fake_deliver(request("10000")));
+}
+
+static void failed_reaction_ends_its_conversation(void) {
+  program = counts;
+  fake_declare("request");
+  assert(!fake_deliver(request("fail")) && is(fake_error(), "told to"));
+  assert(fake_deliver(request("")) && fake_sent_len() == 1);
+}
+
 int main(void) {
   void (*tests[])(void) = {
       failed_reaction_is_rolled_back,
@@ -196,6 +231,9 @@ int main(void) {
       agent_acts_only_for_a_sender_that_delegated,
       all_keys_are_listed,
       sub_conversations_have_the_same_ids_in_all_sdks,
+      last_write_of_each_key_counts_towards_the_limit_of_a_reaction,
+      too_many_calls_fail_the_reaction_even_if_the_error_is_cleared,
+      failed_reaction_ends_its_conversation,
   };
   for (size_t at = 0; at < sizeof tests / sizeof *tests; at++) {
     fake_reset();

@@ -11,6 +11,11 @@ static conversation_t *open_conversation(const char *id, const char *peer) {
   return NULL;
 }
 
+void conversation_end(const char *id, const char *peer) {
+  conversation_t *open = open_conversation(id, peer);
+  if (open) open->state = STATE_START;
+}
+
 // The declared protocol that covers the first message of a conversation.
 static protocol_t first_protocol(protocol_t named, caxton_performative_t performative) {
   if (named != PROTOCOL_NONE && node.declared[named]) return named;

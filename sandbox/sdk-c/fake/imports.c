@@ -23,14 +23,26 @@ static bool fail(host_error_t *error, uint8_t kind, const char *text) {
   return false;
 }
 
+static const char *exceeded(const char *limit, size_t value, size_t max) {
+  return keep_format("limit `%s` exceeded: %zu, allowed are %zu", limit, value, max);
+}
+
 static bool is_within(const char *limit, size_t value, size_t max, host_error_t *error) {
-  if (value <= max) return true;
-  const char *text = keep_format("limit `%s` exceeded: %zu, allowed are %zu", limit, value, max);
-  return fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_QUOTA, text);
+  return value <= max || fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_QUOTA, exceeded(limit, value, max));
+}
+
+const char *calls_error(void) {
+  return reaction.calls > CALLS_MAX ? exceeded("host_calls", CALLS_MAX + 1, CALLS_MAX) : NULL;
+}
+
+// Counts a call, and refuses it above the limit. Imports that cannot return an error only count.
+static bool may_call(host_error_t *error) {
+  return ++reaction.calls <= CALLS_MAX || fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_QUOTA, calls_error());
 }
 
 void caxton_agent_log_write(caxton_agent_log_level_t level, agent_string_t *text) {
   static const char *const levels[] = {"debug", "info", "warn", "error"};
+  reaction.calls++;
   write_log(levels[level], keep_string(text));
 }
 
@@ -80,6 +92,7 @@ static const char *invalid_field(const caxton_outgoing_t *message) {
 static size_t text_len(const char *text) { return text ? strlen(text) : 0; }
 
 bool caxton_agent_messaging_send(caxton_agent_messaging_outgoing_t *from, agent_string_t *id, host_error_t *error) {
+  if (!may_call(error)) return false;
   caxton_outgoing_t message = {
       .performative = (caxton_performative_t)from->performative,
       .receiver = keep_string(&from->receiver),
@@ -116,6 +129,7 @@ bool caxton_agent_messaging_send(caxton_agent_messaging_outgoing_t *from, agent_
 }
 
 void caxton_agent_messaging_find(agent_string_t *service, agent_list_string_t *agents) {
+  reaction.calls++;
   const char *name = keep_string(service);
   *agents = (agent_list_string_t){calloc(node.services.len + 1, sizeof *agents->ptr), 0};
   for (size_t at = 0; at < node.services.len; at++) {
@@ -127,7 +141,7 @@ void caxton_agent_messaging_find(agent_string_t *service, agent_list_string_t *a
 }
 
 bool caxton_agent_kv_get(agent_string_t *key, agent_option_list_u8_t *value, host_error_t *error) {
-  if (!is_within("kv_key_bytes", key->len, KEY_BYTES_MAX, error)) return false;
+  if (!may_call(error) || !is_within("kv_key_bytes", key->len, KEY_BYTES_MAX, error)) return false;
   entry_t *entry = table_find(&node.keys, keep_string(key));
   value->is_some = entry != NULL;
   if (entry) {
@@ -138,11 +152,18 @@ bool caxton_agent_kv_get(agent_string_t *key, agent_option_list_u8_t *value, hos
 }
 
 static bool may_write(const agent_string_t *key, size_t len, host_error_t *error) {
+  if (!may_call(error)) return false;
   if (key->len == 0) return fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_INVALID, "a key must not be empty");
-  reaction.write_bytes += key->len + len;
-  return is_within("kv_key_bytes", key->len, KEY_BYTES_MAX, error) &&
-         is_within("kv_value_bytes", len, VALUE_BYTES_MAX, error) &&
-         is_within("kv_write_bytes", reaction.write_bytes, WRITE_BYTES_MAX, error);
+  entry_t write = {.name = keep_string(key), .len = key->len + len};
+  const entry_t *replaced = table_find(&reaction.writes, write.name);
+  size_t total = reaction.write_bytes - (replaced ? replaced->len : 0) + write.len;
+  if (!is_within("kv_key_bytes", key->len, KEY_BYTES_MAX, error) ||
+      !is_within("kv_value_bytes", len, VALUE_BYTES_MAX, error) ||
+      !is_within("kv_write_bytes", total, WRITE_BYTES_MAX, error))
+    return false;
+  table_put(&reaction.writes, write);
+  reaction.write_bytes = total;
+  return true;
 }
 
 bool caxton_agent_kv_set(agent_string_t *key, agent_list_u8_t *value, host_error_t *error) {
@@ -159,7 +180,7 @@ bool caxton_agent_kv_delete(agent_string_t *key, host_error_t *error) {
 
 bool caxton_agent_kv_list_keys(agent_string_t *prefix, agent_string_t *after, uint32_t limit, agent_list_string_t *keys,
                                host_error_t *error) {
-  (void)error;
+  if (!may_call(error)) return false;
   const char *start = keep_string(prefix), *last = after ? keep_string(after) : "";
   *keys = (agent_list_string_t){calloc(node.keys.len + 1, sizeof *keys->ptr), 0};
   for (size_t at = 0; at < node.keys.len && keys->len < limit && keys->len < LIST_MAX; at++) {
@@ -171,10 +192,14 @@ bool caxton_agent_kv_list_keys(agent_string_t *prefix, agent_string_t *after, ui
   return true;
 }
 
-uint64_t host_now_ms(void) { return node.now_ms; }
+uint64_t host_now_ms(void) {
+  reaction.calls++;
+  return node.now_ms;
+}
 
 // Not secure, but the same in each run of a test (SplitMix64).
 void host_random(void *bytes, size_t len) {
+  reaction.calls++;
   for (uint8_t *at = bytes; len > 0; at++, len--) {
     uint64_t mixed = node.random += 0x9e3779b97f4a7c15;
     mixed = (mixed ^ mixed >> 30) * 0xbf58476d1ce4e5b9;
@@ -184,6 +209,7 @@ void host_random(void *bytes, size_t len) {
 }
 
 agent_list_string_t host_environment(void) {
+  reaction.calls++;
   const table_t *variables = &node.environment;
   agent_list_string_t pairs = {calloc(2 * variables->len + 1, sizeof *pairs.ptr), 2 * variables->len};
   for (size_t at = 0; at < variables->len; at++) {
@@ -195,6 +221,7 @@ agent_list_string_t host_environment(void) {
 }
 
 static bool may_change_authority(host_error_t *error) {
+  if (!may_call(error)) return false;
   if (++reaction.authority_calls <= AUTHORITY_CALLS_MAX) return true;
   return fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_QUOTA, "a reaction may change its authority at most 16 times");
 }

@@ -169,10 +169,14 @@ bool fake_deliver(caxton_message_t message) {
   if (reaction.error) return false; // The node refuses it; the agent does not receive it.
   if (message.content_bytes > node.received_bytes_max) node.received_bytes_max = message.content_bytes;
   table_t before = table_copy(&node.keys);
-  if (react(&message)) {
+  bool is_ok = react(&message);
+  const char *too_many = calls_error();
+  if (too_many) reaction.error = too_many; // A node ends the program, so it cannot clear this error.
+  if (is_ok && !too_many) {
     enforce_protocols();
     return true;
   }
+  conversation_end(reaction.message.conversation, reaction.message.sender);
   node.keys = before;
   reaction.sent_len = 0;
   return false;

@@ -13,6 +13,7 @@
 #define SENT_MAX 100
 #define SENT_BYTES_MAX (1 << 20)
 #define LIST_MAX 1000
+#define CALLS_MAX 10000
 #define AUTHORITY_CALLS_MAX 16
 
 typedef struct {
@@ -37,7 +38,8 @@ typedef struct {
 typedef struct {
   caxton_message_t message;
   caxton_outgoing_t sent[SENT_MAX];
-  size_t sent_len, sent_bytes, write_bytes;
+  size_t sent_len, sent_bytes, write_bytes, calls;
+  table_t writes; // The bytes of the last write of each key, as `len`: a node counts no earlier one.
   unsigned authority_calls;
   bool is_delegated, is_narrowed, acts_for_sender;
   const char *error;
@@ -47,6 +49,8 @@ extern node_t node;
 extern reaction_t reaction; // The last one.
 
 void write_log(const char *level, const char *text);
+// The error of a reaction that has called the node too often; otherwise NULL.
+const char *calls_error(void);
 // Memory that its receiver frees, as the contract's texts.
 agent_string_t owned(const char *text, size_t len);
 
@@ -54,5 +58,7 @@ agent_string_t owned(const char *text, size_t len);
 // exchange being handled may have any performative, unless it names a protocol or a conversation is open.
 const char *conversation_record(const char *id, const char *peer, protocol_t named, caxton_performative_t performative,
                                 bool by_agent, bool is_apart);
+// Ends a conversation, as the node's answer for a failed program does.
+void conversation_end(const char *id, const char *peer);
 
 #endif
