@@ -2,7 +2,7 @@
 
 import pytest
 
-from caxton import Message, Outgoing
+from caxton import Failed, Message, Outgoing
 from caxton.fake import Node, Refused, message
 
 
@@ -67,14 +67,35 @@ def test_message_outside_the_exchange_may_have_any_performative_unless_its_conve
     assert [(sent.performative, sent.receiver) for sent, _ in node.refused] == [("agree", "tester"), ("refuse", "sink")]
 
 
-def test_failed_reaction_leaves_the_conversation_unchanged() -> None:
+def test_sender_may_ask_again_after_a_failed_reaction() -> None:
     def fails(_: Message) -> None:
         raise OSError
 
     node = Node(protocols=["request"])
     with pytest.raises(OSError):
         node.deliver(fails, message())
-    assert len(node.deliver(answering(("inform", "tester")), message())) == 1, "the retried message is legal"
+    assert len(node.deliver(answering(("inform", "tester")), message())) == 1, "the repeated message is legal"
+
+
+@pytest.mark.parametrize(
+    ("kind", "delivery", "act", "answer"),
+    [
+        (OSError, "at-most-once", "cfp", "propose"),
+        (Failed, "at-least-once", "cfp", "propose"),
+        (OSError, "at-least-once", "accept-proposal", "inform"),
+    ],
+)
+def test_failure_ends_the_conversation_unless_the_message_is_retried(
+    kind: type[Exception], delivery: str, act: str, answer: str
+) -> None:
+    def fails(_: Message) -> None:
+        raise kind
+
+    node = Node(protocols=["contract-net"])
+    node.deliver(answering(("propose", "tester")), message(performative="cfp"))
+    with pytest.raises(kind):
+        node.deliver(fails, message(performative="accept-proposal", delivery=delivery))
+    assert len(node.deliver(answering((answer, "tester")), message(performative=act))) == 1
 
 
 def test_node_without_declared_protocols_enforces_none() -> None:

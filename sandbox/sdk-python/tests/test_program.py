@@ -4,12 +4,13 @@ import logging
 import os
 import random
 import re
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 import caxton
-from caxton import Message, Outgoing, kv, log
+from caxton import Message, Outgoing, authority, kv, log
 from caxton.fake import Node, message
 from caxton.program import UnseededGenerators
 
@@ -181,3 +182,82 @@ def test_only_unseeded_generators_are_reseeded_and_only_once() -> None:
     assert changes() == [True, True, False, False, False]
     assert not any(changes())
     assert random.Random.seed is method
+
+
+def test_program_sees_only_the_variables_of_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OF_THE_DEVELOPER", "1")
+    node = Node(environment={"CURRENCY": "EUR"})
+    [answer] = node.deliver(lambda received: received.reply("inform", " ".join(caxton.env)), message())
+    assert (answer.text, os.environ["OF_THE_DEVELOPER"]) == ("CURRENCY", "1")
+
+
+def test_last_write_of_each_key_counts_towards_the_limit_of_a_reaction() -> None:
+    def writes(received: Message) -> None:
+        for number in range(40):
+            kv.set(f"m{number % int(received.text)}", bytes(60_000))
+
+    node = Node()
+    with pytest.raises(caxton.Quota, match="limit `kv_write_bytes` exceeded: 1080044, allowed are 1048576"):
+        node.deliver(writes, message("18"))
+    node.deliver(writes, message("17"))
+    assert len(node.keys()) == 17
+
+
+def test_too_many_calls_fail_the_reaction_even_if_the_agent_catches_the_error() -> None:
+    def reads(received: Message) -> Outgoing:
+        log.info("reading")
+        for _ in range(1, int(received.text)):
+            with suppress(caxton.Quota):
+                kv.get("k")
+        return received.reply("inform")
+
+    node = Node()
+    with pytest.raises(caxton.Quota, match="limit `host_calls` exceeded: 10001, allowed are 10000"):
+        node.deliver(reads, message("10500"))
+    assert len(node.deliver(reads, message("10000"))) == 1
+
+
+def test_values_and_messages_are_copied_on_their_way_to_and_from_the_node() -> None:
+    def changes(received: Message) -> None:
+        value, limits = bytearray(b"abc"), authority.Narrowing(rights=["send acme/tester"])
+        answer = received.reply("inform", value)
+        kv.set("k", value)
+        authority.narrow(limits)
+        caxton.send(answer)
+        value[0], answer.receiver, received.content, limits.rights = 0, "other", b"", None
+
+    node, request = Node(), message("asked")
+    [sent] = node.deliver(changes, request)
+    assert (node.kv["k"], sent.text, sent.receiver, request.text) == (b"abc", "abc", "acme/tester", "asked")
+    assert node.calls[0].limits == authority.Narrowing(rights=["send acme/tester"])
+
+
+def test_surrogate_is_an_exception_with_its_place() -> None:
+    cut = "a\ud83d"
+    for program in (
+        lambda _: kv.get(cut),
+        lambda _: kv.set(cut, ""),
+        lambda _: kv.delete(cut),
+        lambda _: kv.keys(cut),
+        lambda _: caxton.find(cut),
+        lambda _: Outgoing("inform", f"operator:{cut}"),
+        lambda received: received.reply("inform", reply_with=cut),
+        lambda received: setattr(received.reply("inform"), "in_reply_to", cut),
+        lambda _: authority.narrow(authority.Narrowing(rights=[cut])),
+        lambda _: authority.delegate(cut, authority.Narrowing()),
+    ):
+        node = Node()
+        with pytest.raises(UnicodeEncodeError, match="surrogates not allowed in "):
+            node.deliver(program, message())
+        assert f"{Path(__file__).name}:{program.__code__.co_firstlineno} in <lambda>" in node.log[0]
+
+
+def test_surrogate_is_a_replacement_character_in_the_log() -> None:
+    def logs(_: Message) -> None:
+        log.info("a\ud83d")
+        raise OSError("b\ud83d")
+
+    node = Node()
+    with pytest.raises(OSError):
+        node.deliver(logs, message())
+    assert node.log[0] == "info: a\ufffd" and node.log[1].startswith("error: OSError: b\ufffd at ")

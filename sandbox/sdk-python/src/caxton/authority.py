@@ -8,7 +8,7 @@ A program that uses this module is built for the world `delegating-agent`.
 """
 
 from collections.abc import Sequence
-from dataclasses import InitVar, dataclass
+from dataclasses import InitVar, dataclass, replace
 from datetime import timedelta
 
 from .host import current
@@ -34,7 +34,7 @@ class Narrowing:
         if isinstance(self.rights, str):
             raise TypeError("`rights` is a list of texts, not one text")
         if self.rights is not None:
-            self.rights = list(self.rights)
+            self.rights = [to_text(right, "rights") for right in self.rights]
         if self.performatives is not None:
             self.performatives = [Performative(performative) for performative in self.performatives]
         if expires_in is not None:
@@ -43,16 +43,21 @@ class Narrowing:
 
 def narrow(limits: Narrowing) -> None:
     """Narrows the authority that later messages carry. It cannot be widened again in this reaction."""
-    current().narrow(limits)
+    current().narrow(_checked(limits))
 
 
 def delegate(receiver: str, limits: Narrowing) -> None:
     """Delegates a part of this agent's authority with later messages to `receiver`, an agent of the same tenant. While
     it handles such a message, it may use that part or delegate a part of it, up to five agents deep."""
-    current().delegate(to_text(receiver, "receiver"), limits)
+    current().delegate(to_text(receiver, "receiver"), _checked(limits))
 
 
 def act_for_sender() -> None:
     """Later messages carry the authority that the sender of the message being handled delegated, in place of this
     agent's own. Policies must permit this agent and each agent on whose behalf it acts."""
     current().act_for_sender()
+
+
+def _checked(limits: Narrowing) -> Narrowing:
+    """A copy, whose constructor checks the fields again: a program may have changed them."""
+    return replace(limits, expires_in=None)

@@ -14,7 +14,7 @@ from wit_world.imports import kv, log, messaging, types
 
 from . import errors
 from .authority import Narrowing
-from .messages import Delivery, Message, Outgoing, Performative, to_bytes
+from .messages import Delivery, Message, Outgoing, Performative, to_bytes, well_formed
 from .program import Returned, UnseededGenerators, react
 
 try:
@@ -62,7 +62,7 @@ def _handle(program: Callable[[Message], Returned], received: Any) -> list[Any]:
         answers = react(program, message, _NODE)
     except errors.Error as error:
         kind = next((made for kind, made in _ERRORS.items() if isinstance(error, kind)), types.AgentError_Failed)
-        raise Err(kind(str(error))) from None
+        raise Err(kind(well_formed(str(error)))) from None
     except (Exception, SystemExit):
         # `react` has reported it. If it left this function, the runtime would add the lines of a panic of its own.
         os._exit(1)

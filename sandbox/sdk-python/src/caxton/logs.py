@@ -6,6 +6,7 @@ import sys
 import traceback
 
 from .host import current, is_reacting
+from .messages import well_formed
 
 _FRAMES_MAX = 4
 """The frames of an exception that are logged: the place and its callers."""
@@ -32,19 +33,19 @@ class Log(logging.Handler):
 
     def debug(self, text: object) -> None:
         """Logs at `debug`."""
-        current().write_log("debug", str(text))
+        current().write_log("debug", well_formed(str(text)))
 
     def info(self, text: object) -> None:
         """Logs at `info`."""
-        current().write_log("info", str(text))
+        current().write_log("info", well_formed(str(text)))
 
     def warn(self, text: object) -> None:
         """Logs at `warn`."""
-        current().write_log("warn", str(text))
+        current().write_log("warn", well_formed(str(text)))
 
     def error(self, text: object) -> None:
         """Logs at `error`."""
-        current().write_log("error", str(text))
+        current().write_log("error", well_formed(str(text)))
 
     def emit(self, record: logging.LogRecord) -> None:
         """Writes a record of `logging`; its exception becomes one line.
@@ -72,7 +73,7 @@ def describe(exception: BaseException) -> str:
     while exception.__cause__ is not None and len(parts) <= _CAUSES_MAX:
         exception = exception.__cause__
         parts.append(_summary(exception, _CAUSE_CHARS_MAX, 1))
-    return "; caused by ".join(parts)
+    return well_formed("; caused by ".join(parts))
 
 
 def _summary(exception: BaseException, chars_max: int, frames_max: int) -> str:

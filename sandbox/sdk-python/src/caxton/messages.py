@@ -1,9 +1,11 @@
 """The messages that an agent receives and sends."""
 
+import re
 from collections.abc import Iterable
 from dataclasses import InitVar, dataclass
 from datetime import timedelta
 from enum import StrEnum
+from typing import TYPE_CHECKING
 
 HEALTH_CONTENT_TYPE = "application/vnd.caxton.health+json"
 """The content type of health probes. The SDK answers them before the agent is called."""
@@ -38,6 +40,8 @@ class Delivery(StrEnum):
 
 
 _ANSWERS = frozenset({"inform", "propose", "agree", "refuse", "failure", "not-understood"})
+_TEXTS = frozenset({"receiver", "content_type", "conversation_id", "protocol", "reply_with", "in_reply_to"})
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
 
 
 def milliseconds(duration: float | timedelta) -> int:
@@ -60,9 +64,16 @@ def to_bytes(content: str | bytes) -> bytes:
 
 def to_text(text: str, name: str) -> str:
     """The text for an import. Any other value would end the program with a panic of the runtime, which names no place."""
-    if isinstance(text, str):
-        return text
-    raise TypeError(f"{name}: expected str, not {type(text).__name__}")
+    if not isinstance(text, str):
+        raise TypeError(f"{name}: expected str, not {type(text).__name__}")
+    if found := _SURROGATE.search(text):
+        raise UnicodeEncodeError("utf-8", text, found.start(), found.end(), f"surrogates not allowed in {name}")
+    return text
+
+
+def well_formed(text: str) -> str:
+    """The text with U+FFFD for each surrogate. For logs and errors, where an exception would hide the text."""
+    return _SURROGATE.sub("\ufffd", text)
 
 
 @dataclass
@@ -90,16 +101,19 @@ class Outgoing:
 
     def __post_init__(self, reply_within: float | timedelta | None) -> None:
         self.performative = Performative(self.performative)
-        to_text(self.receiver, "receiver")
-        to_text(self.content_type, "content_type")
-        for name in ("conversation_id", "protocol", "reply_with", "in_reply_to"):
-            if getattr(self, name) is not None:
-                to_text(getattr(self, name), name)
         self.content = to_bytes(self.content)
         if self.delivery is not None:
             self.delivery = Delivery(self.delivery)
         if reply_within is not None:
             self.reply_by = min(milliseconds(reply_within), _YEAR_MS)
+
+    if not TYPE_CHECKING:  # A type checker would accept misspelt attributes.
+
+        def __setattr__(self, name, value):
+            """Checks each assignment of a text, so that the exception names its line."""
+            if name in _TEXTS and (value is not None or name in ("receiver", "content_type")):
+                to_text(value, name)
+            super().__setattr__(name, value)
 
     @property
     def text(self) -> str:

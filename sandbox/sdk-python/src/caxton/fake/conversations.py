@@ -78,6 +78,10 @@ class Conversations:
         else:
             self._open[key] = replace(current, state=state)
 
+    def end(self, conversation: str, peer: str) -> None:
+        """Ends a conversation, as the node's answer for a failed program does."""
+        self._open.pop((conversation, peer), None)
+
     def _start(self, protocol: str | None, act: str, is_sent: bool) -> _Open | None:
         """The conversation that a first message opens; `None` if no declared protocol covers it."""
         if protocol not in self._declared:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from unittest.mock import patch
 
 from ..authority import Narrowing
-from ..errors import Invalid, Quota
+from ..errors import Error, Invalid, Quota
 from ..messages import Delivery, Message, Outgoing, Performative, to_bytes
 from ..program import Instance, Program, react
 from .authority import Authority, Call, Rule
@@ -16,6 +16,8 @@ from .conversations import PROTOCOLS, Conversations, Refused
 # A node's default limits.
 _KEY_BYTES_MAX = 256
 _VALUE_BYTES_MAX = 64 << 10
+_WRITE_BYTES_MAX = 1 << 20
+_CALLS_MAX = 10_000
 _MESSAGE_BYTES_MAX = 256 << 10
 _MESSAGES_MAX = 100
 _SENT_BYTES_MAX = 1 << 20
@@ -62,8 +64,8 @@ def message(
 class Node:
     """A node with one agent in memory.
 
-    `services` are the agents that `find` returns, `environment` the agent's variables, `protocols` the protocols that
-    the agent declares, and `rule` may raise `Denied` for a call about authority.
+    `services` are the agents that `find` returns, `environment` the agent's only variables, `protocols` the protocols
+    that the agent declares, and `rule` may raise `Denied` for a call about authority.
     """
 
     def __init__(
@@ -91,6 +93,7 @@ class Node:
 
     def deliver(self, program: Program, received: Message, *, delegated: bool = False) -> list[Outgoing]:
         """Runs one reaction and returns its messages. An exception of the agent undoes its writes and is raised.
+        It also ends the conversation with the sender, unless a node would retry the message.
 
         With `delegated` the agent may act for the sender. A class is instantiated for each message: an agent's memory
         may be discarded between two.
@@ -101,9 +104,14 @@ class Node:
         )
         self.calls = []
         reaction = _Reaction(self, received, Authority(self.calls, self.rule, delegated))
-        with patch.dict(os.environ, self.environment):
-            for answer in react(Instance(program), received, reaction):
-                reaction.send(answer)
+        try:
+            with patch.dict(os.environ, self.environment, clear=True):
+                reaction.run(program)
+        except (Exception, SystemExit) as exception:
+            # A node retries a durable message after a fault. Otherwise it answers for the program.
+            if received.delivery != Delivery.AT_LEAST_ONCE or isinstance(exception, Error):
+                self._conversations.end(received.conversation_id, received.sender)
+            raise
         self.kv = reaction.kv
         self._conversations = conversations
         sent = [message for message in reaction.sent if self._route(message, received)]
@@ -143,8 +151,40 @@ class _Reaction:
         self._node = node
         self._received = received
         self._authority = authority
+        self._calls = 0
+        self._writes: dict[str, int] = {}
+        """The bytes of the last write of each key: a node counts no earlier one."""
+        self._write_bytes = 0
+
+    def run(self, program: Program) -> None:
+        """Calls the program with a copy of the message, and queues the messages that it returns."""
+        try:
+            for answer in react(Instance(program), replace(self._received), self):
+                self._queue(answer)
+        finally:
+            # A node ends the program at this limit, so catching the error does not help.
+            self._check_calls()
+
+    def _count(self) -> None:
+        """Counts a call to the node."""
+        self._calls += 1
+        self._check_calls()
+
+    def _check_calls(self) -> None:
+        _check_limit("host_calls", min(self._calls, _CALLS_MAX + 1), _CALLS_MAX)
+
+    def _count_write(self, key: str, value_bytes: int) -> None:
+        size = len(key.encode()) + value_bytes
+        total = self._write_bytes - self._writes.get(key, 0) + size
+        _check_limit("kv_write_bytes", total, _WRITE_BYTES_MAX)
+        self._writes[key] = size
+        self._write_bytes = total
 
     def send(self, message: Outgoing) -> str:
+        self._count()
+        return self._queue(message)
+
+    def _queue(self, message: Outgoing) -> str:
         _check_message(message, self._received)
         self._authority.called(Call("send", message.receiver))
         if len(self.sent) == _MESSAGES_MAX:
@@ -155,40 +195,56 @@ class _Reaction:
         return f"msg_{len(self._node.sent) + len(self.sent):026}"
 
     def find(self, service: str) -> list[str]:
+        self._count()
         return self._node.services.get(service, [])[:64]
 
     def get(self, key: str) -> bytes | None:
+        self._count()
         _check_key(key)
         return self.kv.get(key)
 
     def set(self, key: str, value: bytes) -> None:
+        self._count()
         _check_key(key)
         if len(value) > _VALUE_BYTES_MAX:
             raise Quota(f"the value of `{key}` is larger than {_VALUE_BYTES_MAX} bytes")
+        self._count_write(key, len(value))
         self.kv[key] = value
 
     def delete(self, key: str) -> None:
+        self._count()
         _check_key(key)
+        self._count_write(key, 0)
         self.kv.pop(key, None)
 
     def list_keys(self, prefix: str, start_after: str | None, limit: int) -> list[str]:
+        self._count()
         matching = (key for key in self.kv if key.startswith(prefix) and (start_after is None or key > start_after))
         return sorted(matching)[:limit]
 
     def write_log(self, level: str, text: str) -> None:
+        self._count()
         self._node.log.append(f"{level}: {text}")
 
     def report(self, exception: str) -> None:
-        self.write_log("error", exception)
+        self._node.log.append(f"error: {exception}")
 
     def narrow(self, limits: Narrowing) -> None:
+        self._count()
         self._authority.called(Call("narrow", limits=limits))
 
     def delegate(self, receiver: str, limits: Narrowing) -> None:
+        self._count()
         self._authority.called(Call("delegate", receiver, limits))
 
     def act_for_sender(self) -> None:
+        self._count()
         self._authority.called(Call("act_for_sender"))
+
+
+def _check_limit(limit: str, value: int, allowed: int) -> None:
+    if value > allowed:
+        raise Quota(f"limit `{limit}` exceeded: {value}, allowed are {allowed}")
 
 
 def _check_key(key: str) -> None:
