@@ -76,6 +76,15 @@ export class Conversations {
     else this.open.set(key, { ...current, state });
   }
 
+  /**
+   * Ends a conversation, as the node's answer for a failed program does.
+   * @param {string} conversation
+   * @param {string} peer
+   */
+  end(conversation, peer) {
+    this.open.delete(`${conversation} ${peer}`);
+  }
+
   /** The conversation that a first message opens; nothing if no declared protocol covers it. @param {Act} message */
   #start({ protocol, act, isSent }) {
     const named = protocol && this.declared.includes(protocol) ? protocol : this.#implied(act);

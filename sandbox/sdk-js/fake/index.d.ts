@@ -44,8 +44,9 @@ export class Node {
   /** The existing keys, sorted. */
   keys(): string[];
   /**
-   * Runs one reaction and returns its messages. An exception of the agent undoes its writes and is thrown. With `delegated`
-   * the agent may act for the sender.
+   * Runs one reaction and returns its messages. An exception of the agent undoes its writes and is thrown. It also ends
+   * the conversation with the sender, unless a node would retry the message. With `delegated` the agent may act for the
+   * sender.
    */
   deliver(program: Program, message: Message, options?: { delegated?: boolean }): Outgoing[];
 }

@@ -2,18 +2,18 @@
 
 import { promiseHooks } from 'node:v8';
 
-import { Invalid, Quota } from '../src/errors.js';
-import { Message } from '../src/messages.js';
+import { ContractError, Invalid, Quota } from '../src/errors.js';
+import { Message, Outgoing } from '../src/messages.js';
 import { handlerOf, react, refusePromise } from '../src/program.js';
-import { encode, toBytes } from '../src/text.js';
+import { encode, toBytes, wellFormed } from '../src/text.js';
 import { Authority } from './authority.js';
 import { Conversations, PROTOCOLS, Refused } from './conversations.js';
-
-/** @typedef {import('../src/messages.js').Outgoing} Outgoing */
 
 // A node's default limits.
 const KEY_BYTES_MAX = 256;
 const VALUE_BYTES_MAX = 64 << 10;
+const WRITE_BYTES_MAX = 1 << 20;
+const CALLS_MAX = 10_000;
 const MESSAGE_BYTES_MAX = 256 << 10;
 const MESSAGES_MAX = 100;
 const SENT_BYTES_MAX = 1 << 20;
@@ -72,8 +72,14 @@ export class Node {
     conversations.step({ conversation, peer, protocol, act, isSent: false });
     this.calls = [];
     const reaction = new Reaction(this, received, new Authority(this.calls, this.rule, delegated));
-    const answers = refusingPromises(() => react(handlerOf(program), received, reaction));
-    answers.forEach((answer) => reaction.send(answer));
+    try {
+      reaction.run(program);
+    } catch (exception) {
+      // A node retries a durable message after a fault. Otherwise it answers for the program.
+      const isRetried = received.delivery === 'at-least-once' && !(exception instanceof ContractError);
+      if (!isRetried) this.#conversations.end(conversation, peer);
+      throw exception;
+    }
     this.kv = reaction.kv;
     this.#conversations = conversations;
     const sent = reaction.sent.filter((message) => this.#route(message, received));
@@ -129,12 +135,16 @@ function refusingPromises(run) {
 /** @typedef {import('../src/host.js').Host} Host */
 
 /**
- * The host of one reaction.
+ * The host of one reaction. It copies all bytes on their way in and out, as the boundary of a compiled program does.
  * @implements {Host}
  */
 class Reaction {
   /** @type {Outgoing[]} */
   sent = [];
+  #calls = 0;
+  /** The bytes of the last write of each key: a node counts no earlier one. @type {Map<string, number>} */
+  #writes = new Map();
+  #writeBytes = 0;
 
   /** @param {Node} node @param {Message} received @param {Authority} authority */
   constructor(node, received, authority) {
@@ -144,44 +154,90 @@ class Reaction {
     this.authority = authority;
   }
 
+  /** Calls the program and queues the messages that it returns. @param {import('../index.js').Program} program */
+  run(program) {
+    const received = new Message({ ...this.received, content: new Uint8Array(this.received.content) });
+    try {
+      const answers = refusingPromises(() => react(handlerOf(program), received, this));
+      answers.forEach((answer) => this.#queue(answer));
+    } finally {
+      // A node ends the program at this limit, so catching the error does not help.
+      this.#checkCalls();
+    }
+  }
+
+  /** Counts a call to the node. */
+  #count() {
+    this.#calls += 1;
+    this.#checkCalls();
+  }
+
+  #checkCalls() {
+    checkLimit('host_calls', Math.min(this.#calls, CALLS_MAX + 1), CALLS_MAX);
+  }
+
+  /** @param {string} key @param {number} valueBytes */
+  #countWrite(key, valueBytes) {
+    const bytes = encode(key).length + valueBytes;
+    const total = this.#writeBytes - (this.#writes.get(key) ?? 0) + bytes;
+    checkLimit('kv_write_bytes', total, WRITE_BYTES_MAX);
+    this.#writes.set(key, bytes);
+    this.#writeBytes = total;
+  }
+
   /** @param {Outgoing} message */
   send(message) {
+    this.#count();
+    return this.#queue(message);
+  }
+
+  /** @param {Outgoing} message */
+  #queue(message) {
     checkMessage(message, this.received);
     this.authority.called({ name: 'send', receiver: message.receiver });
     if (this.sent.length === MESSAGES_MAX) throw new Quota(`a reaction sends at most ${MESSAGES_MAX} messages`);
     const bytes = [...this.sent, message].reduce((sum, { content }) => sum + content.length, 0);
     if (bytes > SENT_BYTES_MAX) throw new Quota(`the messages of a reaction are larger than ${SENT_BYTES_MAX} bytes`);
-    this.sent.push(message);
+    const content = new Uint8Array(toBytes(message.content));
+    this.sent.push(Object.assign(Object.create(Outgoing.prototype), message, { content }));
     return `msg_${String(this.node.sent.length + this.sent.length).padStart(26, '0')}`;
   }
 
   /** @param {string} service */
   find(service) {
+    this.#count();
     return sorted(this.node.services[service] ?? []).slice(0, 64);
   }
 
   /** @param {string} key */
   get(key) {
+    this.#count();
     checkKey(key);
-    return this.kv.get(key);
+    const value = this.kv.get(key);
+    return value && new Uint8Array(toBytes(value));
   }
 
   /** @param {string} key @param {Uint8Array} value */
   set(key, value) {
+    this.#count();
     checkKey(key);
     if (value.length > VALUE_BYTES_MAX)
       throw new Quota(`the value of \`${key}\` is larger than ${VALUE_BYTES_MAX} bytes`);
-    this.kv.set(key, value.slice());
+    this.#countWrite(key, value.length);
+    this.kv.set(key, new Uint8Array(value));
   }
 
   /** @param {string} key */
   delete(key) {
+    this.#count();
     checkKey(key);
+    this.#countWrite(key, 0);
     this.kv.delete(key);
   }
 
   /** @param {string} prefix @param {string | undefined} startAfter @param {number} limit */
   listKeys(prefix, startAfter, limit) {
+    this.#count();
     const matching = sorted(this.kv.keys()).filter((key) => key.startsWith(prefix));
     const start = startAfter === undefined ? 0 : matching.findIndex((key) => compare(key, startAfter) > 0);
     return start < 0 ? [] : matching.slice(start, start + limit);
@@ -189,12 +245,13 @@ class Reaction {
 
   /** @param {string} level @param {string} text */
   writeLog(level, text) {
+    this.#count();
     this.node.log.push(`${level}: ${text}`);
   }
 
   /** @param {string} exception */
   report(exception) {
-    this.writeLog('error', exception);
+    this.node.log.push(`error: ${wellFormed(exception)}`);
   }
 
   environment() {
@@ -203,15 +260,18 @@ class Reaction {
 
   /** @param {any} limits */
   narrow(limits) {
+    this.#count();
     this.authority.called({ name: 'narrow', limits });
   }
 
   /** @param {string} receiver @param {any} limits */
   delegate(receiver, limits) {
+    this.#count();
     this.authority.called({ name: 'delegate', receiver, limits });
   }
 
   actForSender() {
+    this.#count();
     this.authority.called({ name: 'actForSender' });
   }
 }
@@ -221,6 +281,11 @@ const compare = (left, right) => Buffer.compare(encode(left), encode(right));
 
 /** @param {Iterable<string>} texts */
 const sorted = (texts) => [...texts].sort(compare);
+
+/** @param {string} limit @param {number} value @param {number} max */
+function checkLimit(limit, value, max) {
+  if (value > max) throw new Quota(`limit \`${limit}\` exceeded: ${value}, allowed are ${max}`);
+}
 
 /** @param {string} key */
 function checkKey(key) {

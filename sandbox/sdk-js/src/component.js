@@ -16,7 +16,7 @@ import program from 'caxton-program';
 import { ContractError, Denied, errorOf } from './errors.js';
 import { Message } from './messages.js';
 import { handlerOf, react } from './program.js';
-import { encode } from './text.js';
+import { encode, wellFormed } from './text.js';
 
 const handle = handlerOf(program);
 
@@ -65,7 +65,7 @@ export const handler = {
     try {
       return react(handle, new Message(received), node);
     } catch (exception) {
-      if (exception instanceof ContractError) throw { tag: exception.tag, val: exception.message };
+      if (exception instanceof ContractError) throw { tag: exception.tag, val: wellFormed(String(exception.message)) };
       // `react` has reported it. If it left this function, the engine would add the lines of a panic of its own.
       exit({ tag: 'err' });
       throw exception;

@@ -1,6 +1,6 @@
 // What a node offers to a program, and the host behind it: the node in a compiled program, `Node` of fake/ in tests.
 
-import { milliseconds } from './messages.js';
+import { checked, milliseconds } from './messages.js';
 import { toBytes, toText } from './text.js';
 
 /**
@@ -68,7 +68,7 @@ export function reacting(host, run) {
 }
 
 /** @param {import('./messages.js').Outgoing} message */
-export const send = (message) => current().send(message);
+export const send = (message) => current().send(checked(message));
 
 /** @param {string} service */
 export const find = (service) => current().find(toText(service, 'service'));
@@ -118,5 +118,11 @@ function limitsOf({ rights, expiresIn, performatives, maxMessageBytes, conversat
   const [wrong] = Object.keys(unknown);
   if (wrong) throw new TypeError(`unknown limit \`${wrong}\``);
   const expiresInMs = expiresIn === undefined ? undefined : milliseconds(expiresIn);
-  return { rights, expiresInMs, performatives, maxMessageBytes, conversationOnly };
+  return {
+    rights: rights?.map((right) => toText(right, 'rights')),
+    expiresInMs,
+    performatives: performatives?.map((performative) => toText(performative, 'performatives')),
+    maxMessageBytes,
+    conversationOnly,
+  };
 }

@@ -1,6 +1,7 @@
 // The agent's log, and the text of values and exceptions in it.
 
 import { current, isReacting } from './host.js';
+import { wellFormed } from './text.js';
 
 /** The frames of an exception that are logged: the place and its callers. */
 const FRAMES_MAX = 4;
@@ -12,11 +13,8 @@ const MESSAGE_CHARS_MAX = 500;
 const CAUSES_MAX = 3;
 const CAUSE_CHARS_MAX = 200;
 
-/** Half of a surrogate pair, which a cut text can end with. The engine panics if an import gets one. */
-const LONE_SURROGATE = /[\ud800-\udfff]/gu;
-
 /** @type {(level: import('./host.js').Level) => (value: unknown) => void} */
-const at = (level) => (value) => current().writeLog(level, textOf(value).replace(LONE_SURROGATE, '\ufffd'));
+const at = (level) => (value) => current().writeLog(level, wellFormed(textOf(value)));
 
 export const log = { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') };
 
@@ -25,10 +23,19 @@ const printing =
   (write) =>
   (...values) => {
     // Packages print while they are imported, during the build.
-    if (isReacting()) write(values.map(inspect).join(' '));
+    if (isReacting()) write(format(values));
   };
 
-/** The global `console` of a compiled program. */
+/** The numbers of `console.count` and the start times of `console.time`, by label. @type {Map<unknown, number>[]} */
+const [counts, timers] = [new Map(), new Map()];
+
+/** @type {(...values: unknown[]) => void} */
+const ignore = () => {};
+
+/** @type {(...values: unknown[]) => void} */
+const heading = (...values) => void (values.length > 0 && console.info(...values));
+
+/** The global `console` of a compiled program (WHATWG Console Standard). Groups do not indent. */
 export const console = {
   debug: printing(log.debug),
   trace: printing(log.debug),
@@ -38,7 +45,68 @@ export const console = {
   table: printing(log.info),
   warn: printing(log.warn),
   error: printing(log.error),
+  dirxml: printing(log.info),
+  group: heading,
+  groupCollapsed: heading,
+  groupEnd: ignore,
+  clear: ignore,
+  profile: ignore,
+  profileEnd: ignore,
+  timeStamp: ignore,
+  /** @param {unknown} [condition] @param {unknown[]} values */
+  assert(condition, ...values) {
+    if (!condition) console.error(values.length > 0 ? `Assertion failed: ${format(values)}` : 'Assertion failed');
+  },
+  count(label = 'default') {
+    counts.set(label, (counts.get(label) ?? 0) + 1);
+    console.info('%s: %d', label, counts.get(label));
+  },
+  countReset: (label = 'default') => void counts.delete(label),
+  time: (label = 'default') => void timers.set(label, timers.get(label) ?? Date.now()),
+  /** @param {unknown[]} values */
+  timeLog(label = 'default', ...values) {
+    const start = timers.get(label);
+    if (start === undefined) console.warn('unknown timer `%s`', label);
+    else console.info('%s: %d ms', label, Date.now() - start, ...values);
+  },
+  timeEnd(label = 'default') {
+    console.timeLog(label);
+    timers.delete(label);
+  },
 };
+
+/** The text of a value, by the letter of its format specifier. @type {Record<string, (value: any) => string>} */
+const SPECIFIERS = {
+  s: textOf,
+  d: (value) => (typeof value === 'bigint' ? `${value}n` : String(Number(value))),
+  i: (value) => (typeof value === 'bigint' ? `${value}n` : String(parseInt(value))),
+  f: (value) => String(parseFloat(value)),
+  j: (value) => (typeof value === 'string' ? JSON.stringify(value) : inspect(value)),
+  o: inspect,
+  O: inspect,
+  // A style for the console of a browser.
+  c: () => '',
+};
+
+/**
+ * The arguments of `console.log` as one line. As in Node.js, a single argument is no format. Never throws.
+ * @param {unknown[]} values
+ */
+function format(values) {
+  const [first, ...rest] = values;
+  if (typeof first !== 'string' || rest.length === 0) return values.map(inspect).join(' ');
+  const text = first.replace(/%([sdifjoOc%])/g, (specifier, letter) => {
+    if (letter === '%') return '%';
+    if (rest.length === 0) return specifier;
+    try {
+      return SPECIFIERS[letter](rest.shift());
+    } catch {
+      // A symbol, or an object without a primitive value.
+      return 'NaN';
+    }
+  });
+  return [text, ...rest.map(inspect)].join(' ');
+}
 
 /** A value as its own text, or else as `inspect` shows it. Never throws. @param {unknown} value */
 function textOf(value) {

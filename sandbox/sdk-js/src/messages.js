@@ -163,5 +163,15 @@ export function outgoing(returned) {
   if (messages.some((message) => !(message instanceof Outgoing))) {
     throw new TypeError(`an agent returns messages such as \`message.reply(…)\`, not ${nameOf(wrong)}`);
   }
-  return messages;
+  return messages.map(checked);
+}
+
+/**
+ * A message whose texts an import accepts. A program may have changed them since the constructor checked them.
+ * @param {Outgoing} message
+ */
+export function checked(message) {
+  toText(message.receiver, 'receiver');
+  TEXTS.forEach((name) => toText(message[name] ?? '', name));
+  return message;
 }

@@ -4,6 +4,9 @@
 const CHUNK = 4096;
 const REPLACEMENT = 0xfffd;
 
+/** Half of a surrogate pair, which a cut text can end with. The engine panics if an import gets one. */
+const LONE_SURROGATE = /[\ud800-\udfff]/gu;
+
 /**
  * Text as UTF-8.
  * @param {string} text
@@ -75,9 +78,17 @@ export function toBytes(content) {
  * @param {string} name
  */
 export function toText(value, name) {
-  if (typeof value === 'string') return value;
-  throw new TypeError(`${name}: expected a string, not ${nameOf(value)}`);
+  if (typeof value !== 'string') throw new TypeError(`${name}: expected a string, not ${nameOf(value)}`);
+  const at = value.search(LONE_SURROGATE);
+  if (at >= 0) throw new TypeError(`${name}: half of a surrogate pair at index ${at} cannot be encoded as UTF-8`);
+  return value;
 }
+
+/**
+ * A text with U+FFFD for each lone surrogate. For logs and errors, where an exception would hide the text.
+ * @param {string} text
+ */
+export const wellFormed = (text) => text.replace(LONE_SURROGATE, '\ufffd');
 
 /**
  * The type of a value, for errors.

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { Outgoing } from 'caxton';
+import { Failed, Outgoing } from 'caxton';
 import { Node, Refused, message } from 'caxton/fake';
 
 /** An agent that sends these performatives to the tester. @param {import('caxton').Performative[]} acts */
@@ -86,13 +86,30 @@ test('message outside the exchange may have any performative unless its conversa
   );
 });
 
-test('failed reaction leaves the conversation unchanged', () => {
+test('sender may ask again after a failed reaction', () => {
   const node = new Node({ protocols: ['request'] });
   const fails = () => {
     throw new Error('disk full');
   };
   assert.throws(() => node.deliver(fails, message()), /disk full/);
-  assert.equal(node.deliver(answering('inform'), message()).length, 1, 'the retried message is legal');
+  assert.equal(node.deliver(answering('inform'), message()).length, 1, 'the repeated message is legal');
+});
+
+test('failure ends the conversation unless the message is retried', () => {
+  const cases = /** @type {const} */ ([
+    [Error, 'at-most-once', 'cfp', 'propose'],
+    [Failed, 'at-least-once', 'cfp', 'propose'],
+    [Error, 'at-least-once', 'accept-proposal', 'inform'],
+  ]);
+  for (const [Kind, delivery, next, answer] of cases) {
+    const node = new Node({ protocols: ['contract-net'] });
+    const fails = () => {
+      throw new Kind('disk full');
+    };
+    node.deliver(answering('propose'), message('', 'cfp'));
+    assert.throws(() => node.deliver(fails, message('', 'accept-proposal', { delivery })), /disk full/);
+    assert.equal(node.deliver(answering(answer), message('', next)).length, 1);
+  }
 });
 
 test('node without declared protocols enforces none', () => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { HEALTH_CONTENT_TYPE, Invalid, Outgoing, Quota, decode, env, find, kv, log, send } from 'caxton';
+import { HEALTH_CONTENT_TYPE, Invalid, Outgoing, Quota, authority, decode, env, find, kv, log, send } from 'caxton';
 import { Node, message } from 'caxton/fake';
 
 import { console } from '../src/logs.js';
@@ -188,4 +188,103 @@ test('exception is logged with its causes', () => {
   assert.match(logOf(orders)[0], /no order at .*; caused by RangeError: sold out at .*; caused by {"item":"pen"}$/);
   cause.cause = cause;
   assert.equal(logOf(orders)[0].split('; caused by ').length, 4);
+});
+
+test('last write of each key counts towards the limit of a reaction', () => {
+  const node = new Node();
+  const writes = (/** @type {Message} */ received) => {
+    for (let n = 0; n < 40; n++) kv.set(`m${n % Number(received.text)}`, new Uint8Array(60000));
+  };
+  const text = 'limit `kv_write_bytes` exceeded: 1080044, allowed are 1048576';
+  assert.throws(() => node.deliver(writes, message('18')), new Quota(text));
+  node.deliver(writes, message('17'));
+  assert.equal(node.keys().length, 17);
+});
+
+test('too many calls fail the reaction even if the agent catches the error', () => {
+  const node = new Node();
+  const reads = (/** @type {Message} */ received) => {
+    log.info('reading');
+    try {
+      for (let n = 1; n < Number(received.text); n++) kv.get('k');
+    } catch {
+      // A node has ended the program by now.
+    }
+    return received.reply('inform');
+  };
+  const text = 'limit `host_calls` exceeded: 10001, allowed are 10000';
+  assert.throws(() => node.deliver(reads, message('10500')), new Quota(text));
+  assert.equal(node.deliver(reads, message('10000')).length, 1);
+});
+
+test('values and messages are copied on their way to and from the node', () => {
+  const node = new Node();
+  const changes = (/** @type {Message} */ received) => {
+    const bytes = Buffer.from('abc');
+    const answer = received.reply('inform', bytes);
+    kv.set('k', bytes);
+    send(answer);
+    answer.receiver = 'other';
+    for (const changed of [bytes, kv.get('k'), received.content]) changed?.fill(0);
+  };
+  const request = message('asked');
+  const [sent] = node.deliver(changes, request);
+  assert.deepEqual([decode(node.kv.get('k')), sent.text], ['abc', 'abc']);
+  assert.deepEqual([sent.receiver, request.text], ['acme/tester', 'asked']);
+});
+
+test('lone surrogate is an exception with its place, and a replacement character in the log', () => {
+  const cut = '😀😀'.slice(0, 3);
+  const changed = () => Object.assign(new Outgoing('inform', 'billing'), { replyWith: cut });
+  const programs = [
+    () => kv.get(cut),
+    () => kv.set(cut, ''),
+    () => kv.delete(cut),
+    () => kv.keys(cut),
+    () => find(cut),
+    () => new Outgoing('inform', `operator:${cut}`),
+    () => new Outgoing('inform', 'billing', '', { replyWith: cut }),
+    () => send(changed()),
+    () => authority.narrow({ rights: [cut] }),
+    () => authority.delegate(cut, {}),
+  ];
+  for (const program of programs) {
+    assert.match(logOf(program)[0], /^error: TypeError: \w+: half of a surrogate pair .* at \S*program\.test\.js:\d+/);
+  }
+  assert.match(logOf(changed)[0], /^error: TypeError: replyWith: half of a surrogate pair at index 2/);
+  assert.match(logOf(() => assert.fail(cut))[0], /😀\ufffd at /);
+});
+
+test('console replaces format specifiers', () => {
+  const logs = () => {
+    console.log('%s %d %i %f %o %O %j 100%% %c%x', 'a', '1.5', 2.7, '3.5 m', { b: 1 }, [2], 'c', 'color: red', 'more');
+    console.log('%d %d %s %s', Symbol('s'), 5n, '%s');
+    console.log('100%%');
+  };
+  assert.deepEqual(logOf(logs), [
+    'info: a 1.5 2 3.5 {"b":1} [2] "c" 100% %x more',
+    'info: NaN 5n %s %s',
+    'info: 100%%',
+  ]);
+});
+
+test('console has every standard method', () => {
+  const names = `assert clear count countReset debug dir dirxml error group groupCollapsed groupEnd info log table time
+    timeEnd timeLog trace warn`.split(/\s+/);
+  for (const values of [[], [Symbol('s')], [Object.create(null), null]]) {
+    for (const name of names) new Node().deliver(() => Reflect.get(console, name)(...values), message());
+  }
+  const logs = () => {
+    console.assert(true, 'holds');
+    console.assert(false, '%d left', 3);
+    console.count('a');
+    console.count('a');
+    console.time('b');
+    console.timeEnd('b');
+    console.timeEnd('b');
+  };
+  assert.deepEqual(
+    logOf(logs).map((line) => line.replace(/\d+ ms/, '0 ms')),
+    ['error: Assertion failed: 3 left', 'info: a: 1', 'info: a: 2', 'info: b: 0 ms', 'warn: unknown timer `b`'],
+  );
 });
