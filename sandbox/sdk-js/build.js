@@ -222,12 +222,17 @@ const folder = mkdtempSync(join(tmpdir(), 'caxton-build-'));
 try {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
-    options: { output: { type: 'string', short: 'o' }, authority: { type: 'boolean', default: false } },
+    options: {
+      output: { type: 'string', short: 'o' },
+      authority: { type: 'boolean', default: false },
+      help: { type: 'boolean', short: 'h' },
+    },
   });
   const [file] = positionals;
-  if (!file || positionals.length > 1 || !values.output) throw new Error(USAGE);
-  if (!existsSync(file)) throw new Error(`\`${file}\` does not exist`);
-  await compile(resolve(file), resolve(values.output), values.authority, folder);
+  if (values.help) console.log(USAGE);
+  else if (!file || positionals.length > 1 || !values.output) throw new Error(USAGE);
+  else if (!existsSync(file)) throw new Error(`\`${file}\` does not exist`);
+  else await compile(resolve(file), resolve(values.output), values.authority, folder);
 } catch (/** @type {any} */ error) {
   const isWithoutDefault =
     /"default" is not exported by/.test(error.message) && error.message.includes("'caxton-program'");

@@ -26,7 +26,10 @@ export function refusePromise() {
  * @returns {(message: any) => unknown}
  */
 export function handlerOf(program) {
-  if (typeof program === 'function') return program;
+  if (typeof program === 'function') {
+    if (!/^class[\s{]/.test(String(program))) return program;
+    throw new TypeError('an agent cannot be a class: export an instance of it that has the method `handle`');
+  }
   if (typeof program?.handle === 'function') return (message) => program.handle(message);
   throw new TypeError(`an agent is a function of one message, or an object with \`handle\`, not ${nameOf(program)}`);
 }

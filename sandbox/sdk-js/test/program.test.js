@@ -1,7 +1,9 @@
 // Agents on the fake node: reactions, keys, errors and the log.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
 
 import { HEALTH_CONTENT_TYPE, Invalid, Outgoing, Quota, authority, decode, env, find, kv, log, send } from 'caxton';
 import { Node, message } from 'caxton/fake';
@@ -90,6 +92,7 @@ test('misuse is reported with its cause', () => {
   assert.throws(() => deliver(() => 'hello'), /message\.reply.*not string/);
   assert.throws(() => deliver(async () => {}), /async/);
   assert.throws(() => deliver({}), /an agent is a function/);
+  assert.throws(() => deliver(class Shop {}), /cannot be a class: export an instance/);
   assert.throws(
     () => deliver((/** @type {Message} */ received) => Array(101).fill(received.reply('inform'))),
     /100 messages/,
@@ -287,4 +290,9 @@ test('console has every standard method', () => {
     logOf(logs).map((line) => line.replace(/\d+ ms/, '0 ms')),
     ['error: Assertion failed: 3 left', 'info: a: 1', 'info: a: 2', 'info: b: 0 ms', 'warn: unknown timer `b`'],
   );
+});
+
+test('build command prints its usage on request', () => {
+  const command = fileURLToPath(new URL('../build.js', import.meta.url));
+  assert.match(execFileSync(process.execPath, [command, '--help'], { encoding: 'utf8' }), /^usage: caxton-build/);
 });
