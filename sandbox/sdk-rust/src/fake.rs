@@ -51,6 +51,17 @@ struct System {
     random: u64,
 }
 
+#[cfg(feature = "wasi")]
+impl System {
+    /// Not secure, but the same in each run of a test (`SplitMix64`).
+    fn next_random(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+}
+
 impl Node {
     /// Sets the agents that `find(service)` returns.
     pub fn offer(&self, service: &str, agents: &[&str]) {
@@ -83,13 +94,14 @@ impl Node {
         self.state.borrow_mut().system.now = Some(ms);
     }
 
-    /// Runs one reaction and returns all sent messages. Undoes the writes if the reaction fails.
+    /// Runs one reaction and returns all sent messages. If the reaction fails, its writes are undone and the
+    /// conversation with the sender ends.
     ///
     /// A message that violates a declared protocol is not sent: it is missing here, and the log has the reason.
     ///
     /// # Errors
     /// The errors of the agent. [`Error::Invalid`] if the delivered message violates a declared protocol; the agent
-    /// does not receive it.
+    /// does not receive it. [`Error::Quota`] above the limit `host_calls`, even if the agent ignores that error.
     pub fn deliver(
         &self,
         agent: &mut impl Agent,
@@ -100,7 +112,10 @@ impl Node {
         let answer = react(agent, message, &mut Context::with(self.clone()));
         let answer = answer.and_then(|more| more.into_iter().try_for_each(|one| self.queue(one)));
         let state = &mut *self.state.borrow_mut();
-        if let Err(error) = answer {
+        if let Err(error) = state.limits.check_calls().and(answer) {
+            state
+                .conversations
+                .end(&handled.conversation, &handled.sender);
             state.keys = before;
             state.sent.clear();
             return Err(error);
@@ -127,6 +142,17 @@ impl Node {
         recorded.map_err(Error::Invalid)?;
         state.limits.received(message);
         Ok(state.keys.clone())
+    }
+
+    /// Counts a call that cannot return an error. Above the limit, the reaction fails when it returns.
+    fn count_call(&self) {
+        self.state.borrow_mut().limits.count_call();
+    }
+
+    /// Counts a call, and refuses it above the limit.
+    fn admit_call(&self) -> Result<(), Error> {
+        self.count_call();
+        self.state.borrow().limits.check_calls()
     }
 
     /// Checks a message and adds it to those of the reaction.
@@ -219,12 +245,14 @@ impl State {
 
 impl Host for Node {
     fn send(&self, message: Outgoing) -> Result<String, Error> {
+        self.admit_call()?;
         self.queue(message)?;
         let mut state = self.state.borrow_mut();
         state.ids += 1;
         Ok(format!("msg_sent{}", state.ids))
     }
     fn find(&self, service: &str) -> Vec<String> {
+        self.count_call();
         self.state
             .borrow()
             .services
@@ -233,18 +261,21 @@ impl Host for Node {
             .unwrap_or_default()
     }
     fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
+        self.admit_call()?;
         Ok(self.state.borrow().keys.get(key).cloned())
     }
     fn set(&self, key: &str, value: &[u8]) -> Result<(), Error> {
-        limits::check_write(key, value)?;
-        self.state
-            .borrow_mut()
-            .keys
-            .insert(key.to_owned(), value.to_vec());
+        self.admit_call()?;
+        let state = &mut *self.state.borrow_mut();
+        state.limits.write(key, value)?;
+        state.keys.insert(key.to_owned(), value.to_vec());
         Ok(())
     }
     fn delete(&self, key: &str) -> Result<(), Error> {
-        self.state.borrow_mut().keys.remove(key);
+        self.admit_call()?;
+        let state = &mut *self.state.borrow_mut();
+        state.limits.write(key, &[])?;
+        state.keys.remove(key);
         Ok(())
     }
     fn list_keys(
@@ -253,6 +284,7 @@ impl Host for Node {
         start_after: Option<&str>,
         limit: u32,
     ) -> Result<Vec<String>, Error> {
+        self.admit_call()?;
         let state = self.state.borrow();
         let matching = state
             .keys
@@ -261,12 +293,15 @@ impl Host for Node {
         Ok(matching.take(limit as usize).cloned().collect())
     }
     fn secret(&self, name: &str) -> Result<Vec<u8>, Error> {
+        self.admit_call()?;
         Err(Error::NotFound(format!("no secret `{name}` here")))
     }
     fn call_tool(&self, name: &str, _arguments: &str) -> Result<String, Error> {
+        self.admit_call()?;
         Err(Error::NotFound(format!("no tool `{name}` here")))
     }
     fn log(&self, level: Level, text: &str) {
+        self.count_call();
         self.state
             .borrow_mut()
             .log
@@ -274,6 +309,7 @@ impl Host for Node {
     }
     #[cfg(feature = "wasi")]
     fn environment(&self) -> Vec<(String, String)> {
+        self.count_call();
         let environment = &self.state.borrow().system.environment;
         environment.clone().into_iter().collect()
     }
@@ -281,27 +317,34 @@ impl Host for Node {
     fn now(&self) -> u64 {
         /// The start of 2026, so that a test gives the same result on each day.
         const START_MS: u64 = 1_767_225_600_000;
+        self.count_call();
         self.state.borrow().system.now.unwrap_or(START_MS)
     }
-    /// Not secure, but the same in each run of a test (`SplitMix64`).
     #[cfg(feature = "wasi")]
     fn random(&self) -> u64 {
-        let state = &mut self.state.borrow_mut().system.random;
-        *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.count_call();
+        self.state.borrow_mut().system.next_random()
+    }
+    #[cfg(feature = "wasi")]
+    fn random_bytes(&self, len: usize) -> Vec<u8> {
+        self.count_call();
+        let system = &mut self.state.borrow_mut().system;
+        let numbers = std::iter::repeat_with(|| system.next_random().to_le_bytes());
+        numbers.flatten().take(len).collect()
     }
     #[cfg(feature = "authority")]
     fn narrow(&self, limits: &Narrowing) -> Result<(), Error> {
+        self.admit_call()?;
         self.asked(Deed::Narrow(limits.clone()))
     }
     #[cfg(feature = "authority")]
     fn delegate(&self, receiver: &str, limits: &Narrowing) -> Result<(), Error> {
+        self.admit_call()?;
         self.asked(Deed::Delegate(receiver.to_owned(), limits.clone()))
     }
     #[cfg(feature = "authority")]
     fn act_for_sender(&self) -> Result<(), Error> {
+        self.admit_call()?;
         self.asked(Deed::ActForSender)
     }
 }

@@ -320,6 +320,12 @@ pub trait Host {
         use std::hash::{BuildHasher, RandomState};
         RandomState::new().hash_one(())
     }
+    /// Random bytes.
+    #[cfg(all(feature = "wasi", not(target_arch = "wasm32")))]
+    fn random_bytes(&self, len: usize) -> Vec<u8> {
+        let numbers = std::iter::repeat_with(|| self.random().to_le_bytes());
+        numbers.flatten().take(len).collect()
+    }
 
     /// Narrows the authority that later messages carry.
     ///

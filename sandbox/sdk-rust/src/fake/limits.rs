@@ -1,6 +1,6 @@
-//! The checks of a node for keys and for messages that a program sends.
+//! The checks of a node for keys, for messages that a program sends, and for the number of its calls.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::protocol::PROTOCOLS;
 use crate::{Error, Message, Outgoing};
@@ -8,6 +8,10 @@ use crate::{Error, Message, Outgoing};
 /// Longest key: a node's default, as the other limits.
 const KEY_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 64 << 10;
+/// Bytes of the keys and values that one reaction writes.
+const WRITE_BYTES_MAX: usize = 1 << 20;
+/// Calls of one reaction to the node.
+const CALLS_MAX: usize = 10_000;
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// Bytes of all messages of one reaction.
 const SENT_BYTES_MAX: usize = 1 << 20;
@@ -17,7 +21,7 @@ const SENT_MAX: usize = 100;
 const LABEL_BYTES_MAX: usize = 128;
 const CONTENT_TYPE_BYTES_MAX: usize = 127;
 
-/// What the agent may send, as far as that depends on what it received.
+/// What the agent may send and write, as far as that depends on what it received and on its earlier calls.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
     /// Ids, labels and addresses that the agent received. It may send them back in whatever form a test gave them.
@@ -25,6 +29,16 @@ pub(super) struct Limits {
     /// Content of the largest received message. A node delivers a message above its default limit only to an agent
     /// whose limits were raised.
     received_bytes_max: usize,
+    reaction: Usage,
+}
+
+/// What the running reaction has used.
+#[derive(Debug, Default)]
+struct Usage {
+    calls: usize,
+    /// Bytes of the last write of each key: a node counts no earlier one.
+    writes: BTreeMap<String, usize>,
+    write_bytes: usize,
 }
 
 fn within(limit: &str, value: usize, max: usize) -> Result<(), Error> {
@@ -39,18 +53,10 @@ fn invalid(text: &str) -> Error {
     Error::Invalid(text.to_owned())
 }
 
-/// Checks a write.
-pub(super) fn check_write(key: &str, value: &[u8]) -> Result<(), Error> {
-    if key.is_empty() {
-        return Err(invalid("a key must not be empty"));
-    }
-    within("kv_key_bytes", key.len(), KEY_BYTES_MAX)?;
-    within("kv_value_bytes", value.len(), VALUE_BYTES_MAX)
-}
-
 impl Limits {
-    /// Records a message that the agent receives.
+    /// Records a message that the agent receives, and starts its reaction.
     pub(super) fn received(&mut self, message: &Message) {
+        self.reaction = Usage::default();
         let labels = [&message.reply_with, &message.in_reply_to];
         let texts = [&message.id, &message.sender, &message.conversation_id];
         let all = texts.into_iter().chain(labels.into_iter().flatten());
@@ -63,10 +69,42 @@ impl Limits {
         self.received.insert(agent.to_owned());
     }
 
+    /// Counts a call to the node.
+    pub(super) fn count_call(&mut self) {
+        self.reaction.calls += 1;
+    }
+
+    /// Checks the number of calls. A node ends the program at the first call above the limit, so no later one counts.
+    pub(super) fn check_calls(&self) -> Result<(), Error> {
+        let calls = self.reaction.calls.min(CALLS_MAX + 1);
+        within("host_calls", calls, CALLS_MAX)
+    }
+
+    /// Checks and counts a write. A deletion counts as an empty value.
+    pub(super) fn write(&mut self, key: &str, value: &[u8]) -> Result<(), Error> {
+        if key.is_empty() {
+            return Err(invalid("a key must not be empty"));
+        }
+        within("kv_key_bytes", key.len(), KEY_BYTES_MAX)?;
+        within("kv_value_bytes", value.len(), VALUE_BYTES_MAX)?;
+        let bytes = key.len() + value.len();
+        let replaced = self.reaction.writes.get(key).copied().unwrap_or(0);
+        let total = self.reaction.write_bytes - replaced + bytes;
+        within("kv_write_bytes", total, WRITE_BYTES_MAX.max(self.raised()))?;
+        self.reaction.writes.insert(key.to_owned(), bytes);
+        self.reaction.write_bytes = total;
+        Ok(())
+    }
+
+    /// The size that raised limits must allow: twice the largest received content, because a text in another encoding
+    /// may be longer.
+    fn raised(&self) -> usize {
+        2 * self.received_bytes_max
+    }
+
     /// Checks a message that the agent sends after those in `sent`.
     pub(super) fn check(&self, message: &Outgoing, sent: &[Outgoing]) -> Result<(), Error> {
-        // Twice as much, because a text in another encoding may be longer.
-        let raised = 2 * self.received_bytes_max;
+        let raised = self.raised();
         let bytes = size(message);
         let total = sent.iter().map(size).sum::<usize>() + bytes;
         within("message_bytes", bytes, MESSAGE_BYTES_MAX.max(raised))?;

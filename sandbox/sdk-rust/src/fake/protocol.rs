@@ -88,6 +88,12 @@ impl Conversations {
         }
     }
 
+    /// Ends a conversation, as the node's answer for a failed program does.
+    pub(super) fn end(&mut self, conversation: &str, peer: &str) {
+        self.open
+            .remove(&(conversation.to_owned(), peer.to_owned()));
+    }
+
     /// The declared protocol that covers the first message of a conversation.
     fn first_protocol(&self, said: &Said<'_>) -> Option<&'static str> {
         let declared = |name: &str| self.declared.iter().copied().find(|known| *known == name);

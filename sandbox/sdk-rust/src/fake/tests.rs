@@ -131,3 +131,61 @@ fn clock_randomness_and_environment_are_those_of_the_test() {
     })
     .unwrap();
 }
+
+#[test]
+fn last_write_of_each_key_counts_towards_the_limit_of_a_reaction() {
+    let node = Node::default();
+    let writes = |keys: usize| {
+        react_to(&node, message("m", Performative::Request, ""), |_, ctx| {
+            for n in 0..40 {
+                ctx.kv().set(&format!("m{}", n % keys), vec![0; 60_000])?;
+            }
+            Ok(vec![])
+        })
+    };
+    let text = "limit `kv_write_bytes` exceeded: 1080044, allowed are 1048576";
+    assert_eq!(writes(18), Err(Error::Quota(text.to_owned())));
+    assert!(node.keys().is_empty());
+    assert_eq!(writes(17), Ok(vec![]));
+}
+
+#[test]
+fn too_many_calls_fail_the_reaction_even_if_the_agent_ignores_the_error() {
+    let node = Node::default();
+    let reads = |calls: usize| {
+        let request = message("m", Performative::Request, "");
+        react_to(&node, request, |message, ctx| {
+            ctx.info("reading");
+            (1..calls).for_each(|_| drop(ctx.kv().get("k")));
+            Ok(vec![message.reply(Performative::Inform, "")])
+        })
+    };
+    let text = "limit `host_calls` exceeded: 10001, allowed are 10000";
+    assert_eq!(reads(10_500), Err(Error::Quota(text.to_owned())));
+    assert_eq!(reads(10_000).unwrap().len(), 1);
+}
+
+#[cfg(feature = "wasi")]
+#[test]
+fn random_bytes_are_one_call() {
+    let node = Node::default();
+    let sent = react_to(&node, call(), |_, ctx| {
+        assert_eq!(ctx.random_bytes(100_000).len(), 100_000);
+        Ok(vec![])
+    });
+    assert_eq!(sent, Ok(vec![]));
+}
+
+#[test]
+fn failed_reaction_ends_its_conversation() {
+    let node = Node::default();
+    node.declare("contract-net");
+    let proposes =
+        |message: &Message, _: &Context| Ok(vec![message.reply(Performative::Propose, "")]);
+    let failure = Err(Error::Failed("no".to_owned()));
+    for failing in [Performative::AcceptProposal, Performative::Cancel] {
+        assert_eq!(react_to(&node, call(), proposes).unwrap().len(), 1);
+        let failed = react_to(&node, message("m2", failing, ""), |_, _| failure.clone());
+        assert_eq!(failed, failure);
+    }
+}

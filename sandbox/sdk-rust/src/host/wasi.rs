@@ -50,9 +50,6 @@ impl Context {
             random::get_random_bytes(len as u64)
         }
         #[cfg(not(target_arch = "wasm32"))]
-        {
-            let numbers = std::iter::repeat_with(|| self.host.random().to_le_bytes());
-            numbers.flatten().take(len).collect()
-        }
+        self.host.random_bytes(len)
     }
 }
