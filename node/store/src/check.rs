@@ -1,7 +1,6 @@
 //! Offline verification of a data folder: pages, rows, references between rows, and programs.
 //!
-//! No other process may use the folder. Opening a database after a crash repairs it, as a start would. Damaged rows and
-//! programs are reported and not changed.
+//! No other process may use the folder. The database and the programs are not changed.
 
 use std::{
     fmt,
@@ -77,21 +76,19 @@ impl Report {
 /// Verifies the store in `folder`.
 ///
 /// # Errors
-/// There is no store, it is in use, or it cannot be opened at all.
+/// There is no store, it is in use, or its pages or its log are damaged.
 pub fn check(folder: &Path) -> Result<Report, OpenStoreError> {
     let path = folder.join(DATABASE_FILE);
-    let medium = FileMedium::new(path.clone(), CACHE_BYTES);
-    // Open without verification, because problems are to be listed here.
-    let (mut database, _) = open_offline(&path, &medium, Verify::Reads)?;
+    let medium = FileMedium::new(path.clone(), CACHE_BYTES).read_only();
+    // INVARIANT: pages are verified before the log is applied, which gives some of them new checksums.
+    let (database, _) = open_offline(&path, &medium, Verify::Everything)?;
     let mut report = Report::default();
-    // The content is untrusted: if redb panics because of it, that is a finding.
-    let checked = catch_unwind(AssertUnwindSafe(|| {
-        check_database(&mut database, &mut report)
-    }));
+    // The content is untrusted: if redb panics because of it, also when it closes the database, that is a finding.
+    let checked = catch_unwind(AssertUnwindSafe(|| check_database(database, &mut report)));
     match checked {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => report.add(error),
-        Err(_) => report.add("the content of the database is invalid"),
+        Ok(Err(error)) => report.add(format_args!("`{DATABASE_FILE}`: {error}")),
+        Err(_) => report.add(format_args!("the content of `{DATABASE_FILE}` is invalid")),
     }
     check_programs(folder, &mut report).map_err(|source| OpenStoreError::Folder {
         path: folder.to_owned(),
@@ -100,10 +97,10 @@ pub fn check(folder: &Path) -> Result<Report, OpenStoreError> {
     Ok(report)
 }
 
-fn check_database(database: &mut Database, report: &mut Report) -> Result<(), StorageError> {
+fn check_database(mut database: Database, report: &mut Report) -> Result<(), StorageError> {
     report.pages_sound = database.check_integrity().map_err(storage)?;
     if !report.pages_sound {
-        report.add("pages were damaged and have been repaired as far as possible");
+        report.add(format_args!("`{DATABASE_FILE}` has damaged pages"));
     }
     let txn = database.begin_read().map_err(storage)?;
     check_messages(&txn, report)?;

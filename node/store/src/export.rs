@@ -183,8 +183,9 @@ pub fn export(
     take: &mut dyn FnMut(Row) -> io::Result<()>,
 ) -> Result<(), ExportError> {
     let path = folder.join(DATABASE_FILE);
-    let medium = FileMedium::new(path.clone(), CACHE_BYTES);
-    let (database, counters, damage) = match open_offline(&path, &medium, Verify::Everything) {
+    // A new one for each attempt: it would remember what an earlier one has written.
+    let medium = || FileMedium::new(path.clone(), CACHE_BYTES).read_only();
+    let (database, counters, damage) = match open_offline(&path, &medium(), Verify::Everything) {
         Ok((database, counters)) => (database, counters, None),
         // An export may be all that remains of a damaged store, so it continues as far as possible and reports the
         // damage.
@@ -197,8 +198,8 @@ pub fn export(
                 other => return Err(other.into()),
             };
             let (database, counters) =
-                open_offline(&path, &medium, Verify::Reads).or_else(|_| {
-                    let found = file::open(&path, &medium, Verify::Reads)?;
+                open_offline(&path, &medium(), Verify::Reads).or_else(|_| {
+                    let found = file::open(&path, &medium(), Verify::Reads)?;
                     Ok::<_, OpenStoreError>((found.database, found.counters))
                 })?;
             (database, counters, Some(reason))
@@ -209,14 +210,17 @@ pub fn export(
         format: FORMAT,
         next_sequence: counters.next_sequence,
     })?;
-    // The content of a damaged store is untrusted: if redb panics because of it, that is an error.
-    catch_unwind(AssertUnwindSafe(|| export_tables(&database, &mut take))).unwrap_or_else(
-        |_panic| {
-            Err(ExportError::Damaged(
-                "the content of a page is invalid".into(),
-            ))
-        },
-    )?;
+    // The content of a damaged store is untrusted: if redb panics because of it, also when it closes, that is an error.
+    let exporting = || {
+        let exported = export_tables(&database, &mut take);
+        drop(database);
+        exported
+    };
+    catch_unwind(AssertUnwindSafe(exporting)).unwrap_or_else(|_panic| {
+        Err(ExportError::Damaged(
+            "the content of a page is invalid".into(),
+        ))
+    })?;
     let programs = ProgramFolder::open(folder).map_err(|source| OpenStoreError::Folder {
         path: folder.to_owned(),
         source,

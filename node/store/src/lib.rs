@@ -15,7 +15,8 @@
 //! - `read`: reads them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
 //!   `opening`: progress while it is opened; `flush`: repeats failed flushes; `checksums`: detects blocks that changed on
 //!   the disk; `saved_checksums`: keeps these checksums across restarts.
-//! - `programs`: programs as files named by their hash; `check`: the offline verification.
+//! - `programs`: programs as files named by their hash; `check`: the offline verification; `overlay`: keeps it and
+//!   the export from changing the database.
 //! - [`history`]: hops of messages and log lines of agents, in memory and on the disk.
 //!
 //! The one idea to know first: an operation is a closure that the writer applies to open tables. All operations that
@@ -52,6 +53,7 @@ mod medium;
 mod messages;
 mod opening;
 mod options;
+mod overlay;
 mod programs;
 mod queue;
 mod read;

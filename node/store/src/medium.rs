@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use redb::{Builder, Database, DatabaseError, StorageError, backends::FileBackend};
+use redb::{Builder, Database, DatabaseError, StorageBackend, StorageError, backends::FileBackend};
 
 use super::{
     checksums::Checksums,
@@ -17,6 +17,7 @@ use super::{
     flush::{FlushedBackend, Unflushed},
     log::{Log, OpenLogError},
     opening::{Progress, Watch},
+    overlay::Overlay,
     reserve::FreeSpace,
     saved_checksums::SavedChecksums,
 };
@@ -87,6 +88,8 @@ pub(super) struct FileMedium {
     /// Larger files are verified page by page, if an earlier process saved their checksums.
     whole_bytes_max: u64,
     free_space: FreeSpace,
+    /// Whether changes of the database stay in memory.
+    is_read_only: bool,
 }
 
 impl FileMedium {
@@ -99,6 +102,15 @@ impl FileMedium {
             unflushed: Unflushed::default(),
             checksums: Checksums::default(),
             progress: None,
+            is_read_only: false,
+        }
+    }
+
+    /// Leaves the database file as it is.
+    pub(super) fn read_only(self) -> Self {
+        Self {
+            is_read_only: true,
+            ..self
         }
     }
 
@@ -142,6 +154,23 @@ impl FileMedium {
         Ok(())
     }
 
+    fn open_on(
+        &self,
+        file: impl StorageBackend,
+        verify: Verify,
+    ) -> Result<Database, DatabaseError> {
+        let backend = FlushedBackend::new(
+            file,
+            self.unflushed.clone(),
+            self.checksums.clone(),
+            self.progress.clone(),
+        );
+        Builder::new()
+            .set_cache_size(self.cache_bytes)
+            .set_check_integrity_on_open(verify == Verify::Everything)
+            .create_with_backend(backend)
+    }
+
     fn sums_path(&self) -> PathBuf {
         let mut path = self.path.clone().into_os_string();
         path.push(SUMS_SUFFIX);
@@ -169,16 +198,11 @@ impl Medium for FileMedium {
                 verify
             }
         };
-        let backend = FlushedBackend::new(
-            FileBackend::new(file)?,
-            self.unflushed.clone(),
-            self.checksums.clone(),
-            self.progress.clone(),
-        );
-        let opened = Builder::new()
-            .set_cache_size(self.cache_bytes)
-            .set_check_integrity_on_open(verify == Verify::Everything)
-            .create_with_backend(backend);
+        let opened = if self.is_read_only {
+            self.open_on(Overlay::new(file)?, verify)
+        } else {
+            self.open_on(FileBackend::new(file)?, verify)
+        };
         if let Some(progress) = &self.progress {
             progress.finish();
         }

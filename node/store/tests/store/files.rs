@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::ErrorKind,
     ops::ControlFlow,
     os::unix::fs::{FileExt as _, PermissionsExt as _},
     path::Path,
@@ -310,7 +311,10 @@ fn copy_store(from: &Path, to: &Path) {
     let segments = fs::read_dir(from.join("log")).unwrap();
     let segments = segments.map(|entry| Path::new("log").join(entry.unwrap().file_name()));
     for file in segments.chain(files) {
-        fs::copy(from.join(&file), to.join(&file)).unwrap();
+        // A small store has no checksums, and an open one may rename a spare file of its log.
+        if let Err(error) = fs::copy(from.join(&file), to.join(&file)) {
+            assert_eq!(error.kind(), ErrorKind::NotFound);
+        }
     }
 }
 
@@ -427,4 +431,52 @@ fn stopped_verification_does_not_change_the_store() {
             .len(),
         199
     );
+}
+
+#[test]
+fn damaged_allocator_is_reported_without_a_panic() {
+    let folder = tempfile::tempdir().unwrap();
+    furnish(folder.path());
+    let whole = fs::read(folder.path().join(DATABASE_FILE)).unwrap();
+    let table = b"allocator_state";
+    let names = whole.windows(table.len()).enumerate();
+    let pages = names.filter(|(_, name)| name == table);
+    let mut found = 0;
+    // redb reads this table again when it closes the database.
+    for offset in pages.flat_map(|(at, _)| (at / 4096 * 4096..).take(110).step_by(5)) {
+        let damaged = tempfile::tempdir().unwrap();
+        copy_store(folder.path(), damaged.path());
+        let path = damaged.path().join(DATABASE_FILE);
+        let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+        file.write_all_at(&[whole[offset] ^ 0x80], offset as u64)
+            .unwrap();
+        let _rows_or_error = caxton_store::export(damaged.path(), &mut |_row| Ok(()));
+        found += u32::from(check(damaged.path()).map_or(true, |report| !report.is_sound()));
+    }
+    assert!(found > 0, "no damage was found");
+}
+
+#[tokio::test]
+async fn check_and_export_do_not_hide_damage_in_a_page_that_the_log_changes() {
+    const KEY: &str = "a key that is easy to find";
+    let (folder, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let store = open(folder.path());
+    store.settle(writes(0, &[(KEY, Some(b"1"))])).await.unwrap();
+    drop(store);
+    let store = open(folder.path());
+    store.settle(writes(0, &[("b", Some(b"2"))])).await.unwrap();
+    copy_store(folder.path(), killed.path());
+    let path = killed.path().join(DATABASE_FILE);
+    let mut bytes = fs::read(&path).unwrap();
+    assert_eq!(check(killed.path()).unwrap().keys, 2);
+    assert!(fs::read(&path).unwrap() == bytes, "the check has written");
+
+    for at in 0..bytes.len() {
+        bytes[at] ^= u8::from(bytes[at..].starts_with(KEY.as_bytes()));
+    }
+    fs::write(&path, &bytes).unwrap();
+    let is_damaged = |error| matches!(error, OpenStoreError::Damaged { .. });
+    assert!(check(killed.path()).is_err_and(is_damaged));
+    assert!(caxton_store::export(killed.path(), &mut |_row| Ok(())).is_err());
+    assert!(try_open(killed.path()).is_err_and(is_damaged));
 }
