@@ -29,6 +29,7 @@ mod follow;
 #[cfg(any(test, fuzzing))]
 #[path = "../../fuzz/replicated.rs"]
 pub(crate) mod fuzz;
+mod group_views;
 mod health;
 mod members;
 mod messages;

@@ -11,10 +11,14 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use caxton_consensus::{Floor, FoundError, Group, Settings, VoterId};
 use caxton_mesh::{Caller, PeerName};
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 
 use super::{
     control_state::{ControlState, OpenControlError, Part},
+    group_views,
     messages::{CONSENSUS, ConsensusRequest, Description, GroupView, Known, encode, read},
     network::Sender,
     permission::is_public,
@@ -28,11 +32,11 @@ const GROUP_FOLDER: &str = "group";
 /// How long another member may take to answer.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two rounds of questions.
-const ROUND: Duration = Duration::from_secs(1);
+const ROUND: Duration = Duration::from_millis(250);
 /// Time before the next attempt if this node's files cannot be used, for example because the disk is full.
 const AFTER_ERROR: Duration = Duration::from_secs(10);
-/// Rounds without a leader after which the others need this vote: longer than an election takes.
-const LEADERLESS_ROUNDS: u32 = 3;
+/// Time without a leader after which the others need this vote: longer than an election takes.
+const LEADERLESS: Duration = Duration::from_secs(3);
 
 /// Whether a voter may take part after a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -225,7 +229,7 @@ impl ControlState {
                 return;
             }
         };
-        let mut rounds = 0;
+        let mut first_answer: Option<Instant> = None;
         loop {
             let mut pause = ROUND;
             let Some(sender) = self.connected().await else {
@@ -240,8 +244,9 @@ impl ControlState {
             let found = verdict(&answers, last);
             let done = match found {
                 Participation::NoAnswer => None,
-                Participation::NoLeader if rounds < LEADERLESS_ROUNDS => {
-                    rounds += 1;
+                Participation::NoLeader
+                    if first_answer.get_or_insert_with(Instant::now).elapsed() < LEADERLESS =>
+                {
                     None
                 }
                 Participation::NoLeader => Some(self.begin(file).await.map(drop)),
@@ -282,24 +287,10 @@ impl ControlState {
         &self,
         sender: &Sender,
         voter: VoterId,
-        mut members: Vec<PeerName>,
+        members: Vec<PeerName>,
     ) -> Vec<GroupView> {
-        let mut answers = Vec::new();
-        let mut next = 0;
-        while let Some(member) = members.get(next).cloned() {
-            next += 1;
-            let Some(answer) = ask_one(sender, &member, voter).await else {
-                continue;
-            };
-            // A group that changed while this node was away has members that it does not know.
-            let leader = answer.leader.as_deref().map(PeerName::from);
-            let is_new =
-                |leader: &PeerName| *leader != self.parts.name && !members.contains(leader);
-            let leader = leader.filter(is_new);
-            members.extend(leader);
-            answers.push(answer);
-        }
-        answers
+        let ask = |member: PeerName| async move { ask_one(sender, &member, voter).await };
+        group_views::collect(&self.parts.name, members, ask).await
     }
 
     /// Answers [`ConsensusRequest::Invite`].
