@@ -120,6 +120,9 @@ fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Res
 
     // Its disk is from the time when it led.
     let first = home.start_node(&["--name", "node-1"])?;
+    // Already its first request is decided by what the others have changed.
+    home.run(["--context", "dev", "whoami", "--api-key-file", key])?
+        .expect(4)?;
     eventually(&home, "dev", &["agent", "freeze"], is_frozen)?;
     eventually(&home, "dev", &["apikey", "list"], |keys| {
         let keys = keys["items"].as_array().into_iter().flatten();

@@ -33,6 +33,7 @@ use super::{
     socket::MeshSocket,
     state::SignedState,
     state_sync::StateSync,
+    state_transfer,
 };
 use crate::{
     audit::Audit,
@@ -210,6 +211,11 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
             .await
             .iter()
             .any(is_later);
+    let earlier = if leads {
+        earlier
+    } else {
+        catch_up(earlier, &seeds, data, environment.now()).await
+    };
     let is_valid = own_certificates::is_valid(identity, environment.now());
     let Freshened {
         state: newest,
@@ -328,6 +334,23 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     cluster.await_contact(environment).await;
     cluster.await_rows().await;
     Ok(Some(cluster))
+}
+
+/// The newest cluster state that running members have, which is saved.
+async fn catch_up(
+    held: SignedState,
+    seeds: &[SocketAddr],
+    data: &Path,
+    now: SystemTime,
+) -> SignedState {
+    let rank = held.rank;
+    let newest = state_transfer::newest(held, seeds, now).await;
+    if newest.rank != rank
+        && let Err(error) = files::write_state(data, &newest)
+    {
+        tracing::warn!(%error, "the cluster's state could not be saved");
+    }
+    newest
 }
 
 /// Opens the CA of a node that leads when it starts.

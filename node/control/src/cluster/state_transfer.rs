@@ -1,10 +1,15 @@
 //! Transfers the cluster state between members: small ones in one call, large ones announced and fetched.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    future::ready,
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use caxton_mesh::{CallError, Mesh, PeerName, join::refresh, root_hash};
 use futures_util::StreamExt as _;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     member_service::{ANNOUNCE, PUSH, STATE},
@@ -22,6 +27,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for the other members once one has sent a newer state.
 const REST_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a starting node waits for members that are down.
+const NEWEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Sends a state to a member, and waits until it is in force there.
 ///
@@ -75,6 +82,23 @@ pub(super) async fn ask_all(
             deadline = Some(Instant::now() + REST_TIMEOUT);
         }
     }
+}
+
+/// The newest of `held` and the states of the first members that respond, who are a majority with this node.
+///
+/// SECURITY: a node that was away, or was restored from a backup, must not accept revoked keys until the mesh updates it.
+pub(super) async fn newest(
+    held: SignedState,
+    addresses: &[SocketAddr],
+    now: SystemTime,
+) -> SignedState {
+    let roots: Vec<[u8; 32]> = held.bundle.mesh_roots().iter().map(root_hash).collect();
+    let answers = refresh(addresses, &roots).take(held.state.members.len() / 2);
+    let answers = answers.take_until(sleep(NEWEST_TIMEOUT));
+    let later = |newest: SignedState, bytes: Vec<u8>| {
+        ready(newest.next(&bytes, now).ok().flatten().unwrap_or(newest))
+    };
+    answers.fold(held, later).await
 }
 
 #[cfg(test)]
