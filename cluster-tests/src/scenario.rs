@@ -20,7 +20,8 @@ const POLLS_MAX: usize = 900;
 const CLOCK: &str = "clock";
 
 /// The library that changes the wall clock of a process (libfaketime), if it is installed.
-fn faketime() -> Option<String> {
+#[must_use]
+pub fn faketime() -> Option<String> {
     let folders = [
         "/usr/lib/x86_64-linux-gnu",
         "/usr/lib/aarch64-linux-gnu",

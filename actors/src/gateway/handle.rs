@@ -10,7 +10,8 @@ use std::{
 };
 
 use caxton_capabilities::{
-    Denied, MessageId, Permit, Principal, Right, TokenCache, TraceId, Trust,
+    Denied, DeniedReason, MessageId, Permit, Principal, Refusal as WhyDenied, Right, TokenCache,
+    TokenRefused, TraceId, Trust,
 };
 use tokio::{sync::watch, time::Instant};
 use tokio_util::task::TaskTracker;
@@ -139,6 +140,22 @@ impl Gateway {
         self.route(passage, self.now())
             .map(drop)
             .map_err(|reason| self.refused(passage, None, reason))
+    }
+
+    /// Whether a message was denied only because this node has a wrong clock or is out of date, which will be mended.
+    #[must_use]
+    pub fn is_caused_by_node(&self, passage: &Passage<'_>, refusal: &Refusal) -> bool {
+        let Refusal::Denied(denied) = refusal else {
+            return false;
+        };
+        let is_early = match &denied.refusal {
+            WhyDenied::TokenRefused(TokenRefused::NotYet { .. }) => true,
+            WhyDenied::Token(denied) => denied.reason == DeniedReason::NotYet,
+            _ => false,
+        };
+        // The sender's own token was issued by this node's clock.
+        (is_early && passage.token.is_none())
+            || self.0.parts.trust.now().is_stale(self.now()).is_some()
     }
 
     /// Authorizes and routes a message under the current trust.

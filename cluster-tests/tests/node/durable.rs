@@ -7,11 +7,16 @@ use caxton_api::{
     types::{Deployment, SendMessage},
 };
 use caxton_cluster_tests::{
-    guest::{TRAP_ON_BANG, journal},
+    Home,
+    guest::{
+        TRAP_ON_BANG, journal,
+        scripted::{Action, scripted},
+    },
     operator::{Operator, durable, message, until},
+    scenario::faketime,
 };
 
-use crate::{node, stored_node};
+use crate::{BINARY, node, stored_node};
 
 const AGENT: &str = "journal";
 
@@ -162,4 +167,50 @@ async fn dead_letters_of_an_agent_with_a_protocol_are_handled_when_replayed() ->
     let lines = operator.lines(AGENT, &failed.conversation).await?;
     assert_eq!(lines, ["againA", "!failedB", "refusedB"]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent() -> Result<()> {
+    let Some(library) = faketime() else {
+        eprintln!("SKIPPED: cannot shift the clock: libfaketime is missing");
+        return Ok(());
+    };
+    let home = Home::new(BINARY)?;
+    let (clock, next) = (home.path().join("clock"), home.path().join("next"));
+    let shift = |by: &str| std::fs::write(&next, by).and_then(|()| std::fs::rename(&next, &clock));
+    shift("+0")?;
+    let home = home.with_wrapper(vec![
+        "env".to_owned(),
+        format!("LD_PRELOAD={library}"),
+        format!("FAKETIME_TIMESTAMP_FILE={}", clock.display()),
+        "FAKETIME_NO_CACHE=1".to_owned(),
+        "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
+    ]);
+    let _node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    for (agent, actions) in [("tool", &[][..]), ("asker", &[Action::Send("tool")])] {
+        let deployment = Deployment {
+            program: operator.upload(scripted(actions)?).await?,
+            rights: Some(vec!["send default/*".to_owned()]),
+            ..Deployment::default()
+        };
+        operator.deploy(agent, &deployment).await?;
+    }
+    shift("-2h")?;
+    operator
+        .send(&durable("asker", "inform", "x"), None)
+        .await?;
+    until("the agent has tried", async || {
+        let asker = operator.agent("asker").await?;
+        Ok((asker.failed + asker.handled > 0).then_some(()))
+    })
+    .await?;
+    assert_eq!(operator.agent("tool").await?.handled, 0);
+    shift("+0")?;
+    until("the message is passed on", async || {
+        Ok((operator.agent("tool").await?.handled == 1).then_some(()))
+    })
+    .await
 }

@@ -1,13 +1,16 @@
 //! The imports of a program: the functions that it can call on its node. Implements the sandbox's `Host`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    fmt::Display,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use caxton_actors::{
     conversation::RESERVED,
     envelope::{self, reply_by_at},
     gateway::{Passage, Refusal},
     new_message::NewMessage,
-    ports::{Ids as _, Ledger as _, LedgerError, ProgramFailure, Reaction, unix_ms},
+    ports::{Ids as _, Ledger as _, ProgramFailure, Reaction, unix_ms},
 };
 use caxton_capabilities::{Address, AgentId, MessageId, Principal};
 use caxton_sandbox::{self as sandbox, AgentError, Host, Level, Narrowing, Outgoing};
@@ -26,7 +29,7 @@ pub(crate) struct AgentHost {
     address: Address,
     pub(crate) authority: SenderAuthority,
     node: ProgramHost,
-    /// The error of the store during the current message, if any.
+    /// The failure of the node during the current message, if any.
     outage: Mutex<Option<String>>,
 }
 
@@ -59,7 +62,13 @@ impl Host for AgentHost {
             token: authorship.token.as_ref(),
             is_signed: false,
         };
-        self.node.gateway.may_send(&passage).map_err(refused)?;
+        self.node.gateway.may_send(&passage).map_err(|refusal| {
+            if self.node.gateway.is_caused_by_node(&passage, &refusal) {
+                self.failed(&refusal)
+            } else {
+                refused(refusal)
+            }
+        })?;
         self.authority.admitted(AdmittedMessage {
             id,
             parsed,
@@ -134,8 +143,8 @@ impl AgentHost {
         }
     }
 
-    /// Records that the store failed, so that the current message has no effect.
-    fn failed(&self, error: &LedgerError) -> AgentError {
+    /// Records a failure of the node, so that the current message has no effect and a durable one is handled again.
+    fn failed(&self, error: &dyn Display) -> AgentError {
         let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
         *outage = Some(error.to_string());
         AgentError::Failed(error.to_string())

@@ -90,7 +90,7 @@ impl Instance for Running {
                 }
             };
             host.authority.begin(None);
-            // The program worked without data that the store failed to return, so its result has no effect.
+            // The program was refused data or a message that it is entitled to, so its result has no effect.
             let result = match host.take_outage() {
                 Some(reason) => Err(ProgramFailure::unavailable(reason)),
                 None => result,
