@@ -169,9 +169,8 @@ pub fn state(word: &str) -> String {
     match word {
         "running" | "ready" | "pass" | "done" | "handled" | "answered" | "created" | "updated"
         | "info" | "ok" | "met" => word.green().to_string(),
-        "failed" | "fail" | "dead" | "dead-lettered" | "refused" | "error" | "missed" => {
-            word.red().to_string()
-        }
+        "failed" | "fail" | "dead" | "dead-lettered" | "refused" | "error" | "missed"
+        | "not-ready" => word.red().to_string(),
         "starting" | "restarting" | "draining" | "warn" | "pending" | "accepted" | "started" => {
             word.yellow().to_string()
         }

@@ -67,6 +67,7 @@ async fn agents_can_be_frozen_and_removed_on_a_full_disk() -> Result<()> {
         ensure!(accepted < 100, "the store still accepts messages");
     };
     ensure!(refused.code == "CX0507", "{refused:?}");
+    assert_eq!(operator.node().await?.state, "not-ready");
     home.run(["agent", "remove", AGENT, "--yes"])?.expect(0)?;
     home.run(["agent", "unfreeze"])?.expect(0)?;
     ensure!(operator.agent(AGENT).await.is_err());

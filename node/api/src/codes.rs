@@ -32,7 +32,7 @@ codes! {
     INVALID_VALUE = ("CX0422", 422, "invalid value", "give a value within the bounds that the detail names",
         "The request can be parsed, but a value in it is invalid or out of bounds: a name is 3 to 64 characters of a-z, 0-9 and hyphen; limits are listed by `caxton node limits`.");
     /// The credential is missing or invalid.
-    UNAUTHENTICATED = ("CX0401", 401, "not authenticated", "select a context that has a credential for this node: caxton context list",
+    UNAUTHENTICATED = ("CX0401", 401, "not authenticated", "select a context that has a credential for this node (caxton context list); for all nodes of a cluster, create a key with caxton apikey create",
         "The request carries no API key, or one that this node does not know. A development node writes its key into the context `dev`; another HOME has no such context.");
     /// No policy permits the action.
     FORBIDDEN = ("CX0403", 403, "not permitted", "ask the owner of the node to change the policies, or the deployer of the agent to change what it accepts",

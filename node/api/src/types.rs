@@ -135,7 +135,7 @@ pub struct Node {
     pub name: String,
     /// SPIFFE id of the node.
     pub spiffe_id: String,
-    /// `ready`, `starting` or `draining`.
+    /// `ready`, `starting`, `draining`, or `not-ready` while a check of `/health/ready` fails.
     pub state: String,
     /// Whether this is a development node.
     pub development: bool,

@@ -303,11 +303,12 @@ fn control_group(group: ControlGroup) -> Check {
             "set security.ca_passphrase_file on a second control node, and restart it",
         )
     } else {
-        let plural = if members == 1 { "" } else { "s" };
-        Check::pass(
-            name,
-            format!("{members} control node{plural}, one of which leads"),
-        )
+        let text = match members {
+            1 => "1 control node, which leads".to_owned(),
+            2 => "1 control node leads and must not be lost; the other has only a copy".to_owned(),
+            _ => format!("{members} control nodes, one of which leads"),
+        };
+        Check::pass(name, text)
     }
 }
 

@@ -204,7 +204,7 @@ async fn refuse_widened(
     if more.is_empty() {
         return Ok(());
     }
-    let detail = "the new version needs more rights than the current one: permit them with --grant (`grant` in the body)";
+    let detail = "the new version needs more rights than the current one: permit them with --grant, or `grant` in the body of a request";
     let findings = more.iter().map(|one| format!("+ {one}")).collect();
     Err(Failure::new(codes::CONFLICT, detail).findings(findings))
 }

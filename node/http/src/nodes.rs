@@ -8,7 +8,7 @@ use caxton_api::{
     paths,
     types::{LimitInfo, Node, Page, Whoami},
 };
-use caxton_control::checks::Phase;
+use caxton_control::checks::{CheckStatus, Phase};
 use caxton_sandbox::LIMITS;
 use serde::Deserialize;
 
@@ -16,7 +16,7 @@ use super::{
     convert::{count, rfc3339},
     extract::{Caller, NoQuery, PathParam, QueryParams, shown},
     page::{limit, number, page, whole},
-    permit::{Permitted, Shared},
+    permit::{HandlerContext, Permitted, Shared},
     problem::{Answer, Failure},
 };
 
@@ -63,7 +63,7 @@ pub(super) async fn list_nodes(
         .as_deref()
         .is_none_or(|after| node.about.name.as_str() > after);
     let items = if behind {
-        vec![shape(&node)?]
+        vec![shape(&plane, &node)?]
     } else {
         Vec::new()
     };
@@ -87,13 +87,15 @@ pub(super) async fn get_node(
             "unknown node `{name}`; this node is `{known}`"
         )));
     }
-    Ok(Json(shape(&node)?))
+    Ok(Json(shape(&plane, &node)?))
 }
 
-fn shape(node: &Permitted<'_>) -> Answer<Node> {
+fn shape(plane: &HandlerContext, node: &Permitted<'_>) -> Answer<Node> {
     let about = &node.about;
-    let state = match *node.phase.borrow() {
+    let phase = *node.phase.borrow();
+    let state = match phase {
         Phase::Starting => "starting",
+        Phase::Ready if CheckStatus::worst(&plane.checks()) == CheckStatus::Fail => "not-ready",
         Phase::Ready => "ready",
         Phase::Draining => "draining",
     };

@@ -382,5 +382,10 @@ impl Net {
 }
 
 pub(super) fn close(connection: &Connection, refusal: &Refusal) {
-    connection.close(VarInt::from_u32(refusal.code()), b"refused");
+    // Only the operator of the other node can mend this, and its certificate was verified.
+    let reason = match refusal {
+        Refusal::Stale { .. } | Refusal::Cloned { .. } => refusal.to_string(),
+        _ => "refused".to_owned(),
+    };
+    connection.close(VarInt::from_u32(refusal.code()), reason.as_bytes());
 }
