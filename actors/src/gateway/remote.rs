@@ -147,6 +147,8 @@ pub(super) struct RemotePath {
     own: Option<Verified>,
     /// The form in which the outbox stores a durable message that is sent with another token than the sender's own.
     stored: Option<Arc<Envelope>>,
+    /// Whether the sender waits until the other node has accepted the message.
+    is_hurried: bool,
 }
 
 impl RemotePath {
@@ -157,6 +159,7 @@ impl RemotePath {
             token: None,
             own: None,
             stored: None,
+            is_hurried: false,
         }
     }
 
@@ -217,6 +220,7 @@ impl Gateway {
             stored: (is_durable && !is_own).then(|| with_token(envelope, &token)),
             own: (!is_own).then_some(own),
             token: Some(token),
+            is_hurried: false,
         })
     }
 
@@ -244,6 +248,7 @@ impl Gateway {
             token: path.token,
             own: path.own,
             cause,
+            is_hurried: path.is_hurried,
         };
         others.gateways.post(&path.node, message, done);
     }
@@ -279,6 +284,10 @@ impl Gateway {
         }
         let (done, result) = oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
+        let path = RemotePath {
+            is_hurried: true,
+            ..path
+        };
         self.post(&envelope, path, None, done);
         // The channel is closed only if the node stops.
         let result = result.await.unwrap_or_else(|_stopping| {

@@ -75,6 +75,8 @@ pub struct RemoteMessage {
     pub own: Option<Verified>,
     /// The message whose handling caused it.
     pub cause: Option<MessageId>,
+    /// Whether its sender waits until the other node has accepted it. Otherwise that node may report it a moment later.
+    pub is_hurried: bool,
 }
 
 /// A request with an idempotency key that a client repeated: its reply is wanted again.

@@ -451,6 +451,7 @@ async fn node_cannot_send_as_an_agent_of_another_node() {
         token: None,
         own: None,
         cause: None,
+        is_hurried: true,
     };
     let refused = two.tree.gateway.receive(&name("node-3"), message, false);
     assert!(

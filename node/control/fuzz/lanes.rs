@@ -14,15 +14,15 @@ pub(crate) fn messages(bytes: &[u8]) -> bool {
             let Ok(envelope) = head.envelope(content) else {
                 return false;
             };
-            let (cause, begins) = (head.cause(), head.begins);
-            let written = encode_message(&envelope, cause, head.token, head.own, begins);
+            let (cause, flag) = (head.cause(), head.flag);
+            let written = encode_message(&envelope, cause, head.token, head.own, flag);
             let written = written.expect("plain data is written");
             let again = written
                 .get(1..)
                 .and_then(|bytes| decode_message(bytes).ok());
             let (head, content) = again.expect("what was written is read");
             assert_eq!(head.envelope(content), Ok(envelope));
-            assert_eq!((head.cause(), head.begins), (cause, begins));
+            assert_eq!((head.cause(), head.flag), (cause, flag));
             true
         }
         Some((&REPEATED, repeated)) => decode_repeated(repeated).is_ok_and(|repeated| {

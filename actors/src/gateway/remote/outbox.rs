@@ -265,6 +265,7 @@ impl Gateway {
             token,
             own,
             cause: None,
+            is_hurried: true,
         })
     }
 

@@ -50,8 +50,9 @@ pub(super) struct Head<'a> {
     /// The sender's own token, if that is another one.
     #[serde(borrow)]
     pub(super) own: Option<TokenReference<'a>>,
-    /// Whether the sender begins to send the durable messages of this receiver, or begins again.
-    pub(super) begins: bool,
+    /// Of a durable message: the sender begins to send those of this receiver, or begins again. Of another one: its answer
+    /// may be delayed.
+    pub(super) flag: bool,
 }
 
 /// A sender or receiver.
@@ -125,7 +126,7 @@ pub(super) fn encode_message(
     cause: Option<MessageId>,
     token: Option<TokenReference<'_>>,
     own: Option<TokenReference<'_>>,
-    begins: bool,
+    flag: bool,
 ) -> Result<Vec<u8>, postcard::Error> {
     let head = Head {
         id: *envelope.id.uuid().as_bytes(),
@@ -145,7 +146,7 @@ pub(super) fn encode_message(
         cause: cause.map(|cause| *cause.uuid().as_bytes()),
         token,
         own,
-        begins,
+        flag,
     };
     let mut bytes = Vec::with_capacity(HEAD_BYTES + envelope.content.len());
     bytes.push(MESSAGE);

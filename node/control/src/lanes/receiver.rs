@@ -41,6 +41,12 @@ struct Decoded {
     begins: bool,
 }
 
+/// Whether the sender of a message waits until it is accepted.
+enum Urgency {
+    Hurried,
+    Unhurried,
+}
+
 /// Serves the lanes of other members.
 pub struct LaneService {
     gateway: Gateway,
@@ -118,10 +124,13 @@ impl LaneService {
                     let is_alone = lane.is_empty();
                     self.receive(from, &message, &mut received, is_alone).await
                 }
-                Ok(None) => Ok(()),
+                Ok(None) => Ok(Urgency::Hurried),
                 Err(malformed) => Err(malformed.into()),
             };
-            answer(arrival, result);
+            match result {
+                Ok(Urgency::Unhurried) => arrival.accept_soon(),
+                result => answer(arrival, result.map(drop)),
+            }
         }
     }
 
@@ -135,14 +144,23 @@ impl LaneService {
         message: &[u8],
         received: &mut Received,
         is_alone: bool,
-    ) -> Result<(), NotDelivered> {
+    ) -> Result<Urgency, NotDelivered> {
         match message.split_first() {
             Some((&MESSAGE, message)) => {
                 let decoded = self.message(from, message, received).await?;
                 decoded.tokens?;
-                self.gateway.receive(from, decoded.message, is_alone)
+                let urgency = if decoded.message.is_hurried {
+                    Urgency::Hurried
+                } else {
+                    Urgency::Unhurried
+                };
+                self.gateway.receive(from, decoded.message, is_alone)?;
+                Ok(urgency)
             }
-            Some((&REPEATED, repeated)) => self.gateway.repeat(from, &decode_repeated(repeated)?),
+            Some((&REPEATED, repeated)) => {
+                self.gateway.repeat(from, &decode_repeated(repeated)?)?;
+                Ok(Urgency::Hurried)
+            }
             Some(_) | None => Err(Malformed.into()),
         }
     }
@@ -260,9 +278,10 @@ impl LaneService {
                 token,
                 own,
                 cause: head.cause(),
+                is_hurried: !head.flag,
             },
             tokens,
-            begins: head.begins,
+            begins: head.flag,
         })
     }
 }

@@ -69,7 +69,10 @@ impl MessageLane {
                 done(result.map_err(not_delivered));
             }
         };
-        self.send(|tokens| encode(&message, tokens, false), Box::new(done));
+        self.send(
+            |tokens| encode(&message, tokens, !message.is_hurried),
+            Box::new(done),
+        );
     }
 }
 
@@ -249,7 +252,7 @@ async fn queue(lane: &Lane, message: Vec<u8>) -> Result<Ticket, SendError> {
 pub(super) fn encode(
     message: &RemoteMessage,
     tokens: &mut SentTokens,
-    begins: bool,
+    flag: bool,
 ) -> Result<Vec<u8>, postcard::Error> {
     let token = message.token.as_ref().and_then(|token| tokens.refer(token));
     let own = message.own.as_ref().and_then(|own| tokens.refer(own));
@@ -259,7 +262,7 @@ pub(super) fn encode(
         message.cause,
         token.map(|token| token.borrowed()),
         own.map(|own| own.borrowed()),
-        begins,
+        flag,
     )?;
     if bytes.len() > PART_BYTES {
         // A node with a lower limit refuses the message without reading its tokens.

@@ -60,7 +60,7 @@ fn message_is_read_as_it_was_written() {
         assert_eq!(head.cause(), cause);
         assert!(matches!(head.token, Some(TokenReference::New(3, [9, ..]))));
         assert!(matches!(head.own, Some(TokenReference::Known(63))));
-        assert!(head.begins);
+        assert!(head.flag);
     }
 }
 
@@ -138,6 +138,7 @@ fn tokens_of_a_message_that_may_be_too_large_are_sent_again() {
             token: Some(token(0)),
             own: None,
             cause: None,
+            is_hurried: true,
         };
         encode(&message, &mut sent, false).unwrap();
         matches!(sent.refer(&token(0)), Some(Reference::New(..)))

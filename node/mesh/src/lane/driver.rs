@@ -272,27 +272,27 @@ impl Driver {
         }
     }
 
-    /// The next batch of frames to write.
-    fn batch(&self) -> BytesMut {
-        let mut batch = BytesMut::new();
+    /// Adds the next frames to write.
+    fn fill(&self, batch: &mut BytesMut) {
         let mut count = 0;
         let mut state = self.shared.state();
         while batch.len() < BATCH_BYTES
             && let Some((number, waiting)) = state.flow.write_next()
         {
-            put_message(&mut batch, number, &waiting.contents);
+            put_message(batch, number, &waiting.contents);
             count += 1;
         }
         drop(state);
         self.shared.counters().written.add(count);
-        batch
     }
 
     async fn write(&self, send: &mut Outgoing) -> Left {
+        // Batches are cut from it, so that most need no allocation.
+        let mut batch = BytesMut::with_capacity(BUFFER_BYTES);
         loop {
-            let mut batch = self.batch();
+            self.fill(&mut batch);
             if !batch.is_empty() {
-                match send.write_chunk(batch.freeze()).await {
+                match send.write_chunk(batch.split().freeze()).await {
                     Ok(()) => continue,
                     Err(_gone) => return Left::Lost,
                 }

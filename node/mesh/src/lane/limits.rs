@@ -18,6 +18,9 @@ pub(crate) const MESSAGES_UNDER_WAY_MAX: u64 = (BYTES_UNDER_WAY_MAX / MESSAGE_CO
 /// Messages that were read and wait for the layer above; further ones wait in the stream, which slows the
 /// sender down.
 pub(crate) const INBOX_MAX: usize = 16;
+/// Answers that may wait for each other, and for how long.
+pub(crate) const ANSWERS_WAITING_MAX: u64 = MESSAGES_UNDER_WAY_MAX / 8;
+pub(crate) const ANSWER_DELAY: Duration = Duration::from_millis(1);
 /// Bytes written to a stream at once: fewer, larger writes for small messages.
 pub(crate) const BATCH_BYTES: usize = 32 * 1024;
 /// Bytes read from a stream at once, for each lane and end.

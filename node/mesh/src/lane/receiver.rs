@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     frame::{Closed, DeliveryResult, Open, Refused},
     inflow::{Broken, Inflow},
-    limits::INBOX_MAX,
+    limits::{ANSWERS_WAITING_MAX, INBOX_MAX, MESSAGE_COST_MIN},
 };
 use crate::Caller;
 
@@ -49,6 +49,8 @@ pub(crate) struct Incoming {
     state: Mutex<State>,
     /// Notified when an answer can be sent.
     pub(super) answered: Notify,
+    /// The same for an answer that may wait for others.
+    pub(super) answered_soon: Notify,
     /// Its sender may not be here any more: what was not read is not read.
     is_cut: CancellationToken,
     /// The layer above has ended it.
@@ -86,6 +88,7 @@ impl Incoming {
                 inbox: Some(inbox),
             }),
             answered: Notify::new(),
+            answered_soon: Notify::new(),
             is_cut: CancellationToken::new(),
             served: CancellationToken::new(),
             _place: place,
@@ -207,6 +210,7 @@ impl Inbound {
                 lane: Arc::clone(&self.lane),
                 number,
                 outcome: DeliveryResult::Unanswered,
+                may_wait: false,
             },
         })
     }
@@ -235,6 +239,15 @@ impl Arrival {
         self.answer.outcome = DeliveryResult::Accepted;
     }
 
+    /// As [`Self::accept`], a millisecond or two later and with the answers to the next messages. A packet of its own for
+    /// each answer would delay the reply that follows it.
+    pub fn accept_soon(mut self) {
+        // The sender must not run out of room meanwhile.
+        self.answer.may_wait = self.contents.len() <= MESSAGE_COST_MIN
+            && !self.answer.number.is_multiple_of(ANSWERS_WAITING_MAX);
+        self.accept();
+    }
+
     /// Reports that the message was refused, and why: it had no effect.
     pub fn refuse(mut self, refused: Refused) {
         self.answer.outcome = DeliveryResult::Refused(Refused::new(refused.code, &refused.text));
@@ -246,6 +259,7 @@ struct Answer {
     lane: Arc<Incoming>,
     number: u64,
     outcome: DeliveryResult,
+    may_wait: bool,
 }
 
 impl fmt::Debug for Answer {
@@ -257,6 +271,11 @@ impl fmt::Debug for Answer {
 impl Drop for Answer {
     fn drop(&mut self) {
         let outcome = std::mem::replace(&mut self.outcome, DeliveryResult::Unanswered);
-        self.lane.answer(self.number, outcome);
+        if self.may_wait {
+            self.lane.state().flow.answer(self.number, outcome);
+            self.lane.answered_soon.notify_one();
+        } else {
+            self.lane.answer(self.number, outcome);
+        }
     }
 }

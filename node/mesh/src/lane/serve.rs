@@ -12,7 +12,7 @@ use tokio::{
 use super::{
     frame::{Open, ReadError, ReceiverFrame, put_receiver_frame, read_message, readable},
     inflow::Broken,
-    limits::{BATCH_BYTES, BUFFER_BYTES, DETACHED_KEPT},
+    limits::{ANSWER_DELAY, BATCH_BYTES, BUFFER_BYTES, DETACHED_KEPT},
     receiver::{Attached, Incoming, Unattached},
 };
 use crate::transport::{
@@ -168,7 +168,14 @@ async fn tell(lane: &Incoming, next: u64, attached: &Attached, send: &mut Outgoi
             }
         }
         if batch.is_empty() {
-            lane.answered.notified().await;
+            let delayed = async {
+                lane.answered_soon.notified().await;
+                sleep(ANSWER_DELAY).await;
+            };
+            tokio::select! {
+                () = lane.answered.notified() => {}
+                () = delayed => {}
+            }
         } else if send.write_chunk(batch.split().freeze()).await.is_err() {
             return Left::Lost;
         }

@@ -12,7 +12,9 @@ use crate::{
     lane::{
         LANES_MAX, Lane, LaneEnd, SendError,
         frame::{Closed, Open, ReceiverFrame, put_message, read_receiver_frame},
-        limits::{BUFFER_BYTES, CONNECT_FOR, DETACHED_KEPT, IDLE, PLACE_TIMEOUT, RESUME_FOR},
+        limits::{
+            ANSWER_DELAY, BUFFER_BYTES, CONNECT_FOR, DETACHED_KEPT, IDLE, PLACE_TIMEOUT, RESUME_FOR,
+        },
     },
     sim::{Network, Rule, tests::node_serving},
     testing::{Ca, Echo, Node},
@@ -175,4 +177,25 @@ async fn lanes_of_a_member_are_limited() {
     let (word, ..) = timeout(PLACE_TIMEOUT, opened(LANES_MAX + 1)).await.unwrap();
     assert_eq!(word, ReceiverFrame::Opened(0));
     assert_eq!(b.net.lanes.incoming_count(), LANES_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn answer_that_may_wait_is_sent_after_its_delay_unless_its_message_is_large() {
+    let network = Network::new(1);
+    let (a, _b, mut reads) = connected(&network).await;
+    let lane = lane(&a);
+    let first = lane.queue(vec![1]).await.unwrap();
+    let mut read = reads.recv().await.unwrap();
+    read.next().await.accept();
+    first.await.unwrap();
+    let mut took = Vec::new();
+    for bytes in [10, 10_000] {
+        let ticket = lane.queue(vec![1; bytes]).await.unwrap();
+        let arrival = read.next().await;
+        let began = Instant::now();
+        arrival.accept_soon();
+        assert_eq!(ticket.await, Ok(()));
+        took.push(began.elapsed());
+    }
+    assert_eq!(took[0], took[1] + ANSWER_DELAY);
 }
