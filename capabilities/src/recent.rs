@@ -9,6 +9,8 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use foldhash::fast::RandomState;
+
 /// Shards, each with its own lock.
 const SHARDS: usize = 16;
 
@@ -27,8 +29,8 @@ struct Locked<K, V>(Mutex<Shard<K, V>>);
 
 #[derive(Debug)]
 struct Shard<K, V> {
-    young: HashMap<u64, (K, V)>,
-    old: HashMap<u64, (K, V)>,
+    young: HashMap<u64, (K, V), RandomState>,
+    old: HashMap<u64, (K, V), RandomState>,
 }
 
 impl<K, V: Clone> Recent<K, V> {
@@ -36,8 +38,8 @@ impl<K, V: Clone> Recent<K, V> {
     #[must_use]
     pub fn new(entries_max: usize) -> Self {
         let shard = || Shard {
-            young: HashMap::new(),
-            old: HashMap::new(),
+            young: HashMap::default(),
+            old: HashMap::default(),
         };
         Self {
             shards: std::array::from_fn(|_| Locked(Mutex::new(shard()))),
@@ -99,7 +101,9 @@ impl<K, V: Clone> Recent<K, V> {
 
     fn put_in(&self, shard: &mut Shard<K, V>, hash: u64, entry: (K, V)) {
         if shard.young.len() >= self.generation_max {
-            shard.old = mem::take(&mut shard.young);
+            // Both tables keep their memory.
+            shard.old.clear();
+            mem::swap(&mut shard.old, &mut shard.young);
         }
         shard.young.insert(hash, entry);
     }

@@ -54,6 +54,10 @@ use crate::{
     render::{Format, Terminal, terminal::Color},
 };
 
+/// Most memory of a message is freed by another thread than the one that allocated it. That is slow with the system's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The process: the compile process of a node, the completion for a shell, or one command.
 #[must_use]
 pub fn main() -> ExitCode {

@@ -56,6 +56,8 @@ pub async fn start(app: &App, start: Start) -> Result<Exit, CliError> {
     }
     let mut temporary = None;
     let ready = |ready: &Ready| {
+        // An idle node would keep the memory that only its start has needed.
+        mimalloc::collect(true);
         let name = ready::context_name(&start, ready).filter(|_| !ready.persistent);
         temporary = name.and_then(|name| TemporaryContext::begin(app, name));
         if let Err(error) = ready::announce(app, &start, ready) {

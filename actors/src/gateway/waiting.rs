@@ -7,6 +7,7 @@ use std::{
 };
 
 use caxton_capabilities::{ConversationId, Name};
+use foldhash::fast::RandomState;
 use tokio::sync::oneshot;
 
 use super::order::Refusal;
@@ -21,7 +22,7 @@ struct Waiter {
     answer: oneshot::Sender<WaitResult>,
 }
 
-type Table = HashMap<ConversationId, Vec<Waiter>>;
+type Table = HashMap<ConversationId, Vec<Waiter>, RandomState>;
 
 /// A part of the table with its lock, on cache lines of its own.
 #[derive(Default)]
@@ -56,7 +57,11 @@ impl Waiting {
             answer,
         };
         let mut table = self.part(asked.conversation);
-        table.entry(asked.conversation).or_default().push(waiter);
+        // Nearly always the only one.
+        let waiters = table.entry(asked.conversation);
+        waiters
+            .or_insert_with(|| Vec::with_capacity(1))
+            .push(waiter);
         drop(table);
         Ticket {
             waiting: self,

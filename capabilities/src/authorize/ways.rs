@@ -3,7 +3,9 @@
 //! Only decisions that depend on nothing but principal, action and resource are cached. Where policies also read the
 //! performative, the size or the time, every message is decided afresh.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::BuildHasher as _;
+
+use foldhash::quality::FixedState;
 
 use crate::{id::Principal, recent::Recent, request::RuleName, right::Right};
 
@@ -35,8 +37,5 @@ impl Ways {
 
 /// The hash has no secret key: entries that collide displace each other, no more.
 fn hash(principal: &Principal, right: &Right) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    principal.hash(&mut hasher);
-    right.hash(&mut hasher);
-    hasher.finish()
+    FixedState::default().hash_one((principal, right))
 }

@@ -4,8 +4,9 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     Json,
+    body::Body,
     extract::State,
-    http::{HeaderMap, Method, StatusCode},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
 use caxton_actors::{
@@ -39,6 +40,9 @@ use super::{
 
 /// Most agents that one stream can be filtered by.
 const AGENTS_MAX: usize = 64;
+
+/// The usual size of a response with a short reply.
+const SENT_BYTES: usize = 1_024;
 
 /// Why no agent answers during a freeze.
 const FROZEN: &str =
@@ -91,8 +95,13 @@ pub(super) async fn send_message(
         };
         return Box::pin(forwarding.resend(&caller, request)).await;
     }
-    let sent = send_here(&plane, &caller, trace, &headers, receiver, body).await;
-    Ok(sent?.into_response())
+    let (status, sent) = send_here(&plane, &caller, trace, &headers, receiver, body).await?;
+    // `Json` would grow its buffer several times.
+    let mut body = Vec::with_capacity(SENT_BYTES);
+    serde_json::to_writer(&mut body, &sent)
+        .map_err(|error| Failure::internal("the answer cannot be encoded", &error))?;
+    let json = HeaderValue::from_static("application/json");
+    Ok((status, [(header::CONTENT_TYPE, json)], Body::from(body)).into_response())
 }
 
 /// Sends a message through the gateway of this node.
@@ -103,7 +112,7 @@ async fn send_here(
     headers: &HeaderMap,
     receiver: Address,
     mut body: SendMessage,
-) -> Answer<(StatusCode, Json<Sent>)> {
+) -> Answer<(StatusCode, Sent)> {
     let mut wait = wait(body.wait_ms)?;
     let signature = body.signature.take();
     let key = idempotency_key(headers)?;
@@ -136,7 +145,7 @@ async fn send_here(
     if let (Some(keyed), Some(id)) = (&keyed, outgoing.id) {
         match earlier(&node, id, keyed)? {
             Earlier::Answered(answered) if wait.is_some() => {
-                return Ok((StatusCode::OK, Json(*answered)));
+                return Ok((StatusCode::OK, *answered));
             }
             Earlier::Forgotten => wait = None,
             Earlier::Answered(_) | Earlier::None => {}
@@ -146,7 +155,7 @@ async fn send_here(
         let accepted = node.tree.gateway.send(outgoing).await;
         let accepted = accepted.map_err(|refusal| refused(&node, &receiver, refusal))?;
         refuse_other(&node, &accepted, keyed.as_ref())?;
-        return Ok((StatusCode::ACCEPTED, Json(sent(&accepted))));
+        return Ok((StatusCode::ACCEPTED, sent(&accepted)));
     };
     match node.tree.gateway.request(outgoing, wait).await {
         Ok((accepted, answer)) => {
@@ -155,11 +164,11 @@ async fn send_here(
             let took_us = Some(micros(begun.elapsed()));
             Ok((
                 StatusCode::OK,
-                Json(Sent {
+                Sent {
                     answer,
                     took_us,
                     ..sent(&accepted)
-                }),
+                },
             ))
         }
         Err(RequestError::Refused(refusal)) => Err(refused(&node, &receiver, refusal)),

@@ -43,7 +43,12 @@ pub(super) async fn observe(
         request.method(),
         &line.route,
     );
-    let span = tracing::info_span!("request", %trace);
+    // A span is formatted when it is created, which costs as much as a program's reaction to a message.
+    let span = if line.route == paths::MESSAGES {
+        tracing::debug_span!("request", %trace)
+    } else {
+        tracing::info_span!("request", %trace)
+    };
     let handled = AssertUnwindSafe(next.run(request))
         .catch_unwind()
         .instrument(span);

@@ -19,9 +19,12 @@ use super::{
     queue::{WAITING_MAX, WAITING_NEW_MAX},
     requests::{RequestRow, StoredReply},
     store::{KEY_BYTES_MAX, SMALL_BYTES, Store},
-    tables::{agent_key, encode, message_key},
+    tables::{agent_key, encode, encode_sized, message_key},
     transaction::{MarkRow, SettlementRow, StoredMessage},
 };
+
+/// The usual size of an encoded message without its content.
+const ENVELOPE_BYTES: usize = 256;
 
 impl Ledger for Store {
     fn accept(
@@ -143,7 +146,7 @@ fn new_message(agent: AgentId, envelope: &Envelope) -> Result<StoredMessage, Led
     Ok(StoredMessage {
         agent: agent_key(agent),
         id: message_key(envelope.id),
-        envelope: encode(envelope)?,
+        envelope: encode_sized(envelope, ENVELOPE_BYTES + envelope.content.len())?,
         request: has_idempotency_key(envelope.id).then(|| RequestRow::of(envelope)),
     })
 }

@@ -140,14 +140,24 @@ pub(super) fn encode<T: Serialize>(row: &T) -> Result<Vec<u8>, LedgerError> {
     encode_as(ROW_VERSION, row)
 }
 
+/// [`encode`] for a large row of about this size.
+///
+/// # Errors
+/// As [`encode`].
+pub(super) fn encode_sized<T: Serialize>(row: &T, bytes: usize) -> Result<Vec<u8>, LedgerError> {
+    postcard::to_extend(&(ROW_VERSION, row), Vec::with_capacity(bytes)).map_err(unencodable)
+}
+
 /// Encodes a row of another version.
 ///
 /// # Errors
 /// As [`encode`].
 pub(super) fn encode_as<T: Serialize>(version: u8, row: &T) -> Result<Vec<u8>, LedgerError> {
-    postcard::to_allocvec(&(version, row)).map_err(|error| {
-        LedgerError::Unwritable(Arc::from(format!("cannot encode a row: {error}")))
-    })
+    postcard::to_allocvec(&(version, row)).map_err(unencodable)
+}
+
+fn unencodable(error: postcard::Error) -> LedgerError {
+    LedgerError::Unwritable(Arc::from(format!("cannot encode a row: {error}")))
 }
 
 /// Decodes a complete row of `table`.

@@ -31,6 +31,8 @@ pub(crate) async fn run(config: &CompilerConfig, wasm: Arc<[u8]>) -> Result<Answ
         // SECURITY: the node's environment may contain secrets, and `RUST_BACKTRACE` or
         // `LD_PRELOAD` would change the child.
         .env_clear()
+        // SECURITY: the allocator would reserve 1 GiB before the child limits its address space, and could use all of it.
+        .env("MIMALLOC_ARENA_RESERVE", "32MiB")
         .current_dir("/")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

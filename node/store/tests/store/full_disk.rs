@@ -1,13 +1,12 @@
 //! A disk without space.
 
-use std::{fs, path::Path, process::Command, sync::Arc, thread, time::Duration};
+use std::{fs, path::Path, process::Command, sync::Arc};
 
 use caxton_actors::{
     envelope::Envelope,
     ports::{Ledger as _, LedgerError},
 };
 use caxton_store::check;
-use tokio::time::Instant;
 
 use crate::sample::{agent, id, message, open, writes};
 
