@@ -463,11 +463,13 @@ async fn check_and_export_do_not_hide_damage_in_a_page_that_the_log_changes() {
     let store = open(folder.path());
     store.settle(writes(0, &[(KEY, Some(b"1"))])).await.unwrap();
     drop(store);
+    // As after a save: redb opens this file without verifying it.
+    let mut bytes = fs::read(folder.path().join(DATABASE_FILE)).unwrap();
     let store = open(folder.path());
     store.settle(writes(0, &[("b", Some(b"2"))])).await.unwrap();
     copy_store(folder.path(), killed.path());
     let path = killed.path().join(DATABASE_FILE);
-    let mut bytes = fs::read(&path).unwrap();
+    fs::write(&path, &bytes).unwrap();
     assert_eq!(check(killed.path()).unwrap().keys, 2);
     assert!(fs::read(&path).unwrap() == bytes, "the check has written");
 
