@@ -3,18 +3,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::Access;
+use caxton_capabilities::hex::hex;
+
+use super::document::{Access, ChangeRecord, KeyRow};
 
 /// Whether `later` lacks something that no change removes from `earlier`: operators, unexpired keys or revocations.
 pub(crate) fn forgets(earlier: &Access, later: &Access) -> bool {
-    let lost_key = earlier
-        .keys
-        .iter()
-        .any(|(name, row)| match later.keys.get(name) {
-            Some(now) if now.hash == row.hash => row.revoked.is_some() && now.revoked.is_none(),
+    let lost_key = earlier.keys.iter().any(|(name, row)| {
+        let is_same = |now: &&KeyRow| now.hash == row.hash;
+        // A merge can rename a key.
+        let named = later.keys.get(name).filter(is_same);
+        match named.or_else(|| later.keys.values().find(is_same)) {
+            Some(now) => row.revoked.is_some() && now.revoked.is_none(),
             // Only an expired key is removed, or replaced by another of its name.
-            Some(_) | None => row.expires_ms > later.epoch,
-        });
+            None => row.expires_ms > later.epoch,
+        }
+    });
     let mut operators = earlier.operators.keys();
     let mut tokens = earlier.tokens.keys();
     let mut deployments = earlier.deployments.keys();
@@ -30,6 +34,7 @@ pub(crate) fn forgets(earlier: &Access, later: &Access) -> bool {
 ///
 /// SECURITY: what either side has revoked stays revoked.
 pub(crate) fn merged(base: &Access, ours: &Access, theirs: &Access) -> Access {
+    let base = &common(base, theirs);
     macro_rules! rows {
         ($field:ident) => {
             rows(&base.$field, &ours.$field, &theirs.$field)
@@ -46,6 +51,7 @@ pub(crate) fn merged(base: &Access, ours: &Access, theirs: &Access) -> Access {
         deployments: rows!(deployments),
         frozen: row(&base.frozen, &ours.frozen, &theirs.frozen).clone(),
     };
+    keep_displaced_keys(&mut merged, ours);
     for side in [ours, theirs] {
         for (name, row) in &side.keys {
             if let Some(kept) = merged.keys.get_mut(name)
@@ -90,6 +96,51 @@ pub(crate) fn merged(base: &Access, ours: &Access, theirs: &Access) -> Access {
     merged
 }
 
+/// `base` without the changes that `theirs` cannot know, and so has not undone. It has some if several nodes were restored:
+/// they confirm each other's changes before the other members return.
+fn common(base: &Access, theirs: &Access) -> Access {
+    let mut common = base.clone();
+    if base.epoch <= theirs.epoch {
+        return common;
+    }
+    let is_later = |record: &mut ChangeRecord| record.at_ms > theirs.epoch;
+    // No change deletes these.
+    (common.operators).retain(|name, _| theirs.operators.contains_key(name));
+    (common.keys).retain(|name, _| theirs.keys.contains_key(name));
+    (common.tenants).retain(|name, _| theirs.tenants.contains_key(name));
+    for operator in common.operators.values_mut() {
+        operator.revoked.take_if(is_later);
+    }
+    for tenant in common.tenants.values_mut() {
+        tenant.blocked.take_if(is_later);
+    }
+    common.agents.retain(|_, revoked| !is_later(revoked));
+    common.frozen.take_if(is_later);
+    let policies = base.policies.iter();
+    for (name, _) in policies.filter(|(_, policy)| policy.applied_ms > theirs.epoch) {
+        // The later version wins.
+        match theirs.policies.get(name) {
+            Some(earlier) => common.policies.insert(name.clone(), earlier.clone()),
+            None => common.policies.remove(name),
+        };
+    }
+    common
+}
+
+/// Renames the keys of `ours` whose names the other side has used too. Nodes that know one refuse a document without it.
+fn keep_displaced_keys(merged: &mut Access, ours: &Access) {
+    let hashes: BTreeSet<[u8; 32]> = merged.keys.values().map(|row| row.hash).collect();
+    for row in ours.keys.values() {
+        let start = row.hash.first_chunk::<6>().copied().unwrap_or_default();
+        if row.expires_ms > merged.epoch
+            && !hashes.contains(&row.hash)
+            && let Ok(name) = format!("restored-{}", hex(&start)).parse()
+        {
+            merged.keys.insert(name, row.clone());
+        }
+    }
+}
+
 fn rows<K: Ord + Clone, V: PartialEq + Clone>(
     base: &BTreeMap<K, V>,
     ours: &BTreeMap<K, V>,
@@ -110,7 +161,6 @@ fn row<'a, T: PartialEq>(base: &T, ours: &'a T, theirs: &'a T) -> &'a T {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::document::{ChangeRecord, KeyRow};
 
     fn record(reason: &str) -> ChangeRecord {
         ChangeRecord {
@@ -196,6 +246,32 @@ mod tests {
         assert!(both.keys[&name("ann")].revoked.is_some());
         assert!(both.keys[&name("bob")].revoked.is_some());
         assert!(!forgets(&theirs, &both) && !forgets(&ours, &both));
+    }
+
+    #[test]
+    fn changes_that_restored_nodes_confirmed_to_each_other_are_kept() {
+        let mut theirs = access(9, &["ann", "bob", "twice"]);
+        theirs.revoke_key(&name("ann"), record("stolen")).unwrap();
+        let later = ChangeRecord {
+            at_ms: 20,
+            ..record("after the restore")
+        };
+        let mut ours = access(20, &["ann", "bob", "twice", "split"]);
+        ours.keys.get_mut(&name("twice")).unwrap().hash = [9; 32];
+        ours.revoke_operator(&name("bob"), Some(later.clone()))
+            .unwrap();
+        ours.put_policy(&name("new"), "text".to_owned(), (name("ann"), 20), None)
+            .unwrap();
+        ours.frozen = Some(later);
+        let both = merged(&ours, &ours, &theirs);
+        assert!(!forgets(&theirs, &both) && !forgets(&ours, &both));
+        let keys: Vec<&str> = both.keys.keys().map(|name| name.as_str()).collect();
+        assert_eq!(
+            keys,
+            ["ann", "bob", "restored-090909090909", "split", "twice"]
+        );
+        assert!(both.operators[&name("bob")].revoked.is_some() && both.frozen.is_some());
+        assert!(both.policies.contains_key(&name("new")));
     }
 
     #[test]
