@@ -107,6 +107,20 @@ fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Res
         let authorities: Vec<&Value> = authorities.map(|member| &member["is_own"]).collect();
         members.filter(is_lost).count() == 1 && authorities == [&Value::Bool(true)]
     })?;
+    // One of three would remain.
+    let other = if leads == "node-2" {
+        "node-3"
+    } else {
+        "node-2"
+    };
+    for command in [&["remove", other, "--yes"][..], &["leave", "--yes"]] {
+        let refused = home.run([&["--context", leads, "cluster"], command].concat())?;
+        ensure!(
+            refused.stderr.contains("first start or remove node-1"),
+            "{}",
+            refused.stderr
+        );
+    }
     let status = ask(&home, leads, &["cluster", "status"])?.context("no status")?;
     ensure!(status["leader"] == status["node"], "{status}");
     let fourth = join(&home, leads, "node-4", &second.mesh_address()?)?;

@@ -375,3 +375,16 @@ async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
     ensure!(answer.contains("hello"), "{answer}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_does_not_leave_with_durable_messages_for_another_one() -> Result<()> {
+    let cluster = cluster().await?;
+    cluster.first.kill()?;
+    let two = operator(&cluster.home, "node-2")?;
+    two.send(&durable("default/tool", "inform", "x"), None)
+        .await?;
+    let leave = ["--context", "node-2", "cluster", "leave", "--yes"];
+    let refused = cluster.home.run(leave)?.stderr;
+    ensure!(refused.contains("durable messages wait"), "{refused}");
+    Ok(())
+}

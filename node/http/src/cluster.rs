@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Json, extract::State, http::StatusCode, response::Response};
+use caxton_actors::ports::{Ledger as _, remote::outbox_of};
 use caxton_api::{
     paths,
     types::{ClusterStatus, Member, Page, Problem},
 };
-use caxton_capabilities::{PolicyAction, ResourceId};
+use caxton_capabilities::{Name, PolicyAction, ResourceId};
 use caxton_control::cluster::{
     maintenance::{CA_FACT, DRAIN_FACT},
     roster::Departure,
@@ -131,7 +132,7 @@ pub(super) async fn get_member(
 #[utoipa::path(delete, path = paths::MEMBER, tag = "cluster",
     params(("member" = String, Path, description = "Name of the member")),
     responses((status = 204, description = "The member was removed"),
-        (status = 409, description = "This node is not the CA, or the member is the CA itself", body = Problem, content_type = "application/problem+json")))]
+        (status = 409, description = "This node is not the CA, the member is the CA itself, or the cluster would lose its majority", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn remove_member(
     State(plane): Shared,
     caller: Caller,
@@ -145,6 +146,7 @@ pub(super) async fn remove_member(
     if name == node.about.name.as_str() && !part(&node)?.is_replaceable() {
         return Err(is_the_ca());
     }
+    refuse_loss_of_majority(part(&node)?, &name)?;
     let removed = ca
         .remove(&name, Departure::Removed)
         .await
@@ -163,12 +165,52 @@ pub(super) fn is_the_ca() -> Failure {
     Failure::new(caxton_api::codes::CONFLICT, detail)
 }
 
+/// Refuses to remove a control node without which the running ones are no majority: they could not even agree on its removal.
+fn refuse_loss_of_majority(cluster: &Cluster, leaving: &str) -> Answer<()> {
+    let group = cluster.control.control_nodes();
+    // The second of two has no vote.
+    if group.len() < 3 || !group.contains_key(leaving) {
+        return Ok(());
+    }
+    let view = cluster.mesh.view().borrow().clone();
+    let is_running = |name: &&str| {
+        let state = view.member(name).map(|member| member.state);
+        matches!(state, Some(MemberState::Alive | MemberState::Suspect))
+    };
+    let others = group.keys().map(String::as_str);
+    let others = others.filter(|name| *name != leaving);
+    let (running, down): (Vec<_>, Vec<_>) = others.partition(is_running);
+    if running.len() * 2 > group.len() {
+        return Ok(());
+    }
+    let detail = format!(
+        "without `{leaving}` most control nodes are gone, and nothing can be changed: first start or remove {}",
+        down.join(", ")
+    );
+    Err(Failure::new(caxton_api::codes::CONFLICT, detail))
+}
+
+/// Refuses to leave with durable messages that this node has accepted for the agents of another one.
+fn refuse_loss_of_messages(node: &Permitted<'_>, cluster: &Cluster) -> Answer<()> {
+    let view = cluster.mesh.view().borrow().clone();
+    let members = view.members.iter();
+    for member in members.filter_map(|member| member.name.parse::<Name>().ok()) {
+        if !node.store.pending(outbox_of(&member), 0, 1)?.is_empty() {
+            let detail = format!(
+                "durable messages wait on this node for agents of `{member}`: start that node and try again. To give them up, remove this node through another one"
+            );
+            return Err(Failure::new(caxton_api::codes::CONFLICT, detail));
+        }
+    }
+    Ok(())
+}
+
 /// Removes this node from its cluster permanently.
 ///
 /// The CA revokes the node's certificates and frees its name; the node drains and stops.
 #[utoipa::path(post, path = paths::CLUSTER_LEAVE, tag = "cluster",
     responses((status = 202, description = "The node is leaving"),
-        (status = 409, description = "The node is the CA, or the CA does not respond", body = Problem, content_type = "application/problem+json")))]
+        (status = 409, description = "The node is the CA, the CA does not respond, the cluster would lose its majority, or durable messages wait for another node", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn leave_cluster(
     State(plane): Shared,
     caller: Caller,
@@ -181,6 +223,8 @@ pub(super) async fn leave_cluster(
     if !cluster.is_replaceable() {
         return Err(is_the_ca());
     }
+    refuse_loss_of_majority(cluster, node.about.name.as_str())?;
+    refuse_loss_of_messages(&node, cluster)?;
     cluster
         .leave()
         .await
