@@ -153,6 +153,10 @@ async fn apply(store: &Store, model: &mut Model, step: &Step) {
             let replayed = replayed.unwrap();
             let dead = matches!(model.places.get(number), Some(Whereabouts::Dead { .. }));
             let expected = dead.then(|| model.wait(*of, *number));
+            if dead && let Some(Whereabouts::Waits { attempts, .. }) = model.places.get_mut(number)
+            {
+                *attempts = 1;
+            }
             assert_eq!(replayed.map(|replayed| replayed.acceptance), expected);
         }
         // Removed agents are remembered only until the store is closed.
