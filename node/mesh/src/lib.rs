@@ -7,6 +7,7 @@
 //! - `mesh`: the handle of a node: start, observe, call, leave, stop
 //! - `transport`: connections: the TLS profile, frames, which peers are accepted
 //! - `lane`: ordered streams of messages to a member
+//! - `handoff`: keeps the tasks that a message passes on one thread
 //! - `join`: becoming a member with a token
 //! - `membership`: who is a member and alive: gossip raises suspicion, SWIM decides
 //! - `trust`: roots and revocations, replaced at run time
@@ -25,6 +26,7 @@ pub mod address;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
+mod handoff;
 pub mod join;
 pub mod lane;
 pub mod membership;

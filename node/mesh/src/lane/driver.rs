@@ -7,14 +7,15 @@ use bytes::BytesMut;
 use quinn::RecvStream;
 use tokio::{
     io::{AsyncReadExt as _, BufReader},
+    task::yield_now,
     time::{Instant, sleep, timeout, timeout_at},
 };
 
 use super::{
     frame::{Closed, Open, ReadError, ReceiverFrame, put_end, put_message, read_receiver_frame},
     limits::{
-        BATCH_BYTES, BUFFER_BYTES, CLOSE_TIMEOUT, CONNECT_FOR, IDLE, OPENED_TIMEOUT, RESUME_FOR,
-        RETRY_AFTER,
+        BATCH_BYTES, BUFFER_BYTES, BUSY_MESSAGES, CLOSE_TIMEOUT, CONNECT_FOR, IDLE, OPENED_TIMEOUT,
+        RESUME_FOR, RETRY_AFTER,
     },
     sender::{LaneEnd, Shared},
 };
@@ -298,10 +299,15 @@ impl Driver {
                 }
             }
             let is_idle = timeout(IDLE, self.shared.wake.notified()).await.is_err();
-            let is_over = {
+            let (is_over, is_busy) = {
                 let state = self.shared.state();
-                state.flow.is_empty() && (is_idle || state.is_closing)
+                let is_over = state.flow.is_empty() && (is_idle || state.is_closing);
+                (is_over, state.flow.len() >= BUSY_MESSAGES)
             };
+            if is_busy {
+                // Tasks that are ready may add messages, which then share packets.
+                yield_now().await;
+            }
             if is_over {
                 put_end(&mut batch);
                 let told = send.write_chunk(batch.freeze()).await;

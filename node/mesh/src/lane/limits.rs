@@ -21,6 +21,9 @@ pub(crate) const INBOX_MAX: usize = 16;
 /// Answers that may wait for each other, and for how long.
 pub(crate) const ANSWERS_WAITING_MAX: u64 = MESSAGES_UNDER_WAY_MAX / 8;
 pub(crate) const ANSWER_DELAY: Duration = Duration::from_millis(1);
+/// With this many messages under way a lane sends fewer, fuller packets. One request at a time does not reach it, although
+/// its answers are delayed.
+pub(crate) const BUSY_MESSAGES: usize = 64;
 /// Bytes written to a stream at once: fewer, larger writes for small messages.
 pub(crate) const BATCH_BYTES: usize = 32 * 1024;
 /// Bytes read from a stream at once, for each lane and end.

@@ -38,6 +38,10 @@ impl<M> Outflow<M> {
         self.answered
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.kept.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }

@@ -88,8 +88,8 @@ impl Registry {
             }
             lanes.push(Arc::downgrade(&lane));
         }
-        net.tasks
-            .spawn(driver::drive(Arc::clone(net), Arc::clone(&lane)));
+        let driver = driver::drive(Arc::clone(net), Arc::clone(&lane));
+        net.tasks.spawn(net.handoff.follow(Box::pin(driver)));
         Ok(Lane::new(lane))
     }
 
@@ -250,7 +250,8 @@ fn serve_above(net: &Arc<Net>, lane: Arc<Incoming>, inbound: Inbound) {
     tasks.spawn(async move {
         // Also where the layer above panics: the place is given back and the stream ended.
         let served = lane.served.clone().drop_guard();
-        let serving = net.service.lane(inbound);
+        // Not a follower: the layer above may run a program, which must not delay the connection.
+        let serving = net.handoff.lead(net.service.lane(inbound));
         net.stop.run_until_cancelled(serving).await;
         drop((served, lane));
         net.lanes.tidy();

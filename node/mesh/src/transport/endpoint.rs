@@ -10,8 +10,8 @@ use std::{
 
 use caxton_pki::{CertificateSummary, Purpose};
 use quinn::{
-    AsyncUdpSocket, Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, TokioRuntime,
-    VarInt, crypto::rustls::HandshakeData,
+    AsyncUdpSocket, Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, VarInt,
+    crypto::rustls::HandshakeData,
 };
 use tokio::{
     sync::{Semaphore, mpsc, watch},
@@ -31,6 +31,7 @@ use super::{
 use crate::{
     Credentials, PeerName, Service,
     address::canonical,
+    handoff::Handoff,
     join::Door,
     lane::registry::Registry,
     trust::Trust,
@@ -103,6 +104,7 @@ pub(crate) struct Net {
     pub(crate) door: Option<Arc<dyn Door>>,
     pub(crate) watch: Arc<Watch>,
     pub(crate) lanes: Registry,
+    pub(crate) handoff: Handoff,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
 }
@@ -129,7 +131,8 @@ impl Net {
         let crypto = tls::quic_server(tls::server(&own, &parts.trust, none));
         let mut server = ServerConfig::with_crypto(Arc::new(crypto));
         server.transport_config(settings::transport());
-        let runtime = Arc::new(TokioRuntime);
+        let handoff = Handoff::new();
+        let runtime = Arc::new(handoff);
         let (config, first) = (EndpointConfig::default(), Some(server.clone()));
         let endpoint = match parts.wire {
             Wire::Udp(socket) => Endpoint::new(config, first, socket, runtime)?,
@@ -163,6 +166,7 @@ impl Net {
             door: parts.door,
             watch: parts.watch,
             lanes: Registry::default(),
+            handoff,
             stop: parts.stop,
             tasks: parts.tasks,
         });

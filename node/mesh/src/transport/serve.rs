@@ -106,7 +106,7 @@ async fn one_way(net: &Net, peer: &Peer, mut stream: RecvStream) {
     }
 }
 
-async fn both_ways(net: &Arc<Net>, peer: &Peer, send: SendStream, mut receive: RecvStream) {
+async fn both_ways(net: &Arc<Net>, peer: &Arc<Peer>, send: SendStream, mut receive: RecvStream) {
     let mut send = Outgoing::new(send);
     let mut kind = [0];
     let first = timeout(READ_TIMEOUT, receive.read_exact(&mut kind));
@@ -137,10 +137,14 @@ async fn both_ways(net: &Arc<Net>, peer: &Peer, send: SendStream, mut receive: R
     let _told_or_gone = send.finish();
 }
 
-async fn lane_stream(net: &Arc<Net>, peer: &Peer, send: Outgoing, mut receive: RecvStream) {
+async fn lane_stream(net: &Arc<Net>, peer: &Arc<Peer>, send: Outgoing, mut receive: RecvStream) {
     let reading = read(&mut receive, OPEN_BYTES_MAX);
     match timeout(READ_TIMEOUT, reading).await {
-        Ok(Ok(open)) => lane::serve::serve(net, peer, open, send, receive).await,
+        Ok(Ok(open)) => {
+            let (handoff, net, peer) = (net.handoff, Arc::clone(net), Arc::clone(peer));
+            let serving = async move { lane::serve::serve(&net, &peer, open, send, receive).await };
+            handoff.follow(Box::pin(serving)).await;
+        }
         Ok(Err(error)) if error.is_violation() => {
             violation(net, peer, "malformed first frame of a lane")
         }
