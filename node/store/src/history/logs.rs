@@ -14,6 +14,8 @@ use crate::history::Queue;
 /// Bytes of text per agent: × 10,000 agents that all log = 640 MiB. Many short lines need up to 20 times as much, because
 /// each has about 300 bytes besides its text.
 const BYTES_MAX: usize = 64 << 10;
+/// The same for older lines about failures, which stay when other lines displace them: they explain dead letters.
+const FAILURE_BYTES_MAX: usize = 32 << 10;
 /// What a line counts at least, because one without text needs memory, too: at most 4,096 lines per agent.
 const LINE_BYTES_MIN: usize = 16;
 /// Lines that wait for a slow follower.
@@ -23,10 +25,18 @@ const FOLLOW_ALL_MAX: usize = 1_024;
 
 #[derive(Debug)]
 struct Log {
-    lines: VecDeque<LogLine>,
-    bytes: usize,
+    /// Lines of the levels `error` and `node` that are older than all of `recent`.
+    failures: Lines,
+    recent: Lines,
     next: u64,
     followers: Option<broadcast::Sender<LogLine>>,
+}
+
+/// Lines, the oldest first, and their size.
+#[derive(Debug, Default)]
+struct Lines {
+    lines: VecDeque<LogLine>,
+    bytes: usize,
 }
 
 /// The last line that a client has received, as in event ids: `105@2026-11-21T12:00:01.234567Z`.
@@ -148,7 +158,7 @@ impl Logs {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         if let Some(log) = logs.get(&agent) {
-            log.lines.iter().for_each(look);
+            log.lines().for_each(look);
         }
     }
 
@@ -161,7 +171,7 @@ impl Logs {
             .unwrap_or_else(PoisonError::into_inner);
         let log = logs.get(&agent)?;
         let is_same = |line: &LogLine| seen.at.as_ref().is_none_or(|at| *at == line.at);
-        let mut lines = log.lines.iter();
+        let mut lines = log.lines();
         let is_ours = match lines.find(|line| line.sequence >= seen.sequence) {
             Some(line) if line.sequence == seen.sequence => is_same(line),
             // The line is older than the remaining ones.
@@ -182,15 +192,14 @@ impl Logs {
         };
         match after {
             Some(after) => log
-                .lines
-                .iter()
+                .lines()
                 .filter(|line| line.sequence > after)
                 .take(limit)
                 .cloned()
                 .collect(),
             None => {
-                let skip = log.lines.len().saturating_sub(limit);
-                log.lines.iter().skip(skip).cloned().collect()
+                let skip = log.lines().count().saturating_sub(limit);
+                log.lines().skip(skip).cloned().collect()
             }
         }
     }
@@ -226,21 +235,42 @@ impl Logs {
 impl Log {
     fn new() -> Self {
         Self {
-            lines: VecDeque::new(),
-            bytes: 0,
+            failures: Lines::default(),
+            recent: Lines::default(),
             next: 1,
             followers: None,
         }
     }
 
+    fn lines(&self) -> impl Iterator<Item = &LogLine> {
+        self.failures.lines.iter().chain(&self.recent.lines)
+    }
+
     fn keep(&mut self, line: LogLine) {
-        self.bytes += bytes_of(&line);
-        self.lines.push_back(line);
-        while self.bytes > BYTES_MAX && self.lines.len() > 1 {
-            if let Some(gone) = self.lines.pop_front() {
-                self.bytes -= bytes_of(&gone);
+        self.recent.push(line);
+        while let Some(older) = self.recent.pop_above(BYTES_MAX) {
+            if matches!(older.level.as_str(), "error" | "node") {
+                self.failures.push(older);
             }
         }
+        while self.failures.pop_above(FAILURE_BYTES_MAX).is_some() {}
+    }
+}
+
+impl Lines {
+    fn push(&mut self, line: LogLine) {
+        self.bytes += bytes_of(&line);
+        self.lines.push_back(line);
+    }
+
+    /// Removes the oldest line if the lines are larger than `bytes_max`, unless it is the only one.
+    fn pop_above(&mut self, bytes_max: usize) -> Option<LogLine> {
+        if self.bytes <= bytes_max || self.lines.len() == 1 {
+            return None;
+        }
+        let oldest = self.lines.pop_front()?;
+        self.bytes -= bytes_of(&oldest);
+        Some(oldest)
     }
 }
 
@@ -278,6 +308,25 @@ mod tests {
             [7, 8, 9, 10]
         );
         assert_eq!(logs.tail(agent, Some(9), 100).len(), 1);
+    }
+
+    #[test]
+    fn last_failures_outlive_other_lines() {
+        let (logs, agent) = (Logs::default(), AgentId::from_uuid(Uuid::from_u128(1)));
+        let text = "x".repeat(FAILURE_BYTES_MAX / 2);
+        for level in ["error", "node", "info", "error"]
+            .into_iter()
+            .chain(["info"; 10])
+        {
+            logs.write(agent, None, String::new(), level, &text);
+        }
+        let kept = |after, limit| -> Vec<u64> {
+            let lines = logs.tail(agent, after, limit);
+            lines.iter().map(|line| line.sequence).collect()
+        };
+        assert_eq!(kept(None, 100), [2, 4, 11, 12, 13, 14]);
+        assert_eq!(kept(None, 5), [4, 11, 12, 13, 14]);
+        assert_eq!(kept(Some(2), 2), [4, 11]);
     }
 
     #[test]
