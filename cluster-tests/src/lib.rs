@@ -13,4 +13,4 @@ pub mod operator;
 mod process;
 pub mod scenario;
 
-pub use process::{CommandOutput, Home, NodeProcess};
+pub use process::{CommandOutput, Home, NodeProcess, polls};

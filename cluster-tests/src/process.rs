@@ -320,3 +320,9 @@ impl Drop for NodeProcess {
         }
     }
 }
+
+/// Attempts to see a change, for a minute. Their number is no bound: on a fast machine hundreds end within an election.
+pub fn polls() -> impl Iterator<Item = ()> {
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
+    std::iter::repeat(()).take_while(move |()| tokio::time::Instant::now() < deadline)
+}

@@ -11,10 +11,8 @@ use crate::{
     Home, NodeProcess,
     latency::Latency,
     network::{Network, NetworkFault, Seed},
+    polls,
 };
-
-/// Each poll starts a process, so this many take half a minute at least.
-const POLLS_MAX: usize = 900;
 
 /// The file in a machine's home that shifts its wall clock.
 const CLOCK: &str = "clock";
@@ -338,7 +336,7 @@ impl Cluster {
     /// Waits until a machine sees the members in these states.
     fn wait_for_states(&self, index: usize, expected: &[&str]) -> Result<()> {
         let mut seen = Vec::new();
-        for _ in 0..POLLS_MAX {
+        for () in polls() {
             seen = self.states(index)?;
             if seen == expected {
                 return Ok(());
@@ -380,7 +378,7 @@ impl Cluster {
             }),
             Step::ExpectState(machine, expected) => {
                 let mut status = Value::Null;
-                for _ in 0..POLLS_MAX {
+                for () in polls() {
                     status = self.json(*machine, &["cluster", "status"])?;
                     if status.get("state") == Some(&(*expected).into()) {
                         return Ok(());
