@@ -17,7 +17,7 @@ use super::{
     page::PageOf,
     revived::STOP_REVIVED_EVERY,
     room::room,
-    token::{expires_soon, refused},
+    token::{needs_renewal, refused},
 };
 use crate::{
     outage::outage,
@@ -306,7 +306,7 @@ impl RegistryState {
         }
     }
 
-    /// Starts to renew the tokens of running agents that expire soon.
+    /// Starts to renew the tokens of running agents that expire soon, or are not valid yet.
     fn renew_tokens(&mut self) {
         let gateway = &self.arguments.runner.gateway;
         let (now, trust) = (gateway.now(), gateway.parts().trust.latest());
@@ -315,7 +315,7 @@ impl RegistryState {
             let version = record.current_version();
             record.desired == Desired::Running
                 && standing.stops(&record.address, record.current).is_none()
-                && version.is_some_and(|version| expires_soon(&version.token, standing, now))
+                && version.is_some_and(|version| needs_renewal(&version.token, standing, now))
         };
         let due = self.records.values().filter(|record| is_due(record));
         let due: Vec<Address> = due.map(|record| record.address.clone()).collect();

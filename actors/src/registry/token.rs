@@ -7,11 +7,21 @@ use caxton_capabilities::{Moment, Standing, Token, TokenRefused, verify::verify}
 /// A token is renewed so long before its expiry, in seconds: 60 days, since a node can be off for weeks.
 const RENEW_BEFORE: u64 = 60 * 86_400;
 
-/// Whether a token is valid, but not for long. A revoked token is not renewed: only a deployment replaces it.
-pub(super) fn expires_soon(bytes: &[u8], standing: &Standing, now: SystemTime) -> bool {
+/// A token that becomes valid within this time is replaced, in seconds: it was issued while the clock was ahead. If the clock
+/// is behind instead, the new token is still valid after its correction.
+const EARLY_MAX: u64 = 60 * 86_400;
+
+/// Whether a token is valid, but not for long, or not valid yet. A revoked token is not renewed: only a deployment replaces it.
+pub(super) fn needs_renewal(bytes: &[u8], standing: &Standing, now: SystemTime) -> bool {
     let (Some(moment), Ok(token)) = (Moment::of(now), Token::from_bytes(bytes)) else {
         return false;
     };
+    let begins = token.blocks();
+    let begins = begins.filter_map(|block| block.terms().caveats.not_before);
+    if let Some(begin) = begins.max().filter(|begin| *begin > moment) {
+        return begin < moment.after(EARLY_MAX)
+            && verify(&token, &standing.issuers, &standing.revoked, begin).is_ok();
+    }
     let ends = token.blocks();
     let ends = ends.filter_map(|block| block.terms().caveats.expires);
     let is_due = ends
