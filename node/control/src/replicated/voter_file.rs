@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use caxton_capabilities::Digest;
 use caxton_consensus::{Floor, VoterId};
 use caxton_files::{FileError, durable};
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,9 @@ use crate::cluster::decode_exact;
 
 const FILE: &str = "voter";
 /// The format of the file.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
+/// The format without a digest at its end.
+const SECOND_VERSION: u8 = 2;
 /// The format without a floor.
 const FIRST_VERSION: u8 = 1;
 
@@ -50,7 +53,10 @@ impl VoterFile {
             Err(error) => return Err(durable::at(&path)(error).into()),
         };
         let file = match bytes.split_first() {
-            Some((&VERSION, file)) => decode_exact(file).ok(),
+            Some((&VERSION, file)) => (file.split_last_chunk())
+                .filter(|(file, digest)| Digest::of(file).0 == **digest)
+                .and_then(|(file, _)| decode_exact(file).ok()),
+            Some((&SECOND_VERSION, file)) => decode_exact(file).ok(),
             // A zero byte encodes `None`.
             Some((&FIRST_VERSION, file)) => decode_exact(&[file, &[0]].concat()).ok(),
             Some(_) | None => None,
@@ -60,8 +66,9 @@ impl VoterFile {
 
     pub(super) fn write(self, folder: &Path) -> Result<(), VoterFileError> {
         let path = folder.join(FILE);
-        let bytes = postcard::to_allocvec(&(VERSION, self));
-        let bytes = bytes.map_err(|_never| VoterFileError::Malformed(path.clone()))?;
+        let file = postcard::to_allocvec(&self);
+        let file = file.map_err(|_never| VoterFileError::Malformed(path.clone()))?;
+        let bytes = [&[VERSION], &*file, &Digest::of(&file).0].concat();
         Ok(durable::write(&path, &bytes, 0o600)?)
     }
 }
@@ -87,13 +94,22 @@ mod tests {
         };
         file.write(folder).unwrap();
         assert_eq!(VoterFile::read(folder).unwrap(), Some(file));
-        std::fs::write(folder.join(FILE), [FIRST_VERSION, 7, 0, 1]).unwrap();
+        let whole = std::fs::read(folder.join(FILE)).unwrap();
+        for bit in 0..whole.len() * 8 {
+            let mut damaged = whole.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            std::fs::write(folder.join(FILE), damaged).unwrap();
+            assert!(VoterFile::read(folder).is_err(), "bit {bit}");
+        }
         let first = VoterFile {
             id: VoterId(7),
             floor: None,
             ..file
         };
-        assert_eq!(VoterFile::read(folder).unwrap(), Some(first));
+        for earlier in [&[FIRST_VERSION, 7, 0, 1][..], &[SECOND_VERSION, 7, 0, 1, 0]] {
+            std::fs::write(folder.join(FILE), earlier).unwrap();
+            assert_eq!(VoterFile::read(folder).unwrap(), Some(first));
+        }
         std::fs::write(folder.join(FILE), b"").unwrap();
         let damaged = VoterFile::read(folder).unwrap_err().to_string();
         assert!(damaged.contains("damaged"), "{damaged}");
