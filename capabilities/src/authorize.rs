@@ -257,7 +257,7 @@ impl Trust {
         }
         let is_isolated = self.contact.is_over(now);
         is_isolated.then_some(
-            "this node has been isolated from its cluster for too long: check its network",
+            "this node has been isolated from its cluster for too long, or could not save its last change: it needs contact to most control nodes",
         )
     }
 }

@@ -14,7 +14,9 @@ use caxton_node::{
     Ready, RunError,
     config::{ConfigError, Loaded},
 };
-pub(crate) use caxton_node::{config, demo_digest, demo_imports, released_demo_digest, store};
+pub(crate) use caxton_node::{
+    config, damaged_files, demo_digest, demo_imports, released_demo_digest, store,
+};
 pub use caxton_node::{secret_file, security, text};
 use zeroize::Zeroizing;
 

@@ -4,12 +4,11 @@
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use caxton_cluster_tests::{Home, NodeProcess};
+use caxton_cluster_tests::{Home, NodeProcess, polls};
 use serde_json::Value;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
-/// Attempts to see a change. Each starts a process, so they take half a minute at least; an election takes 2.5 s.
-const POLLS_MAX: usize = 600;
+const THIRD: &str = ".local/share/caxton/dev/node-3";
 
 /// The result of a command in this context, as JSON; `None` if it fails.
 fn ask(home: &Home, context: &str, command: &[&str]) -> Result<Option<Value>> {
@@ -26,7 +25,7 @@ fn eventually(
     is_wanted: impl Fn(&Value) -> bool,
 ) -> Result<()> {
     let mut seen = None;
-    for _ in 0..POLLS_MAX {
+    for () in polls() {
         seen = ask(home, context, command)?;
         if seen.as_ref().is_some_and(&is_wanted) {
             return Ok(());
@@ -37,7 +36,7 @@ fn eventually(
 
 /// Waits until one of these nodes leads, and returns its context.
 fn leader<'a>(home: &Home, contexts: &[&'a str]) -> Result<&'a str> {
-    for _ in 0..POLLS_MAX {
+    for () in polls() {
         for &context in contexts {
             let status = ask(home, context, &["cluster", "status"])?;
             if status.is_some_and(|status| status.get("is_ca").is_some_and(|is_ca| is_ca == true)) {
@@ -185,10 +184,7 @@ fn voter_that_missed_an_election_keeps_its_vote_and_a_change_outlasts_the_leader
         Ok(())
     };
     let voter_id = || -> Result<u64> {
-        let file = fs::read(
-            home.path()
-                .join(".local/share/caxton/dev/node-3/control/voter"),
-        )?;
+        let file = fs::read(home.path().join(THIRD).join("control/voter"))?;
         // A version, then the id in groups of seven bits, of which the first eight are enough.
         let id = file.get(1..).and_then(<[u8]>::first_chunk);
         Ok(u64::from_le_bytes(*id.context("the file has no id")?))
@@ -219,5 +215,87 @@ fn voter_that_missed_an_election_keeps_its_vote_and_a_change_outlasts_the_leader
     for (_, node) in nodes {
         ensure!(node.stop()?.success());
     }
+    Ok(())
+}
+
+#[test]
+fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let [first, second, third] = cluster(&home)?;
+    let key = home.path().join("stolen.key");
+    let key = key.to_str().context("a path that is not UTF-8")?;
+    let create = ["apikey", "create", "stolen", "--scope", "read node"];
+    home.run(create.into_iter().chain(["--out", key]))?
+        .expect(0)?;
+    let read = ["whoami", "--api-key-file", key];
+    eventually(&home, "node-3", &read, |_| true)?;
+    // No file can take the place of a folder, so the state is not saved.
+    let bundle = home.path().join(THIRD).join("pki/trust-bundle.pem");
+    let kept = fs::read(&bundle)?;
+    fs::remove_file(&bundle)?;
+    fs::create_dir(&bundle)?;
+    home.run(["revoke", "key", "stolen", "--yes"])?.expect(0)?;
+    for node in [third, first, second] {
+        node.kill()?;
+    }
+    fs::remove_dir(&bundle)?;
+    fs::write(&bundle, kept)?;
+
+    let third = home.start_node(&["--name", "node-3"])?;
+    ensure!(ask(&home, "node-3", &read)?.is_none());
+    let first = home.start_node(&["--name", "node-1"])?;
+    eventually(&home, "node-3", &["agent", "list"], |_| true)?;
+    ensure!(ask(&home, "node-3", &read)?.is_none());
+    for node in [third, first] {
+        ensure!(node.stop()?.success());
+    }
+    Ok(())
+}
+
+#[test]
+fn removed_node_accepts_no_durable_messages() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let first = home.start_node(&[])?;
+    let second = home.start_node(&["--join", &first.mesh_address()?])?;
+    home.run(["agent", "deploy", "demo:echo", "--node", "node-2"])?
+        .expect(0)?;
+    let send = ["--context", "node-2", "message", "send", "--to", "echo"];
+    let send = [
+        &send[..],
+        &["--content", "x", "--delivery", "at-least-once"],
+    ]
+    .concat();
+    home.run(&send)?.expect(0)?;
+    home.run(["cluster", "remove", "node-2", "--yes"])?
+        .expect(0)?;
+    let is_refused = |()| {
+        let sent = home.run(&send);
+        sent.is_ok_and(|sent| sent.stderr.contains("no longer a member"))
+    };
+    ensure!(polls().any(is_refused));
+    for node in [second, first] {
+        ensure!(node.stop()?.success());
+    }
+    Ok(())
+}
+
+#[test]
+fn check_of_a_backup_finds_damage_in_what_the_cluster_agrees_on() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    ensure!(home.start_node(&[])?.stop()?.success());
+    let data = home.path().join(".local/share/caxton/dev/node-1");
+    for name in ["control/group/snapshot", "pki/cluster.state"] {
+        let whole = fs::read(data.join(name))?;
+        let mut damaged = whole.clone();
+        damaged[whole.len() / 2] ^= 1;
+        fs::write(data.join(name), damaged)?;
+        let findings = home.run(["store", "check"])?;
+        ensure!(
+            findings.code != 0 && findings.text().contains(name),
+            "{name}"
+        );
+        fs::write(data.join(name), whole)?;
+    }
+    home.run(["store", "check"])?.expect(0)?;
     Ok(())
 }

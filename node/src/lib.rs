@@ -65,7 +65,7 @@ pub fn demo_imports(name: &str) -> Option<&'static [&'static str]> {
 pub use caxton_config::Secret;
 pub use caxton_control::{
     IdentityError, ca as security,
-    cluster::{join::JoinClusterError, start::StartClusterError},
+    cluster::{damage::damaged_files, join::JoinClusterError, start::StartClusterError},
 };
 pub use caxton_http::openapi_json;
 pub use caxton_store as store;

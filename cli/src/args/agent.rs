@@ -236,7 +236,7 @@ pub struct Rollback {
     /// The agent.
     #[command(flatten)]
     pub agent: AgentRef,
-    /// Version to run; if absent, the previous one
+    /// Version to run; if absent, the one with the next lower number
     #[arg(long, value_name = "N")]
     pub to: Option<u64>,
 }

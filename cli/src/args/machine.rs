@@ -70,7 +70,7 @@ pub struct ContextAdd {
 pub enum StoreCommand {
     /// Verify the data folder of a stopped node; exit 8 if it is damaged
     #[command(
-        after_help = "Reads every page, row and program. The only changes are repairs after a crash.
+        after_help = "Reads every page, row and program. Opens the store as a start does, so its log files change: check a copy of a backup.
 
 Examples:
   caxton store check

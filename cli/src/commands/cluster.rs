@@ -43,7 +43,12 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
         ClusterCommand::Status { watching, .. } => {
             watched(app, watching, async |app| {
                 let status = status(&client).await?;
-                app.terminal.item(&shapes::CLUSTER, &status)
+                app.terminal.item(&shapes::CLUSTER, &status)?;
+                if status.state != "healthy" {
+                    let (why, fix) = cause(&status);
+                    app.terminal.hint(&format!("  why  {why}\n  fix  {fix}"));
+                }
+                Ok(())
             })
             .await
         }
@@ -156,6 +161,11 @@ fn cause(status: &ClusterStatus) -> (String, &'static str) {
             status.alive, status.agreed, status.suspect, status.down
         );
         return (why, "caxton cluster members shows the missing members");
+    }
+    if !status.not_ready.is_empty() {
+        let members = sanitize(&status.not_ready.join(", "), false);
+        let why = format!("the cluster is {state}: a health check fails on {members}");
+        return (why, "caxton cluster show MEMBER names the check");
     }
     let group = if status.leader.is_some() {
         "the control group lacks a member, or one has not caught up"

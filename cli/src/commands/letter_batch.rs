@@ -42,7 +42,12 @@ impl Batch {
         if dry_run || count == 0 {
             let verb = if count == 1 { "matches" } else { "match" };
             let text = format!("{} {verb}; nothing was done", letters(count));
-            return self.report(app, &counted, &text);
+            self.report(app, &counted, &text)?;
+            if count == 0 && self.selection.fault.is_some() {
+                app.terminal
+                    .hint("  caxton message dead-letters list shows the faults that exist");
+            }
+            return Ok(Exit::Ok);
         }
         let effect = format!("{} {}", self.named(count), self.warning);
         confirm_typed(app, &effect, "the number", count.to_string().as_str(), yes)?;

@@ -34,7 +34,7 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     let folder = loaded.config.node.data;
     let _handover = Handover::of(&folder);
     let shown = folder.display().to_string();
-    let report = match store::check(&folder) {
+    let mut report = match store::check(&folder) {
         Ok(report) => report,
         Err(
             error @ (OpenStoreError::Damaged { .. }
@@ -50,6 +50,10 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
             return Err(CliError::new(&explain::STORE, Exit::Failed, what).because(&error));
         }
     };
+    for finding in node::damaged_files(&folder) {
+        report.findings.push(finding);
+        report.wrong += 1;
+    }
     let verdict = json!({
         "verdict": if report.is_sound() { "ok" } else { "damaged" },
         "folder": shown,

@@ -1,7 +1,7 @@
 //! At-least-once delivery: repeated idempotency keys, stopped receivers, poison messages, and the replay of dead
 //! letters.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use caxton_api::{
     paths,
     types::{Deployment, SendMessage},
@@ -169,16 +169,17 @@ async fn dead_letters_of_an_agent_with_a_protocol_are_handled_when_replayed() ->
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent() -> Result<()> {
+/// Sets the clock of a node, relative to the real one.
+type Shift = Box<dyn Fn(&str) -> std::io::Result<()> + Send + Sync>;
+
+/// A home whose nodes have a clock that can be set; `None` without libfaketime.
+fn home_with_clock() -> Result<Option<(Home, Shift)>> {
     let Some(library) = faketime() else {
         eprintln!("SKIPPED: cannot shift the clock: libfaketime is missing");
-        return Ok(());
+        return Ok(None);
     };
     let home = Home::new(BINARY)?;
     let (clock, next) = (home.path().join("clock"), home.path().join("next"));
-    let shift = |by: &str| std::fs::write(&next, by).and_then(|()| std::fs::rename(&next, &clock));
-    shift("+0")?;
     let home = home.with_wrapper(vec![
         "env".to_owned(),
         format!("LD_PRELOAD={library}"),
@@ -186,18 +187,34 @@ async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent(
         "FAKETIME_NO_CACHE=1".to_owned(),
         "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
     ]);
+    let shift =
+        move |by: &str| std::fs::write(&next, by).and_then(|()| std::fs::rename(&next, &clock));
+    shift("+0")?;
+    Ok(Some((home, Box::new(shift))))
+}
+
+/// Deploys an agent that may send to all others.
+async fn deploy_scripted(operator: &Operator, agent: &str, actions: &[Action<'_>]) -> Result<()> {
+    let deployment = Deployment {
+        program: operator.upload(scripted(actions)?).await?,
+        rights: Some(vec!["send default/*".to_owned()]),
+        ..Deployment::default()
+    };
+    operator.deploy(agent, &deployment).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent() -> Result<()> {
+    let Some((home, shift)) = home_with_clock()? else {
+        return Ok(());
+    };
     let _node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,
     };
-    for (agent, actions) in [("tool", &[][..]), ("asker", &[Action::Send("tool")])] {
-        let deployment = Deployment {
-            program: operator.upload(scripted(actions)?).await?,
-            rights: Some(vec!["send default/*".to_owned()]),
-            ..Deployment::default()
-        };
-        operator.deploy(agent, &deployment).await?;
-    }
+    deploy_scripted(&operator, "tool", &[]).await?;
+    deploy_scripted(&operator, "asker", &[Action::Send("tool")]).await?;
     shift("-2h")?;
     operator
         .send(&durable("asker", "inform", "x"), None)
@@ -209,6 +226,33 @@ async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent(
     .await?;
     assert_eq!(operator.agent("tool").await?.handled, 0);
     shift("+0")?;
+    until("the message is passed on", async || {
+        Ok((operator.agent("tool").await?.handled == 1).then_some(()))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agent_that_was_deployed_with_a_clock_that_was_ahead_sends_after_a_restart() -> Result<()> {
+    let Some((home, shift)) = home_with_clock()? else {
+        return Ok(());
+    };
+    let node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    deploy_scripted(&operator, "tool", &[]).await?;
+    shift("+2h")?;
+    deploy_scripted(&operator, "asker", &[Action::Send("tool")]).await?;
+    shift("+0")?;
+    ensure!(node.stop()?.success());
+    let _node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    operator
+        .send(&durable("asker", "inform", "x"), None)
+        .await?;
     until("the message is passed on", async || {
         Ok((operator.agent("tool").await?.handled == 1).then_some(()))
     })

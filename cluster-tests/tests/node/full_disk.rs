@@ -68,6 +68,14 @@ async fn agents_can_be_frozen_and_removed_on_a_full_disk() -> Result<()> {
     };
     ensure!(refused.code == "CX0507", "{refused:?}");
     assert_eq!(operator.node().await?.state, "not-ready");
+    until("the cluster reports it", async || {
+        let status = home.run(["cluster", "status"])?;
+        Ok(status
+            .stderr
+            .contains("a health check fails on node-1")
+            .then_some(()))
+    })
+    .await?;
     home.run(["agent", "remove", AGENT, "--yes"])?.expect(0)?;
     home.run(["agent", "unfreeze"])?.expect(0)?;
     ensure!(operator.agent(AGENT).await.is_err());

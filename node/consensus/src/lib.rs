@@ -51,5 +51,5 @@ pub use group::{
 };
 pub use membership::MembershipError;
 pub use ports::{StateMachine, Transport, VoterId};
-pub use snapshot::SnapshotError;
+pub use snapshot::{SnapshotError, verify_snapshot};
 pub use status::Status;

@@ -100,6 +100,14 @@ pub(crate) fn read(folder: &Path) -> Result<Option<Saved>, SnapshotError> {
     }
 }
 
+/// Verifies the snapshot in `folder`, if there is one.
+///
+/// # Errors
+/// It is damaged, or cannot be read.
+pub fn verify_snapshot(folder: &Path) -> Result<(), SnapshotError> {
+    read(folder).map(drop)
+}
+
 fn decode(file: &[u8]) -> Option<Saved> {
     let (body, sum) = file.split_last_chunk::<4>()?;
     if checksum(body) != *sum {

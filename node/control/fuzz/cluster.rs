@@ -14,7 +14,7 @@ use super::{
 pub(crate) fn state(bytes: &[u8]) -> bool {
     // 2026-11-25.
     let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_795_600_000);
-    let Ok(held) = state::own(bytes, now) else {
+    let Ok(held) = state::own(bytes, now).or_else(|_| state::unsigned(bytes)) else {
         return false;
     };
     assert_eq!(held.bytes, bytes);

@@ -11,6 +11,7 @@ use caxton_api::{
 use caxton_capabilities::{Name, PolicyAction, ResourceId};
 use caxton_control::cluster::{
     maintenance::{CA_FACT, DRAIN_FACT},
+    readiness::failing_checks,
     roster::Departure,
     start::Cluster,
 };
@@ -58,8 +59,14 @@ pub(super) async fn get_cluster(
         of(MemberState::Down),
     );
     let are_all_alive = suspect + down == 0 && alive >= view.agreed;
+    let not_ready: Vec<String> = view
+        .of(MemberState::Alive)
+        .filter(|member| !failing_checks(&member.facts).is_empty())
+        .map(|member| member.name.to_string())
+        .collect();
+    let are_all_ready = are_all_alive && not_ready.is_empty();
     let state = match view.side {
-        Side::Majority if are_all_alive && is_group_complete(cluster).await => "healthy",
+        Side::Majority if are_all_ready && is_group_complete(cluster).await => "healthy",
         Side::Majority => "degraded",
         Side::Minority => "minority",
         Side::Isolated => "isolated",
@@ -72,6 +79,7 @@ pub(super) async fn get_cluster(
         alive: count(alive),
         suspect: count(suspect),
         down: count(down),
+        not_ready,
         mesh_address: cluster.mesh.advertised().to_string(),
         ca_fingerprint: node.identity.roots().fingerprint,
         is_ca: cluster.ca().is_some(),
@@ -367,6 +375,7 @@ fn shape(cluster: &Cluster, member: &membership::Member) -> Member {
         is_ca: leads && member.facts.contains_key(CA_FACT),
         is_control_node: control_nodes.contains_key(&*member.name),
         is_draining: member.facts.contains_key(DRAIN_FACT),
+        failing_checks: failing_checks(&member.facts),
         certificate_expires_at: shown.or_else(|| number("certificate").map(rfc3339_ms)),
         generation: member.life.generation,
         incarnation: member.life.incarnation,

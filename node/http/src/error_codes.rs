@@ -125,7 +125,9 @@ impl From<RegistryError> for Failure {
             RegistryError::Trial(fault) if fault.is_of_node() => {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
-            RegistryError::Stopped(_) => Self::new(codes::FORBIDDEN, text),
+            RegistryError::Stopped(_) => Self::new(codes::FORBIDDEN, text).remedy(
+                "caxton agent unfreeze ends a freeze; a revoked or removed agent needs a new deployment",
+            ),
             RegistryError::OverQuota(_) => Self::new(codes::BUSY, text).retry_after(QUOTA_RETRY_S),
             RegistryError::NotIssued(_) => Self::invalid(text),
             RegistryError::Trial(fault) => {

@@ -35,8 +35,13 @@ pub(super) struct PageQuery {
 /// Shows the authenticated caller.
 #[utoipa::path(get, path = paths::WHOAMI, tag = "nodes",
     responses((status = 200, description = "The authenticated caller", body = Whoami)))]
-pub(super) async fn whoami(State(plane): Shared, caller: Caller, _none: NoQuery) -> Json<Whoami> {
-    Json(Whoami {
+pub(super) async fn whoami(
+    State(plane): Shared,
+    caller: Caller,
+    _none: NoQuery,
+) -> Answer<Json<Whoami>> {
+    plane.refuse_when_stale(&caller).await?;
+    Ok(Json(Whoami {
         principal: caller.principal.to_string(),
         method: caller.method.as_str().to_owned(),
         credential: caller.credential.clone(),
@@ -45,7 +50,7 @@ pub(super) async fn whoami(State(plane): Shared, caller: Caller, _none: NoQuery)
             .map(ToString::to_string)
             .collect(),
         node: plane.about().name.to_string(),
-    })
+    }))
 }
 
 /// Lists the nodes of the cluster, by name.

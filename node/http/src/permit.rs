@@ -335,6 +335,20 @@ impl HandlerContext {
         }
     }
 
+    /// Refuses a request that needs no permission, if the caller's credential may have been revoked without this node knowing.
+    pub(super) async fn refuse_when_stale(&self, caller: &Caller) -> Answer<()> {
+        let is_stale = self.app.tree.trust.now().is_stale(self.now()).is_some();
+        if is_stale {
+            self.read_node(caller).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether messages of this node find the agent.
+    pub(super) fn finds(&self, agent: &Address) -> bool {
+        self.app.tree.gateway.stored_under(agent).is_some()
+    }
+
     /// As [`Self::permit`], to view the node.
     pub(super) async fn read_node(&self, caller: &Caller) -> Answer<Permitted<'_>> {
         let node = ResourceId::Node(None);
@@ -477,6 +491,12 @@ impl HandlerContext {
     pub(super) fn is_disk_full(&self) -> bool {
         let (data, period) = (Path::new(&self.app.about.data), self.now_ns() / SPACE_NS);
         self.space.has_less(data, RESERVE_BYTES / 2, period)
+    }
+
+    /// Whether this node was removed from its cluster, or its certificate was revoked.
+    pub(super) fn is_excluded(&self) -> bool {
+        let cluster = self.app.cluster.as_ref();
+        cluster.is_some_and(|cluster| cluster.failing_checks.is_excluded())
     }
 
     /// How long a body may pause while it is received.

@@ -77,7 +77,16 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
 /// Runs and logs the checks until the node stops.
 pub(crate) async fn report(app: Arc<App>, logins: Option<Arc<Logins>>) {
     let mut reported = Reported::default();
-    // Not at once: the node has just started, and has no connections to other members yet.
+    let check = || {
+        let facts = observe(&app, logins.as_deref());
+        let checks = judge(&facts);
+        if let Some(cluster) = &app.cluster {
+            cluster.failing_checks.update(&checks);
+        }
+        (checks, facts.now)
+    };
+    check();
+    // Not logged at once: the node has just started, and has no connections to other members yet.
     let mut tick = tokio::time::interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -85,13 +94,13 @@ pub(crate) async fn report(app: Arc<App>, logins: Option<Arc<Logins>>) {
             () = app.stop.cancelled() => return,
             _ = tick.tick() => {}
         }
-        let facts = observe(&app, logins.as_deref());
+        let (checks, now) = check();
         for Check {
             name,
             outcome,
             text,
             remedy,
-        } in reported.news(judge(&facts), facts.now)
+        } in reported.news(checks, now)
         {
             let remedy = remedy.unwrap_or_default();
             match outcome {

@@ -25,7 +25,7 @@ pub const AUDIT_LINE: Shape = Shape {
         column("RESOURCE", "resource", Id),
         column("RESULT", "result", State),
         column("REASON", "reason", Text),
-        wide("NODE", "node", Id),
+        column("NODE", "node", Id),
         wide("LEAF", "leaf", Text),
     ],
 };

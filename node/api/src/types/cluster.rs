@@ -12,7 +12,7 @@ pub struct ClusterStatus {
     pub name: String,
     /// The node that reports this view.
     pub node: String,
-    /// `healthy` (all members are alive, a node leads, and the control group is complete), `degraded` (more than half of the members are alive), `minority` or `isolated`.
+    /// `healthy` (all members are alive and ready, a node leads, and the control group is complete), `degraded` (more than half of the members are alive), `minority` or `isolated`.
     pub state: String,
     /// Members in the roster, reachable or not.
     pub agreed: u64,
@@ -22,6 +22,9 @@ pub struct ClusterStatus {
     pub suspect: u64,
     /// Members that are down.
     pub down: u64,
+    /// Members that are alive, but on which a health check fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_ready: Vec<String>,
     /// Address at which other nodes connect to this one.
     pub mesh_address: String,
     /// SHA-256 of the root certificate of the mesh.
@@ -76,6 +79,9 @@ pub struct Member {
     pub is_control_node: bool,
     /// Whether the member is drained: it accepts no new agents.
     pub is_draining: bool,
+    /// Names of the health checks that fail on the member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_checks: Vec<String>,
     /// When the member's certificate expires: as presented on the connection, else as reported by the member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_expires_at: Option<String>,

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
     use crate::{
         ca::{CaFolder, Founder, Protection, Terms, found_with},
-        cluster::state::assemble,
+        cluster::state::{CONTEXT, assemble},
     };
     use caxton_config::{Flags, expired_certificates, load};
 
@@ -119,7 +119,7 @@ mod tests {
         ca.rotate_intermediate(now + 400 * DAY).unwrap();
         let mut state = files::read_state(data.path(), now).unwrap().unwrap().state;
         state.bundle = ca.bundle().unwrap().encode();
-        let bytes = assemble(&state, |_| Some(Vec::new())).unwrap();
+        let bytes = assemble(&state, |body| ca.sign_statement(CONTEXT, body).ok()).unwrap();
         fs::write(data.path().join("pki/cluster.state"), bytes).unwrap();
         let note = set_aside(data.path(), now + DAY).unwrap().unwrap();
         assert!(note.contains("valid from 2028-02-"), "{note}");
@@ -131,9 +131,10 @@ mod tests {
         let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         found_at(data.path(), now);
         let held = files::read_state(data.path(), now).unwrap().unwrap();
+        let ca = CaFolder::open(&authority_folder(data.path()), None).unwrap();
         let mut state = held.state;
         state.members.push("node-2".to_owned());
-        let bytes = assemble(&state, |_| Some(Vec::new())).unwrap();
+        let bytes = assemble(&state, |body| ca.sign_statement(CONTEXT, body).ok()).unwrap();
         fs::write(data.path().join("pki/cluster.state"), bytes).unwrap();
         assert_eq!(set_aside(data.path(), now - DAY / 2).unwrap(), None);
         assert!(set_aside(data.path(), now - 3 * DAY).unwrap().is_some());

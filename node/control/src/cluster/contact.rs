@@ -20,10 +20,28 @@ use super::{
 use crate::{environment::Environment, replicated::Role};
 
 const FILE: &str = "contact";
+/// Exists while the cluster state on disk is older than the one that was in force. Empty, so that a full disk can hold it.
+const UNSAVED: &str = "state-unsaved";
 /// A restart loses at most this much of the last contact.
 const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
 /// How long the start waits for a contact if the last one was too long ago.
 const FIRST_CONTACT: Duration = Duration::from_secs(5);
+
+/// Records that the cluster state in force is not on disk.
+///
+/// SECURITY: after a crash the node has forgotten revocations that it has confirmed, so its last contact no longer counts.
+pub(super) fn mark_unsaved(data: &Path) {
+    let marker = data.join(UNSAVED);
+    let created = fs::File::create(&marker).map_err(durable::at(&marker));
+    if let Err(error) = created.and_then(|_empty| durable::sync_folder(data)) {
+        tracing::error!(%error, "after a crash this node would decide by an older state of the cluster");
+    }
+}
+
+/// Records that the cluster state in force is on disk.
+pub(super) fn mark_saved(data: &Path) {
+    let _usually_none = fs::remove_file(data.join(UNSAVED));
+}
 
 /// The time of the last contact, in memory and on disk, so that a restart does not reset it.
 #[derive(Debug)]
@@ -39,6 +57,8 @@ struct Last {
     written: SystemTime,
     /// Whether there are other members that this node depends on.
     is_needed: bool,
+    /// Whether `at` only stands for a contact that no longer counts. It is not saved.
+    is_void: bool,
 }
 
 impl Contact {
@@ -49,11 +69,21 @@ impl Contact {
         let noted = text.trim().parse().ok().map(Duration::from_secs);
         let noted = noted.and_then(|since| UNIX_EPOCH.checked_add(since));
         // A future time was saved with a wrong clock.
-        let at = noted.map_or(now, |noted| noted.min(now));
+        let mut at = noted.map_or(now, |noted| noted.min(now));
+        let is_void = data.join(UNSAVED).exists();
+        if is_void {
+            tracing::warn!(
+                file = UNSAVED,
+                "the last change of the cluster was not saved: requests are refused until this node reaches a majority"
+            );
+            let over = ISOLATION_MAX + Duration::from_secs(1);
+            at = now.checked_sub(over).unwrap_or(UNIX_EPOCH);
+        }
         let last = Last {
             at,
             written: noted.unwrap_or(UNIX_EPOCH),
             is_needed: false,
+            is_void,
         };
         Self {
             file,
@@ -72,12 +102,12 @@ impl Contact {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.is_needed = is_needed;
         if is_connected || !is_needed {
-            last.at = now;
+            (last.at, last.is_void) = (now, false);
         }
         self.deadline
             .set(is_needed.then(|| last.at + ISOLATION_MAX));
         let age = last.at.duration_since(last.written);
-        if age.is_ok_and(|age| age < WRITE_EVERY) {
+        if last.is_void || age.is_ok_and(|age| age < WRITE_EVERY) {
             return;
         }
         last.written = last.at;
@@ -135,7 +165,7 @@ impl Cluster {
         };
         if timeout(FIRST_CONTACT, meet).await.is_err() {
             tracing::warn!(
-                "no other member responds, and the last contact was more than a day ago"
+                "no other member responds, and the last contact is too old: requests are refused"
             );
         }
     }
@@ -169,6 +199,21 @@ mod tests {
         assert!(restarted.deadline().is_over(now() + 25 * HOUR));
         restarted.observe(now() + 25 * HOUR, true, true);
         assert!(!restarted.deadline().is_over(now() + 48 * HOUR));
+    }
+
+    #[test]
+    fn contact_does_not_count_while_a_state_is_marked_as_unsaved() {
+        let data = tempfile::TempDir::new().unwrap();
+        let is_isolated_after_start = || {
+            let contact = Contact::open(data.path(), now());
+            contact.observe(now(), true, false);
+            contact.deadline().is_over(now())
+        };
+        assert!(!is_isolated_after_start());
+        mark_unsaved(data.path());
+        assert!(is_isolated_after_start());
+        mark_saved(data.path());
+        assert!(!is_isolated_after_start());
     }
 
     #[test]

@@ -375,7 +375,10 @@ pub(crate) fn read_state(
     let path = data.join(PKI).join(STATE);
     match fs::read(&path) {
         Ok(bytes) => {
-            let mut held = state::own(&bytes, now).map_err(|error| content(&path, &error))?;
+            let remedy =
+                "copy this file from another member, or restore the data folder from a backup";
+            let mut held = state::own(&bytes, now)
+                .map_err(|error| content(&path, &format_args!("{error}: {remedy}")))?;
             let kept = data.join(PKI).join(KEPT_LISTS);
             if kept.exists() {
                 let restored = held.bundle.restore_kept_lists(&read_text(&kept)?, now);
@@ -396,7 +399,7 @@ pub(crate) fn write_state(data: &Path, held: &SignedState) -> Result<(), Identit
 /// A cluster state on disk, beside the one that it will replace.
 #[derive(Debug)]
 pub(crate) struct StateDraft {
-    pki: PathBuf,
+    data: PathBuf,
     bundle: Draft,
     /// Earlier valid lists beside newer ones of the state, if there are any.
     kept: Option<Draft>,
@@ -414,7 +417,7 @@ impl StateDraft {
             bundle: Draft::write(&pki.join("trust-bundle.pem"), text.as_bytes(), 0o644)?,
             kept: kept.transpose()?,
             state: Draft::write(&pki.join(STATE), &held.bytes, 0o644)?,
-            pki,
+            data: data.to_owned(),
         })
     }
 
@@ -426,8 +429,9 @@ impl StateDraft {
             kept.publish()?;
         }
         self.state.publish()?;
+        super::contact::mark_saved(&self.data);
         if !has_kept {
-            let _none = fs::remove_file(self.pki.join(KEPT_LISTS));
+            let _none = fs::remove_file(self.data.join(PKI).join(KEPT_LISTS));
         }
         Ok(())
     }

@@ -382,6 +382,7 @@ fn facts(context: &MemberContext) -> Facts {
     if cluster.ca().is_some() {
         facts.insert(CA_FACT.to_owned(), "1".to_owned());
     }
+    cluster.failing_checks.publish(&mut facts);
     facts
 }
 

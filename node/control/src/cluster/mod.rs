@@ -1,6 +1,6 @@
 //! The node as a member of a cluster.
 //!
-//! - `files`: the membership on disk
+//! - `files`: the membership on disk; `damage`: verifies it offline
 //! - `roster`: the CA's record of members and join tokens (pure)
 //! - `state`: the cluster state that the CA signs (pure)
 //! - `authority`: opens the certificate authority on the node that leads
@@ -17,7 +17,7 @@
 //! - `state_transfer`: sends and fetches cluster states
 //! - `clock_difference`: how far the clock of a member is ahead
 //! - `addresses`: the addresses of other members; `socket`: this node's own
-//! - `drain`: the drain mode
+//! - `drain`: the drain mode; `readiness`: the health checks that fail on a member
 //! - `start`: opens the mesh; `leave`: leaves the cluster for good
 //! - `context`: the services that background tasks use
 //! - `maintenance`: the background tasks of a member; `renew`: renews the node's certificates; `api_addresses`: keeps
@@ -34,6 +34,7 @@ pub mod clock_difference;
 pub mod contact;
 pub mod context;
 pub mod cosign;
+pub mod damage;
 pub mod drain;
 pub mod expiry;
 pub mod files;
@@ -49,6 +50,7 @@ pub mod member_service;
 mod own_certificates;
 mod own_lists;
 pub mod provided_certificate;
+pub mod readiness;
 mod reconnect;
 mod renew;
 pub mod roster;

@@ -30,6 +30,7 @@ use super::{
     member_service::Calls,
     own_certificates,
     own_lists::{Freshened, freshened},
+    readiness::FailingChecks,
     socket::MeshSocket,
     state::SignedState,
     state_sync::StateSync,
@@ -123,6 +124,7 @@ pub struct Cluster {
     pub(super) state_sync: Arc<StateSync>,
     /// What the cluster agrees on.
     pub control: Arc<ControlState>,
+    pub failing_checks: FailingChecks,
     /// The record of other members' audit logs.
     pub(super) witness: Arc<MemberWitness>,
     /// The last contact to another member.
@@ -324,6 +326,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         state,
         state_sync,
         control: Arc::clone(control),
+        failing_checks: FailingChecks::default(),
         witness,
         contact,
         data: data.to_owned(),

@@ -148,6 +148,8 @@ pub(crate) enum StateError {
     Bundle(#[source] TrustBundleError),
     #[error("the cluster's state is not signed by an authority that is trusted")]
     Signature,
+    #[error("the cluster's state is damaged")]
+    Damaged,
     #[error("the state belongs to another cluster")]
     OtherCluster,
     #[error("the state does not contain the expected root certificate")]
@@ -309,8 +311,8 @@ pub(crate) fn first(
     Ok(held(state, bundle, bytes, since_s))
 }
 
-/// Reads the state from this node's disk. Its signature is not required: whoever can write there has the node's keys as
-/// well.
+/// Reads the state from this node's disk. One of its own authorities must have signed it, which detects damage. That
+/// authority is not verified: whoever can write there has the node's keys as well.
 pub(crate) fn own(bytes: &[u8], now: SystemTime) -> Result<SignedState, StateError> {
     let (state, bundle, signed) = parse(bytes)?;
     let since_s = match signer(&signed, bundle.intermediates(), &bundle, now) {
@@ -325,10 +327,16 @@ pub(crate) fn own(bytes: &[u8], now: SystemTime) -> Result<SignedState, StateErr
                     .is_some()
             };
             let signers = bundle.intermediates().iter().filter(signs);
-            signers.map(since).max().unwrap_or_default()
+            signers.map(since).max().ok_or(StateError::Damaged)?
         }
     };
     Ok(held(state, bundle, bytes, since_s))
+}
+
+/// Decodes a state whose signature is invalid, as most inputs of a fuzzer are.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn unsigned(bytes: &[u8]) -> Result<SignedState, StateError> {
+    parse(bytes).map(|(state, bundle, _)| held(state, bundle, bytes, 0))
 }
 
 fn held(state: State, bundle: TrustBundle, bytes: &[u8], since_s: u64) -> SignedState {

@@ -11,7 +11,7 @@ use std::{
 use tokio::{runtime::Handle, sync::watch, task::JoinSet, time::sleep};
 
 use super::{
-    files,
+    contact, files,
     state::{SignedState, StateError},
 };
 use crate::identity::IdentityError;
@@ -44,7 +44,8 @@ impl StateFile {
     fn save(&self) -> Result<(), IdentityError> {
         let mut unsaved = self.unsaved();
         if let Some(state) = &*unsaved {
-            files::write_state(&self.data, state)?;
+            files::write_state(&self.data, state)
+                .inspect_err(|_| contact::mark_unsaved(&self.data))?;
         }
         *unsaved = None;
         Ok(())

@@ -55,4 +55,5 @@ pub use change::{Change, CommitError, Row};
 pub use control_state::{ControlParts, ControlState, OpenControlError};
 pub use messages::{COMMIT, CONSENSUS, FOLLOW};
 pub use role::Role;
+pub(crate) use take_part::verify_files;
 pub use voter_file::VoterFileError;

@@ -7,9 +7,13 @@
 //! A leader knows only what was acknowledged in its own term, so a shorter log proves nothing else: the voter may just have been
 //! away. It keeps its id and its log, and votes for no log that lacks what the leader had committed (its [`Floor`]).
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
-use caxton_consensus::{Floor, FoundError, Group, Settings, VoterId};
+use caxton_consensus::{Floor, FoundError, Group, Settings, VoterId, verify_snapshot};
 use caxton_mesh::{Caller, PeerName};
 use tokio::{
     task::spawn_blocking,
@@ -75,6 +79,14 @@ fn verdict(answers: &[GroupView], last: u64) -> Participation {
     } else {
         Participation::BeginAgain
     }
+}
+
+/// The errors of the files in `folder` that a member of the group needs to start. Nothing is written.
+pub(crate) fn verify_files(folder: &Path) -> Vec<String> {
+    let voter = VoterFile::read(folder).err().map(|error| error.to_string());
+    let snapshot = verify_snapshot(&folder.join(GROUP_FOLDER)).err();
+    let snapshot = snapshot.map(|error| error.to_string());
+    voter.into_iter().chain(snapshot).collect()
 }
 
 impl ControlState {

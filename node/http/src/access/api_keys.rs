@@ -38,6 +38,7 @@ pub(crate) async fn list_api_keys(
     QueryParams(query): QueryParams<PageQuery>,
 ) -> Answer<Json<Page<ApiKey>>> {
     let limit = limit(query.limit)?;
+    plane.refuse_when_stale(&caller).await?;
     let node = plane.seen(&caller);
     let now_ms = node.environment.expiry_ms();
     let access = plane.access();

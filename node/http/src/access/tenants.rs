@@ -33,6 +33,7 @@ pub(crate) async fn list_tenants(
 ) -> Answer<Json<Page<Tenant>>> {
     let limit = limit(query.limit)?;
     let after = query.cursor.unwrap_or_default();
+    plane.refuse_when_stale(&caller).await?;
     let node = plane.seen(&caller);
     let in_force = node.access.in_force();
     let mut names: BTreeSet<TenantId> = in_force.access.tenants.keys().cloned().collect();

@@ -29,6 +29,7 @@ pub(crate) async fn list_tokens(
 ) -> Answer<Json<Page<CapabilityToken>>> {
     let limit = limit(query.limit)?;
     let after = agent_key(&query.cursor.unwrap_or_default());
+    plane.refuse_when_stale(&caller).await?;
     let node = plane.seen(&caller);
     let trust = node.tree.trust.latest();
     let mut ports = node.tree.gateway.routes().all();

@@ -105,7 +105,9 @@ impl From<SendError> for Failure {
             SendError::NotLeader => no_leader(),
             SendError::Unreachable(member) => {
                 let detail = format!("node `{member}`, which must answer this, cannot be reached");
-                Self::new(codes::NOT_READY, detail).retry_after(RETRY_AFTER_S)
+                Self::new(codes::NOT_READY, detail)
+                    .retry_after(RETRY_AFTER_S)
+                    .remedy("start that node; if it is lost for good: caxton cluster remove NAME")
             }
             SendError::Busy(member) => {
                 let detail = format!("too many requests wait for node `{member}`");

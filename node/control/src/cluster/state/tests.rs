@@ -159,6 +159,17 @@ fn state_keeps_its_rank_when_the_clock_is_wrong() {
 }
 
 #[test]
+fn damaged_state_on_disk_is_refused() {
+    let held = held(&authority(), 5);
+    // The fields at the beginning, where most changes leave a well-formed state, and the rest in steps.
+    for at in (0..64).chain((64..held.bytes.len()).step_by(997)) {
+        let mut damaged = held.bytes.clone();
+        damaged[at] ^= 1;
+        assert!(own(&damaged, now()).is_err(), "byte {at}");
+    }
+}
+
+#[test]
 fn new_intermediate_is_trusted_under_a_known_root() {
     let mut ours = authority();
     let held = held(&ours, 5);
