@@ -1,6 +1,9 @@
 //! Deployments: checks every field before the registry runs the trial.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use axum::{
     Json,
@@ -24,7 +27,7 @@ use caxton_capabilities::{
 use caxton_control::access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
 use caxton_runtime::programs::{ResolveError, Resolved};
 use futures_util::future::join;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     convert,
@@ -38,6 +41,8 @@ use super::{
 
 /// Longest `source`, in characters.
 const SOURCE_CHARS_MAX: usize = 200;
+/// How long this node may lag behind a deployment that it has forwarded.
+const FOUND_WITHIN: Duration = Duration::from_secs(5);
 /// Most services of an agent; each is an entry in the node's directory.
 const SERVICES_MAX: usize = 64;
 
@@ -79,10 +84,22 @@ pub(super) async fn deploy_agent(
             headers: &headers,
             body: &body,
         };
-        return Box::pin(forwarding.resend(&caller, request)).await;
+        let response = Box::pin(forwarding.resend(&caller, request)).await?;
+        if response.status() == StatusCode::CREATED {
+            until_found(&plane, &address).await;
+        }
+        return Ok(response);
     }
     let deployed = deploy_here(&plane, &caller, address, chosen, body).await;
     Ok(deployed?.into_response())
+}
+
+/// Waits until this node knows an agent that another one has created, because the client may send to it next.
+async fn until_found(plane: &HandlerContext, agent: &Address) {
+    let deadline = Instant::now() + FOUND_WITHIN;
+    while !plane.finds(agent) && Instant::now() < deadline {
+        sleep(Duration::from_millis(2)).await;
+    }
 }
 
 /// Deploys an agent on this node, which must be the `chosen` one.

@@ -85,16 +85,22 @@ impl Repair {
                     .map(|(agent, _)| agent.clone())
                     .collect();
                 let (group, own_rows) = (repair.group, std::mem::take(&mut repair.own_rows));
+                let (mut pause, mut role) = (RETRY_AFTER, directory.parts.control.role());
                 if repair.repair(&gateway).await {
                     tokio::select! {
                         () = directory.failed.notified() => {}
                         () = directory.until_free(&missing) => {}
-                        () = directory.until_replaced(group) => {}
+                        // No other node finds the agents of this one meanwhile.
+                        () = directory.until_replaced(group) => pause = Duration::ZERO,
                         () = directory.until_changed(&own_rows) => {}
                     }
                 }
                 repair = loop {
-                    sleep(RETRY_AFTER).await;
+                    // With a new leader a change may succeed that has failed.
+                    tokio::select! {
+                        () = sleep(pause) => pause = RETRY_AFTER,
+                        Ok(()) = role.changed() => {}
+                    }
                     let ledger = Arc::clone(&ledger);
                     if let Ok(Ok(agents)) = spawn_blocking(move || ledger.agents()).await {
                         break directory.compare(&agents);
