@@ -388,3 +388,74 @@ async fn node_does_not_leave_with_durable_messages_for_another_one() -> Result<(
     ensure!(refused.contains("durable messages wait"), "{refused}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_request_through_a_node_that_was_down_gets_its_reply() -> Result<()> {
+    let Cluster {
+        home,
+        first: _first,
+        second,
+        ..
+    } = cluster().await?;
+    let one = operator(&home, "dev")?;
+    one.run("echo", "demo:echo").await?;
+    let two = operator(&home, "node-2")?;
+    let request = || durable("default/echo", "request", "hello");
+    until("the agent is found", async || {
+        Ok(two.ask(request()).await.ok())
+    })
+    .await?;
+    second.kill()?;
+    until("the node is down", async || {
+        let member = home
+            .run(["cluster", "show", "node-2", "-o", "json"])?
+            .json()?;
+        Ok((member["state"] == "down").then_some(()))
+    })
+    .await?;
+    let _second = home.start_node(&["--name", "node-2"])?;
+    ensure!(
+        operator(&home, "node-2")?
+            .ask(request())
+            .await?
+            .contains("hello")
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_request_receives_the_reply_to_its_replay_through_each_node() -> Result<()> {
+    let cluster = cluster().await?;
+    let two = operator(&cluster.home, "node-2")?;
+    let failing = guest("", &format!("{TRAP_ON_BANG} {NOTHING}"))?;
+    two.run("helper", &two.upload(failing).await?).await?;
+    let send = [
+        "message",
+        "send",
+        "--to",
+        "helper",
+        "--content",
+        "!",
+        "--wait",
+    ];
+    let send = || {
+        cluster
+            .home
+            .run([&send[..], &["--idempotency-key", "one"]].concat())
+    };
+    let failed = send()?;
+    ensure!(failed.stderr.contains("trap"), "{}", failed.stderr);
+    let deploy = [
+        "agent",
+        "deploy",
+        "demo:echo",
+        "--name",
+        "helper",
+        "--grant",
+    ];
+    cluster.home.run(deploy)?.expect(0)?;
+    let replay = ["message", "dead-letters", "replay", "--all", "--yes"];
+    cluster.home.run(replay)?.expect(0)?;
+    send()?.expect(0)?;
+    Ok(())
+}

@@ -344,12 +344,12 @@ impl AgentState {
                 Box::pin(self.refuse(job, act, "illegal-act", &reason)).await
             }
             ArrivalDecision::Answered(job) => {
-                let step = Step::Refused {
-                    kind: "answered",
-                    reason: "the answer arrived before its timeout was reported".to_owned(),
-                };
-                self.arguments.gateway.record(&job.envelope, step);
-                Ok(())
+                let reason = "the answer arrived before its timeout was reported";
+                Box::pin(self.skip(job, reason)).await
+            }
+            ArrivalDecision::Reported(job) => {
+                let reason = "the timeout of the message was reported before";
+                Box::pin(self.skip(job, reason)).await
             }
             ArrivalDecision::TooLate(job) => {
                 let (act, reason) = (

@@ -103,6 +103,8 @@ pub(crate) enum ArrivalDecision {
     TooLate(Job),
     /// The message reports a missing answer, but the answer has arrived.
     Answered(Job),
+    /// The node reports a failure of a message whose missing answer was reported before.
+    Reported(Job),
 }
 
 /// A message with a lower sequence than one that arrived before it: it is done already, or was overtaken. If the ledger
@@ -212,6 +214,12 @@ impl Core {
         }
         if matches!(envelope.sender, Principal::Node) {
             if let Some(label) = &envelope.in_reply_to {
+                if self
+                    .conversations
+                    .was_given_up(envelope.conversation, label)
+                {
+                    return ArrivalDecision::Reported(job);
+                }
                 self.conversations
                     .ended_by_node(envelope.conversation, label);
             }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     envelope::{Envelope, Performative, Step},
-    gateway::{Prepared, Refusal, replied},
+    gateway::{FinalAnswer, Prepared, Refusal, replied},
     new_message::ProtocolChoice,
     ports::{
         Acceptance, DeadLetter, LedgerError, Mark, ProgramFailure, Reaction, RefusedMessage,
@@ -64,7 +64,13 @@ impl AgentState {
                 Err((envelope, refusal)) => unsent.push(refused_message(envelope, &refusal)),
             }
         }
-        let durable = prepared.iter().filter_map(Prepared::stored).collect();
+        let answers: Vec<_> = (unsent.iter())
+            .map(|message| self.refusal_of(message))
+            .collect();
+        // The answers come last, because the acceptances of the others are taken in order.
+        let durable = (prepared.iter().filter_map(Prepared::stored))
+            .chain(answers.iter().flatten().filter_map(FinalAnswer::outgoing))
+            .collect();
         let replies = prepared
             .iter()
             .filter_map(|ready| {
@@ -111,26 +117,29 @@ impl AgentState {
                 refused.push(refused_message(envelope, &refusal));
             }
         }
-        for message in &unsent {
+        for (message, answer) in unsent.iter().zip(&answers) {
             gateway.record_unsent(message, cause);
-            self.answer_refused(message);
+            if let Some(answer) = answer {
+                gateway.deliver_final(answer);
+            }
         }
         for message in &refused {
-            self.answer_refused(message);
+            let (kind, reason) = (message.kind, &message.reason);
+            gateway.answer_for(&message.envelope, Performative::Refuse, kind, reason);
         }
         unsent.append(&mut refused);
         self.report_refused(&unsent);
         Ok(())
     }
 
-    fn answer_refused(&self, message: &RefusedMessage) {
-        let gateway = &self.arguments.gateway;
-        gateway.answer_for(
+    fn refusal_of(&self, message: &RefusedMessage) -> Option<FinalAnswer> {
+        let (gateway, kind) = (&self.arguments.gateway, message.kind);
+        gateway.final_answer(
             &message.envelope,
             Performative::Refuse,
-            message.kind,
+            kind,
             &message.reason,
-        );
+        )
     }
 
     /// Counts refused messages of a reaction as failures of this agent, and reports them to its author. A program may
@@ -182,11 +191,11 @@ impl AgentState {
             }
             AfterFault::Answer { job, performative } => {
                 let answer =
-                    gateway.runtime_answer(&envelope, performative, fault.kind, &fault.reason);
+                    gateway.final_answer(&envelope, performative, fault.kind, &fault.reason);
                 self.end(&job, Mark::Done(envelope.id), answer.as_ref())
                     .await?;
                 if let Some(answer) = answer {
-                    gateway.deliver_answer(&answer, envelope.id);
+                    gateway.deliver_final(&answer);
                 }
                 Ok(())
             }
@@ -194,10 +203,10 @@ impl AgentState {
                 let performative = Performative::Failure;
                 let port = &self.arguments.port;
                 let reason = gateway.reason_for_sender(port, &envelope.sender, &fault);
-                let answer = gateway.runtime_answer(&envelope, performative, fault.kind, &reason);
+                let answer = gateway.final_answer(&envelope, performative, fault.kind, &reason);
                 self.bury(&job, &fault, answer.as_ref()).await?;
                 if let Some(answer) = answer {
-                    gateway.deliver_answer(&answer, envelope.id);
+                    gateway.deliver_final(&answer);
                 }
                 Ok(())
             }
@@ -219,18 +228,26 @@ impl AgentState {
                 reason: reason.to_owned(),
             },
         );
-        let answer = gateway.runtime_answer(&job.envelope, performative, kind, reason);
+        let answer = gateway.final_answer(&job.envelope, performative, kind, reason);
         // INVARIANT: a durable message was acknowledged, so it is handled or becomes a dead letter.
         let mark = Mark::Dead(self.dead_letter(&job, kind, reason));
         let ended = self.end(&job, mark, answer.as_ref()).await;
         // A durable message that is not settled is refused again, so its answer waits until then.
         if ended.is_ok() || job.sequence.is_none() {
             if let Some(answer) = answer {
-                gateway.deliver_answer(&answer, job.envelope.id);
+                gateway.deliver_final(&answer);
             }
             gateway.report_to_sender(&job.envelope, kind, reason);
         }
         ended
+    }
+
+    /// Drops a report of the node about a message that has its answer.
+    pub(super) async fn skip(&mut self, job: Job, reason: &str) -> Result<(), ActorProcessingErr> {
+        let (kind, reason) = ("answered", reason.to_owned());
+        let step = Step::Refused { kind, reason };
+        self.arguments.gateway.record(&job.envelope, step);
+        self.end(&job, Mark::Done(job.envelope.id), None).await
     }
 
     /// Abandons a message that a stopping agent has not started. Nothing is written: the next incarnation finds durable
@@ -266,7 +283,7 @@ impl AgentState {
         &mut self,
         job: &Job,
         fault: &ProgramFailure,
-        answer: Option<&Arc<Envelope>>,
+        answer: Option<&FinalAnswer>,
     ) -> Result<(), ActorProcessingErr> {
         let letter = self.dead_letter(job, fault.kind, &fault.reason);
         if job.sequence.is_none() {
@@ -289,15 +306,15 @@ impl AgentState {
         &mut self,
         job: &Job,
         mark: Mark,
-        answer: Option<&Arc<Envelope>>,
+        answer: Option<&FinalAnswer>,
     ) -> Result<(), ActorProcessingErr> {
         let mark = job.sequence.map_or(Mark::None, |_| mark);
         if answer.is_some() {
             self.core.answered_by_node(&job.envelope);
         }
-        let request = answer.and_then(|answer| replied(&job.envelope, answer));
-        let replies = request.into_iter().zip(answer.cloned()).collect();
-        self.settle(mark, BTreeMap::new(), Vec::new(), replies)
+        let outgoing = Vec::from_iter(answer.and_then(FinalAnswer::outgoing));
+        let replies = Vec::from_iter(answer.and_then(FinalAnswer::reply));
+        self.settle(mark, BTreeMap::new(), outgoing, replies)
             .await?;
         Ok(())
     }

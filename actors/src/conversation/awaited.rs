@@ -33,6 +33,13 @@ pub(crate) struct Overdue {
     pub(crate) awaited: Awaited,
 }
 
+impl Overdue {
+    /// Whether it is the answer to the message with this label.
+    pub(super) fn is_for(&self, conversation: ConversationId, label: &str) -> bool {
+        self.conversation == conversation && &*self.label == label
+    }
+}
+
 /// Conversations by the deadline of their answer. Bounded by the table it belongs to.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ByTime(BTreeSet<(u64, Key)>);

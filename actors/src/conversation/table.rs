@@ -144,7 +144,12 @@ impl Conversations {
     /// # Errors
     /// The act is illegal; nothing changed.
     pub fn sent(&mut self, act: Act<'_>) -> Result<(), Illegal> {
-        self.step(act, true)
+        self.step(act, true)?;
+        // Answers to a label that is used again are not late.
+        self.given_up.retain(|overdue| {
+            !overdue.is_for(act.conversation, act.label) || overdue.peer != *act.peer
+        });
+        Ok(())
     }
 
     /// Ends the conversation whose last message has `label`, because the runtime answered for its peer.
@@ -171,23 +176,24 @@ impl Conversations {
     /// # Errors
     /// The answer is late.
     pub(crate) fn refuse_late(&self, act: Act<'_>, in_reply_to: &str) -> Result<(), Illegal> {
-        let late = self.given_up.iter().find(|overdue| {
-            (overdue.conversation, &overdue.peer, &*overdue.label)
-                == (act.conversation, act.peer, in_reply_to)
-        });
-        // The owner may have asked again under the same label.
-        let is_open = || {
-            self.open
-                .contains_key(&(act.conversation, act.peer.clone()))
-        };
-        match late {
-            Some(late) if !is_open() && begins(act.performative).is_none() => Err(Illegal {
+        let mut given_up = self.given_up.iter();
+        match given_up
+            .find(|late| late.is_for(act.conversation, in_reply_to) && late.peer == *act.peer)
+        {
+            Some(late) if begins(act.performative).is_none() => Err(Illegal {
                 act: act.performative,
                 protocol: late.protocol,
                 state: State::Start,
             }),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Whether the owner was told that the message with this label got no answer, and no other one with it waits.
+    pub(crate) fn was_given_up(&self, conversation: ConversationId, label: &str) -> bool {
+        let waits = |(key, open): (&Key, &Open)| key.0 == conversation && &*open.label == label;
+        let mut given_up = self.given_up.iter();
+        given_up.any(|overdue| overdue.is_for(conversation, label)) && !self.open.iter().any(waits)
     }
 
     /// When the next answer is due: milliseconds since the Unix epoch.

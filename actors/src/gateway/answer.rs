@@ -55,8 +55,7 @@ impl Gateway {
 
     /// The runtime's answer to `asked`; `None` if its sender waits for none.
     ///
-    /// The answer is sent at most once and never answered itself, so that two failing agents cannot keep each
-    /// other busy.
+    /// The answer is never answered itself, so that two failing agents cannot keep each other busy.
     pub(crate) fn runtime_answer(
         &self,
         asked: &Envelope,

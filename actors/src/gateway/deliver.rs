@@ -134,6 +134,9 @@ impl Gateway {
             }
             envelope.tokens = self.stands_on(&envelope, allowed);
         }
+        if let Route::Remote(node) = &route {
+            self.keep_order(node, &mut envelope);
+        }
         let envelope = Arc::new(envelope);
         match self.placed(&envelope, &permit, route) {
             Ok(to) => Ok(Prepared {

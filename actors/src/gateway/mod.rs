@@ -13,6 +13,7 @@ mod answer;
 mod authority;
 mod core;
 mod deliver;
+mod final_answer;
 mod handle;
 mod meter;
 mod observers;
@@ -29,6 +30,7 @@ pub(crate) use actor::{GatewayActor, GatewayMessage};
 pub(crate) use admission::ReservedBytes;
 pub use admission::{AdmissionLimits, BusyWith};
 pub(crate) use deliver::Prepared;
+pub(crate) use final_answer::FinalAnswer;
 
 pub use self::core::Passage;
 pub use handle::{Gateway, GatewayParts};

@@ -7,10 +7,12 @@
 //! - `arrival`: admits messages of other nodes
 //! - `outbox`: delivers durable messages
 //! - `refusal`: refusals as gateways send them to each other
+//! - `sequence`: keeps messages from overtaking durable ones
 
 mod arrival;
 mod outbox;
 mod refusal;
+mod sequence;
 
 use std::{
     fmt,
@@ -27,6 +29,7 @@ use tokio::sync::oneshot;
 pub(super) use arrival::{ArrivedTokens, issued_by_its_node};
 pub use arrival::{Stored, Storing};
 use outbox::{Outboxes, with_token};
+use sequence::Unsent;
 
 use super::{
     admission::BusyWith,
@@ -39,7 +42,9 @@ use crate::{
     envelope::{Delivery, Envelope, Performative, Step},
     ports::{
         Directory as _, has_idempotency_key,
-        remote::{NotDelivered, OtherNodes, PostResult, RemoteMessage, RepeatedRequest},
+        remote::{
+            NotDelivered, OtherNodes, PostResult, RemoteMessage, RepeatedRequest, WaitingOperator,
+        },
         unix_ms,
     },
 };
@@ -53,13 +58,14 @@ const KEYED_MAX: usize = 16_384;
 pub(super) struct Remote {
     /// Absent outside a cluster.
     others: OnceLock<OtherNodes>,
-    /// Where operators wait for replies, by conversation and operator. A node that restarts forgets them: then the client
+    /// Where operators wait for replies, by conversation. A node that restarts forgets them: then the client
     /// repeats its request.
-    origins: Recent<(ConversationId, Name), Origin>,
+    origins: Recent<ConversationId, (Name, Origin)>,
     /// The same for the reply to a request with an idempotency key, by request and operator: several nodes, if clients
     /// repeated it through them.
     keyed: Recent<(MessageId, Name), Vec<Origin>>,
     outboxes: Outboxes,
+    unsent: Unsent,
 }
 
 /// Where an operator waits for replies.
@@ -83,18 +89,25 @@ impl Remote {
             origins: Recent::new(ORIGINS_MAX),
             keyed: Recent::new(KEYED_MAX),
             outboxes: Outboxes::default(),
+            unsent: Unsent::new(),
         }
     }
 
     /// Remembers where `operator` waits for replies in this conversation.
     fn remember(&self, conversation: ConversationId, operator: &Name, origin: Origin) {
-        let key = (conversation, operator.clone());
-        self.origins.put(hash(conversation), key, origin);
+        let waiting = (operator.clone(), origin);
+        self.origins.put(hash(conversation), conversation, waiting);
+    }
+
+    /// The operator who waits on another node in this conversation.
+    fn waiting_in(&self, conversation: ConversationId) -> Option<(Name, Origin)> {
+        self.origins
+            .get(hash(conversation), |key| *key == conversation)
     }
 
     fn origin(&self, conversation: ConversationId, operator: &Name) -> Option<Origin> {
-        let is = |key: &(ConversationId, Name)| key.0 == conversation && key.1 == *operator;
-        self.origins.get(hash(conversation), is)
+        let (waiting, origin) = self.waiting_in(conversation)?;
+        (waiting == *operator).then_some(origin)
     }
 
     /// Remembers that `operator` also waits at `origin` for the reply to a request with an idempotency key.
@@ -185,12 +198,27 @@ impl Gateway {
     pub fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address> {
         let mut found = self.0.routes.find(tenant, service);
         if let Some(others) = self.others() {
-            found.extend(others.agents.find(tenant, service));
+            let is_reachable = |agent: &Address| {
+                let node = others.agents.node_of(agent);
+                node.is_some_and(|node| !others.gateways.is_down(&node))
+            };
+            let remote = others.agents.find(tenant, service);
+            found.extend(remote.into_iter().filter(is_reachable));
             found.sort();
             found.dedup();
             found.truncate(FOUND_MAX);
         }
         found
+    }
+
+    /// Makes a message for `node` durable if it would otherwise overtake a durable one of its conversation.
+    pub(super) fn keep_order(&self, node: &Name, envelope: &mut Envelope) {
+        let unsent = &self.0.remote.unsent;
+        let is_up = || self.others().is_some_and(|all| !all.gateways.is_down(node));
+        if envelope.delivery == Delivery::AtMostOnce && unsent.precedes(envelope) && is_up() {
+            envelope.delivery = Delivery::AtLeastOnce;
+        }
+        unsent.add(envelope);
     }
 
     /// Prepares the way of an authorized message to an agent on another node.
@@ -232,6 +260,22 @@ impl Gateway {
         Ok(own.sealed.clone())
     }
 
+    /// The operator who waits in the conversation of a message between two agents, unless that is on the node `to`.
+    fn waiting_operator(&self, envelope: &Envelope, to: &Name) -> Option<WaitingOperator> {
+        envelope
+            .sender
+            .as_agent()
+            .and(envelope.receiver.as_agent())?;
+        if let Some(name) = self.0.waiting.operator_in(envelope.conversation) {
+            return Some(WaitingOperator { name, node: None });
+        }
+        let (name, Origin { node, .. }) = self.0.remote.waiting_in(envelope.conversation)?;
+        (node != *to).then_some(WaitingOperator {
+            name,
+            node: Some(node),
+        })
+    }
+
     /// Sends a message to another node.
     fn post(
         &self,
@@ -249,6 +293,7 @@ impl Gateway {
             own: path.own,
             cause,
             is_hurried: path.is_hurried,
+            waiting: self.waiting_operator(envelope, &path.node),
         };
         others.gateways.post(&path.node, message, done);
     }
@@ -401,6 +446,16 @@ impl Gateway {
         if let Some(node) = others.agents.node_of(receiver) {
             others.gateways.ask_again(&node, repeated);
         }
+    }
+
+    /// Whether `receiver` runs on another node that is not down.
+    pub(super) fn can_ask_again(&self, receiver: &Principal) -> bool {
+        let (Some(others), Some(agent)) = (self.others(), receiver.as_agent()) else {
+            return false;
+        };
+        let node = others.agents.node_of(agent);
+        self.0.routes.get(agent).is_none()
+            && node.is_some_and(|node| !others.gateways.is_down(&node))
     }
 
     /// The time, unless this node may decide nothing now.

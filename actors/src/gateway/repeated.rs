@@ -1,7 +1,7 @@
 //! Requests that a client repeats with the same idempotency key: nothing is sent again, and the client receives the
 //! reply to the first one, stored or still to come.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use caxton_capabilities::{MessageId, Principal};
 use tokio::time::Instant;
@@ -14,6 +14,9 @@ use crate::{
     envelope::{Envelope, Performative},
     ports::has_idempotency_key,
 };
+
+/// How long the receiver's node may take to confirm or replace a failure that this node has stored.
+const CONFIRMATION: Duration = Duration::from_secs(2);
 
 /// The request with an idempotency key that `answer` replies to, if any. `cause` is the message whose handling sent it.
 pub(crate) fn replied(cause: &Envelope, answer: &Envelope) -> Option<MessageId> {
@@ -66,6 +69,13 @@ impl Gateway {
         })
     }
 
+    /// Whether another node may have a later reply than the stored one: the request has failed there, and may have been
+    /// replayed since.
+    #[must_use]
+    pub fn may_be_replaced(&self, reply: &Envelope, receiver: &Principal) -> bool {
+        reply.sender == Principal::Node && self.can_ask_again(receiver)
+    }
+
     /// Waits for the reply to a request that was accepted before. `None`: no reply arrived by the deadline.
     ///
     /// # Errors
@@ -74,7 +84,7 @@ impl Gateway {
         &self,
         accepted: &Accepted,
         asked: &Envelope,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> Result<Option<Arc<Envelope>>, Refusal> {
         let first = Arc::new(Envelope {
             conversation: accepted.conversation,
@@ -85,15 +95,19 @@ impl Gateway {
         let ticket = self.ticket(&first);
         let request = self.parts().ledger.keyed_request(accepted.id);
         let request = request.map_err(Refusal::NotDurable)?;
-        if let Some(reply) = request.and_then(|request| request.reply) {
-            return Ok(Some(reply));
+        let stored = request.and_then(|request| request.reply);
+        if let Some(reply) = &stored {
+            if !self.may_be_replaced(reply, &asked.receiver) {
+                return Ok(stored);
+            }
+            deadline = deadline.min(Instant::now() + CONFIRMATION);
         }
         let Some(mut ticket) = ticket else {
-            return Ok(None);
+            return Ok(stored);
         };
         self.ask_again(&first);
         let answer = tokio::time::timeout_at(deadline, ticket.answer()).await;
-        Ok(answer.ok().flatten())
+        Ok(answer.ok().flatten().or(stored))
     }
 }
 

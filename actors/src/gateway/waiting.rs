@@ -107,6 +107,12 @@ impl Waiting {
         is_delivered
     }
 
+    /// An operator whose request waits in this conversation.
+    pub(crate) fn operator_in(&self, conversation: ConversationId) -> Option<Name> {
+        let table = self.part(conversation);
+        Some(table.get(&conversation)?.first()?.operator.clone())
+    }
+
     /// Whether no request waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.parts().all(|part| locked(part).is_empty())

@@ -77,6 +77,17 @@ pub struct RemoteMessage {
     pub cause: Option<MessageId>,
     /// Whether its sender waits until the other node has accepted it. Otherwise that node may report it a moment later.
     pub is_hurried: bool,
+    /// The operator who waits in its conversation, so that the receiver can reply to them.
+    pub waiting: Option<WaitingOperator>,
+}
+
+/// An operator who waits for a reply.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WaitingOperator {
+    /// The operator.
+    pub name: Name,
+    /// The node that was asked; `None` for the one that sends the message.
+    pub node: Option<Name>,
 }
 
 /// A request with an idempotency key that a client repeated: its reply is wanted again.
@@ -139,6 +150,12 @@ pub trait RemoteGateways: Send + Sync + 'static {
     /// Sends a message without waiting. Messages to one node arrive in the order of the calls, each at most once.
     /// `done` is called exactly once, perhaps before this returns; it MUST NOT block.
     fn post(&self, node: &Name, message: RemoteMessage, done: PostResult);
+
+    /// Whether the node is known to be down.
+    fn is_down(&self, node: &Name) -> bool;
+
+    /// Notes that a message of the node has arrived. Replies to it are sent although it may still count as down.
+    fn heard_from(&self, _node: &Name) {}
 
     /// Waits until the node can be reached.
     ///

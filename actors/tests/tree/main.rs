@@ -11,6 +11,7 @@ mod ledger;
 mod outage;
 mod registry;
 mod remote;
+mod remote_replies;
 mod reply_by;
 mod sent;
 mod stage;

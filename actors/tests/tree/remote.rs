@@ -23,11 +23,11 @@ use crate::{
     wire::{Wire, name},
 };
 
-const ASKER: &str = "acme/asker";
-const HELPER: &str = "acme/helper";
+pub(crate) const ASKER: &str = "acme/asker";
+pub(crate) const HELPER: &str = "acme/helper";
 
 /// Two connected nodes. The helper runs on the second one and answers requests with their contents.
-async fn cluster() -> (Arc<Wire>, Stage, Stage) {
+pub(crate) async fn cluster() -> (Arc<Wire>, Stage, Stage) {
     let wire = Arc::<Wire>::default();
     let (one, two) = (Stage::new().await, Stage::with_ids_after(1_000_000).await);
     wire.connect("node-1", &one);
@@ -52,7 +52,7 @@ async fn cluster() -> (Arc<Wire>, Stage, Stage) {
 }
 
 /// Deploys the asker on the first node: it forwards what an operator sends, and keeps all other contents that it receives.
-async fn asker(stage: &Stage) -> Arc<Mutex<Vec<String>>> {
+pub(crate) async fn asker(stage: &Stage) -> Arc<Mutex<Vec<String>>> {
     let received: Arc<Mutex<Vec<String>>> = Arc::default();
     let (kept, world) = (Arc::clone(&received), Arc::clone(&stage.world));
     stage.play(ASKER, move |message: &Envelope| {
@@ -72,7 +72,7 @@ async fn asker(stage: &Stage) -> Arc<Mutex<Vec<String>>> {
     received
 }
 
-async fn until(holds: impl Fn() -> bool) {
+pub(crate) async fn until(holds: impl Fn() -> bool) {
     let look = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -452,6 +452,7 @@ async fn node_cannot_send_as_an_agent_of_another_node() {
         own: None,
         cause: None,
         is_hurried: true,
+        waiting: None,
     };
     let refused = two.tree.gateway.receive(&name("node-3"), message, false);
     assert!(

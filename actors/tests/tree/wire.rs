@@ -63,8 +63,11 @@ impl RemoteAgents for Side {
         agents.get(agent).filter(|node| **node != self.own).cloned()
     }
 
-    fn find(&self, _tenant: &TenantId, _service: &str) -> Vec<Address> {
-        Vec::new()
+    /// Each agent offers the service with its name.
+    fn find(&self, _tenant: &TenantId, service: &str) -> Vec<Address> {
+        let agents = self.wire.agents.lock().unwrap();
+        let offers = |agent: &&Address| agent.agent.as_str() == service;
+        agents.keys().filter(offers).cloned().collect()
     }
 
     fn holder_of(&self, _agent: &Address) -> Option<HolderPublic> {
@@ -109,6 +112,10 @@ impl RemoteGateways for Side {
             result = Err(NotDelivered::Unknown("the connection was lost".to_owned()));
         }
         done(result);
+    }
+
+    fn is_down(&self, node: &Name) -> bool {
+        self.gateway(node).is_err()
     }
 
     fn reached<'a>(&'a self, node: &'a Name) -> BoxFuture<'a, ()> {

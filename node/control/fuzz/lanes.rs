@@ -15,13 +15,24 @@ pub(crate) fn messages(bytes: &[u8]) -> bool {
                 return false;
             };
             let (cause, flag) = (head.cause(), head.flag);
-            let written = encode_message(&envelope, cause, head.token, head.own, flag);
+            let Ok(waiting) = head.waiting() else {
+                return false;
+            };
+            let written = encode_message(
+                &envelope,
+                cause,
+                waiting.as_ref(),
+                head.token,
+                head.own,
+                flag,
+            );
             let written = written.expect("plain data is written");
             let again = written
                 .get(1..)
                 .and_then(|bytes| decode_message(bytes).ok());
             let (head, content) = again.expect("what was written is read");
             assert_eq!(head.envelope(content), Ok(envelope));
+            assert_eq!(head.waiting(), Ok(waiting));
             assert_eq!((head.cause(), head.flag), (cause, flag));
             true
         }

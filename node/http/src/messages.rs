@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use caxton_actors::{
-    envelope::Envelope,
+    envelope::{Delivery, Envelope},
     gateway::{Accepted, Observer, Refusal, RequestError},
     new_message::NewMessage,
     ports::{KeyedRequest, Ledger as _, unix_ms},
@@ -52,6 +52,16 @@ const FROZEN: &str =
 fn refuse_on_full_disk(plane: &HandlerContext) -> Answer<()> {
     if plane.is_disk_full() {
         return Err(Failure::new(codes::NOT_DURABLE, full_disk::NO_SPACE));
+    }
+    Ok(())
+}
+
+/// Refuses a durable message on a node that reaches no other one again: neither it nor its effects might arrive.
+fn refuse_on_excluded_node(plane: &HandlerContext, message: &NewMessage) -> Answer<()> {
+    if message.delivery == Some(Delivery::AtLeastOnce) && plane.is_excluded() {
+        let detail =
+            "this node is no longer a member of its cluster, and accepts no durable messages";
+        return Err(Failure::new(codes::NOT_READY, detail).remedy("use another node"));
     }
     Ok(())
 }
@@ -120,6 +130,7 @@ async fn send_here(
     let sender = &caller.principal;
     let mut outgoing = new_message(body, sender, receiver.clone(), key, trace, now_ms)?;
     refuse_on_full_disk(plane)?;
+    refuse_on_excluded_node(plane, &outgoing)?;
     let node = plane
         .permit(
             caller,
@@ -248,7 +259,9 @@ fn earlier(node: &Permitted<'_>, id: MessageId, keyed: &KeyedMessage) -> Answer<
         });
     };
     keyed.check(&request)?;
-    let Some(reply) = request.reply else {
+    let gateway = &node.tree.gateway;
+    let is_final = |reply: &Arc<Envelope>| !gateway.may_be_replaced(reply, &keyed.receiver);
+    let Some(reply) = request.reply.filter(is_final) else {
         return Ok(Earlier::None);
     };
     Ok(Earlier::Answered(Box::new(Sent {

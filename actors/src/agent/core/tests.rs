@@ -178,6 +178,19 @@ async fn late_answer_is_refused_also_without_a_protocol() {
     let late = core.offered(inform("question"), 102).unwrap();
     assert!(matches!(late, ArrivalDecision::Illegal(..)), "{late:?}");
     run(core.offered(inform("another"), 102).unwrap());
+    let mut too_late = inform("question");
+    Arc::make_mut(&mut too_late.envelope).sender = Principal::Node;
+    let second = core.offered(too_late, 102).unwrap();
+    assert!(matches!(second, ArrivalDecision::Reported(_)), "{second:?}");
+    // The late answer is not taken for that to the next request.
+    let retry = Envelope {
+        reply_with: Some("retry".into()),
+        ..request.clone()
+    };
+    core.says(&retry, false).unwrap();
+    let late = core.offered(inform("question"), 102).unwrap();
+    assert!(matches!(late, ArrivalDecision::Illegal(..)), "{late:?}");
+    run(core.offered(inform("retry"), 102).unwrap());
     core.says(&request, false).unwrap();
     run(core.offered(inform("question"), 103).unwrap());
 }

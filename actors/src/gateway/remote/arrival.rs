@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 
 use super::{Origin, keyed_request_of};
 use crate::{
-    envelope::{Envelope, Performative, Step, is_content_type, is_label},
+    envelope::{Delivery, Envelope, Performative, Step, is_content_type, is_label},
     gateway::{
         Gateway, Passage, Refusal,
         core::{By, Route, current, route_arrived},
@@ -269,6 +269,9 @@ impl Gateway {
     /// # Errors
     /// The first request had another content.
     pub fn repeat(&self, from: &Name, repeated: &RepeatedRequest) -> Result<(), NotDelivered> {
+        if let Some(others) = self.others() {
+            others.gateways.heard_from(from);
+        }
         let read = || self.0.parts.ledger.keyed_request(repeated.request);
         let Some(first) = read().ok().flatten() else {
             return Ok(());
@@ -300,6 +303,7 @@ impl Gateway {
         let now = self.decides_now().map_err(NotDelivered::unavailable)?;
         let others = self.others();
         let others = others.ok_or_else(|| refused(&Refusal::Draining))?;
+        others.gateways.heard_from(from);
         let mut envelope = Arc::unwrap_or_clone(message.envelope);
         let by_ms = |left_ms: u64| unix_ms(now).saturating_add(left_ms);
         envelope.reply_by = envelope.reply_by.map(by_ms);
@@ -340,10 +344,12 @@ impl Gateway {
                     let receiver = envelope.receiver.clone();
                     return Err(refused(&Refusal::UnknownReceiver(receiver)));
                 }
-                return Ok(Arrived {
-                    envelope: Arc::new(envelope),
-                    authorized: None,
-                });
+                if envelope.delivery == Delivery::AtMostOnce {
+                    return Ok(Arrived {
+                        envelope: Arc::new(envelope),
+                        authorized: None,
+                    });
+                }
             }
             (Principal::Operator(operator), Principal::Agent(_)) => {
                 if self.is_draining() {
@@ -371,6 +377,14 @@ impl Gateway {
         let (permit, route) = routed.map_err(|reason| {
             refused(&self.refused(&passage, Some(envelope.trace.trace), reason))
         })?;
+        if let Some(waiting) = message.waiting {
+            let origin = Origin {
+                node: waiting.node.unwrap_or_else(|| from.clone()),
+                conversation: envelope.conversation,
+            };
+            let remote = &self.0.remote;
+            remote.remember(envelope.conversation, &waiting.name, origin);
+        }
         // The other node's list of tokens is replaced.
         envelope.tokens = Vec::new();
         envelope.behalf = Vec::new();
@@ -428,7 +442,7 @@ impl Gateway {
 /// A message of another node that may be delivered.
 struct Arrived {
     envelope: Arc<Envelope>,
-    /// `None` for an answer of the other runtime to an agent, which is authorized when it is delivered.
+    /// `None` for an answer of the other runtime that is not durable, which is authorized when it is delivered.
     authorized: Option<(Permit, Route)>,
 }
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_capabilities::{AgentId, MessageId, Name, Principal, PrincipalId, Verified};
+use caxton_capabilities::{AgentId, Name, Principal, PrincipalId, Verified};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::{
     sync::Notify,
@@ -19,7 +19,7 @@ use tokio::{
 use super::{denied, in_transit, refusal::NextAttempt};
 use crate::{
     envelope::{Envelope, Performative, Step},
-    gateway::{Gateway, Refusal, replied},
+    gateway::{FinalAnswer, Gateway, Refusal},
     ports::{
         Acceptance, DeadLetter, LedgerError, Mark, Pending, Settlement,
         remote::{NotDelivered, OtherNodes, RemoteMessage, outbox_of},
@@ -181,18 +181,16 @@ impl Gateway {
         page: Vec<Pending>,
         pass: &mut Pass,
     ) -> bool {
-        let outbox = outbox_of(node);
+        let (outbox, unsent) = (outbox_of(node), &self.0.remote.unsent);
         let mut messages = Vec::with_capacity(page.len());
         for pending in page {
             let receiver = &pending.envelope.receiver;
-            if pass.busy.contains(receiver) {
-                continue;
-            }
-            if self.holds(receiver) {
+            if pass.busy.contains(receiver) || self.holds(receiver) {
                 pass.busy.insert(receiver.clone());
+                unsent.remove_all(&pending.envelope);
                 continue;
             }
-            match self.with_authority(&pending.envelope) {
+            match self.with_authority(&pending.envelope, node) {
                 Ok(message) => messages.push(message),
                 Err(refusal) => {
                     let (envelope, _) = without_token(&pending.envelope);
@@ -213,7 +211,8 @@ impl Gateway {
         for (envelope, result) in sent.iter().zip(results) {
             let Err(error) = result else {
                 pass.has_delivered = true;
-                done.push(self.settle_outbox(outbox, Mark::Done(envelope.id), Vec::new()));
+                unsent.remove(envelope);
+                done.push(self.settle_outbox(outbox, Mark::Done(envelope.id), None));
                 continue;
             };
             match NextAttempt::of(&error) {
@@ -222,9 +221,11 @@ impl Gateway {
                     is_sent &= self.give_up(outbox, envelope, &refusal).await.is_ok();
                 }
                 NextAttempt::LaterForReceiver => {
+                    unsent.remove_all(envelope);
                     pass.busy.insert(envelope.receiver.clone());
                 }
                 NextAttempt::LaterForNode => {
+                    unsent.remove_all(envelope);
                     log_delay(node, &error);
                     is_sent = false;
                 }
@@ -235,7 +236,7 @@ impl Gateway {
     }
 
     /// A stored message with the current token of its sender.
-    fn with_authority(&self, stored: &Arc<Envelope>) -> Result<RemoteMessage, Refusal> {
+    fn with_authority(&self, stored: &Arc<Envelope>, to: &Name) -> Result<RemoteMessage, Refusal> {
         let sender = stored.sender.as_agent();
         let sender = sender.filter(|sender| self.0.routes.get(sender).is_none());
         let others = self.others();
@@ -261,6 +262,7 @@ impl Gateway {
             None => (own, None),
         };
         Ok(RemoteMessage {
+            waiting: self.waiting_operator(&envelope, to),
             envelope,
             token,
             own,
@@ -277,7 +279,7 @@ impl Gateway {
         refusal: &Refusal,
     ) -> Result<(), LedgerError> {
         let (kind, reason) = (refusal.kind(), refusal.to_string());
-        let answer = self.runtime_answer(envelope, Performative::Refuse, kind, &reason);
+        let answer = self.final_answer(envelope, Performative::Refuse, kind, &reason);
         let letter = DeadLetter {
             envelope: Arc::clone(envelope),
             at_ms: unix_ms(self.now()),
@@ -285,14 +287,13 @@ impl Gateway {
             kind: kind.to_owned(),
             reason: reason.clone(),
         };
-        let request = answer.as_ref().and_then(|answer| replied(envelope, answer));
-        let replies = request.into_iter().zip(answer.clone()).collect();
-        self.settle_outbox(outbox, Mark::Dead(letter), replies)
+        self.settle_outbox(outbox, Mark::Dead(letter), answer.as_ref())
             .await?;
+        self.0.remote.unsent.remove(envelope);
         self.record_refused(envelope, refusal);
         self.record(envelope, Step::DeadLettered { reason });
         if let Some(answer) = answer {
-            self.deliver_answer(&answer, envelope.id);
+            self.deliver_final(&answer);
         }
         Ok(())
     }
@@ -302,14 +303,14 @@ impl Gateway {
         &self,
         outbox: AgentId,
         mark: Mark,
-        replies: Vec<(MessageId, Arc<Envelope>)>,
+        answer: Option<&FinalAnswer>,
     ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
         self.parts().ledger.settle(Settlement {
             agent: outbox,
             mark,
             writes: BTreeMap::new(),
-            outgoing: Vec::new(),
-            replies,
+            outgoing: Vec::from_iter(answer.and_then(FinalAnswer::outgoing)),
+            replies: Vec::from_iter(answer.and_then(FinalAnswer::reply)),
         })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::{Delivery, Envelope, Performative, Protocol, TraceParent},
-    ports::remote::RepeatedRequest,
+    ports::remote::{RepeatedRequest, WaitingOperator},
 };
 use caxton_capabilities::{
     Address, ConversationId, Digest, MessageId, Name, ParseNameError, Principal, TraceId,
@@ -61,6 +61,14 @@ enum Party<'a> {
     Agent(&'a str, &'a str),
     Operator(&'a str),
     Node,
+    /// A sending agent, and the operator who waits in its conversation.
+    AgentFor {
+        tenant: &'a str,
+        agent: &'a str,
+        operator: &'a str,
+        #[serde(borrow)]
+        node: Option<&'a str>,
+    },
 }
 
 /// A token, by its place among the tokens of the lane.
@@ -109,9 +117,21 @@ impl<'a> Party<'a> {
         }
     }
 
+    fn with(self, waiting: Option<&'a WaitingOperator>) -> Self {
+        match (self, waiting) {
+            (Self::Agent(tenant, agent), Some(waiting)) => Self::AgentFor {
+                tenant,
+                agent,
+                operator: waiting.name.as_str(),
+                node: waiting.node.as_ref().map(Name::as_str),
+            },
+            (party, _) => party,
+        }
+    }
+
     fn principal(&self) -> Result<Principal, ParseNameError> {
         Ok(match self {
-            Self::Agent(tenant, agent) => {
+            Self::Agent(tenant, agent) | Self::AgentFor { tenant, agent, .. } => {
                 Principal::Agent(Address::new(tenant.parse()?, agent.parse()?))
             }
             Self::Operator(name) => Principal::Operator(name.parse()?),
@@ -124,6 +144,7 @@ impl<'a> Party<'a> {
 pub(super) fn encode_message(
     envelope: &Envelope,
     cause: Option<MessageId>,
+    waiting: Option<&WaitingOperator>,
     token: Option<TokenReference<'_>>,
     own: Option<TokenReference<'_>>,
     flag: bool,
@@ -134,7 +155,7 @@ pub(super) fn encode_message(
         trace: envelope.trace.trace.as_u128().to_be_bytes(),
         span: envelope.trace.span,
         performative: envelope.performative,
-        sender: Party::of(&envelope.sender),
+        sender: Party::of(&envelope.sender).with(waiting),
         receiver: Party::of(&envelope.receiver),
         protocol: envelope.protocol,
         reply_with: envelope.reply_with.as_deref(),
@@ -200,6 +221,16 @@ impl Head<'_> {
                 span: self.span,
             },
         })
+    }
+
+    pub(super) fn waiting(&self) -> Result<Option<WaitingOperator>, Malformed> {
+        let Party::AgentFor { operator, node, .. } = self.sender else {
+            return Ok(None);
+        };
+        Ok(Some(WaitingOperator {
+            name: operator.parse()?,
+            node: node.map(str::parse).transpose()?,
+        }))
     }
 
     pub(super) fn cause(&self) -> Option<MessageId> {

@@ -279,6 +279,7 @@ impl LaneService {
                 own,
                 cause: head.cause(),
                 is_hurried: !head.flag,
+                waiting: head.waiting()?,
             },
             tokens,
             begins: head.flag,

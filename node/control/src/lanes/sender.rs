@@ -4,9 +4,10 @@ use std::{
     collections::{HashMap, HashSet},
     fmt,
     sync::{Arc, Weak},
+    time::Duration,
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use caxton_actors::ports::remote::{
     NotDelivered, PostResult, RemoteGateways, RemoteMessage, RepeatedRequest,
 };
@@ -17,7 +18,7 @@ use caxton_mesh::{
     membership::{State, View},
 };
 use futures_util::future::BoxFuture;
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
@@ -28,11 +29,24 @@ use super::{
     tokens::{SentTokens, UNKNOWN_TOKEN},
 };
 
+/// How long a message shows that its node runs. The membership needs about a second to notice that a member is back.
+const HEARD_FOR: Duration = Duration::from_secs(5);
+
 /// Another member, with the lanes to it.
 struct Peer {
+    /// By the membership.
     is_down: bool,
+    /// When its last message arrived while it was down.
+    heard: Arc<ArcSwapOption<Instant>>,
     messages: Arc<MessageLane>,
     durable: Arc<Mutex<Option<OpenLane>>>,
+}
+
+impl Peer {
+    fn is_reachable(&self) -> bool {
+        let is_recent = |heard: &Arc<Instant>| heard.elapsed() < HEARD_FOR;
+        !self.is_down || self.heard.load().as_ref().is_some_and(is_recent)
+    }
 }
 
 /// The way to a member for messages that are not durable.
@@ -167,6 +181,10 @@ impl Lanes {
             let messages = lanes.map(|peer| Arc::clone(&peer.messages));
             let peer = Peer {
                 is_down: matches!(member.state, State::Down | State::Left),
+                heard: lanes
+                    .filter(|peer| peer.is_down)
+                    .map(|peer| Arc::clone(&peer.heard))
+                    .unwrap_or_default(),
                 messages: messages.unwrap_or_else(|| Arc::new(new())),
                 durable: lanes
                     .map(|peer| Arc::clone(&peer.durable))
@@ -180,7 +198,7 @@ impl Lanes {
     /// The way to a member; `None` if it is down.
     fn to(&self, node: &Name) -> Option<Arc<MessageLane>> {
         let peers = self.peers.load();
-        let peer = peers.get(node).filter(|peer| !peer.is_down)?;
+        let peer = peers.get(node).filter(|peer| peer.is_reachable())?;
         Some(Arc::clone(&peer.messages))
     }
 
@@ -260,6 +278,7 @@ pub(super) fn encode(
     let bytes = encode_message(
         &message.envelope,
         message.cause,
+        message.waiting.as_ref(),
         token.map(|token| token.borrowed()),
         own.map(|own| own.borrowed()),
         flag,
@@ -276,6 +295,16 @@ impl RemoteGateways for Lanes {
         match self.to(node) {
             Some(lane) => lane.post(message, true, done),
             None => done(Err(not_delivered(SendError::NotSent(LaneEnd::Gone)))),
+        }
+    }
+
+    fn is_down(&self, node: &Name) -> bool {
+        !self.peers.load().get(node).is_some_and(Peer::is_reachable)
+    }
+
+    fn heard_from(&self, node: &Name) {
+        if let Some(peer) = self.peers.load().get(node).filter(|peer| peer.is_down) {
+            peer.heard.store(Some(Arc::new(Instant::now())));
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::{Delivery, Envelope, Performative, Protocol, TraceParent},
-    ports::remote::{RemoteMessage, RepeatedRequest},
+    ports::remote::{RemoteMessage, RepeatedRequest, WaitingOperator},
 };
 use caxton_capabilities::{
     Address, AgentKeys, ConversationId, Deployed, Digest, Issuer, IssuerKey, Issuers, MessageId,
@@ -52,12 +52,24 @@ fn message_is_read_as_it_was_written() {
         let cause = Some(MessageId::from_uuid(Uuid::from_u128(5)));
         let token = TokenReference::New(3, &[9; 40]);
         let own = TokenReference::Known(63);
-        let bytes = encode_message(&envelope, cause, Some(token), Some(own), true).unwrap();
+        let waiting = (!content.is_empty()).then(|| WaitingOperator {
+            name: "ann".parse().unwrap(),
+            node: (content.len() == 5).then(|| "node-3".parse().unwrap()),
+        });
+        let bytes = encode_message(
+            &envelope,
+            cause,
+            waiting.as_ref(),
+            Some(token),
+            Some(own),
+            true,
+        )
+        .unwrap();
         let (kind, message) = bytes.split_first().unwrap();
         assert_eq!(*kind, MESSAGE);
         let (head, read) = decode_message(message).unwrap();
         assert_eq!(head.envelope(read).unwrap(), envelope);
-        assert_eq!(head.cause(), cause);
+        assert_eq!((head.cause(), head.waiting()), (cause, Ok(waiting)));
         assert!(matches!(head.token, Some(TokenReference::New(3, [9, ..]))));
         assert!(matches!(head.own, Some(TokenReference::Known(63))));
         assert!(head.flag);
@@ -66,7 +78,7 @@ fn message_is_read_as_it_was_written() {
 
 #[test]
 fn truncated_message_is_malformed() {
-    let bytes = encode_message(&envelope(b""), None, None, None, false).unwrap();
+    let bytes = encode_message(&envelope(b""), None, None, None, None, false).unwrap();
     for length in 1..bytes.len() {
         let read = decode_message(&bytes[1..length]);
         assert_eq!(read.map(drop), Err(Malformed), "{length}");
@@ -139,6 +151,7 @@ fn tokens_of_a_message_that_may_be_too_large_are_sent_again() {
             own: None,
             cause: None,
             is_hurried: true,
+            waiting: None,
         };
         encode(&message, &mut sent, false).unwrap();
         matches!(sent.refer(&token(0)), Some(Reference::New(..)))

@@ -1,0 +1,69 @@
+//! The answer with which the runtime ends a message. If an agent sent that message durably, the answer is durable too and is
+//! stored in the same settlement: otherwise the agent would never learn the result if it is stopped or its node is down.
+
+use std::sync::Arc;
+
+use caxton_capabilities::{AgentId, MessageId};
+
+use super::{core::Passage, handle::Gateway, repeated::replied};
+use crate::envelope::{Delivery, Envelope, Performative};
+
+/// An answer that is sent after the settlement of the message that it ends.
+pub(crate) struct FinalAnswer {
+    envelope: Arc<Envelope>,
+    asked: MessageId,
+    /// The agent or the outbox for which the ledger stores it; `None` if it is not durable.
+    stored_under: Option<AgentId>,
+    /// The request with an idempotency key that it replies to.
+    request: Option<MessageId>,
+}
+
+impl FinalAnswer {
+    /// The answer as an outgoing message of a settlement.
+    pub(crate) fn outgoing(&self) -> Option<(AgentId, Arc<Envelope>)> {
+        Some((self.stored_under?, Arc::clone(&self.envelope)))
+    }
+
+    /// The answer as a reply of a settlement.
+    pub(crate) fn reply(&self) -> Option<(MessageId, Arc<Envelope>)> {
+        Some((self.request?, Arc::clone(&self.envelope)))
+    }
+}
+
+impl Gateway {
+    /// The answer that ends `asked`; `None` if its sender waits for none.
+    pub(crate) fn final_answer(
+        &self,
+        asked: &Envelope,
+        performative: Performative,
+        kind: &'static str,
+        reason: &str,
+    ) -> Option<FinalAnswer> {
+        let mut envelope = self.runtime_answer(asked, performative, kind, reason)?;
+        let stored_under = (asked.sender.as_agent())
+            .filter(|_| asked.delivery == Delivery::AtLeastOnce)
+            .and_then(|sender| self.stored_under(sender));
+        if stored_under.is_some() {
+            Arc::make_mut(&mut envelope).delivery = Delivery::AtLeastOnce;
+        }
+        Some(FinalAnswer {
+            request: replied(asked, &envelope),
+            envelope,
+            asked: asked.id,
+            stored_under,
+        })
+    }
+
+    /// Delivers an answer whose settlement was written. A stored one is authorized when its receiver takes it.
+    pub(crate) fn deliver_final(&self, answer: &FinalAnswer) {
+        let envelope = &answer.envelope;
+        let Some(receiver) = answer.stored_under.and(envelope.receiver.as_agent()) else {
+            return self.deliver_answer(envelope, answer.asked);
+        };
+        let now = self.now();
+        if let Ok((permit, _)) = self.route(&Passage::of(envelope), now) {
+            self.record_accepted(envelope, &permit, Some(answer.asked), now);
+        }
+        self.nudge(receiver);
+    }
+}
