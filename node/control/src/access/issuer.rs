@@ -21,6 +21,7 @@ const KEY: &str = "token-issuer.key";
 const PUBLIC: &str = "token-issuer.pub";
 /// Prefix of the key file's text.
 const PREFIX: &str = "cxik1_";
+const OTHER_KEY: &str = "the key does not match `token-issuer.pub`: restore both files from a backup. Without one, remove `token-issuer.pub`, and deploy the agents again if their messages are refused";
 
 /// Issues tokens to the agents of this node, and derives the keys that hold them.
 pub struct TokenIssuer {
@@ -47,6 +48,7 @@ impl TokenIssuer {
     ) -> Result<Self, IdentityError> {
         let path = data.join(KEY);
         if !path.exists() {
+            let _usually_none = fs::remove_file(data.join(PUBLIC));
             let secret: Zeroizing<[u8; 64]> = Zeroizing::new(environment.bytes());
             let text = Zeroizing::new(format!("{PREFIX}{}\n", hex(&*secret)));
             durable::write(&path, text.as_bytes(), 0o600)?;
@@ -63,8 +65,11 @@ impl TokenIssuer {
         })?;
         let key = IssuerKey::from_secret(&secret).map_err(|error| content(&error.to_string()))?;
         let public = format!("{}\n", hex(&key.public().to_bytes()));
-        if fs::read(data.join(PUBLIC)).ok().as_deref() != Some(public.as_bytes()) {
-            durable::write(&data.join(PUBLIC), public.as_bytes(), 0o644)?;
+        match fs::read(data.join(PUBLIC)) {
+            Ok(known) if known.trim_ascii() == public.trim().as_bytes() => {}
+            // Any bytes are a key, and with another one the tokens of all agents would be invalid.
+            Ok(_) => return Err(content(OTHER_KEY)),
+            Err(_) => durable::write(&data.join(PUBLIC), public.as_bytes(), 0o644)?,
         }
         let trust_domain = spiffe_id.strip_prefix("spiffe://").unwrap_or(spiffe_id);
         let trust_domain = trust_domain.split('/').next().unwrap_or_default();
@@ -148,6 +153,25 @@ mod tests {
         assert!(!format!("{:?}", open().unwrap()).contains("cxik1"));
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
         assert!(open().is_err(), "others could read it");
+    }
+
+    #[test]
+    fn damaged_token_issuer_key_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let environment = Arc::new(Environment::new());
+        let open =
+            || TokenIssuer::open(folder.path(), "spiffe://dev.caxton/node/one", &environment);
+        open().unwrap();
+        let path = folder.path().join(KEY);
+        let whole = fs::read(&path).unwrap();
+        for digit in PREFIX.len()..whole.len() - 1 {
+            let mut damaged = whole.clone();
+            damaged[digit] = if whole[digit] == b'0' { b'1' } else { b'0' };
+            fs::write(&path, damaged).unwrap();
+            assert!(open().unwrap_err().to_string().contains(OTHER_KEY));
+        }
+        fs::remove_file(&path).unwrap();
+        open().unwrap();
     }
 
     #[test]
