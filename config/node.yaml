@@ -63,6 +63,10 @@ api:
   # report a client's address (Forwarded, X-Forwarded-For).
   #trusted_proxies:
 
+  # Whether operators may authenticate with P-384 certificates (caxton operator certificate --classical). No rotation
+  # replaces their root: set `false` on all nodes if the CA's keys may have leaked.
+  #classical_certificates: true
+
   # Rate limits; docs/limits.md explains what is counted. `none` is unlimited. `auto` is the number in brackets on a
   # production node, and `none` on a development node, which is reachable only from its own machine.
   limits:

@@ -224,3 +224,16 @@ async fn certificates_of_nodes_and_foreign_cas_authenticate_no_operator() -> Res
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_can_refuse_all_classical_certificates() -> Result<()> {
+    let mut home = Home::new(crate::BINARY)?;
+    home.set("CAXTON_API_CLASSICAL_CERTIFICATES", "false");
+    let _node = home.start_node(&["--ephemeral"])?;
+    let client = home.client()?;
+    let (_, files) = issue_certificate(&home, "admin", &[])?;
+    whoami(&with_certificate(&client, &files, false)?).await?;
+    let (_, files) = issue_certificate(&home, "admin", &["--classical"])?;
+    assert_refused(&with_certificate(&client, &files, false)?, "no classical").await;
+    Ok(())
+}

@@ -131,6 +131,8 @@ pub struct Api {
     pub keep_alive: Duration,
     /// Proxies that are trusted to report a client's address.
     pub trusted_proxies: Networks,
+    /// Whether client certificates under the web root are accepted.
+    pub classical_certificates: bool,
     /// Rate limits.
     pub limits: ApiLimits,
     /// The operator's certificate. Without it a development node creates its own.
@@ -469,6 +471,7 @@ fn api_of(from: &Resolver<'_>, api: ApiSettings, tls: Option<Tls>, limits: ApiLi
         request_timeout: api.request_timeout,
         keep_alive: api.keep_alive,
         trusted_proxies: api.trusted_proxies,
+        classical_certificates: api.classical_certificates,
         limits,
         tls,
     }

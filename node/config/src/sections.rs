@@ -254,6 +254,7 @@ section! {
         request_timeout: Duration = "30s", duration(ms(100), mins(10));
         keep_alive: Duration = "60s", duration(secs(1), hours(1));
         trusted_proxies: Networks = "", parsed;
+        classical_certificates: bool = "true", word;
     }
 }
 

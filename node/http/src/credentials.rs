@@ -47,6 +47,7 @@ pub(super) struct Presented {
     chain: Arc<[Vec<u8>]>,
     /// Identifier in logs, with the serial number for revocation.
     credential: String,
+    is_post_quantum: bool,
 }
 
 fn refused(error: &VerifyChainError) -> AuthenticationFailure {
@@ -92,8 +93,11 @@ impl Credentials {
     /// Verifies the client certificate of a connection, leaf first.
     pub(super) fn present(&self, chain: &[CertificateDer<'_>]) -> Presented {
         let leaf = chain.first().map(|leaf| CertificateSummary::parse(leaf));
-        let serial = leaf.and_then(Result::ok).map(|leaf| leaf.serial);
+        let leaf = leaf.and_then(Result::ok);
+        let is_post_quantum = leaf.as_ref().is_some_and(|leaf| leaf.is_post_quantum);
+        let serial = leaf.map(|leaf| leaf.serial);
         Presented {
+            is_post_quantum,
             credential: format!("crt_{}", serial.unwrap_or_default()),
             verified: self.verify(chain).map(Arc::new),
             chain: chain.iter().map(|one| one.to_vec()).collect(),
@@ -292,6 +296,12 @@ impl Credentials {
         origin: &UnauthenticatedRequest,
     ) -> Result<Caller, AuthenticationFailure> {
         let chain = presented.verified.as_ref().map_err(refused)?;
+        if !presented.is_post_quantum && !self.app.config.api.classical_certificates {
+            return Err(
+                "this node accepts no classical client certificates (api.classical_certificates)"
+                    .into(),
+            );
+        }
         let basis = CredentialBasis {
             certificate: Some(Arc::clone(chain)),
             until_ms: Some(unix_ms(chain.not_after())),
