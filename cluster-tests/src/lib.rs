@@ -5,6 +5,7 @@
 //! happens to a cluster of them. [`load`] sends numbered messages and checks that none is missing.
 #![forbid(unsafe_code)]
 
+pub mod clock;
 pub mod guest;
 pub mod latency;
 pub mod load;

@@ -4,7 +4,8 @@
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use caxton_cluster_tests::{Home, NodeProcess, polls};
+use caxton_cluster_tests::{Home, NodeProcess, clock::home_with_clock, polls};
+use rustix::process::Signal;
 use serde_json::Value;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
@@ -244,9 +245,10 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     let third = home.start_node(&["--name", "node-3"])?;
     ensure!(ask(&home, "node-3", &read)?.is_none());
     let first = home.start_node(&["--name", "node-1"])?;
-    eventually(&home, "node-3", &["agent", "list"], |_| true)?;
+    let second = home.start_node(&["--name", "node-2"])?;
+    until_healthy(&home, "node-3")?;
     ensure!(ask(&home, "node-3", &read)?.is_none());
-    for node in [third, first] {
+    for node in [third, second, first] {
         ensure!(node.stop()?.success());
     }
     Ok(())
@@ -298,4 +300,62 @@ fn check_of_a_backup_finds_damage_in_what_the_cluster_agrees_on() -> Result<()> 
     }
     home.run(["store", "check"])?.expect(0)?;
     Ok(())
+}
+
+#[test]
+fn running_cluster_whose_revocation_lists_have_expired_renews_them() -> Result<()> {
+    let Some((home, shift)) = home_with_clock(BINARY)? else {
+        return Ok(());
+    };
+    let nodes = cluster(&home)?;
+    // As after the suspension of all machines. The leader, which could renew the lists, returns last.
+    for node in &nodes {
+        node.signal(Signal::STOP)?;
+    }
+    shift("+9d")?;
+    let [first, second, third] = nodes;
+    second.signal(Signal::CONT)?;
+    third.signal(Signal::CONT)?;
+    eventually(&home, "node-2", &["tenant", "create", "later"], |_| true)?;
+    first.signal(Signal::CONT)?;
+    eventually(&home, "dev", &["tenant", "show", "later"], |_| true)?;
+    for node in [first, second, third] {
+        ensure!(node.stop()?.success());
+    }
+    Ok(())
+}
+
+#[test]
+fn control_node_returns_after_one_start_with_a_clock_that_was_months_ahead() -> Result<()> {
+    let Some((home, shift)) = home_with_clock(BINARY)? else {
+        return Ok(());
+    };
+    let [first, second, third] = cluster(&home)?;
+    ensure!(third.stop()?.success());
+    // They share the clock, and must not see it.
+    first.signal(Signal::STOP)?;
+    second.signal(Signal::STOP)?;
+    shift("+100d")?;
+    ensure!(home.start_node(&["--name", "node-3"])?.stop()?.success());
+    shift("+0")?;
+    first.signal(Signal::CONT)?;
+    second.signal(Signal::CONT)?;
+    eventually(&home, "dev", &["tenant", "create", "later"], |_| true)?;
+    let _third = home.start_node(&["--name", "node-3"])?;
+    until_healthy(&home, "dev")
+}
+
+#[test]
+fn member_that_was_off_during_a_rotation_renews_its_certificate() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let [_first, _second, third] = cluster(&home)?;
+    let certificate = |member: &Value| member.get("certificate_expires_at").cloned();
+    let show = ["cluster", "show", "node-3"];
+    let before = ask(&home, "dev", &show)?.as_ref().and_then(certificate);
+    ensure!(before.is_some() && third.stop()?.success());
+    home.run(["security", "rotate-root", "--yes"])?.expect(0)?;
+    let _third = home.start_node(&["--name", "node-3"])?;
+    eventually(&home, "dev", &show, |member| {
+        certificate(member).is_some_and(|now| Some(now) != before)
+    })
 }

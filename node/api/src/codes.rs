@@ -24,6 +24,9 @@ macro_rules! codes {
     };
 }
 
+/// The remedy of [`FORBIDDEN`] on a node that refuses all requests until it reaches its cluster again.
+pub const OUT_OF_DATE_REMEDY: &str = "use another node, and start the control nodes that are down";
+
 codes! {
     /// The request cannot be parsed.
     BAD_REQUEST = ("CX0400", 400, "bad request", "correct the request as the detail says; /api/v1/openapi.json describes the API",

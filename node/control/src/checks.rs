@@ -152,6 +152,8 @@ pub struct ControlGroup {
     pub(crate) signers: usize,
     /// Those of them that run.
     pub(crate) running_signers: usize,
+    /// This node has a passphrase that does not open the authority.
+    pub(crate) has_wrong_passphrase: bool,
 }
 
 /// Runs all checks, always in the same order.
@@ -279,6 +281,7 @@ fn control_group(group: ControlGroup) -> Check {
         members,
         signers,
         running_signers,
+        has_wrong_passphrase,
     } = group;
     let name = "control-group";
     if without_leader.is_some_and(|time| time >= ELECTION_MAX) {
@@ -287,6 +290,12 @@ fn control_group(group: ControlGroup) -> Check {
             "no node leads the cluster: nothing can be changed, issued or revoked",
             "start the control nodes that are down, or restore their data folders from a backup; caxton cluster members \
              -o wide shows them",
+        )
+    } else if has_wrong_passphrase {
+        Check::warn(
+            name,
+            "this node cannot open the CA's keys, so it cannot take over from the leader",
+            "correct the passphrase in the file of security.ca_passphrase_file, and restart the node; its log has the error",
         )
     } else if running_signers == 0 {
         Check::warn(

@@ -100,6 +100,7 @@ pub fn control_group(cluster: &Cluster) -> Option<ControlGroup> {
         members: members.len(),
         signers: signers().count(),
         running_signers: signers().filter(|(name, _)| is_running(name)).count(),
+        has_wrong_passphrase: cluster.control.has_wrong_passphrase(),
     })
 }
 

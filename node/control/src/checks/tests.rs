@@ -11,6 +11,7 @@ const GROUP: ControlGroup = ControlGroup {
     members: 3,
     signers: 2,
     running_signers: 1,
+    has_wrong_passphrase: false,
 };
 
 fn at(days: u64) -> SystemTime {
@@ -156,6 +157,11 @@ fn control_group_that_cannot_act_is_a_warning() {
         warning(leaderless(60)),
         "control-group: warn: no node leads the cluster: nothing can be changed, issued or revoked"
     );
+    let locked = ControlGroup {
+        has_wrong_passphrase: true,
+        ..GROUP
+    };
+    assert!(warning(locked).contains("cannot open the CA's keys"));
     let signers = |members, signers, running_signers| {
         warning(ControlGroup {
             members,

@@ -147,7 +147,8 @@ impl Kind {
                  all requests. caxton cluster members shows which members are up"
             }
             Self::Contact => {
-                "check the network between the nodes and whether the others are running: without contact this node refuses all requests"
+                "check the network between the nodes and whether the others are running: without contact this node \
+                 refuses all requests. If DATA/state-unsaved exists, see \"A full disk\" in docs/operations.md"
             }
             Self::ApiKey => {
                 "find the key with caxton apikey list, and replace it with caxton apikey create"

@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
+    net::SocketAddr,
     sync::{
         Arc, Mutex, OnceLock, PoisonError, Weak,
         atomic::{AtomicBool, Ordering},
@@ -24,6 +25,7 @@ use super::{
     ca::{Ca, CaPlacement, CaServiceError, rows},
     import::is_replaced,
     maintenance::{CA_FACT, STATE_FACT},
+    own_lists::renewed_without_ca,
     state::{Rank, SignedState},
 };
 use crate::{
@@ -41,7 +43,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 const PREPARE_EVERY: Duration = Duration::from_secs(10);
 
 /// The error while no control node can act as the CA.
-pub const NO_PASSPHRASE: &str = "no control node with the CA's passphrase is running, so nothing was changed: start one, or set security.ca_passphrase_file on another control node and restart it";
+pub const NO_PASSPHRASE: &str = "no control node with the CA's passphrase is running, so nothing was changed: start one, or set or correct security.ca_passphrase_file on another control node and restart it";
 
 /// The certificate authority of a cluster, as one of its members sees it.
 pub struct MemberCa {
@@ -244,6 +246,21 @@ impl MemberCa {
         self.ca().filter(|_| opened == term)
     }
 
+    /// Renews the revocation lists of a cluster that can elect no leader without them.
+    pub(super) async fn renew_lists(&self, seeds: &[SocketAddr]) {
+        let _not_copied_meanwhile = self.copying.lock().await;
+        match renewed_without_ca(&self.placement, seeds).await {
+            Ok(None) => {}
+            Ok(Some(renewed)) => {
+                tracing::warn!("no member had valid revocation lists: this node has renewed them");
+                if let Err(error) = self.placement.state.take(renewed) {
+                    tracing::warn!(%error, "the cluster's state could not be saved");
+                }
+            }
+            Err(error) => tracing::warn!(%error, "this node cannot renew the revocation lists"),
+        }
+    }
+
     /// Keeps a copy of the authority's folder and decrypts new keys, as long as this node does not lead.
     async fn prepare(&self) {
         let mut revision = self.placement.control.revision();
@@ -252,7 +269,8 @@ impl MemberCa {
         loop {
             let files = rows::files(&self.placement.control);
             let names: Vec<String> = files.keys().cloned().collect();
-            if names != prepared && !names.is_empty() {
+            let has_files = !names.is_empty();
+            if names != prepared && has_files {
                 let copied = self.copy(files).await;
                 self.placement.control.note_authority(copied.is_ok());
                 let error = copied.err().map(|error| error.to_string());
@@ -267,7 +285,10 @@ impl MemberCa {
                 }
                 logged = error;
             }
-            sleep(PREPARE_EVERY).await;
+            // After a start, the files arrive with the rows of the group.
+            if has_files {
+                sleep(PREPARE_EVERY).await;
+            }
             if revision.changed().await.is_err() {
                 return;
             }

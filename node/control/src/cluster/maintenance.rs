@@ -23,7 +23,7 @@ use super::{
     expiry::{Countdown, Subject},
     files,
     member_service::trust_by,
-    own_certificates::InterimRenewal,
+    own_certificates::PendingRenewal,
     reconnect::{Search, reconnect},
     renew::renew,
     start::Cluster,
@@ -61,14 +61,18 @@ pub async fn run(context: MemberContext) {
     let mut applied = Applied::default();
     let mut useless = UselessStates::default();
     let mut countdowns = [Countdown::default(), Countdown::default()];
-    let mut interim = InterimRenewal::default();
+    let mut renewal = PendingRenewal::default();
     held.mark_changed();
     // The first state has no news: it may be years old.
     let mut has_applied = false;
     loop {
         tokio::select! {
             () = context.stop.cancelled() => return,
-            () = context.identity.renewal_wanted() => renew(&context).await,
+            () = context.identity.renewal_wanted() => {
+                if !renew(&context).await {
+                    renewal.note_failure(&context.identity);
+                }
+            }
             Ok(()) = held.changed() => {
                 let now = Arc::clone(&held.borrow_and_update());
                 let changes = applied.apply(&cluster.mesh, &now).await;
@@ -98,7 +102,7 @@ pub async fn run(context: MemberContext) {
                 }
                 cluster.observe_contact(context.environment.now());
                 count_down(&context, &mut countdowns);
-                interim.request_if_due(cluster);
+                renewal.request_if_due(cluster);
                 fetch_newer_state(&context, &mut useless).await;
                 if is_connected_or_alone(&cluster.mesh) {
                     search.ended(Instant::now());

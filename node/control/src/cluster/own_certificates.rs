@@ -80,7 +80,7 @@ pub(super) async fn replace(
                 .audit
                 .append(event.ended(Ending::Success, "by this node, without a leader"));
             tracing::warn!(
-                "this node's certificates were not valid, and no node acts as the CA: it has issued interim ones to itself"
+                "this node's certificates were not valid, and it has reached no CA: it has issued interim ones to itself"
             );
             return Some(identity.edition());
         }
@@ -185,17 +185,25 @@ pub(super) fn hosts(
     Ok(hosts)
 }
 
-/// Decides when the CA is asked to replace interim certificates.
+/// Decides when the CA is asked to replace interim certificates, or asked again after a renewal has failed.
 #[derive(Debug, Default)]
-pub(super) struct InterimRenewal {
+pub(super) struct PendingRenewal {
     asked: Option<Instant>,
+    /// The edition of the certificates whose renewal has failed.
+    failed: Option<u64>,
 }
 
-impl InterimRenewal {
-    /// Requests a renewal if the node has interim certificates and a CA runs.
+impl PendingRenewal {
+    /// Notes that the current certificates could not be renewed.
+    pub(super) fn note_failure(&mut self, identity: &Identity) {
+        self.failed = Some(identity.edition());
+    }
+
+    /// Requests a renewal if one is pending and a CA runs.
     pub(super) fn request_if_due(&mut self, cluster: &Cluster) {
-        let is_interim = cluster.interim_edition == Some(cluster.identity.edition());
-        if !is_interim || self.asked.is_some_and(|asked| asked.elapsed() < ASK_EVERY) {
+        let edition = Some(cluster.identity.edition());
+        let is_pending = cluster.interim_edition == edition || self.failed == edition;
+        if !is_pending || self.asked.is_some_and(|asked| asked.elapsed() < ASK_EVERY) {
             return;
         }
         let view = cluster.mesh.view().borrow().clone();

@@ -1,13 +1,13 @@
-//! Replaces revocation lists that are not valid on a node that starts: by those of other members, or without a leader by
-//! its own.
+//! Replaces revocation lists that are not valid on a node that starts or is isolated: by those of other members, or without a
+//! leader by its own.
 //!
-//! Without valid lists no member trusts another. So if the whole cluster was off for longer than its lists are valid, or
+//! Without valid lists no member trusts another. So if the whole cluster was off or suspended for longer than its lists are valid, or
 //! they were signed while its clocks were ahead, no node could be elected that renews them. Each node that can sign then
 //! does this for itself, before it is elected, and the others receive its state without the mesh.
 //!
 //! SECURITY: the new state differs only in its lists, which revoke at least what the old ones did. An old copy of a node
-//! gains nothing: members with a later state ignore this one. A node that reaches a running CA signs nothing, because then
-//! its own clock is the wrong one. If it does not, members keep their valid lists beside the ones that it has signed.
+//! gains nothing: members with a later state ignore this one. A node that reaches a running CA whose lists are not valid signs
+//! nothing, because then its own clock is the wrong one. If it does not, members keep their valid lists beside the ones that it has signed.
 
 use std::{
     net::SocketAddr,
@@ -24,7 +24,7 @@ use caxton_pki::TrustBundle;
 use tokio::time::timeout;
 
 use super::{
-    ca::CaServiceError,
+    ca::{CaPlacement, CaServiceError},
     files,
     state::{CONTEXT, SignedState, State, assemble, has_valid_lists, next_version},
     state_transfer::ask_all,
@@ -66,9 +66,11 @@ pub(super) async fn freshened(
             is_ca_running: false,
         };
     }
-    let (mut newest, mut has_response) = (held.clone(), false);
+    let (mut newest, mut has_response, mut is_clock_confirmed) = (held.clone(), false, false);
     let adopt = |bytes: Vec<u8>| {
         has_response = true;
+        let theirs = held.verified(&bytes, now);
+        is_clock_confirmed |= theirs.is_ok_and(|theirs| has_valid_lists(&theirs.bundle, now));
         match newest.next(&bytes, now) {
             Ok(Some(newer)) => {
                 newest = newer;
@@ -86,13 +88,14 @@ pub(super) async fn freshened(
     let is_ca_running =
         has_response && !is_usable(&newest) && reaches_ca(&newest.bundle, seeds).await;
     if !has_valid_lists(&newest.bundle, now) {
-        if is_ca_running {
+        // If a member's lists are valid now, this node has signed later ones during a start with a wrong clock.
+        if is_ca_running && !is_clock_confirmed {
             tracing::warn!(
                 "the revocation lists of the running CA are not valid now: check the clock of this machine"
             );
         } else {
             tracing::warn!(
-                "the revocation lists have expired or are not valid yet, and no member has valid ones"
+                "the revocation lists have expired or are not valid yet, and no member has newer valid ones"
             );
             match renewed(&newest, data, passphrase, now).await {
                 Ok(Some(renewed)) => newest = renewed,
@@ -110,6 +113,22 @@ pub(super) async fn freshened(
         state: newest,
         is_ca_running,
     }
+}
+
+/// The state with renewed lists, for a running node whose members respond but have no valid ones; none if it needs none, a CA
+/// runs, or this node cannot sign.
+///
+/// # Errors
+/// The copy of the authority cannot be opened.
+pub(super) async fn renewed_without_ca(
+    placement: &CaPlacement,
+    seeds: &[SocketAddr],
+) -> Result<Option<SignedState>, CaServiceError> {
+    let (held, now) = (placement.state.current(), placement.environment.now());
+    if has_valid_lists(&held.bundle, now) || reaches_ca(&held.bundle, seeds).await {
+        return Ok(None);
+    }
+    renewed(&held, &placement.data, placement.passphrase.clone(), now).await
 }
 
 /// Whether a member acts as the CA. Only the CA refuses an empty renewal, in every release, and it changes nothing for it.

@@ -46,22 +46,27 @@ pub(super) enum RenewError {
     Refused(String),
 }
 
-/// Renews the certificates: by this node if it is the CA, else by the first node with the CA that responds.
-pub(super) async fn renew(context: &MemberContext) {
+/// Renews the certificates: by this node if it is the CA, else by the first node with the CA that responds. Returns whether
+/// that has succeeded.
+pub(super) async fn renew(context: &MemberContext) -> bool {
     let cluster = &*context.cluster;
     if cluster.ca().is_some() {
-        match renew_here(context).await {
+        let renewed = renew_here(context).await;
+        match &renewed {
             Ok(()) => report_renewed(context, context.name.as_str()),
             Err(error) => {
                 tracing::warn!(%error, "the node's certificate could not be renewed; renewal will be retried")
             }
         }
-        return;
+        return renewed.is_ok();
     }
     let members = cluster.authorities();
     for member in &members {
         match renew_with(context, member).await {
-            Ok(()) => return report_renewed(context, member),
+            Ok(()) => {
+                report_renewed(context, member);
+                return true;
+            }
             Err(error) => {
                 tracing::warn!(ca = &**member, %error, "the CA did not renew the certificate")
             }
@@ -72,6 +77,7 @@ pub(super) async fn renew(context: &MemberContext) {
         tried,
         "the node's certificate could not be renewed; renewal will be retried"
     );
+    false
 }
 
 fn report_renewed(context: &MemberContext, ca: &str) {
@@ -193,6 +199,8 @@ async fn recover_at(context: &MemberContext, seeds: &[SocketAddr]) -> Result<boo
     if !ask_all(&held, seeds, adopt).await {
         return Ok(false);
     }
+    cluster.authority.renew_lists(seeds).await;
+    let now = context.environment.now();
     let held = Arc::clone(&cluster.state.borrow());
     let chain = context.identity.mesh_chain();
     let (leaf, others) = chain.split_first().ok_or(RenewError::Nothing)?;

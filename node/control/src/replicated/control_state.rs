@@ -101,6 +101,7 @@ pub struct ControlState {
     pub(super) leaderless: Mutex<Option<Instant>>,
     /// This node could not open the certificate authority, for example because it has a wrong passphrase.
     is_locked: AtomicBool,
+    pub(super) has_caught_up: AtomicBool,
     pub(super) inbox: Inbox,
     /// Held while this node's part begins or ends.
     pub(super) changing_part: tokio::sync::Mutex<()>,
@@ -146,6 +147,7 @@ impl ControlState {
             heartbeat: Mutex::default(),
             leaderless: Mutex::new(Some(Instant::now())),
             is_locked: AtomicBool::new(false),
+            has_caught_up: AtomicBool::new(false),
             inbox: Inbox::default(),
             changing_part: tokio::sync::Mutex::default(),
             writing_parts: tokio::sync::Mutex::default(),
@@ -172,6 +174,7 @@ impl ControlState {
         }
         self.spawn(Self::take_part_again);
         self.spawn(Self::follow);
+        self.spawn(Self::catch_up);
         self.spawn(Self::keep_copy);
         self.spawn(Self::keep_members);
         Ok(())
@@ -330,6 +333,11 @@ impl ControlState {
     /// Whether this node can open the certificate authority.
     pub(crate) fn can_sign(&self) -> bool {
         self.parts.can_sign && !self.is_locked.load(Ordering::Acquire)
+    }
+
+    /// Whether this node has a passphrase, but cannot open the certificate authority with it.
+    pub(crate) fn has_wrong_passphrase(&self) -> bool {
+        self.parts.can_sign && !self.can_sign()
     }
 
     /// The names of the group's members, and whether each can open the certificate authority.

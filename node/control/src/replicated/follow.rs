@@ -47,8 +47,8 @@ pub(super) const ASKED_AT_ONCE: usize = 8;
 const ASKED_MAX: usize = 64;
 /// How long they may take.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time between two writes of the copy: it only shortens the next start.
-const COPY_EVERY: Duration = Duration::from_secs(10);
+/// Time between two writes of the copy, by which a node finds agents after a crash until it has caught up.
+const COPY_EVERY: Duration = Duration::from_secs(1);
 /// The copy from the last run.
 const COPY: &str = "copy";
 const DIGEST_BYTES: usize = 32;
@@ -118,7 +118,10 @@ impl ControlState {
             sleep(COPY_EVERY).await;
             revision.mark_unchanged();
             if !self.is_only_voter() {
+                let begun = Instant::now();
                 self.write_copy().await;
+                // A large copy takes at most a twentieth of the time.
+                sleep(begun.elapsed().saturating_mul(20)).await;
             }
         }
     }

@@ -13,6 +13,7 @@
 //! | `permission` | which rows a member may write (pure) |
 //! | `published` | the rows as readers get them |
 //! | `news`, `follow` | nodes outside the group copy its rows |
+//! | `catching_up` | whether this node has had the leader's rows since its start |
 //! | `candidates`, `voters`, `members` | the leader chooses the members of the group |
 //! | `health` | whether the group can lose a node now, and whether a member answers |
 //! | `renewal` | the only voter was restored from a backup: the other nodes copy its rows again |
@@ -22,6 +23,7 @@
 
 mod agent_row;
 mod candidates;
+mod catching_up;
 mod change;
 mod commit;
 mod control_state;

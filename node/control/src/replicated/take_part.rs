@@ -13,7 +13,9 @@ use std::{
     time::Duration,
 };
 
-use caxton_consensus::{Floor, FoundError, Group, Settings, VoterId, verify_snapshot};
+use caxton_consensus::{
+    Floor, FoundError, Group, OpenGroupError, Settings, VoterId, verify_snapshot,
+};
 use caxton_mesh::{Caller, PeerName};
 use tokio::{
     task::spawn_blocking,
@@ -220,6 +222,13 @@ impl ControlState {
         self.erase(next.id).await
     }
 
+    async fn end_outdated(&self) -> Result<(), OpenControlError> {
+        tracing::warn!(
+            "this node's copy of the control group is out of date or was removed: the node begins again as a new member"
+        );
+        self.end().await
+    }
+
     /// Lets a voter of a larger group take part again after a start, once others confirmed that its disk is complete.
     pub(super) async fn take_part_again(self: Arc<Self>) {
         let Some(mut file) = self.voter_file() else {
@@ -262,13 +271,14 @@ impl ControlState {
                     None
                 }
                 Participation::NoLeader => Some(self.begin(file).await.map(drop)),
-                Participation::TakePart(floor) => Some(self.begin_above(&mut file, floor).await),
-                Participation::BeginAgain => {
-                    tracing::warn!(
-                        "this node's copy of the control group is out of date or was removed: the node begins again as a new member"
-                    );
-                    Some(self.end().await)
-                }
+                Participation::TakePart(floor) => match self.begin_above(&mut file, floor).await {
+                    // Only while another node leads: otherwise the remaining files may be the last ones.
+                    Err(OpenControlError::Group(
+                        OpenGroupError::LogMissing(_) | OpenGroupError::SnapshotMissing(_),
+                    )) => Some(self.end_outdated().await),
+                    begun => Some(begun),
+                },
+                Participation::BeginAgain => Some(self.end_outdated().await),
             };
             match done {
                 None => {}

@@ -217,3 +217,27 @@ async fn learner_begins_again_after_the_only_voter_was_restored() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_that_lost_only_its_log_gets_a_new_id() {
+    let cluster = Cluster::new(3);
+    let [a, b, c] = three(&cluster).await;
+    let id = a.voter_file().unwrap().id;
+    // The next leader knows of no entry that this voter has acknowledged.
+    cluster.cut("a", true);
+    cluster.stop(a).await;
+    until_leader(&[&b, &c]).await;
+    std::fs::remove_dir_all(cluster.folder("a").join("log")).unwrap();
+    cluster.cut("a", false);
+    let a = cluster.start("a").await;
+    cluster.connect(&[&a]);
+    eventually("the voter has a new id", || {
+        let file = a.voter_file();
+        std::future::ready(file.is_some_and(|file| file.id != id && !file.is_blank))
+    })
+    .await;
+    until_voters(&a, 3).await;
+    for node in [a, b, c] {
+        node.stop().await;
+    }
+}
