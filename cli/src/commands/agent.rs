@@ -76,7 +76,9 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
 
 /// Suggests the list of one tenant to operators who may not list all.
 pub(super) fn suggest_tenant(error: CliError, tenant: Option<&str>) -> CliError {
-    if tenant.is_none() && error.code == codes::FORBIDDEN.code {
+    // The node names another remedy if no policy is the cause.
+    let is_by_policy = error.fix.iter().any(|fix| fix == codes::FORBIDDEN.remedy);
+    if tenant.is_none() && is_by_policy {
         error.fix_first("name your tenant with --tenant")
     } else {
         error

@@ -138,6 +138,7 @@ async fn wait(app: &App, client: &Client, timeout: Duration) -> Result<Exit, Cli
             }
             Ok(_) => {}
             Err(error) if error.exit == Exit::Unreachable => {}
+            Err(error) if error.fix == [caxton_api::codes::OUT_OF_DATE_REMEDY] => {}
             Err(_) => return last.map(|_status| Exit::Ok),
         }
         if tokio::time::Instant::now() >= deadline {

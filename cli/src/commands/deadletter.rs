@@ -34,7 +34,7 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
             watching,
         } => {
             let selection = selection(app, &client, &filter)?;
-            let tenant = selection.tenant;
+            let (tenant, has_fault) = (selection.tenant, selection.fault.is_some());
             let request = Request::get(paths::DEAD_LETTERS)
                 .query_if("tenant", tenant.as_deref())
                 .query_if("agent", selection.agent)
@@ -45,7 +45,13 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
                 let letters: Result<Vec<DeadLetter>, CliError> =
                     client.list_limited(request.clone(), paging.limit).await;
                 let letters = letters.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
-                app.terminal.list(&shapes::DEAD_LETTER, &letters)
+                app.terminal.list(&shapes::DEAD_LETTER, &letters)?;
+                if letters.is_empty() && has_fault {
+                    (app.terminal).hint(
+                        "  none has this fault; the list without --fault shows those that exist",
+                    );
+                }
+                Ok(())
             })
             .await
         }

@@ -17,8 +17,7 @@ const BAR_MIN: usize = 10;
 const BAR_MAX: usize = 48;
 
 /// The note below a trace whose first steps are missing.
-const TRUNCATED: &str =
-    "the node deleted older steps of this trace; a higher `trace.hops_max` keeps more\n";
+const TRUNCATED: &str = "older steps of this trace were deleted, or lost in a crash; a higher `trace.hops_max` keeps more\n";
 
 /// Draws a trace. Without a terminal, `width` is `None`, and there is no bar unless `wide`.
 #[must_use]

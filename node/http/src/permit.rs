@@ -267,7 +267,7 @@ impl HandlerContext {
                 "; on the node's machine, its user and root can still diagnose and freeze the node: caxton --local DATA doctor",
             );
         }
-        Failure::new(codes::FORBIDDEN, detail)
+        super::error_codes::forbidden(detail, refusal)
     }
 
     /// Verifies the signatures of a deployment's manifest. This has no effect, so it need not wait until the deployment is
