@@ -16,6 +16,7 @@ use caxton_cluster_tests::{
     },
     operator::{Operator, durable, message, until},
 };
+use rustix::process::Signal;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
 /// The data folder of the second node, in the home.
@@ -457,5 +458,37 @@ async fn repeated_request_receives_the_reply_to_its_replay_through_each_node() -
     let replay = ["message", "dead-letters", "replay", "--all", "--yes"];
     cluster.home.run(replay)?.expect(0)?;
     send()?.expect(0)?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn durable_message_waits_until_a_restarted_node_knows_new_agents() -> Result<()> {
+    let Cluster {
+        home,
+        first,
+        second,
+        ..
+    } = cluster().await?;
+    let (one, two) = (operator(&home, "dev")?, operator(&home, "node-2")?);
+    deploy(&two, "early", &[Action::Send("fresh")]).await?;
+    ensure!(second.stop()?.success());
+    deploy(&one, "fresh", &[Action::Send("tool")]).await?;
+    first.signal(Signal::STOP)?;
+    let _second = home.start_node(&["--name", "node-2"])?;
+    let two = operator(&home, "node-2")?;
+    let direct = two.send(&durable("fresh", "request", "hello"), None).await;
+    ensure!(direct.is_err_and(|error| error.code == "CX0503"));
+    two.send(&durable("early", "inform", "hello"), None).await?;
+    until("the message has failed", async || {
+        Ok((two.agent("early").await?.failed > 0).then_some(()))
+    })
+    .await?;
+    first.signal(Signal::CONT)?;
+    handled(&one, 1).await?;
+    until("an unknown agent is reported", async || {
+        let sent = two.send(&durable("nobody", "request", "hello"), None).await;
+        Ok(sent.err().filter(|error| error.code == "CX0404"))
+    })
+    .await?;
     Ok(())
 }

@@ -191,8 +191,9 @@ impl AgentState {
                     return Ok(());
                 }
                 let conversation = job.envelope.conversation;
-                // Only a deadline is compared with the time.
-                let now_ms = job.envelope.reply_by.map_or(0, |_| self.now_ms());
+                // Only deadlines are compared with the time.
+                let has_deadline = job.envelope.reply_by.is_some() || self.core.has_conversations();
+                let now_ms = if has_deadline { self.now_ms() } else { 0 };
                 let decision = match self.core.offered(*job, now_ms) {
                     Ok(decision) => decision,
                     Err(Overtaken(job)) => self.overtaken(*job)?,
@@ -222,6 +223,10 @@ impl AgentState {
             Box::pin(self.report_overdue()).await?;
         }
         self.leave_parked();
+        let port = &self.arguments.port;
+        if !self.core.has_parked() && !port.behind.load(Ordering::Acquire) {
+            port.backlog.clear();
+        }
         self.set_alarm();
         while self.timers.try_join_next().is_some() {}
         Ok(())
@@ -297,6 +302,8 @@ impl AgentState {
             if last {
                 return Ok(());
             }
+            // Messages that are parked already are only read.
+            tokio::task::yield_now().await;
         }
     }
 

@@ -225,11 +225,14 @@ impl Core {
             }
             return ArrivalDecision::Run(job);
         }
-        if !self.conversations.are_watched() {
+        if !self.is_watched(envelope) {
             return ArrivalDecision::Run(job);
         }
         let label = envelope.label();
-        let act = act(envelope, &envelope.sender, &label, None);
+        let act = act(envelope, &envelope.sender, &label);
+        if job.attempts == 0 {
+            self.conversations.end_if_missed(act, now_ms);
+        }
         let asked = envelope.in_reply_to.as_deref();
         let in_time = asked.map_or(Ok(()), |asked| self.conversations.refuse_late(act, asked));
         match in_time.and_then(|()| self.conversations.received(act)) {
@@ -237,6 +240,11 @@ impl Core {
             // A retry was checked at its first attempt. A replayed dead letter opens its conversation again if it can.
             Ok(()) | Err(_) => ArrivalDecision::Run(job),
         }
+    }
+
+    /// Whether protocols apply to a message. In one to itself an agent has both roles.
+    fn is_watched(&self, envelope: &Envelope) -> bool {
+        self.conversations.are_watched() && envelope.sender != envelope.receiver
     }
 
     /// Ends the conversation of a message that the runtime answers for the agent, as the answer does at the sender.
@@ -252,23 +260,25 @@ impl Core {
     /// A message that `is_apart` from the exchange being handled may have any performative, unless it names a protocol
     /// or a conversation with its receiver is open: `refuse` in a conversation of its own answers nothing.
     pub(crate) fn says(&mut self, envelope: &Envelope, is_apart: bool) -> Result<(), Illegal> {
-        if !self.conversations.are_watched() {
+        if !self.is_watched(envelope) {
             return Ok(());
         }
         let label = envelope.label();
-        let awaited = envelope.reply_by.map(|by_ms| Awaited {
-            by_ms,
-            message: envelope.id,
-            trace: envelope.trace.trace,
-        });
-        let sent = self
-            .conversations
-            .sent(act(envelope, &envelope.receiver, &label, awaited));
+        let act = act(envelope, &envelope.receiver, &label);
+        if let Some(asked) = &envelope.in_reply_to {
+            self.conversations.refuse_late(act, asked)?;
+        }
+        let sent = self.conversations.sent(act);
         let is_free = is_apart && envelope.protocol.is_none();
         match sent {
             Err(illegal) if is_free && illegal.state == State::Start => Ok(()),
             sent => sent,
         }
+    }
+
+    /// Whether conversations are open.
+    pub(crate) fn has_conversations(&self) -> bool {
+        self.conversations.open() > 0
     }
 
     /// When the next awaited answer is due.
@@ -335,6 +345,11 @@ impl Core {
         jobs.collect()
     }
 
+    /// Whether any message waits for a retry.
+    pub(crate) fn has_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+
     /// Whether messages of a conversation wait behind one that failed.
     pub(crate) fn is_parked(&self, conversation: ConversationId) -> bool {
         self.parked.contains_key(&conversation)
@@ -361,20 +376,21 @@ impl Core {
     }
 }
 
-fn act<'a>(
-    envelope: &Envelope,
-    peer: &'a Principal,
-    label: &'a Arc<str>,
-    awaited: Option<Awaited>,
-) -> Act<'a> {
+fn act<'a>(envelope: &Envelope, peer: &'a Principal, label: &'a Arc<str>) -> Act<'a> {
+    let is_durable = envelope.delivery == Delivery::AtLeastOnce;
     Act {
         conversation: envelope.conversation,
         peer,
         protocol: envelope.protocol,
         performative: envelope.performative,
         label,
-        durable: envelope.delivery == Delivery::AtLeastOnce,
-        awaited,
+        durable: is_durable,
+        awaited: envelope.reply_by.map(|by_ms| Awaited {
+            by_ms,
+            message: envelope.id,
+            trace: envelope.trace.trace,
+            is_durable,
+        }),
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 use caxton_capabilities::{AgentId, ConversationId, MessageId};
+use futures_util::future::join_all;
 use ractor::ActorProcessingErr;
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
     message::AgentMessage,
 };
 use crate::{
-    envelope::{Envelope, Performative, Step},
+    envelope::{Delivery, Envelope, Performative, Step},
     gateway::{FinalAnswer, Prepared, Refusal, replied},
     new_message::ProtocolChoice,
     ports::{
@@ -71,10 +72,13 @@ impl AgentState {
         let durable = (prepared.iter().filter_map(Prepared::stored))
             .chain(answers.iter().flatten().filter_map(FinalAnswer::outgoing))
             .collect();
+        let gateway = &self.arguments.gateway;
+        gateway.note_label(&job.envelope);
         let replies = prepared
             .iter()
             .filter_map(|ready| {
-                let request = replied(&job.envelope, &ready.envelope)?;
+                let request = replied(&job.envelope, &ready.envelope)
+                    .or_else(|| gateway.labelled_request(&ready.envelope))?;
                 Some((request, Arc::clone(&ready.envelope)))
             })
             .collect();
@@ -129,7 +133,30 @@ impl AgentState {
         }
         unsent.append(&mut refused);
         self.report_refused(&unsent);
+        if !unsent.is_empty() {
+            Box::pin(self.bury_unsent(unsent, cause)).await;
+        }
         Ok(())
+    }
+
+    /// Keeps the durable messages that a limit of their receiver has refused: the reaction that sent them stands.
+    async fn bury_unsent(&mut self, messages: Vec<RefusedMessage>, cause: MessageId) {
+        let (ledger, at_ms) = (&self.arguments.gateway.parts().ledger, self.now_ms());
+        let is_kept = |message: &RefusedMessage| {
+            message.envelope.delivery == Delivery::AtLeastOnce && message.kind == Refusal::BUSY
+        };
+        let buried = messages.into_iter().filter(is_kept).map(|message| {
+            ledger.bury(DeadLetter {
+                envelope: message.envelope,
+                at_ms,
+                attempts: 0,
+                kind: message.kind.to_owned(),
+                reason: message.reason,
+            })
+        });
+        if let Some(error) = join_all(buried).await.into_iter().find_map(Result::err) {
+            tracing::warn!(%cause, %error, "dead letter not stored");
+        }
     }
 
     fn refusal_of(&self, message: &RefusedMessage) -> Option<FinalAnswer> {
@@ -192,6 +219,13 @@ impl AgentState {
             AfterFault::Answer { job, performative } => {
                 let answer =
                     gateway.final_answer(&envelope, performative, fault.kind, &fault.reason);
+                let is_unheard = job.sequence.is_some()
+                    && (envelope.sender.as_agent())
+                        .is_some_and(|sender| gateway.stored_under(sender).is_none());
+                if is_unheard {
+                    // The sender was removed. Its message would vanish without effect, answer or dead letter.
+                    return self.bury(&job, &fault, None).await;
+                }
                 self.end(&job, Mark::Done(envelope.id), answer.as_ref())
                     .await?;
                 if let Some(answer) = answer {

@@ -19,6 +19,8 @@ pub struct Awaited {
     pub message: MessageId,
     /// Its trace.
     pub trace: TraceId,
+    /// Whether it is durable.
+    pub is_durable: bool,
 }
 
 /// An answer that did not arrive in time.

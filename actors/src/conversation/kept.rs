@@ -1,7 +1,7 @@
 //! The stored form of an open conversation: a key and a value in the agent's own store.
 //!
-//! The value is one line: protocol, state, role, label. If the agent awaits an answer, the role has the deadline:
-//! `initiator@<by>@<trace>@<message>`. The label comes last, because it may contain spaces.
+//! The value is one line: protocol, state, role, label. If an answer has a deadline, the role has it:
+//! `initiator@<by>@<trace>@<message>`, and `@durable` for such a message. The label comes last, because it may contain spaces.
 
 use std::sync::Arc;
 
@@ -39,7 +39,11 @@ pub(super) fn value_of(open: &Open) -> Vec<u8> {
              by_ms,
              message,
              trace,
-         }| format!("{role}@{by_ms}@{trace}@{message}"),
+             is_durable,
+         }| {
+            let durable = if is_durable { "@durable" } else { "" };
+            format!("{role}@{by_ms}@{trace}@{message}{durable}")
+        },
     );
     format!("{protocol} {state} {role} {}", open.label).into_bytes()
 }
@@ -64,6 +68,7 @@ pub(super) fn read(key: &str, value: &[u8]) -> Option<Kept> {
                 by_ms: by_ms.parse().ok()?,
                 trace: role.next()?.parse().ok()?,
                 message: role.next()?.parse().ok()?,
+                is_durable: role.next() == Some("durable"),
             }),
         },
     })

@@ -133,7 +133,7 @@ pub const fn begins(act: Performative) -> Option<Protocol> {
 
 /// An illegal act. The conversation is unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("`{act}` is illegal in state `{}` of protocol `{protocol}`", state.as_str())]
+#[error("`{act}` is illegal {}", self.cause())]
 pub struct Illegal {
     /// The act.
     pub act: Performative,
@@ -141,4 +141,16 @@ pub struct Illegal {
     pub protocol: Protocol,
     /// The state of the conversation.
     pub state: State,
+    /// Whether it answers a message whose deadline has ended the conversation.
+    pub is_late: bool,
+}
+
+impl Illegal {
+    fn cause(&self) -> String {
+        if self.is_late {
+            return "after the reply-by of the message that it answers".to_owned();
+        }
+        let (state, protocol) = (self.state.as_str(), self.protocol);
+        format!("in state `{state}` of protocol `{protocol}`")
+    }
 }

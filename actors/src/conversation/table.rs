@@ -39,6 +39,8 @@ pub(super) mod fuzz;
 
 /// Missed deadlines that are remembered.
 const GIVEN_UP_MAX: usize = 256;
+/// How much earlier than here a deadline can pass for a peer on another node, in milliseconds: its message was on its way.
+const TRANSIT_MS: u64 = 1_000;
 
 pub(crate) type Key = (ConversationId, Principal);
 
@@ -49,11 +51,18 @@ pub(super) struct Open {
     /// The role of the table's owner.
     pub(super) role: Role,
     pub(super) label: Arc<str>,
-    /// The deadline of the owner for an answer.
+    /// The deadline for an answer of the party whose turn it is.
     pub(super) awaited: Option<Awaited>,
     order: u64,
     /// Whether the conversation is in the store.
     kept: bool,
+}
+
+impl Open {
+    /// The deadline for an answer that the owner waits for.
+    fn own_deadline(&self) -> Option<Awaited> {
+        self.awaited.filter(|_| self.state.turn() != self.role)
+    }
 }
 
 /// An agent's open conversations, by conversation and peer. If the table is full, the oldest is evicted.
@@ -136,7 +145,32 @@ impl Conversations {
     /// # Errors
     /// The act is illegal; nothing changed.
     pub fn received(&mut self, act: Act<'_>) -> Result<(), Illegal> {
-        self.step(act, false)
+        self.step(act, false)?;
+        if begins(act.performative).is_some() {
+            self.use_again(act);
+        }
+        Ok(())
+    }
+
+    /// Ends a conversation that the peer begins again, if the owner has not answered by the peer's deadline.
+    pub(crate) fn end_if_missed(&mut self, act: Act<'_>, now_ms: u64) {
+        if self.open.is_empty() || begins(act.performative).is_none() {
+            return;
+        }
+        let key = (act.conversation, act.peer.clone());
+        let owes = |open: &&Open| open.role == Role::Participant && open.state.turn() == open.role;
+        if let Some(open) = self.open.get(&key).filter(owes)
+            && let Some(awaited) = open.awaited
+            && awaited.by_ms < now_ms.saturating_add(TRANSIT_MS)
+        {
+            self.give_up(&Overdue {
+                protocol: open.protocol,
+                label: Arc::clone(&open.label),
+                awaited,
+                conversation: key.0,
+                peer: key.1,
+            });
+        }
     }
 
     /// Checks and records an act that the owner sends.
@@ -145,11 +179,15 @@ impl Conversations {
     /// The act is illegal; nothing changed.
     pub fn sent(&mut self, act: Act<'_>) -> Result<(), Illegal> {
         self.step(act, true)?;
-        // Answers to a label that is used again are not late.
+        self.use_again(act);
+        Ok(())
+    }
+
+    /// Answers to a label that is used again are not late.
+    fn use_again(&mut self, act: Act<'_>) {
         self.given_up.retain(|overdue| {
             !overdue.is_for(act.conversation, act.label) || overdue.peer != *act.peer
         });
-        Ok(())
     }
 
     /// Ends the conversation whose last message has `label`, because the runtime answered for its peer.
@@ -184,6 +222,7 @@ impl Conversations {
                 act: act.performative,
                 protocol: late.protocol,
                 state: State::Start,
+                is_late: true,
             }),
             Some(_) | None => Ok(()),
         }
@@ -279,17 +318,16 @@ impl Conversations {
             act: act.performative,
             protocol,
             state,
+            is_late: false,
         };
         match next(protocol, state, role, act.performative).ok_or(illegal)? {
             State::Start => self.close(&key),
             state => {
-                let awaited = act
-                    .awaited
-                    .filter(|_| by_owner && state.turn() == owner_role.other());
+                let awaited = act.awaited.filter(|_| state.turn() == role.other());
                 let kept = self.open.get(&key).is_some_and(|open| open.kept);
                 // A deadline must be reported even after a restart. And the store must be updated with each
                 // change, or it would report deadlines that are over.
-                if act.durable || awaited.is_some() || kept {
+                if act.durable || (by_owner && awaited.is_some()) || kept {
                     self.changed.insert(key.clone());
                 }
                 let open = Open {
@@ -340,7 +378,7 @@ impl Conversations {
             if let Some(before) = open.awaited {
                 self.by_time.remove(before.by_ms, &key);
             }
-            if let Some(awaited) = new.awaited {
+            if let Some(awaited) = new.own_deadline() {
                 self.by_time.add(awaited.by_ms, key);
             }
             (open.state, open.label, open.awaited) = (new.state, new.label, new.awaited);
@@ -350,7 +388,7 @@ impl Conversations {
         self.next_order += 1;
         self.make_room();
         self.age.push_back((order, key.clone()));
-        if let Some(awaited) = new.awaited {
+        if let Some(awaited) = new.own_deadline() {
             self.by_time.add(awaited.by_ms, key.clone());
         }
         self.open.insert(key, Open { order, ..new });

@@ -142,6 +142,7 @@ fn wait(by_ms: u64) -> Awaited {
         by_ms,
         message: MessageId::from_uuid(uuid::Uuid::from_u128(5)),
         trace: TraceId::from_u128(6).unwrap(),
+        is_durable: true,
     }
 }
 

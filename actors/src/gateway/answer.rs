@@ -56,7 +56,7 @@ impl Gateway {
     /// The runtime's answer to `asked`; `None` if its sender waits for none.
     ///
     /// The answer is never answered itself, so that two failing agents cannot keep each other busy.
-    pub(crate) fn runtime_answer(
+    pub(super) fn runtime_answer(
         &self,
         asked: &Envelope,
         performative: Performative,
@@ -136,7 +136,7 @@ impl Gateway {
     }
 
     /// Delivers an answer of the runtime. If the receiver's mailbox is full, the answer is only recorded.
-    pub(crate) fn deliver_answer(&self, envelope: &Arc<Envelope>, asked: MessageId) {
+    pub(super) fn deliver_answer(&self, envelope: &Arc<Envelope>, asked: MessageId) {
         let now = self.now();
         let authorized = self.route(&Passage::of(envelope), now);
         let Ok((permit, to)) = authorized else { return };
@@ -202,7 +202,12 @@ impl Gateway {
             content: answer_content("no-reply", reason, &overdue.peer)
                 .into_bytes()
                 .into(),
-            delivery: Delivery::AtMostOnce,
+            // The stored conversation makes it durable, and what the agent sends then inherits this.
+            delivery: if overdue.awaited.is_durable {
+                Delivery::AtLeastOnce
+            } else {
+                Delivery::AtMostOnce
+            },
             tokens: Vec::new(),
             behalf: Vec::new(),
             handed_on: None,

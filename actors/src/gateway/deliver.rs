@@ -6,28 +6,25 @@ use std::{
 };
 
 use caxton_capabilities::{
-    Address, AgentId, Allowed, MessageId, Name, Permit, Principal, TokenId, Verified,
+    Address, AgentId, Allowed, MessageId, Permit, Principal, TokenId, Verified,
 };
 use tokio::time::Instant;
 
 use super::{
-    admission::{BusyWith, ReservedBytes},
+    admission::BusyWith,
     answer::span_of,
     core::{Passage, Route},
     handle::Gateway,
     order::{Accepted, Refusal},
-    rates::Counted,
-    remote::RemotePath,
+    reservation::Destination,
     routes::AgentPort,
     waiting::not_awaited,
 };
 use crate::{
     agent::{AgentMessage, Job},
-    envelope::{Delivery, Envelope, Performative, Step, TraceParent},
+    envelope::{Delivery, Envelope, Step, TraceParent},
     new_message::NewMessage,
     ports::{Acceptance, LedgerError, remote::outbox_of},
-    rates::Quota,
-    supervision::MailboxSlot,
 };
 
 /// A message that was accepted and has its capacity reserved, but is not delivered yet.
@@ -41,18 +38,6 @@ pub(crate) struct Prepared {
     pub(super) is_awaited: bool,
 }
 
-enum Destination {
-    Agent {
-        port: Arc<AgentPort>,
-        place: MailboxSlot<AgentMessage>,
-        bytes: ReservedBytes,
-    },
-    /// An agent on another node.
-    Remote(Box<RemotePath>),
-    Edge(Name),
-    Runtime,
-}
-
 impl Prepared {
     /// The agent, or the outbox, for which the ledger must store the message before it is delivered.
     pub(crate) fn durable_for(&self) -> Option<AgentId> {
@@ -60,7 +45,7 @@ impl Prepared {
             return None;
         }
         match &self.to {
-            Destination::Agent { port, .. } => Some(port.id),
+            Destination::Agent { port, .. } | Destination::Backlog(port) => Some(port.id),
             Destination::Remote(path) => Some(outbox_of(&path.node)),
             Destination::Edge(_) | Destination::Runtime => None,
         }
@@ -71,9 +56,10 @@ impl Prepared {
         let agent = self.durable_for()?;
         let stored = match &self.to {
             Destination::Remote(path) => path.stored(&self.envelope),
-            Destination::Agent { .. } | Destination::Edge(_) | Destination::Runtime => {
-                Arc::clone(&self.envelope)
-            }
+            Destination::Agent { .. }
+            | Destination::Backlog(_)
+            | Destination::Edge(_)
+            | Destination::Runtime => Arc::clone(&self.envelope),
         };
         Some((agent, stored))
     }
@@ -200,94 +186,7 @@ impl Gateway {
             ..Passage::of(envelope)
         };
         self.route(&passage, now)
-            .map_err(|reason| self.refused(&passage, Some(envelope.trace.trace), reason))
-    }
-
-    /// Reserves capacity for an authorized message. Rates are counted last, so that refused messages do not use them
-    /// up.
-    fn placed(
-        &self,
-        envelope: &Arc<Envelope>,
-        permit: &Permit,
-        route: Route,
-    ) -> Result<Destination, Refusal> {
-        let port = match route {
-            Route::Remote(node) => {
-                let path = self.path_to(node, envelope, permit)?;
-                return Ok(Destination::Remote(Box::new(path)));
-            }
-            Route::Edge(name) => return Ok(Destination::Edge(name)),
-            Route::Runtime => return Ok(Destination::Runtime),
-            Route::Local(port) => port,
-        };
-        let busy = |with| Refusal::Busy {
-            receiver: envelope.receiver.clone(),
-            with,
-        };
-        let handed_on = envelope.handed_on.as_ref().map_or(0, |bytes| bytes.len());
-        let moved = envelope.content.len().saturating_add(handed_on);
-        let quota = self
-            .0
-            .parts
-            .trust
-            .now()
-            .standing()
-            .quota(&port.address.tenant);
-        if let Some(most) = quota.in_flight_bytes {
-            let in_flight = port.budget.in_flight().saturating_add(moved);
-            if u64::try_from(in_flight).unwrap_or(u64::MAX) > most {
-                return Err(busy(BusyWith::Quota));
-            }
-        }
-        let bytes = port.budget.enter(moved).map_err(busy)?;
-        let place = port
-            .mailbox
-            .try_admit()
-            .map_err(|_full| busy(BusyWith::Mailbox))?;
-        if !self.is_in_rate(&port, permit, envelope.performative) {
-            return Err(busy(BusyWith::Rate));
-        }
-        if let Some(most) = quota.messages_per_s {
-            let rate = Quota {
-                count: u32::try_from(most).unwrap_or(u32::MAX),
-                window_s: 1,
-            };
-            let tenant = Counted::Tenant(port.address.tenant.clone());
-            if most == 0 || !self.is_on_time(tenant, rate) {
-                return Err(busy(BusyWith::Quota));
-            }
-        }
-        Ok(Destination::Agent { port, place, bytes })
-    }
-
-    /// Counts one message by the monotonic clock.
-    fn is_on_time(&self, key: Counted, rate: Quota) -> bool {
-        let now_ns = u64::try_from(self.0.begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        self.0.rates.take(key, rate, now_ns).is_ok()
-    }
-
-    /// Counts a message towards all rate limits of its token.
-    pub(super) fn is_in_token_rate(&self, permit: &Permit) -> bool {
-        let mut limits = permit.allowed().into_iter().flat_map(Allowed::limits);
-        limits.all(|limit| {
-            let (count, window_s) = (limit.rate.count(), limit.rate.seconds());
-            self.is_on_time(Counted::Token(limit.token), Quota { count, window_s })
-        })
-    }
-
-    /// Counts a message towards all rate limits of its token and its receiver.
-    fn is_in_rate(&self, port: &AgentPort, permit: &Permit, performative: Performative) -> bool {
-        if !self.is_in_token_rate(permit) {
-            return false;
-        }
-        let terms = port.accepts();
-        let of_receiver = terms.rate().map(|(count, seconds)| {
-            let taken = terms.takes(permit, performative);
-            let sender = taken.unwrap_or(permit.principal()).clone();
-            (Counted::Pair(port.id, sender), count, seconds)
-        });
-        of_receiver
-            .is_none_or(|(key, count, window_s)| self.is_on_time(key, Quota { count, window_s }))
+            .map_err(|reason| self.not_sent(&passage, Some(envelope.trace.trace), reason))
     }
 
     /// Stores and delivers a message. For a durable one a task of the gateway does both, so that a sender that is
@@ -374,6 +273,10 @@ impl Gateway {
         match to {
             Destination::Runtime => {
                 self.record_at(now, &envelope, Step::Answered);
+                Ok(())
+            }
+            Destination::Backlog(port) => {
+                self.nudge(&port.address);
                 Ok(())
             }
             Destination::Remote(path) => {

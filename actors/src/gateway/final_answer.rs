@@ -4,9 +4,13 @@
 use std::sync::Arc;
 
 use caxton_capabilities::{AgentId, MessageId};
+use futures_util::future::join_all;
 
 use super::{core::Passage, handle::Gateway, repeated::replied};
 use crate::envelope::{Delivery, Envelope, Performative};
+
+/// Answers that share a flush.
+const STORED_AT_ONCE: usize = 256;
 
 /// An answer that is sent after the settlement of the message that it ends.
 pub(crate) struct FinalAnswer {
@@ -52,6 +56,21 @@ impl Gateway {
             asked: asked.id,
             stored_under,
         })
+    }
+
+    /// Delivers answers to messages that have ended without a settlement. Those that cannot be stored are dropped.
+    pub(crate) async fn store_and_deliver(&self, answers: &[FinalAnswer]) {
+        for answers in answers.chunks(STORED_AT_ONCE) {
+            let stored = answers.iter().map(async |answer| {
+                if let Some((agent, envelope)) = answer.outgoing() {
+                    self.parts().ledger.accept(agent, envelope).await.ok()?;
+                }
+                Some(answer)
+            });
+            for answer in join_all(stored).await.into_iter().flatten() {
+                self.deliver_final(answer);
+            }
+        }
     }
 
     /// Delivers an answer whose settlement was written. A stored one is authorized when its receiver takes it.

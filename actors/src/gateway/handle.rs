@@ -24,6 +24,7 @@ use super::{
     order::{Accepted, Refusal, RequestError},
     rates::{Counted, KEYS_MAX},
     remote::Remote,
+    repeated::Labelled,
     routes::Routes,
     timers::Timers,
     waiting::{Ticket, Waiting},
@@ -84,6 +85,7 @@ pub(super) struct Inner {
     /// The value of `draining`, which is read for each message, without the lock of its channel.
     is_draining: AtomicBool,
     pub(super) remote: Remote,
+    pub(super) labelled: Labelled,
     pub(super) tasks: TaskTracker,
 }
 
@@ -116,6 +118,7 @@ impl Gateway {
             draining: watch::channel(false).0,
             is_draining: AtomicBool::new(false),
             remote: Remote::new(),
+            labelled: Labelled::new(),
             tasks: TaskTracker::new(),
         }))
     }
@@ -139,14 +142,14 @@ impl Gateway {
     pub fn may_send(&self, passage: &Passage<'_>) -> Result<(), Refusal> {
         self.route(passage, self.now())
             .map(drop)
-            .map_err(|reason| self.refused(passage, None, reason))
+            .map_err(|reason| self.not_sent(passage, None, reason))
     }
 
-    /// Whether a message was denied only because this node has a wrong clock or is out of date, which will be mended.
+    /// Whether a message was refused only because this node has a wrong clock or is out of date, which will be mended.
     #[must_use]
     pub fn is_caused_by_node(&self, passage: &Passage<'_>, refusal: &Refusal) -> bool {
         let Refusal::Denied(denied) = refusal else {
-            return false;
+            return matches!(refusal, Refusal::NotKnownYet(_));
         };
         let is_early = match &denied.refusal {
             WhyDenied::TokenRefused(TokenRefused::NotYet { .. }) => true,
@@ -207,6 +210,20 @@ impl Gateway {
             self.0.parts.denials.denied(sender, receiver, trace, why);
         }
         Refusal::of_route(reason, receiver)
+    }
+
+    /// The same for a message of this node, whose receiver may be on any node.
+    pub(super) fn not_sent(
+        &self,
+        passage: &Passage<'_>,
+        trace: Option<TraceId>,
+        reason: NoRoute,
+    ) -> Refusal {
+        let is_behind = || self.others().is_some_and(|all| all.agents.is_behind());
+        match self.refused(passage, trace, reason) {
+            Refusal::UnknownReceiver(receiver) if is_behind() => Refusal::NotKnownYet(receiver),
+            refusal => refusal,
+        }
     }
 
     /// The epoch of the current trust.

@@ -39,6 +39,11 @@ pub enum Refusal {
     /// The receiver does not exist.
     #[error("unknown agent `{0}`")]
     UnknownReceiver(Principal),
+    /// The receiver may exist on another node.
+    #[error(
+        "agent `{0}` is not known to this node, which has not caught up with its cluster since its start"
+    )]
+    NotKnownYet(Principal),
     /// The receiver is stopped, and the message is not durable.
     #[error("agent `{0}` is stopped: start it, or send the message at-least-once")]
     Stopped(Principal),
@@ -80,6 +85,9 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// The kind of [`Self::Busy`].
+    pub(crate) const BUSY: &'static str = "busy";
+
     /// A stable word for traces and metrics.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
@@ -88,11 +96,11 @@ impl Refusal {
             Self::NotAccepted { .. } => "not-accepted",
             Self::UnknownReceiver(_) => "unknown-receiver",
             Self::Stopped(_) => "stopped",
-            Self::Busy { .. } => "busy",
+            Self::Busy { .. } => Self::BUSY,
             Self::TooLarge { .. } => "too-large",
             Self::NotDurable(_) => "not-durable",
             Self::Draining => "draining",
-            Self::Unreachable { .. } => "unreachable",
+            Self::Unreachable { .. } | Self::NotKnownYet(_) => "unreachable",
         }
     }
 }

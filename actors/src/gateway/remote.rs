@@ -5,11 +5,13 @@
 //!
 //! - this file: sends messages to agents on other nodes, and replies to operators who wait there
 //! - `arrival`: admits messages of other nodes
+//! - `origins`: remembers where operators wait
 //! - `outbox`: delivers durable messages
 //! - `refusal`: refusals as gateways send them to each other
 //! - `sequence`: keeps messages from overtaking durable ones
 
 mod arrival;
+mod origins;
 mod outbox;
 mod refusal;
 mod sequence;
@@ -17,23 +19,23 @@ mod sequence;
 use std::{
     fmt,
     sync::{Arc, OnceLock},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use caxton_capabilities::{
-    Address, ConversationId, Denied, MessageId, Name, Permit, Principal, Recent,
-    Refusal as WhyDenied, Right, TenantId, Verified,
+    Address, ConversationId, Denied, MessageId, Name, Permit, Principal, Refusal as WhyDenied,
+    Right, TenantId, Verified,
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::sleep};
 
 pub(super) use arrival::{ArrivedTokens, issued_by_its_node};
 pub use arrival::{Stored, Storing};
+use origins::{Origin, Origins};
 use outbox::{Outboxes, with_token};
 use sequence::Unsent;
 
 use super::{
     admission::BusyWith,
-    answer::span_of,
     handle::Gateway,
     order::{Accepted, Refusal},
     routes::FOUND_MAX,
@@ -49,31 +51,17 @@ use crate::{
     },
 };
 
-/// Conversations in which operators on other nodes may get replies: some 8 MiB.
-const ORIGINS_MAX: usize = 65_536;
-/// Requests with an idempotency key to whose replies operators on other nodes are entitled: some 4 MiB.
-const KEYED_MAX: usize = 16_384;
+/// How often a node that has just started looks for an unknown agent: for 3 s, in which it usually reaches the leader.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+const LOOKS_MAX: u32 = 150;
 
 /// What the gateway knows of other nodes.
 pub(super) struct Remote {
     /// Absent outside a cluster.
     others: OnceLock<OtherNodes>,
-    /// Where operators wait for replies, by conversation. A node that restarts forgets them: then the client
-    /// repeats its request.
-    origins: Recent<ConversationId, (Name, Origin)>,
-    /// The same for the reply to a request with an idempotency key, by request and operator: several nodes, if clients
-    /// repeated it through them.
-    keyed: Recent<(MessageId, Name), Vec<Origin>>,
+    origins: Origins,
     outboxes: Outboxes,
     unsent: Unsent,
-}
-
-/// Where an operator waits for replies.
-#[derive(Clone)]
-struct Origin {
-    node: Name,
-    /// The conversation of the request there.
-    conversation: ConversationId,
 }
 
 impl fmt::Debug for Remote {
@@ -86,63 +74,15 @@ impl Remote {
     pub(super) fn new() -> Self {
         Self {
             others: OnceLock::new(),
-            origins: Recent::new(ORIGINS_MAX),
-            keyed: Recent::new(KEYED_MAX),
+            origins: Origins::new(),
             outboxes: Outboxes::default(),
             unsent: Unsent::new(),
         }
     }
-
-    /// Remembers where `operator` waits for replies in this conversation.
-    fn remember(&self, conversation: ConversationId, operator: &Name, origin: Origin) {
-        let waiting = (operator.clone(), origin);
-        self.origins.put(hash(conversation), conversation, waiting);
-    }
-
-    /// The operator who waits on another node in this conversation.
-    fn waiting_in(&self, conversation: ConversationId) -> Option<(Name, Origin)> {
-        self.origins
-            .get(hash(conversation), |key| *key == conversation)
-    }
-
-    fn origin(&self, conversation: ConversationId, operator: &Name) -> Option<Origin> {
-        let (waiting, origin) = self.waiting_in(conversation)?;
-        (waiting == *operator).then_some(origin)
-    }
-
-    /// Remembers that `operator` also waits at `origin` for the reply to a request with an idempotency key.
-    fn remember_keyed(&self, request: MessageId, operator: &Name, origin: Origin) {
-        let key = (request, operator.clone());
-        self.keyed.update(span_of(request), key, |others| {
-            let mut others = others.unwrap_or_default();
-            others.retain(|other| other.node != origin.node);
-            others.push(origin);
-            others
-        });
-    }
-
-    /// The other nodes where `operator` waits for `answer`, unless `is_answered` here. All clients that repeated a request
-    /// receive its reply.
-    fn origins_of(
-        &self,
-        operator: &Name,
-        answer: &Envelope,
-        cause: Option<MessageId>,
-        is_answered: bool,
-    ) -> Vec<Origin> {
-        let keyed = keyed_request_of(answer, cause).and_then(|request| {
-            let is = |key: &(MessageId, Name)| key.0 == request && key.1 == *operator;
-            self.keyed.get(span_of(request), is)
-        });
-        keyed.unwrap_or_else(|| {
-            let origin = self.origin(answer.conversation, operator);
-            origin.filter(|_| !is_answered).into_iter().collect()
-        })
-    }
 }
 
 /// The low half of an id, which is random.
-fn hash(conversation: ConversationId) -> u64 {
+pub(super) fn hash(conversation: ConversationId) -> u64 {
     conversation.uuid().as_u64_pair().1
 }
 
@@ -211,6 +151,15 @@ impl Gateway {
         found
     }
 
+    /// Waits some seconds if `agent` may be unknown only because this node has not caught up since its start.
+    pub async fn until_known(&self, agent: &Address) {
+        let is_behind = || self.others().is_some_and(|all| all.agents.is_behind());
+        let mut looks = 0..LOOKS_MAX;
+        while is_behind() && self.stored_under(agent).is_none() && looks.next().is_some() {
+            Box::pin(sleep(LOOK_EVERY)).await;
+        }
+    }
+
     /// Makes a message for `node` durable if it would otherwise overtake a durable one of its conversation.
     pub(super) fn keep_order(&self, node: &Name, envelope: &mut Envelope) {
         let unsent = &self.0.remote.unsent;
@@ -269,7 +218,7 @@ impl Gateway {
         if let Some(name) = self.0.waiting.operator_in(envelope.conversation) {
             return Some(WaitingOperator { name, node: None });
         }
-        let (name, Origin { node, .. }) = self.0.remote.waiting_in(envelope.conversation)?;
+        let (name, node) = self.0.remote.origins.last_in(envelope.conversation)?;
         (node != *to).then_some(WaitingOperator {
             name,
             node: Some(node),
@@ -391,8 +340,7 @@ impl Gateway {
         cause: Option<MessageId>,
         is_answered: bool,
     ) -> bool {
-        let remote = &self.0.remote;
-        let origins = remote.origins_of(operator, answer, cause, is_answered);
+        let origins = (self.0.remote.origins).of(operator, answer, cause, is_answered);
         let is_known = !origins.is_empty();
         for origin in origins {
             self.answer_at(origin, answer, cause);

@@ -1,14 +1,15 @@
 //! Requests that a client repeats with the same idempotency key: nothing is sent again, and the client receives the
 //! reply to the first one, stored or still to come.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
-use caxton_capabilities::{MessageId, Principal};
+use caxton_capabilities::{ConversationId, MessageId, Principal, Recent};
 use tokio::time::Instant;
 
 use super::{
     handle::Gateway,
     order::{Accepted, Refusal},
+    remote::hash,
 };
 use crate::{
     envelope::{Envelope, Performative},
@@ -18,12 +19,14 @@ use crate::{
 /// How long the receiver's node may take to confirm or replace a failure that this node has stored.
 const CONFIRMATION: Duration = Duration::from_secs(2);
 
+/// Whether a message ends the wait of an operator. After `agree` the result is still to come.
+fn is_reply(answer: &Envelope) -> bool {
+    matches!(answer.receiver, Principal::Operator(_)) && answer.performative != Performative::Agree
+}
+
 /// The request with an idempotency key that `answer` replies to, if any. `cause` is the message whose handling sent it.
 pub(crate) fn replied(cause: &Envelope, answer: &Envelope) -> Option<MessageId> {
-    // `agree` is not the reply: the result is still to come.
-    let is_reply = matches!(answer.receiver, Principal::Operator(_))
-        && answer.performative != Performative::Agree;
-    if !is_reply {
+    if !is_reply(answer) {
         return None;
     }
     let is_direct = cause.sender == answer.receiver
@@ -41,7 +44,46 @@ pub(crate) fn replied(cause: &Envelope, answer: &Envelope) -> Option<MessageId> 
     request.filter(|id| has_idempotency_key(*id))
 }
 
+/// The requests with an idempotency key and a `reply-with` that agents have handled, by conversation: a later reply names
+/// that label and not the request. A node that restarts forgets them.
+pub(super) struct Labelled(Recent<ConversationId, (Principal, Arc<str>, MessageId)>);
+
+impl Labelled {
+    /// Some 3 MiB.
+    const MAX: usize = 16_384;
+
+    pub(super) fn new() -> Self {
+        Self(Recent::new(Self::MAX))
+    }
+}
+
+impl fmt::Debug for Labelled {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Labelled").finish_non_exhaustive()
+    }
+}
+
 impl Gateway {
+    /// Remembers the label of a request with an idempotency key that an agent handles.
+    pub(crate) fn note_label(&self, request: &Envelope) {
+        if let Some(label) = &request.reply_with
+            && has_idempotency_key(request.id)
+        {
+            let (key, label) = (request.conversation, Arc::clone(label));
+            let named = (request.sender.clone(), label, request.id);
+            self.0.labelled.0.put(hash(key), key, named);
+        }
+    }
+
+    /// The request with an idempotency key that `answer` names by its label.
+    pub(crate) fn labelled_request(&self, answer: &Envelope) -> Option<MessageId> {
+        let named = answer.in_reply_to.as_ref().filter(|_| is_reply(answer))?;
+        let conversation = answer.conversation;
+        let known = (self.0.labelled.0).get(hash(conversation), |key| *key == conversation);
+        let (sender, label, request) = known?;
+        (sender == answer.receiver && label == *named).then_some(request)
+    }
+
     /// The request that `unsent` repeats, if it was refused only because the agent is busy now or was removed since.
     ///
     /// # Errors
@@ -51,8 +93,10 @@ impl Gateway {
         unsent: &Envelope,
         refusal: Refusal,
     ) -> Result<Accepted, Refusal> {
-        let is_about_receiver =
-            matches!(refusal, Refusal::Busy { .. } | Refusal::UnknownReceiver(_));
+        let is_about_receiver = matches!(
+            refusal,
+            Refusal::Busy { .. } | Refusal::UnknownReceiver(_) | Refusal::NotKnownYet(_)
+        );
         if !is_about_receiver || !has_idempotency_key(unsent.id) {
             return Err(refusal);
         }

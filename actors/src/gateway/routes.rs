@@ -17,7 +17,7 @@ use caxton_capabilities::{
 };
 use tokio::sync::Notify;
 
-use super::{accepts::Terms, admission::TenantBudget};
+use super::{accepts::Terms, admission::TenantBudget, backlog::Backlog};
 use crate::{
     agent::{AgentMessage, SharedState, Turn},
     envelope::Envelope,
@@ -126,6 +126,8 @@ pub struct AgentPort {
     pub(crate) budget: TenantBudget,
     /// Set if durable messages did not reach the actor, which must then read them from the ledger.
     pub(crate) behind: AtomicBool,
+    /// Those of them that had no place in the mailbox.
+    pub(crate) backlog: Backlog,
     /// Notified if a new version is deployed or the agent is to stop.
     pub(crate) changed: Notify,
     desired: AtomicBool,
@@ -168,6 +170,7 @@ impl AgentPort {
             mailbox,
             budget,
             behind: AtomicBool::new(false),
+            backlog: Backlog::default(),
             changed: Notify::new(),
             desired: AtomicBool::new(false),
             accepts: ArcSwap::from_pointee(Terms::of(&version.accepts)),

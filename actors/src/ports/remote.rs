@@ -19,6 +19,9 @@ pub trait RemoteAgents: Send + Sync + 'static {
     /// The other node that runs `agent`; `None` if no other node does.
     fn node_of(&self, agent: &Address) -> Option<Name>;
 
+    /// Whether agents may be missing, because this node has not caught up with the cluster since its start.
+    fn is_behind(&self) -> bool;
+
     /// Agents of `tenant` on other nodes that offer `service`, sorted, at most 64.
     fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address>;
 

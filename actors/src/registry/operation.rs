@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use caxton_capabilities::{Address, AgentId, MessageId, Principal};
+use caxton_capabilities::{Address, AgentId};
 
 use super::{
     core::Plan,
@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     agent::{AgentActor, AgentArguments, AgentMessage, RetryPolicy, trial},
-    envelope::{Envelope, Performative},
-    gateway::{AgentPort, Gateway, Handover},
+    envelope::Performative,
+    gateway::{AgentPort, FinalAnswer, Gateway, Handover},
     ports::{
         Accepts, AgentRecord, Desired, Digest, Ledger, Programs, StartOrder, Version,
         remote::DirectoryError, unix_ms,
@@ -27,7 +27,7 @@ use crate::{
 const RESERVED: usize = 64;
 /// How long a stopping agent may take to empty its mailbox.
 const AGENT_DRAIN: Duration = Duration::from_secs(5);
-/// Most operators' messages that are answered when their agent is removed: more than clients wait for, at about 1 KB each.
+/// Most messages that are answered when their agent is removed: more than clients wait for, at about 1 KB each.
 const ANSWERS_MAX: usize = 4_096;
 /// Messages that are read at once, with their contents.
 const PENDING_PAGE: usize = 16;
@@ -305,9 +305,7 @@ impl Runner {
         let at_ms = unix_ms(self.gateway.now());
         match self.ledger().remove_agent(record.id, at_ms).await {
             Ok(sequence) => {
-                for (asked, answer) in answers {
-                    self.gateway.deliver_answer(&answer, asked);
-                }
+                self.gateway.store_and_deliver(&answers).await;
                 self.leave(&record).await;
                 (After::Gone, Ok(AgentRecord { sequence, ..record }))
             }
@@ -322,23 +320,18 @@ impl Runner {
         }
     }
 
-    /// Failures for the operators whose messages wait for an agent that is about to be removed: their clients may wait for
-    /// a reply. Only the answers are kept, because contents can be large.
-    async fn answers_to_waiting(&self, agent: AgentId) -> Vec<(MessageId, Arc<Envelope>)> {
+    /// Failures for the senders whose messages wait for an agent that is about to be removed: they may wait for a
+    /// reply. Only the answers are kept, because contents can be large.
+    async fn answers_to_waiting(&self, agent: AgentId) -> Vec<FinalAnswer> {
         let (mut answers, mut after) = (Vec::new(), 0);
         while answers.len() < ANSWERS_MAX
             && let Ok(page) = self.ledger().pending(agent, after, PENDING_PAGE)
             && let Some(last) = page.last()
         {
             after = last.sequence;
-            let asked = page.iter().map(|pending| &pending.envelope);
-            let asked = asked.filter(|asked| matches!(asked.sender, Principal::Operator(_)));
-            answers.extend(asked.filter_map(|asked| {
-                let (kind, reason) = ("agent-removed", "the agent was removed");
-                let answer =
-                    self.gateway
-                        .runtime_answer(asked, Performative::Failure, kind, reason)?;
-                Some((asked.id, answer))
+            let (act, kind) = (Performative::Failure, "agent-removed");
+            answers.extend(page.iter().filter_map(|asked| {
+                (self.gateway).final_answer(&asked.envelope, act, kind, "the agent was removed")
             }));
             // More than 65,536 messages can wait, and other tasks need this thread.
             tokio::task::yield_now().await;

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on is to stop")]
 
 mod authority;
+mod busy_receivers;
 mod denied;
 mod drain;
 mod faults;

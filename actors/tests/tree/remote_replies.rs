@@ -9,7 +9,7 @@ use caxton_actors::{
     envelope::{Delivery, Performative},
     ports::{Desired, Ids as _, Ledger as _, ProgramFailure, Reaction, remote::outbox_of},
 };
-use caxton_capabilities::Address;
+use caxton_capabilities::{Address, MessageId};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -78,20 +78,28 @@ fn let_helper_fail(stage: &Stage) {
     });
 }
 
-#[tokio::test(start_paused = true)]
-async fn failure_of_a_durable_request_waits_for_its_sender() {
+/// A node on which a durable request of the asker waits for the helper, which is stopped and will fail. Also returns what
+/// the asker receives.
+async fn waiting_request() -> (Stage, Arc<Mutex<Vec<String>>>) {
     let stage = Stage::new().await;
     let_helper_fail(&stage);
     stage.deploy(HELPER, &[]).await;
     let received = asker(&stage).await;
+    let stopped = (stage.tree.registry).set_desired(HELPER.parse().unwrap(), Desired::Stopped);
+    let helper = stopped.await.unwrap().id;
+    let order = stage.order(ASKER, "hello", Delivery::AtLeastOnce);
+    stage.tree.gateway.send(order).await.unwrap();
+    until(|| stage.ledger.pending(helper, 0, 9).unwrap().len() == 1).await;
+    (stage, received)
+}
+
+#[tokio::test(start_paused = true)]
+async fn failure_of_a_durable_request_waits_for_its_sender() {
+    let (stage, received) = waiting_request().await;
     let (gateway, registry) = (&stage.tree.gateway, &stage.tree.registry);
     let port = |name: &str| gateway.routes().get(&name.parse().unwrap()).unwrap();
     let pending = |name: &str| stage.ledger.pending(port(name).id, 0, 9).unwrap().len();
     let set = |name: &str, desired| registry.set_desired(name.parse().unwrap(), desired);
-    set(HELPER, Desired::Stopped).await.unwrap();
-    let order = stage.order(ASKER, "hello", Delivery::AtLeastOnce);
-    gateway.send(order).await.unwrap();
-    until(|| pending(HELPER) == 1).await;
     set(ASKER, Desired::Stopped).await.unwrap();
     set(HELPER, Desired::Running).await.unwrap();
     until(|| pending(HELPER) == 0).await;
@@ -159,4 +167,81 @@ async fn message_does_not_overtake_a_durable_one_of_its_conversation() {
         ("third".to_owned(), Delivery::AtMostOnce),
     ];
     assert_eq!(*arrived.lock().unwrap(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_of_one_conversation_through_two_nodes_get_their_replies() {
+    let (wire, one, two) = cluster().await;
+    let three = Stage::with_ids_after(2_000_000).await;
+    wire.connect("node-3", &three);
+    let (world, asked) = (Arc::clone(&two.world), Mutex::new(Vec::new()));
+    two.play(HELPER, move |message| {
+        let (mut reaction, mut asked) = (Reaction::default(), asked.lock().unwrap());
+        asked.push(message.clone());
+        if asked.len() == 2 {
+            reaction.sent.extend(asked.iter().map(|asked| {
+                let mut reply = draft(world.message(), Performative::Inform, "operator:admin");
+                reply.in_reply_to = Some(asked.label());
+                reply.content = Arc::clone(&asked.content);
+                reply
+            }));
+        }
+        Ok(reaction)
+    });
+    restart_helper(&two).await;
+    let conversation = Some(one.world.conversation());
+    let ask = async |stage: &Stage, content: &str| {
+        let mut order = stage.order(HELPER, content, Delivery::AtMostOnce);
+        order.conversation = conversation;
+        let answered = stage.tree.gateway.request(order, Duration::from_secs(5));
+        assert_eq!(*answered.await.unwrap().1.content, *content.as_bytes());
+    };
+    tokio::join!(ask(&one, "first"), ask(&three, "second"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_reply_to_a_request_with_a_label_is_stored_for_its_key() {
+    let stage = Stage::new().await;
+    let world = Arc::clone(&stage.world);
+    stage.play(HELPER, move |message| {
+        let mut reaction = Reaction::default();
+        if *message.content == *b"hello" {
+            let next = draft(world.message(), Performative::Inform, HELPER);
+            reaction.sent.push(next);
+        } else if message.sender.to_string() == HELPER {
+            let mut reply = draft(world.message(), Performative::Inform, "operator:admin");
+            reply.in_reply_to = Some("order".into());
+            reaction.sent.push(reply);
+        }
+        Ok(reaction)
+    });
+    stage.deploy(HELPER, &[]).await;
+    let mut order = stage.order(HELPER, "hello", Delivery::AtLeastOnce);
+    let keyed = uuid::Builder::from_custom_bytes([7; 16]).into_uuid();
+    order.id = Some(MessageId::from_uuid(keyed));
+    order.reply_with = Some("order".into());
+    for _ in 0..2 {
+        let gateway = &stage.tree.gateway;
+        let answered = gateway.request(order.clone(), Duration::from_secs(5));
+        assert_eq!(answered.await.unwrap().1.sender.to_string(), HELPER);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_request_of_a_removed_agent_becomes_a_dead_letter() {
+    let (stage, _received) = waiting_request().await;
+    let registry = &stage.tree.registry;
+    registry.remove(ASKER.parse().unwrap()).await.unwrap();
+    let started = registry.set_desired(HELPER.parse().unwrap(), Desired::Running);
+    started.await.unwrap();
+    until(|| stage.ledger.content.lock().unwrap().letters.len() == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_learns_that_the_receiver_of_its_waiting_request_was_removed() {
+    let (stage, received) = waiting_request().await;
+    let removed = stage.tree.registry.remove(HELPER.parse().unwrap());
+    removed.await.unwrap();
+    let is_told = |text: &String| text.contains("agent-removed");
+    until(|| received.lock().unwrap().iter().any(is_told)).await;
 }

@@ -127,6 +127,7 @@ async fn sender_without_an_answer_by_reply_by_receives_a_failure() {
         assert_eq!((who.as_str(), act), ("node", Performative::Failure));
         assert_eq!(message.in_reply_to.as_deref(), Some("the call"));
         assert_eq!(message.protocol, Some(Protocol::ContractNet));
+        assert_eq!(message.delivery, delivery);
         let content = String::from_utf8_lossy(&message.content);
         assert!(
             content.contains("\"no-reply\"") && content.contains(WORKER),

@@ -63,6 +63,10 @@ impl RemoteAgents for Side {
         agents.get(agent).filter(|node| **node != self.own).cloned()
     }
 
+    fn is_behind(&self) -> bool {
+        false
+    }
+
     /// Each agent offers the service with its name.
     fn find(&self, _tenant: &TenantId, service: &str) -> Vec<Address> {
         let agents = self.wire.agents.lock().unwrap();

@@ -25,6 +25,8 @@ pub enum Action<'a> {
     ActForSender,
     /// Forwards the content to this agent.
     Send(&'a str),
+    /// The same, at most once.
+    Notify(&'a str),
 }
 
 /// A program that performs these actions on each `inform` and ignores other messages.
@@ -53,14 +55,16 @@ pub fn scripted(actions: &[Action<'_>]) -> Result<Vec<u8>> {
                 format!("(call $delegate {to} {less} (i32.const 512))")
             }
             Action::ActForSender => "(call $act (i32.const 512))".to_owned(),
-            Action::Send(to) => format!(
+            Action::Send(to) | Action::Notify(to) => format!(
                 "(i32.store8 (i32.const 1024) (i32.const 2))
                 (call $two (i32.const 1028) {})
                 (call $two (i32.const 1104) (i32.const 2064) (i32.const 10))
                 (call $two (i32.const 1112)
                   (i32.load offset=96 (local.get $m)) (i32.load offset=100 (local.get $m)))
+                (i32.store8 (i32.const 1120) (i32.const {}))
                 (call $send (i32.const 1024) (i32.const 512))",
-                literals.text(to)
+                literals.text(to),
+                u8::from(matches!(action, Action::Notify(_)))
             ),
         };
         body.push_str(&call);

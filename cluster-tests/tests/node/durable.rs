@@ -7,13 +7,12 @@ use caxton_api::{
     types::{Deployment, SendMessage},
 };
 use caxton_cluster_tests::{
-    Home,
+    clock::home_with_clock,
     guest::{
         TRAP_ON_BANG, journal,
         scripted::{Action, scripted},
     },
     operator::{Operator, durable, message, until},
-    scenario::faketime,
 };
 
 use crate::{BINARY, node, stored_node};
@@ -169,30 +168,6 @@ async fn dead_letters_of_an_agent_with_a_protocol_are_handled_when_replayed() ->
     Ok(())
 }
 
-/// Sets the clock of a node, relative to the real one.
-type Shift = Box<dyn Fn(&str) -> std::io::Result<()> + Send + Sync>;
-
-/// A home whose nodes have a clock that can be set; `None` without libfaketime.
-fn home_with_clock() -> Result<Option<(Home, Shift)>> {
-    let Some(library) = faketime() else {
-        eprintln!("SKIPPED: cannot shift the clock: libfaketime is missing");
-        return Ok(None);
-    };
-    let home = Home::new(BINARY)?;
-    let (clock, next) = (home.path().join("clock"), home.path().join("next"));
-    let home = home.with_wrapper(vec![
-        "env".to_owned(),
-        format!("LD_PRELOAD={library}"),
-        format!("FAKETIME_TIMESTAMP_FILE={}", clock.display()),
-        "FAKETIME_NO_CACHE=1".to_owned(),
-        "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
-    ]);
-    let shift =
-        move |by: &str| std::fs::write(&next, by).and_then(|()| std::fs::rename(&next, &clock));
-    shift("+0")?;
-    Ok(Some((home, Box::new(shift))))
-}
-
 /// Deploys an agent that may send to all others.
 async fn deploy_scripted(operator: &Operator, agent: &str, actions: &[Action<'_>]) -> Result<()> {
     let deployment = Deployment {
@@ -206,7 +181,7 @@ async fn deploy_scripted(operator: &Operator, agent: &str, actions: &[Action<'_>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent() -> Result<()> {
-    let Some((home, shift)) = home_with_clock()? else {
+    let Some((home, shift)) = home_with_clock(BINARY)? else {
         return Ok(());
     };
     let _node = home.start_node(&[])?;
@@ -234,7 +209,7 @@ async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_that_was_deployed_with_a_clock_that_was_ahead_sends_after_a_restart() -> Result<()> {
-    let Some((home, shift)) = home_with_clock()? else {
+    let Some((home, shift)) = home_with_clock(BINARY)? else {
         return Ok(());
     };
     let node = home.start_node(&[])?;
@@ -257,4 +232,16 @@ async fn agent_that_was_deployed_with_a_clock_that_was_ahead_sends_after_a_resta
         Ok((operator.agent("tool").await?.handled == 1).then_some(()))
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_whose_reaction_meets_a_stopped_agent_becomes_a_dead_letter() -> Result<()> {
+    let (_home, _node, operator) = node()?;
+    deploy_scripted(&operator, "tool", &[]).await?;
+    deploy_scripted(&operator, "asker", &[Action::Notify("tool")]).await?;
+    operator.control(paths::AGENT_STOP, "tool").await?;
+    let order = durable("asker", "inform", "x");
+    let sent = operator.send(&order, None).await?;
+    assert_eq!(wait_for_state(&operator, &sent.message, "dead").await?, 4);
+    Ok(())
 }

@@ -371,6 +371,16 @@ impl RemoteAgents for Directory {
         self.member(agent).filter(|node| *node != self.parts.own)
     }
 
+    fn is_behind(&self) -> bool {
+        let control = &self.parts.control;
+        // A cluster whose CA has an earlier version has no rows.
+        let has_group = || {
+            *control.revision().borrow() > 0
+                || has_control_group(self.parts.state.borrow().state.version)
+        };
+        !control.has_caught_up() && has_group()
+    }
+
     fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address> {
         let Ok(service) = service.parse() else {
             return Vec::new();

@@ -8,7 +8,7 @@ use caxton_actors::{
     supervision::ChildError,
 };
 use caxton_api::codes;
-use caxton_capabilities::{Denied, ParseIdError, ParseNameError};
+use caxton_capabilities::{Denied, ParseIdError, ParseNameError, Refusal as WhyDenied};
 use caxton_control::{
     access::{document::ChangeError, manifests::NotSigned, service::ChangeAccessError},
     cluster::ca::CaServiceError,
@@ -27,7 +27,38 @@ pub(super) const QUOTA_RETRY_S: u64 = 60;
 
 impl From<Denied> for Failure {
     fn from(denied: Denied) -> Self {
-        Self::new(codes::FORBIDDEN, denied.to_string())
+        forbidden(denied.to_string(), &denied.refusal)
+    }
+}
+
+/// The error for a denial. If no policy has caused it, it names the command that ends it.
+pub(super) fn forbidden(detail: String, refusal: &WhyDenied) -> Failure {
+    const REMEDIES: [(&str, &str); 5] = [
+        (
+            "frozen",
+            "caxton agent unfreeze lets programs run again; stop a faulty agent before that",
+        ),
+        (
+            "tenant is blocked",
+            "caxton tenant block NAME --undo ends the block",
+        ),
+        (
+            "agent was revoked",
+            "caxton agent reinstate NAME ends the revocation",
+        ),
+        (
+            "operator was revoked",
+            "ask an administrator to run caxton operator reinstate NAME",
+        ),
+        ("this node", codes::OUT_OF_DATE_REMEDY),
+    ];
+    let failure = Failure::new(codes::FORBIDDEN, detail);
+    let WhyDenied::Standing(reason) = refusal else {
+        return failure;
+    };
+    match REMEDIES.iter().find(|(cause, _)| reason.contains(cause)) {
+        Some((_, remedy)) => failure.remedy(remedy),
+        None => failure,
     }
 }
 
@@ -81,7 +112,7 @@ impl From<Refusal> for Failure {
             Refusal::TooLarge { .. } => Self::new(codes::TOO_LARGE, text),
             Refusal::NotDurable(error) => error.into(),
             Refusal::Draining => Self::new(codes::NOT_READY, text),
-            Refusal::Unreachable { .. } => {
+            Refusal::Unreachable { .. } | Refusal::NotKnownYet(_) => {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
         }
@@ -362,6 +393,18 @@ mod tests {
             reason: "it is down".into(),
         };
         check(unreachable, "CX0503", 503);
+    }
+
+    #[test]
+    fn denial_during_a_freeze_names_the_command_that_ends_it() {
+        use caxton_capabilities::{Issuers, Standing};
+        let issuers = Issuers::try_new("acme.example".parse().unwrap(), 1, []).unwrap();
+        let mut frozen = Standing::new(issuers);
+        frozen.is_frozen = true;
+        let reason = frozen.stops(&"acme/one".parse().unwrap(), 1).unwrap();
+        let remedy = |refusal| forbidden(String::new(), &refusal).code().remedy;
+        assert!(remedy(WhyDenied::Standing(reason)).starts_with("caxton agent unfreeze"));
+        assert_eq!(remedy(WhyDenied::NoRule), codes::FORBIDDEN.remedy);
     }
 
     #[test]

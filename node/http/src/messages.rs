@@ -151,6 +151,7 @@ async fn send_here(
             .check(&text, &outgoing, &plane.access(), now)?;
         outgoing.is_signed = true;
     }
+    node.tree.gateway.until_known(&receiver).await;
     let begun = Instant::now();
     let keyed = key.map(|_| KeyedMessage::of(&outgoing));
     if let (Some(keyed), Some(id)) = (&keyed, outgoing.id) {

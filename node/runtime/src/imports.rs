@@ -2,7 +2,10 @@
 
 use std::{
     fmt::Display,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use caxton_actors::{
@@ -31,6 +34,8 @@ pub(crate) struct AgentHost {
     node: ProgramHost,
     /// The failure of the node during the current message, if any.
     outage: Mutex<Option<String>>,
+    /// Whether a `send` during the current message has failed because its receiver is stopped.
+    has_met_stopped: AtomicBool,
 }
 
 impl Host for AgentHost {
@@ -66,6 +71,8 @@ impl Host for AgentHost {
             if self.node.gateway.is_caused_by_node(&passage, &refusal) {
                 self.failed(&refusal)
             } else {
+                let is_stopped = matches!(refusal, Refusal::Stopped(_));
+                self.has_met_stopped.fetch_or(is_stopped, Ordering::Relaxed);
                 refused(refusal)
             }
         })?;
@@ -140,6 +147,7 @@ impl AgentHost {
             address,
             node,
             outage: Mutex::default(),
+            has_met_stopped: AtomicBool::new(false),
         }
     }
 
@@ -153,6 +161,10 @@ impl AgentHost {
     pub(crate) fn take_outage(&self) -> Option<String> {
         let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
         outage.take()
+    }
+
+    pub(crate) fn take_met_stopped(&self) -> bool {
+        self.has_met_stopped.swap(false, Ordering::Relaxed)
     }
 
     fn write_log(&self, level: &str, text: &str) {
@@ -256,6 +268,7 @@ fn refused(refusal: Refusal) -> AgentError {
         | Refusal::Busy { .. }
         | Refusal::NotDurable(_)
         | Refusal::Draining
+        | Refusal::NotKnownYet(_)
         | Refusal::Unreachable { .. } => AgentError::Failed(text),
     }
 }

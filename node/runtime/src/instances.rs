@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use caxton_actors::{
-    envelope::Envelope,
+    envelope::{Delivery, Envelope},
     ports::{Delivered, Instance, ProgramFailure, Programs, StartOrder, Usage, Version},
 };
 use caxton_sandbox::{self as sandbox, Host};
@@ -80,9 +80,10 @@ impl Instance for Running {
         Box::pin(async move {
             let Self { instance, host } = *self;
             let message = message_of(&envelope);
+            let is_durable = envelope.delivery == Delivery::AtLeastOnce;
             host.authority.begin(Some(envelope));
             let delivered = instance.deliver(message).await;
-            let result = match delivered.result {
+            let mut result = match delivered.result {
                 Ok(reaction) => host.reaction_of(reaction),
                 Err(fault) => {
                     host.note(&fault);
@@ -90,6 +91,14 @@ impl Instance for Running {
                 }
             };
             host.authority.begin(None);
+            if host.take_met_stopped()
+                && is_durable
+                && let Err(fault) = &mut result
+                && fault.own.is_some()
+            {
+                // The error is that of the node, and passes: it must not end the message without a dead letter.
+                (fault.own, fault.lasting) = (None, false);
+            }
             // The program was refused data or a message that it is entitled to, so its result has no effect.
             let result = match host.take_outage() {
                 Some(reason) => Err(ProgramFailure::unavailable(reason)),

@@ -14,7 +14,7 @@ use super::{
     dead_letters::Replayed,
     tables::{
         IdKey, MessageRow, PairKey, after_agent, dead_key, decode, encode, pending_key,
-        split_dead_key, split_pending_key,
+        split_dead_key,
     },
     transaction::{Applied, Group, LetterRow},
 };
@@ -227,8 +227,7 @@ impl Group<'_> {
         };
         let envelope: Envelope = decode("pending", body.value())?;
         let id = *envelope.id.uuid().as_bytes();
-        let (_, sequence) = split_pending_key(key);
-        let reason = format!("the agent was removed while message {sequence} waited for it");
+        let reason = "the agent was removed while the message waited for it".to_owned();
         let letter = DeadLetter {
             envelope: Arc::new(envelope),
             at_ms,

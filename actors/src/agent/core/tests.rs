@@ -194,3 +194,52 @@ async fn late_answer_is_refused_also_without_a_protocol() {
     core.says(&request, false).unwrap();
     run(core.offered(inform("question"), 103).unwrap());
 }
+
+#[tokio::test]
+async fn request_is_repeated_after_its_deadline_and_only_the_second_is_answered() {
+    let mut core = core();
+    core.declare(vec![Protocol::Request]);
+    let conversation = job(None, 1).envelope.conversation;
+    let request = |label: &str, by_ms| {
+        let request = Envelope {
+            performative: Performative::Request,
+            conversation,
+            reply_with: Some(label.into()),
+            reply_by: Some(by_ms),
+            delivery: Delivery::AtMostOnce,
+            ..envelope(Uuid::from_u128(1), "acme/peer", "acme/self")
+        };
+        Job::new(Arc::new(request), None, None, Instant::now())
+    };
+    let inform = |in_reply_to: &str| Envelope {
+        performative: Performative::Inform,
+        conversation,
+        protocol: Some(Protocol::Request),
+        in_reply_to: Some(in_reply_to.into()),
+        ..envelope(Uuid::from_u128(2), "acme/self", "acme/peer")
+    };
+    run(core.offered(request("first", 10_000), 0).unwrap());
+    assert_eq!(core.next_due(), None, "the deadline is the peer's");
+    assert_eq!(core.conversation_writes(), []);
+    let early = core.offered(request("early", 20_000), 5_000).unwrap();
+    assert!(matches!(early, ArrivalDecision::Illegal(..)), "{early:?}");
+    run(core.offered(request("second", 20_000), 10_001).unwrap());
+    assert_eq!(
+        core.says(&inform("first"), false).unwrap_err().to_string(),
+        "`inform` is illegal after the reply-by of the message that it answers"
+    );
+    core.says(&inform("second"), false).unwrap();
+}
+
+#[tokio::test]
+async fn agent_with_a_protocol_sends_a_request_to_itself() {
+    let mut core = core();
+    core.declare(vec![Protocol::Request]);
+    let request = Envelope {
+        performative: Performative::Request,
+        ..envelope(Uuid::from_u128(1), "acme/self", "acme/self")
+    };
+    core.says(&request, false).unwrap();
+    let job = Job::new(Arc::new(request), None, None, Instant::now());
+    run(core.offered(job, 0).unwrap());
+}

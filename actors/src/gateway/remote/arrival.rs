@@ -160,8 +160,8 @@ impl Stored {
                 node: self.from.clone(),
                 conversation: envelope.conversation,
             };
-            let remote = &self.gateway.0.remote;
-            remote.remember_keyed(envelope.id, operator, origin);
+            let origins = &self.gateway.0.remote.origins;
+            origins.remember_keyed(envelope.id, operator, origin);
         }
         let now = self.gateway.now();
         let delivered = self
@@ -286,8 +286,8 @@ impl Gateway {
             node: from.clone(),
             conversation: repeated.conversation,
         };
-        let remote = &self.0.remote;
-        remote.remember_keyed(repeated.request, operator, origin.clone());
+        let origins = &self.0.remote.origins;
+        origins.remember_keyed(repeated.request, operator, origin.clone());
         // A reply is stored before it is sent, so one that was sent before that line is read here.
         let reply = read().ok().flatten().and_then(|first| first.reply);
         let receiver = Principal::Operator(operator.clone());
@@ -355,13 +355,7 @@ impl Gateway {
                 if self.is_draining() {
                     return Err(refused(&Refusal::Draining));
                 }
-                let origin = Origin {
-                    node: from.clone(),
-                    conversation: envelope.conversation,
-                };
-                self.0
-                    .remote
-                    .remember(envelope.conversation, operator, origin);
+                self.0.remote.origins.remember(&envelope, operator, from);
             }
             (Principal::Node | Principal::Operator(_), _) => {}
         }
@@ -378,12 +372,8 @@ impl Gateway {
             refused(&self.refused(&passage, Some(envelope.trace.trace), reason))
         })?;
         if let Some(waiting) = message.waiting {
-            let origin = Origin {
-                node: waiting.node.unwrap_or_else(|| from.clone()),
-                conversation: envelope.conversation,
-            };
-            let remote = &self.0.remote;
-            remote.remember(envelope.conversation, &waiting.name, origin);
+            let node = waiting.node.as_ref().unwrap_or(from);
+            (self.0.remote.origins).remember(&envelope, &waiting.name, node);
         }
         // The other node's list of tokens is replaced.
         envelope.tokens = Vec::new();

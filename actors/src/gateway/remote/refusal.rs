@@ -84,7 +84,7 @@ impl Refusal {
             },
             Self::TooLarge { .. } => TOO_LARGE,
             Self::NotDurable(_) => NOT_DURABLE,
-            Self::Draining | Self::Unreachable { .. } => UNAVAILABLE,
+            Self::Draining | Self::Unreachable { .. } | Self::NotKnownYet(_) => UNAVAILABLE,
         }
     }
 
