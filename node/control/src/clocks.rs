@@ -124,6 +124,11 @@ impl Clocks {
         self.peers.insert(member.to_owned(), peer);
     }
 
+    /// Forgets the clocks of all members, which may have been set since they were asked.
+    pub(crate) fn forget_members(&mut self) {
+        self.peers.clear();
+    }
+
     /// Checks the clock; called once a second. Returns by how many milliseconds the clock was set since the last check.
     pub(crate) fn look(&mut self, now: Moment) -> Option<i64> {
         let offset = now.offset();

@@ -109,6 +109,11 @@ impl Environment {
         self.clocks(|clocks, now| clocks.note(member, wall_ms, now));
     }
 
+    /// Forgets the clocks of all members until they are asked again.
+    pub(crate) fn forget_clocks(&self) {
+        self.clocks(|clocks, _now| clocks.forget_members());
+    }
+
     /// The disagreement of this node's clock with most members, if there is one.
     pub(crate) fn clock_disagreement(&self) -> Option<Disagreement> {
         self.clocks(|clocks, now| clocks.disagreement(now))

@@ -18,7 +18,7 @@ use super::{
     files::{Keys, Membership},
     maintenance::RENEW_TIMEOUT,
     member_service::RENEW,
-    state::{SignedState, StateError},
+    state::{SignedState, StateError, has_valid_lists},
     state_transfer::ask_all,
 };
 use crate::identity::{Identity, IdentityError};
@@ -188,7 +188,12 @@ async fn recover_at(context: &MemberContext, seeds: &[SocketAddr]) -> Result<boo
     let cluster = &*context.cluster;
     let held = Arc::clone(&cluster.state.borrow());
     let now = context.environment.now();
+    let had_valid_lists = has_valid_lists(&held.bundle, now);
     let adopt = |bytes: Vec<u8>| {
+        if !had_valid_lists {
+            // All clocks may have jumped. By their earlier times, this node would sign expired lists once it leads.
+            context.environment.forget_clocks();
+        }
         let before = cluster.state.borrow().rank;
         if let Err(error) = cluster.state_sync.receive(&bytes, now) {
             tracing::warn!(%error, "the cluster's state was refused");
