@@ -36,9 +36,14 @@ async fn context_trusts_the_new_root_after_a_rotation() -> Result<()> {
     // Until then the node also presents the certificate that the old root issued for its CA.
     rotate(&client, RotationKind::Intermediate).await?;
 
-    for _ in 0..2 {
+    // The node replaces its certificate in the background.
+    for () in caxton_cluster_tests::polls() {
         home.run(["whoami"])?.expect(0)?;
+        if fs::read_to_string(&file)? != before {
+            break;
+        }
     }
+    home.run(["whoami"])?.expect(0)?;
     let after = fs::read_to_string(&file)?;
     assert_ne!(before, after, "the context trusts the new root");
     let key = |text: &str| {
