@@ -244,6 +244,11 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
 
     let third = home.start_node(&["--name", "node-3"])?;
     ensure!(ask(&home, "node-3", &read)?.is_none());
+    for list in ["apikey", "tenant", "token"] {
+        let list = ["--context", "node-3", list, "list", "--api-key-file", key];
+        let refused = home.run(list)?.stderr;
+        ensure!(refused.contains("could not save"), "{list:?}: {refused}");
+    }
     let first = home.start_node(&["--name", "node-1"])?;
     let second = home.start_node(&["--name", "node-2"])?;
     until_healthy(&home, "node-3")?;

@@ -486,7 +486,9 @@ async fn durable_message_waits_until_a_restarted_node_knows_new_agents() -> Resu
     first.signal(Signal::CONT)?;
     handled(&one, 1).await?;
     until("an unknown agent is reported", async || {
-        let sent = two.send(&durable("nobody", "request", "hello"), None).await;
+        let sent = two
+            .send(&durable("missing", "request", "hello"), None)
+            .await;
         Ok(sent.err().filter(|error| error.code == "CX0404"))
     })
     .await?;

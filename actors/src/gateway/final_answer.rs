@@ -3,11 +3,14 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{AgentId, MessageId};
+use caxton_capabilities::{Address, AgentId, MessageId};
 use futures_util::future::join_all;
 
 use super::{core::Passage, handle::Gateway, repeated::replied};
-use crate::envelope::{Delivery, Envelope, Performative};
+use crate::{
+    envelope::{Delivery, Envelope, Performative},
+    ports::Desired,
+};
 
 /// Answers that share a flush.
 const STORED_AT_ONCE: usize = 256;
@@ -46,7 +49,7 @@ impl Gateway {
         let mut envelope = self.runtime_answer(asked, performative, kind, reason)?;
         let stored_under = (asked.sender.as_agent())
             .filter(|_| asked.delivery == Delivery::AtLeastOnce)
-            .and_then(|sender| self.stored_under(sender));
+            .and_then(|sender| self.reserve_answer(sender, &envelope));
         if stored_under.is_some() {
             Arc::make_mut(&mut envelope).delivery = Delivery::AtLeastOnce;
         }
@@ -55,6 +58,21 @@ impl Gateway {
             envelope,
             asked: asked.id,
             stored_under,
+        })
+    }
+
+    /// The agent or the outbox for which the ledger stores `answer`; `None` if the backlog of the agent is full.
+    ///
+    /// SECURITY: without that limit, an agent that reacts to each refusal with more refused messages would fill the disk.
+    fn reserve_answer(&self, agent: &Address, answer: &Envelope) -> Option<AgentId> {
+        let port = self.0.routes.get(agent);
+        // A stopped agent causes no further answers.
+        let Some(port) = port.filter(|port| port.desired() == Desired::Running) else {
+            return self.stored_under(agent);
+        };
+        port.backlog.has_room().then(|| {
+            port.backlog.add(answer);
+            port.id
         })
     }
 

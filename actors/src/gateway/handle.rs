@@ -9,17 +9,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use caxton_capabilities::{
-    Denied, DeniedReason, MessageId, Permit, Principal, Refusal as WhyDenied, Right, TokenCache,
-    TokenRefused, TraceId, Trust,
-};
+use caxton_capabilities::{MessageId, Permit, Principal, TokenCache};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::task::TaskTracker;
 
 use super::{
     admission::{AdmissionLimits, TenantBudgets},
     authority::HANDED_ON_MAX,
-    core::{By, NoRoute, Passage, Route, route},
     observers::{Observer, Observers},
     order::{Accepted, Refusal, RequestError},
     rates::{Counted, KEYS_MAX},
@@ -133,97 +129,6 @@ impl Gateway {
     #[must_use]
     pub fn limits(&self) -> &AdmissionLimits {
         &self.0.parts.limits
-    }
-
-    /// Checks whether such a message may be sent now.
-    ///
-    /// # Errors
-    /// The reason. The check is repeated when the message is sent.
-    pub fn may_send(&self, passage: &Passage<'_>) -> Result<(), Refusal> {
-        self.route(passage, self.now())
-            .map(drop)
-            .map_err(|reason| self.not_sent(passage, None, reason))
-    }
-
-    /// Whether a message was refused only because this node has a wrong clock or is out of date, which will be mended.
-    #[must_use]
-    pub fn is_caused_by_node(&self, passage: &Passage<'_>, refusal: &Refusal) -> bool {
-        let Refusal::Denied(denied) = refusal else {
-            return matches!(refusal, Refusal::NotKnownYet(_));
-        };
-        let is_early = match &denied.refusal {
-            WhyDenied::TokenRefused(TokenRefused::NotYet { .. }) => true,
-            WhyDenied::Token(denied) => denied.reason == DeniedReason::NotYet,
-            _ => false,
-        };
-        // The sender's own token was issued by this node's clock.
-        (is_early && passage.token.is_none())
-            || self.0.parts.trust.now().is_stale(self.now()).is_some()
-    }
-
-    /// Authorizes and routes a message under the current trust.
-    pub(super) fn route(
-        &self,
-        passage: &Passage<'_>,
-        now: SystemTime,
-    ) -> Result<(Permit, Route), NoRoute> {
-        let trust = self.0.parts.trust.now();
-        route(&self.by(&trust, now), &self.0.routes, passage)
-    }
-
-    pub(super) fn by<'a>(&'a self, trust: &'a Trust, now: SystemTime) -> By<'a> {
-        By {
-            trust,
-            authority: &*self.0.parts.authority,
-            agents: self.others().map(|others| &*others.agents),
-            now,
-        }
-    }
-
-    /// Checks that a message that was accepted under an older trust is still permitted: neither its tokens nor the
-    /// parties were revoked. The sender may have been removed; the envelope has the ids of its token.
-    pub(crate) fn still_permits(&self, envelope: &Envelope) -> Result<(), Denied> {
-        let trust = self.0.parts.trust.now();
-        let right = Right::send(&envelope.receiver);
-        let said = Passage::of(envelope).said();
-        let (tokens, behalf) = (&*envelope.tokens, &*envelope.behalf);
-        trust
-            .reaffirm(&envelope.sender, right, said, tokens, behalf, self.now())
-            .inspect_err(|why| {
-                let (sender, receiver) = (&envelope.sender, &envelope.receiver);
-                let trace = Some(envelope.trace.trace);
-                self.0.parts.denials.denied(sender, receiver, trace, why);
-            })
-    }
-
-    /// Converts the reason for a refusal, and records a denial.
-    pub(super) fn refused(
-        &self,
-        passage: &Passage<'_>,
-        trace: Option<TraceId>,
-        reason: NoRoute,
-    ) -> Refusal {
-        let &Passage {
-            sender, receiver, ..
-        } = passage;
-        if let NoRoute::Denied(why) = &reason {
-            self.0.parts.denials.denied(sender, receiver, trace, why);
-        }
-        Refusal::of_route(reason, receiver)
-    }
-
-    /// The same for a message of this node, whose receiver may be on any node.
-    pub(super) fn not_sent(
-        &self,
-        passage: &Passage<'_>,
-        trace: Option<TraceId>,
-        reason: NoRoute,
-    ) -> Refusal {
-        let is_behind = || self.others().is_some_and(|all| all.agents.is_behind());
-        match self.refused(passage, trace, reason) {
-            Refusal::UnknownReceiver(receiver) if is_behind() => Refusal::NotKnownYet(receiver),
-            refusal => refusal,
-        }
     }
 
     /// The epoch of the current trust.

@@ -13,6 +13,7 @@ mod answer;
 mod authority;
 mod backlog;
 mod core;
+mod decision;
 mod deliver;
 mod final_answer;
 mod handle;

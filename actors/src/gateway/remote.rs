@@ -26,7 +26,10 @@ use caxton_capabilities::{
     Address, ConversationId, Denied, MessageId, Name, Permit, Principal, Refusal as WhyDenied,
     Right, TenantId, Verified,
 };
-use tokio::{sync::oneshot, time::sleep};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
 
 pub(super) use arrival::{ArrivedTokens, issued_by_its_node};
 pub use arrival::{Stored, Storing};
@@ -51,9 +54,11 @@ use crate::{
     },
 };
 
-/// How often a node that has just started looks for an unknown agent: for 3 s, in which it usually reaches the leader.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-const LOOKS_MAX: u32 = 150;
+/// How long a node that has just started may take to learn of an agent: it usually reaches the leader by then.
+const KNOWN_WITHIN: Duration = Duration::from_secs(3);
+/// How long a node may lag behind a deployment that it has forwarded.
+const FOUND_WITHIN: Duration = Duration::from_secs(5);
+const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// What the gateway knows of other nodes.
 pub(super) struct Remote {
@@ -138,12 +143,8 @@ impl Gateway {
     pub fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address> {
         let mut found = self.0.routes.find(tenant, service);
         if let Some(others) = self.others() {
-            let is_reachable = |agent: &Address| {
-                let node = others.agents.node_of(agent);
-                node.is_some_and(|node| !others.gateways.is_down(&node))
-            };
-            let remote = others.agents.find(tenant, service);
-            found.extend(remote.into_iter().filter(is_reachable));
+            let remote = others.agents.find(tenant, service).into_iter();
+            found.extend(remote.filter(|agent| self.is_on_running_node(agent)));
             found.sort();
             found.dedup();
             found.truncate(FOUND_MAX);
@@ -151,12 +152,35 @@ impl Gateway {
         found
     }
 
+    /// Whether `agent` runs on another node that is not down.
+    pub(super) fn is_on_running_node(&self, agent: &Address) -> bool {
+        self.others().is_some_and(|others| {
+            let node = others.agents.node_of(agent);
+            node.is_some_and(|node| !others.gateways.is_down(&node))
+        })
+    }
+
+    /// Whether this node has not caught up with its cluster since its start.
+    pub(super) fn is_behind(&self) -> bool {
+        self.others().is_some_and(|all| all.agents.is_behind())
+    }
+
     /// Waits some seconds if `agent` may be unknown only because this node has not caught up since its start.
     pub async fn until_known(&self, agent: &Address) {
-        let is_behind = || self.others().is_some_and(|all| all.agents.is_behind());
-        let mut looks = 0..LOOKS_MAX;
-        while is_behind() && self.stored_under(agent).is_none() && looks.next().is_some() {
-            Box::pin(sleep(LOOK_EVERY)).await;
+        if self.is_behind() {
+            Box::pin(self.look_for(agent, KNOWN_WITHIN, || self.is_behind())).await;
+        }
+    }
+
+    /// Waits some seconds until this node knows an agent that another one has just created.
+    pub async fn until_found(&self, agent: &Address) {
+        self.look_for(agent, FOUND_WITHIN, || true).await;
+    }
+
+    async fn look_for(&self, agent: &Address, within: Duration, may_exist: impl Fn() -> bool) {
+        let deadline = Instant::now() + within;
+        while may_exist() && self.stored_under(agent).is_none() && Instant::now() < deadline {
+            sleep(LOOK_EVERY).await;
         }
     }
 
@@ -394,16 +418,6 @@ impl Gateway {
         if let Some(node) = others.agents.node_of(receiver) {
             others.gateways.ask_again(&node, repeated);
         }
-    }
-
-    /// Whether `receiver` runs on another node that is not down.
-    pub(super) fn can_ask_again(&self, receiver: &Principal) -> bool {
-        let (Some(others), Some(agent)) = (self.others(), receiver.as_agent()) else {
-            return false;
-        };
-        let node = others.agents.node_of(agent);
-        self.0.routes.get(agent).is_none()
-            && node.is_some_and(|node| !others.gateways.is_down(&node))
     }
 
     /// The time, unless this node may decide nothing now.

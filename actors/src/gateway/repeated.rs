@@ -117,7 +117,9 @@ impl Gateway {
     /// replayed since.
     #[must_use]
     pub fn may_be_replaced(&self, reply: &Envelope, receiver: &Principal) -> bool {
-        reply.sender == Principal::Node && self.can_ask_again(receiver)
+        let is_remote =
+            |agent| self.0.routes.get(agent).is_none() && self.is_on_running_node(agent);
+        reply.sender == Principal::Node && receiver.as_agent().is_some_and(is_remote)
     }
 
     /// Waits for the reply to a request that was accepted before. `None`: no reply arrived by the deadline.

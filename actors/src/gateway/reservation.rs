@@ -101,7 +101,7 @@ impl Gateway {
         Ok(Destination::Agent { port, place, bytes })
     }
 
-    /// Whether a message may wait in the ledger without a place in the mailbox: it is durable, and no one would repeat it.
+    /// Whether a message may wait in the ledger without a place in the mailbox: it is durable, and its sender does not repeat it.
     fn may_wait(&self, port: &AgentPort, envelope: &Envelope) -> bool {
         let sender = envelope.sender.as_agent();
         envelope.delivery == Delivery::AtLeastOnce

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use caxton_actors::{
     envelope::{Delivery, Performative},
-    ports::{Ids as _, Reaction},
+    ports::{Ids as _, Ledger as _, Reaction},
 };
 use caxton_capabilities::Principal;
 
@@ -62,4 +62,32 @@ async fn durable_messages_beyond_the_backlog_become_dead_letters() {
     let (numbers, refused) = flood(&stage, 100, 512 << 10).await;
     assert!(numbers.len() > 60 && refused > 0, "{refused} refused");
     until(|| stage.ledger.content.lock().unwrap().letters.len() == refused).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn durable_refusals_count_towards_the_backlog_until_they_are_handled() {
+    const SENT: usize = 9_000;
+    let stage = Stage::new().await;
+    let refusals: Arc<Mutex<usize>> = Arc::default();
+    let (kept, world) = (Arc::clone(&refusals), Arc::clone(&stage.world));
+    stage.play(ASKER, move |message| {
+        let mut reaction = Reaction::default();
+        if matches!(message.sender, Principal::Operator(_)) {
+            let next = |_| draft(world.message(), Performative::Inform, "acme/missing");
+            reaction.sent.extend((0..SENT).map(next));
+        } else if message.delivery == Delivery::AtLeastOnce {
+            *kept.lock().unwrap() += 1;
+        }
+        Ok(reaction)
+    });
+    stage.deploy(ASKER, &[]).await;
+    let gateway = &stage.tree.gateway;
+    let port = gateway.routes().get(&ASKER.parse().unwrap()).unwrap();
+    for _ in 0..2 {
+        let order = stage.order(ASKER, "go", Delivery::AtLeastOnce);
+        gateway.send(order).await.unwrap();
+        until(|| stage.ledger.pending(port.id, 0, 1).unwrap().is_empty()).await;
+        let stored = std::mem::take(&mut *refusals.lock().unwrap());
+        assert!((7_000..=8_192).contains(&stored), "{stored} of {SENT}");
+    }
 }

@@ -245,3 +245,16 @@ async fn agent_learns_that_the_receiver_of_its_waiting_request_was_removed() {
     let is_told = |text: &String| text.contains("agent-removed");
     until(|| received.lock().unwrap().iter().any(is_told)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn node_waits_for_an_agent_that_another_one_has_just_created() {
+    let (wire, one, _two) = cluster().await;
+    let (gateway, helper) = (&one.tree.gateway, HELPER.parse::<Address>().unwrap());
+    let node = wire.agents.lock().unwrap().remove(&helper).unwrap();
+    let mut found = std::pin::pin!(gateway.until_found(&helper));
+    let early = tokio::time::timeout(Duration::from_secs(1), &mut found).await;
+    assert!(early.is_err(), "the agent is not entered yet");
+    wire.agents.lock().unwrap().insert(helper.clone(), node);
+    let entered = tokio::time::timeout(Duration::from_secs(1), found).await;
+    entered.expect("the wait ends with the entry");
+}

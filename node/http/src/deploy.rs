@@ -1,9 +1,6 @@
 //! Deployments: checks every field before the registry runs the trial.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::{
     Json,
@@ -27,7 +24,7 @@ use caxton_capabilities::{
 use caxton_control::access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
 use caxton_runtime::programs::{ResolveError, Resolved};
 use futures_util::future::join;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{
     convert,
@@ -41,8 +38,6 @@ use super::{
 
 /// Longest `source`, in characters.
 const SOURCE_CHARS_MAX: usize = 200;
-/// How long this node may lag behind a deployment that it has forwarded.
-const FOUND_WITHIN: Duration = Duration::from_secs(5);
 /// Most services of an agent; each is an entry in the node's directory.
 const SERVICES_MAX: usize = 64;
 
@@ -86,20 +81,13 @@ pub(super) async fn deploy_agent(
         };
         let response = Box::pin(forwarding.resend(&caller, request)).await?;
         if response.status() == StatusCode::CREATED {
-            until_found(&plane, &address).await;
+            // The client may send to the agent next.
+            plane.seen(&caller).tree.gateway.until_found(&address).await;
         }
         return Ok(response);
     }
     let deployed = deploy_here(&plane, &caller, address, chosen, body).await;
     Ok(deployed?.into_response())
-}
-
-/// Waits until this node knows an agent that another one has created, because the client may send to it next.
-async fn until_found(plane: &HandlerContext, agent: &Address) {
-    let deadline = Instant::now() + FOUND_WITHIN;
-    while !plane.finds(agent) && Instant::now() < deadline {
-        sleep(Duration::from_millis(2)).await;
-    }
 }
 
 /// Deploys an agent on this node, which must be the `chosen` one.

@@ -33,7 +33,7 @@ impl From<Denied> for Failure {
 
 /// The error for a denial. If no policy has caused it, it names the command that ends it.
 pub(super) fn forbidden(detail: String, refusal: &WhyDenied) -> Failure {
-    const REMEDIES: [(&str, &str); 5] = [
+    const REMEDIES: [(&str, &str); 7] = [
         (
             "frozen",
             "caxton agent unfreeze lets programs run again; stop a faulty agent before that",
@@ -50,6 +50,8 @@ pub(super) fn forbidden(detail: String, refusal: &WhyDenied) -> Failure {
             "operator was revoked",
             "ask an administrator to run caxton operator reinstate NAME",
         ),
+        ("version was revoked", "deploy another version"),
+        ("removed", "deploy the agent again"),
         ("this node", codes::OUT_OF_DATE_REMEDY),
     ];
     let failure = Failure::new(codes::FORBIDDEN, detail);
@@ -156,9 +158,7 @@ impl From<RegistryError> for Failure {
             RegistryError::Trial(fault) if fault.is_of_node() => {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
-            RegistryError::Stopped(_) => Self::new(codes::FORBIDDEN, text).remedy(
-                "caxton agent unfreeze ends a freeze; a revoked or removed agent needs a new deployment",
-            ),
+            RegistryError::Stopped(reason) => forbidden(text, &WhyDenied::Standing(reason)),
             RegistryError::OverQuota(_) => Self::new(codes::BUSY, text).retry_after(QUOTA_RETRY_S),
             RegistryError::NotIssued(_) => Self::invalid(text),
             RegistryError::Trial(fault) => {
@@ -396,14 +396,30 @@ mod tests {
     }
 
     #[test]
-    fn denial_during_a_freeze_names_the_command_that_ends_it() {
-        use caxton_capabilities::{Issuers, Standing};
+    fn denial_without_a_policy_names_the_command_that_ends_it() {
+        use caxton_capabilities::{Address, Issuers, Name, PrincipalId, Standing};
         let issuers = Issuers::try_new("acme.example".parse().unwrap(), 1, []).unwrap();
-        let mut frozen = Standing::new(issuers);
-        frozen.is_frozen = true;
-        let reason = frozen.stops(&"acme/one".parse().unwrap(), 1).unwrap();
+        let mut standing = Standing::new(issuers);
+        let (agent, ann): (Address, Name) = ("acme/one".parse().unwrap(), "ann".parse().unwrap());
         let remedy = |refusal| forbidden(String::new(), &refusal).code().remedy;
-        assert!(remedy(WhyDenied::Standing(reason)).starts_with("caxton agent unfreeze"));
+        let check = |reason: Option<&'static str>, command: &str| {
+            let remedy = remedy(WhyDenied::Standing(reason.unwrap()));
+            assert!(remedy.contains(command), "{reason:?}: {remedy}");
+        };
+        // Each cause takes precedence over those before it.
+        standing.revoked_agents.insert(agent.clone());
+        check(standing.stops(&agent, 1), "agent reinstate");
+        standing.blocked_tenants.insert(agent.tenant.clone());
+        check(standing.stops(&agent, 1), "tenant block NAME --undo");
+        standing.revoked_versions.insert((agent.clone(), 1));
+        check(standing.stops(&agent, 1), "another version");
+        standing.is_frozen = true;
+        check(standing.stops(&agent, 1), "agent unfreeze");
+        standing.revoked_operators.insert(ann.clone());
+        check(
+            standing.refuses(&PrincipalId::Operator(ann)),
+            "operator reinstate",
+        );
         assert_eq!(remedy(WhyDenied::NoRule), codes::FORBIDDEN.remedy);
     }
 

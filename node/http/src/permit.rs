@@ -337,16 +337,10 @@ impl HandlerContext {
 
     /// Refuses a request that needs no permission, if the caller's credential may have been revoked without this node knowing.
     pub(super) async fn refuse_when_stale(&self, caller: &Caller) -> Answer<()> {
-        let is_stale = self.app.tree.trust.now().is_stale(self.now()).is_some();
-        if is_stale {
+        if self.app.tree.trust.now().is_stale(self.now()).is_some() {
             self.read_node(caller).await?;
         }
         Ok(())
-    }
-
-    /// Whether messages of this node find the agent.
-    pub(super) fn finds(&self, agent: &Address) -> bool {
-        self.app.tree.gateway.stored_under(agent).is_some()
     }
 
     /// As [`Self::permit`], to view the node.

@@ -125,7 +125,7 @@ enum Work {
 
 /// A future with a task of its own, which other tasks may poll too.
 ///
-/// INVARIANT: whoever sets `WOKEN` outside a poll, or finds it set at the end of one, causes another poll.
+/// INVARIANT: the thread that sets `WOKEN` outside a poll, or finds it set at the end of one, causes another poll.
 struct Follower {
     mesh: Handoff,
     state: AtomicU8,

@@ -248,8 +248,7 @@ impl MemberCa {
 
     /// Renews the revocation lists of a cluster that can elect no leader without them.
     pub(super) async fn renew_lists(&self, seeds: &[SocketAddr]) {
-        let _not_copied_meanwhile = self.copying.lock().await;
-        match renewed_without_ca(&self.placement, seeds).await {
+        match renewed_without_ca(&self.placement, seeds, &self.copying).await {
             Ok(None) => {}
             Ok(Some(renewed)) => {
                 tracing::warn!("no member had valid revocation lists: this node has renewed them");

@@ -21,7 +21,7 @@ use caxton_mesh::{
     root_hash,
 };
 use caxton_pki::TrustBundle;
-use tokio::time::timeout;
+use tokio::{sync::Mutex, time::timeout};
 
 use super::{
     ca::{CaPlacement, CaServiceError},
@@ -123,11 +123,13 @@ pub(super) async fn freshened(
 pub(super) async fn renewed_without_ca(
     placement: &CaPlacement,
     seeds: &[SocketAddr],
+    copying: &Mutex<()>,
 ) -> Result<Option<SignedState>, CaServiceError> {
     let (held, now) = (placement.state.current(), placement.environment.now());
     if has_valid_lists(&held.bundle, now) || reaches_ca(&held.bundle, seeds).await {
         return Ok(None);
     }
+    let _not_copied_meanwhile = copying.lock().await;
     renewed(&held, &placement.data, placement.passphrase.clone(), now).await
 }
 

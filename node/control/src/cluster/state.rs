@@ -312,7 +312,7 @@ pub(crate) fn first(
 }
 
 /// Reads the state from this node's disk. One of its own authorities must have signed it, which detects damage. That
-/// authority is not verified: whoever can write there has the node's keys as well.
+/// authority is not verified: a process that can write this file can also read the node's keys.
 pub(crate) fn own(bytes: &[u8], now: SystemTime) -> Result<SignedState, StateError> {
     let (state, bundle, signed) = parse(bytes)?;
     let since_s = match signer(&signed, bundle.intermediates(), &bundle, now) {
