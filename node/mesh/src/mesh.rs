@@ -190,13 +190,13 @@ impl Mesh {
         Some(self.net.table().link(member)?.chain.clone())
     }
 
-    /// Shows another certificate from now on. Connections and what is on them go on.
+    /// Presents another certificate from now on, and connects to every member again. Lanes move to the new connections.
     pub fn replace_credentials(&self, credentials: Credentials) {
         self.net.replace_credentials(credentials);
     }
 
-    /// Connects to every member again, so that connections get new keys and the current certificates. The old
-    /// connections close once their streams have ended.
+    /// Replaces the connections that this node has dialled, so that they get new keys; the peers replace the others. The
+    /// old connections close once their streams have ended.
     pub fn rekey(&self) {
         for (name, peer) in self.net.table().links() {
             if !peer.dialled {

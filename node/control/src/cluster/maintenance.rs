@@ -132,7 +132,6 @@ pub async fn run(context: MemberContext) {
             if let Some(credentials) = context.identity.credentials() {
                 cluster.mesh.replace_credentials(credentials);
             }
-            cluster.mesh.rekey();
             rekeyed = Instant::now();
         } else if rekeyed.elapsed() >= rotation {
             rekeyed = Instant::now();

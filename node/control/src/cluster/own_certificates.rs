@@ -207,7 +207,11 @@ impl PendingRenewal {
             return;
         }
         let view = cluster.mesh.view().borrow().clone();
-        let mut connected = view.members.iter().filter(|member| member.is_connected);
+        // A node that has just started sees the CA before it knows who leads, and would ask nobody.
+        let asked = cluster.authorities();
+        let members = view.members.iter();
+        let mut connected =
+            members.filter(|member| member.is_connected && asked.contains(&member.name));
         if cluster.ca().is_some() || connected.any(|member| member.facts.contains_key(CA_FACT)) {
             self.asked = Some(Instant::now());
             cluster.identity.want_renewal();

@@ -247,6 +247,7 @@ impl Runner {
         if now.duration_since(self.rechecked) >= RECHECK_EVERY {
             self.rechecked = now;
             self.net.recheck();
+            self.net.present_renewed();
         }
         self.show();
         true

@@ -54,7 +54,6 @@ impl Crossing {
         }
     }
 
-    #[cfg(test)]
     pub(super) fn is_dialling(&self, peer: &str) -> bool {
         self.dials.contains_key(peer)
     }

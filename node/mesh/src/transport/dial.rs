@@ -116,6 +116,7 @@ impl Net {
         expected: Expected,
     ) -> Result<Arc<Peer>, DialError> {
         let verdict: CertificateFinding = Arc::new(OnceLock::new());
+        let edition = self.own.edition();
         let crypto = tls::client(Some(&self.own), &self.trust, expected, Arc::clone(&verdict));
         let connection = connect(&self.endpoint, address, crypto)
             .await
@@ -127,11 +128,13 @@ impl Net {
                 (None, ConnectError::Busy) => DialError::Busy { address },
                 (None, ConnectError::Broken(reason)) => DialError::Connect { address, reason },
             })?;
-        self.greet(&connection, address).await.inspect_err(|error| {
-            if let DialError::Refused { refusal, .. } = error {
-                close(&connection, refusal);
-            }
-        })
+        self.greet(&connection, address, edition)
+            .await
+            .inspect_err(|error| {
+                if let DialError::Refused { refusal, .. } = error {
+                    close(&connection, refusal);
+                }
+            })
     }
 
     /// The peer of this name, which is dialled if there is no connection.

@@ -195,9 +195,10 @@ impl Net {
         self.own.current()
     }
 
-    /// Shows another certificate from now on. Connections that are open go on.
-    pub(crate) fn replace_credentials(&self, credentials: Credentials) {
+    /// Presents another certificate from now on, also to the peers that are connected.
+    pub(crate) fn replace_credentials(self: &Arc<Self>, credentials: Credentials) {
         self.own.replace(credentials);
+        self.present_renewed();
     }
 
     async fn accept(self: Arc<Self>) {
@@ -235,6 +236,7 @@ impl Net {
     ) {
         let address = canonical(incoming.remote_address());
         let verdict = CertificateFinding::default();
+        let edition = self.own.edition();
         let crypto = tls::server(&self.own, &self.trust, Arc::clone(&verdict));
         let mut config = self.server.clone();
         config.crypto = Arc::new(tls::quic_server(crypto));
@@ -266,7 +268,7 @@ impl Net {
         match (protocol.as_deref(), &self.door) {
             (Some(ALPN_MESH), _) => {
                 let limit = settings::GREETING_TIMEOUT + settings::CLONE_PROBE_TIMEOUT;
-                match timeout(limit, self.greeted(&connection)).await {
+                match timeout(limit, self.greeted(&connection, edition)).await {
                     Ok(Ok(peer)) => {
                         drop(place);
                         serve::serve(self, peer).await;

@@ -14,7 +14,7 @@ use super::{
         HELLO_BYTES_MAX, Hello, HelloReply, Life, Reply, Request, StreamKind, VERSION, decode,
     },
     io::{Outgoing, begin, read, read_bytes, write},
-    peer::Peer,
+    peer::{Handshake, Peer},
     refusal::{Refusal, shown},
     settings,
     table::Admission,
@@ -27,6 +27,7 @@ impl Net {
     pub(super) async fn greeted(
         self: &Arc<Self>,
         connection: &Connection,
+        edition: u64,
     ) -> Result<Arc<Peer>, Refusal> {
         let address = canonical(connection.remote_address());
         let noted = |name: Option<&PeerName>, refusal: Refusal| {
@@ -51,7 +52,11 @@ impl Net {
             let _heard = timeout(Duration::from_secs(1), send.stopped()).await;
             return Err(refusal);
         }
-        let peer = self.enter(&name, hello, connection, false, chain);
+        let handshake = Handshake {
+            dialled: false,
+            edition,
+        };
+        let peer = self.enter(&name, hello, connection, handshake, chain);
         let _told_or_gone = write(&mut send, &HelloReply::Welcome(self.hello.clone())).await;
         let _told_or_gone = send.finish();
         Ok(peer)
@@ -116,7 +121,7 @@ impl Net {
         name: &PeerName,
         hello: Hello,
         connection: &Connection,
-        dialled: bool,
+        handshake: Handshake,
         chain: Vec<CertificateDer<'static>>,
     ) -> Arc<Peer> {
         let life = Life {
@@ -127,7 +132,7 @@ impl Net {
             Arc::clone(name),
             hello,
             connection.clone(),
-            dialled,
+            handshake,
             chain,
         ));
         let replaced = self.table().enter(name, Arc::clone(&peer));
@@ -140,7 +145,7 @@ impl Net {
                 old.close(0, "superseded");
             });
         }
-        self.watch.connected(dialled, &peer);
+        self.watch.connected(handshake.dialled, &peer);
         let _hint = self.events.try_send(Event::Up(Arc::clone(name), life));
         peer
     }
@@ -149,6 +154,7 @@ impl Net {
         self: &Arc<Self>,
         connection: &Connection,
         address: SocketAddr,
+        edition: u64,
     ) -> Result<Arc<Peer>, DialError> {
         let refused = |refusal| DialError::Refused { address, refusal };
         let (name, chain) = self
@@ -194,7 +200,11 @@ impl Net {
             }
         };
         self.admit(&name, &hello, true).await.map_err(refused)?;
-        Ok(self.enter(&name, hello, connection, true, chain))
+        let handshake = Handshake {
+            dialled: true,
+            edition,
+        };
+        Ok(self.enter(&name, hello, connection, handshake, chain))
     }
 }
 

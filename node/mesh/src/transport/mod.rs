@@ -7,6 +7,7 @@
 //! - `peer`, `bucket`: one connection and its requests
 //! - `endpoint`, `dial`, `greeting`: the socket: accepts, dials, exchanges greetings
 //! - `dials`: one dial to a peer at a time, and few in all
+//! - `renewal`: new connections after this node has renewed its certificate
 //! - `serve`: incoming streams of a connection
 //! - `refusal`: why a peer was refused
 
@@ -21,6 +22,7 @@ pub(crate) mod hybrid;
 pub(crate) mod io;
 pub(crate) mod peer;
 pub(crate) mod refusal;
+mod renewal;
 pub(crate) mod serve;
 pub(crate) mod settings;
 pub(crate) mod table;

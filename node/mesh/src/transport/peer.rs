@@ -17,6 +17,7 @@ use super::{
     bucket::Bucket,
     frame::{CALL_BYTES_MAX, GOSSIP_BYTES_MAX, Hello, REPLY_BYTES_MAX, Reply, Request, StreamKind},
     io::{self, Outgoing, ReadFrameError},
+    renewal::Presented,
     table::Link,
 };
 use crate::{PeerName, address::canonical, trust::Grounds};
@@ -55,6 +56,15 @@ pub enum CallError {
     Refused(Arc<str>),
 }
 
+/// This node's part in a handshake.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Handshake {
+    /// Whether this node opened the connection.
+    pub(super) dialled: bool,
+    /// The edition of this node's credentials before the handshake.
+    pub(super) edition: u64,
+}
+
 /// One peer.
 #[derive(Debug)]
 pub(crate) struct Peer {
@@ -62,6 +72,7 @@ pub(crate) struct Peer {
     pub(crate) hello: Hello,
     pub(crate) connection: Connection,
     pub(crate) dialled: bool,
+    pub(super) presented: Presented,
     pub(crate) since: Instant,
     pub(crate) chain: Vec<CertificateDer<'static>>,
     /// What the last verification of the chain is based on.
@@ -85,11 +96,11 @@ impl Link for Arc<Peer> {
 }
 
 impl Peer {
-    pub(crate) fn new(
+    pub(super) fn new(
         name: PeerName,
         hello: Hello,
         connection: Connection,
-        dialled: bool,
+        handshake: Handshake,
         chain: Vec<CertificateDer<'static>>,
     ) -> Self {
         let now = Instant::now();
@@ -98,7 +109,8 @@ impl Peer {
             name,
             hello,
             connection,
-            dialled,
+            dialled: handshake.dialled,
+            presented: Presented::new(handshake.edition),
             since: now,
             chain,
             grounds: Mutex::default(),

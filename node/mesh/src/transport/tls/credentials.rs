@@ -1,6 +1,13 @@
 //! The certificate and key of a node, and how it presents them.
 
-use std::{fmt, sync::Arc, time::SystemTime};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::SystemTime,
+};
 
 use arc_swap::ArcSwap;
 use caxton_pki::{CertificateSummary, ExportableKey, MlDsa87Key, Role, SpiffeId};
@@ -100,17 +107,25 @@ impl fmt::Debug for Credentials {
 #[derive(Debug)]
 pub(crate) struct Own {
     current: ArcSwap<Credentials>,
+    edition: AtomicU64,
 }
 
 impl Own {
     pub(crate) fn new(credentials: Credentials) -> Self {
         Self {
             current: ArcSwap::from_pointee(credentials),
+            edition: AtomicU64::new(0),
         }
     }
 
     pub(crate) fn replace(&self, credentials: Credentials) {
         self.current.store(Arc::new(credentials));
+        self.edition.fetch_add(1, Ordering::Release);
+    }
+
+    /// How often the credentials have been replaced.
+    pub(crate) fn edition(&self) -> u64 {
+        self.edition.load(Ordering::Acquire)
     }
 
     pub(crate) fn current(&self) -> Arc<Credentials> {
