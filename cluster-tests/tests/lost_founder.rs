@@ -63,7 +63,8 @@ fn cluster(home: &Home) -> Result<[NodeProcess; 3]> {
 /// Waits as an operator does before stopping the next of three nodes.
 fn until_healthy(home: &Home, context: &str) -> Result<()> {
     let wait = ["cluster", "status", "--wait", "healthy", "--timeout", "60s"];
-    let status = ask(home, context, &wait)?.context("the cluster is not healthy")?;
+    let wait = [&["--context", context, "-o", "json"], &wait[..]].concat();
+    let status = home.run(wait)?.expect(0)?.json()?;
     let has_leader = status.get("leader").is_some_and(Value::is_string);
     let has_three = status.get("control_nodes").is_some_and(|count| count == 3);
     ensure!(has_leader && has_three, "{status}");
@@ -345,7 +346,8 @@ fn control_node_returns_after_one_start_with_a_clock_that_was_months_ahead() -> 
     shift("+0")?;
     first.signal(Signal::CONT)?;
     second.signal(Signal::CONT)?;
-    eventually(&home, "dev", &["tenant", "create", "later"], |_| true)?;
+    // No change follows: a later state of the cluster would replace the node's own, with its lists.
+    leader(&home, &["dev", "node-2"])?;
     let _third = home.start_node(&["--name", "node-3"])?;
     until_healthy(&home, "dev")
 }

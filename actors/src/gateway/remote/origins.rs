@@ -119,3 +119,32 @@ impl Origins {
         all.into_iter().map(origin).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::testing::envelope;
+
+    #[test]
+    fn reply_goes_only_to_the_node_of_its_request() {
+        let (origins, admin) = (Origins::new(), "admin".parse().unwrap());
+        let [first, second] = [(1, "node-1"), (2, "node-2")].map(|(id, node)| {
+            let request = envelope(Uuid::from_u128(id), "operator:admin", "acme/one");
+            origins.remember(&request, &admin, &node.parse().unwrap());
+            request
+        });
+        let nodes = |in_reply_to: Option<&str>, cause: Option<MessageId>| -> Vec<String> {
+            let mut reply = envelope(Uuid::from_u128(3), "acme/one", "operator:admin");
+            reply.in_reply_to = in_reply_to.map(Into::into);
+            let all = origins.of(&admin, &reply, cause, false);
+            all.iter().map(|origin| origin.node.to_string()).collect()
+        };
+        assert_eq!(nodes(None, Some(first.id)), ["node-1"]);
+        assert_eq!(nodes(Some(&first.label()), Some(second.id)), ["node-1"]);
+        assert_eq!(nodes(None, None), ["node-2"]);
+        // Only the nodes know the labels of their requests.
+        assert_eq!(nodes(Some("order"), Some(first.id)), ["node-1", "node-2"]);
+    }
+}
