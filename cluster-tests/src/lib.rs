@@ -9,6 +9,7 @@ pub mod clock;
 pub mod guest;
 pub mod latency;
 pub mod load;
+mod mesh_ports;
 pub mod network;
 pub mod operator;
 mod process;

@@ -5,6 +5,7 @@ use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -14,6 +15,8 @@ use caxton_cli::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+
+use crate::mesh_ports::{MeshPorts, ReservedPort};
 
 /// The output and exit code of a command.
 #[derive(Debug)]
@@ -66,13 +69,14 @@ pub struct Home {
     /// The command that runs the binary, such as `ip netns exec NAME`.
     wrapper: Vec<String>,
     variables: Vec<(String, String)>,
+    mesh_ports: MeshPorts,
 }
 
 impl Home {
     /// An empty home.
     ///
     /// # Errors
-    /// The folder cannot be created.
+    /// The folder cannot be created, or no ports are free.
     pub fn new(binary: impl Into<PathBuf>) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("caxton-test-").tempdir()?;
         Ok(Self {
@@ -80,6 +84,7 @@ impl Home {
             binary: binary.into(),
             wrapper: Vec::new(),
             variables: Vec::new(),
+            mesh_ports: MeshPorts::claim()?,
         })
     }
 
@@ -152,12 +157,20 @@ impl Home {
         Ok(outcome(child.wait_with_output()?))
     }
 
-    /// Starts a node on a free port and waits until it is ready.
+    /// Starts a node on free ports and waits until it is ready.
     ///
     /// # Errors
     /// The node does not start; the message contains its log.
     pub fn start_node(&self, more: &[&str]) -> Result<NodeProcess> {
-        self.start_node_with(&[&["--listen", "127.0.0.1:0"], more].concat())
+        let reserved = self.mesh_ports.reserve()?;
+        let mesh = reserved.address.to_string();
+        let mut args = vec!["--listen", "127.0.0.1:0"];
+        if !more.contains(&"--mesh-listen") {
+            args.extend(["--mesh-listen", &mesh]);
+        }
+        let mut node = self.start_node_with(&[&args, more].concat())?;
+        node.reserved = Some(reserved);
+        Ok(node)
     }
 
     /// Starts a node with these arguments and waits until it is ready.
@@ -188,6 +201,7 @@ impl Home {
             child: Some(child),
             output,
             ready,
+            reserved: None,
         })
     }
 
@@ -243,6 +257,8 @@ pub struct NodeProcess {
     output: BufReader<std::process::ChildStdout>,
     /// The document that the node printed when it was ready.
     pub ready: serde_json::Value,
+    /// Keeps other nodes of the test from its mesh address.
+    reserved: Option<Arc<ReservedPort>>,
 }
 
 impl NodeProcess {
