@@ -3,7 +3,8 @@
 use std::time::SystemTime;
 
 use caxton_capabilities::{
-    Denied, DeniedReason, Permit, Refusal as WhyDenied, Right, TokenRefused, TraceId, Trust,
+    Denied, DeniedReason, Permit, Principal, Refusal as WhyDenied, Right, TokenRefused, TraceId,
+    Trust,
 };
 
 use super::{
@@ -98,8 +99,13 @@ impl Gateway {
         trace: Option<TraceId>,
         reason: NoRoute,
     ) -> Refusal {
+        // In this order: the node may have caught up since it looked for the route.
+        let may_exist = |receiver: &Principal| {
+            let known = |agent| self.others()?.agents.node_of(agent);
+            self.is_behind() || receiver.as_agent().and_then(known).is_some()
+        };
         match self.refused(passage, trace, reason) {
-            Refusal::UnknownReceiver(receiver) if self.is_behind() => {
+            Refusal::UnknownReceiver(receiver) if may_exist(&receiver) => {
                 Refusal::NotKnownYet(receiver)
             }
             refusal => refusal,

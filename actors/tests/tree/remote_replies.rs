@@ -7,6 +7,7 @@ use std::{
 
 use caxton_actors::{
     envelope::{Delivery, Performative},
+    gateway::Refusal,
     ports::{Desired, Ids as _, Ledger as _, ProgramFailure, Reaction, remote::outbox_of},
 };
 use caxton_capabilities::{Address, MessageId};
@@ -257,4 +258,19 @@ async fn node_waits_for_an_agent_that_another_one_has_just_created() {
     wire.agents.lock().unwrap().insert(helper.clone(), node);
     let entered = tokio::time::timeout(Duration::from_secs(1), found).await;
     entered.expect("the wait ends with the entry");
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_is_not_unknown_to_a_node_that_catches_up_during_the_refusal() {
+    let (wire, one, _two) = cluster().await;
+    let helper = HELPER.parse::<Address>().unwrap();
+    let entry = wire.agents.lock().unwrap().remove_entry(&helper);
+    let send = async || {
+        let order = one.order(HELPER, "hello", Delivery::AtLeastOnce);
+        one.tree.gateway.send(order).await
+    };
+    assert!(matches!(send().await, Err(Refusal::UnknownReceiver(_))));
+    *wire.late_entry.lock().unwrap() = entry;
+    assert!(matches!(send().await, Err(Refusal::NotKnownYet(_))));
+    send().await.unwrap();
 }

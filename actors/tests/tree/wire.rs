@@ -29,6 +29,8 @@ use crate::stage::Stage;
 pub(crate) struct Wire {
     gateways: Mutex<BTreeMap<Name, Gateway>>,
     pub(crate) agents: Mutex<BTreeMap<Address, Name>>,
+    /// An entry that a node receives just when it is asked whether it is behind.
+    pub(crate) late_entry: Mutex<Option<(Address, Name)>>,
     pub(crate) is_cut: AtomicBool,
     /// Messages arrive, but not the answers to them.
     pub(crate) is_lossy: AtomicBool,
@@ -64,6 +66,8 @@ impl RemoteAgents for Side {
     }
 
     fn is_behind(&self) -> bool {
+        let late = self.wire.late_entry.lock().unwrap().take();
+        self.wire.agents.lock().unwrap().extend(late);
         false
     }
 

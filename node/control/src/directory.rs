@@ -250,12 +250,11 @@ impl Directory {
 
     /// The member that runs an agent, as the data path finds it.
     fn member(&self, agent: &Address) -> Option<Name> {
-        match self.index.node_of(agent) {
-            // The entries of a removed member stay until their names are used again.
-            Some(node) => Some(node).filter(|node| self.keys.load().contains_key(node)),
-            // The index can be a moment behind the entries.
-            None => member_of(&self.parts.control, &self.parts.state.borrow(), agent),
-        }
+        // The entries of a removed member stay until their names are used again.
+        let indexed = self.index.node_of(agent);
+        let indexed = indexed.filter(|node| self.keys.load().contains_key(node));
+        // The index and the keys can be a moment behind the entries, and behind each other.
+        indexed.or_else(|| member_of(&self.parts.control, &self.parts.state.borrow(), agent))
     }
 
     /// Whether the tokens of a member are valid on this node.
@@ -373,9 +372,10 @@ impl RemoteAgents for Directory {
 
     fn is_behind(&self) -> bool {
         let control = &self.parts.control;
-        // A cluster whose CA has an earlier version has no rows.
+        // A cluster whose CA has an earlier version has no rows. Nor has a member of the group that has applied no entry yet.
         let has_group = || {
             *control.revision().borrow() > 0
+                || control.voters() > 0
                 || has_control_group(self.parts.state.borrow().state.version)
         };
         !control.has_caught_up() && has_group()

@@ -305,6 +305,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn agent_of_a_member_is_found_before_the_keys_of_that_member_are_read() {
+        let data = tempfile::tempdir().unwrap();
+        let (directory, placement) = directory(data.path()).await;
+        let (control, agent) = (&placement.control, agent(1));
+        for (node, expected) in [(NODE, Some(NODE)), ("removed", None)] {
+            let mut row = directory.row_of(&agent);
+            row.node = node.to_owned();
+            let change = Change {
+                conditions: Vec::new(),
+                writes: vec![(row_name(&agent.address), Some(row.encode()))],
+            };
+            control.commit(change).await.unwrap();
+            directory.index.update(control.list(AGENTS));
+            let found = directory.member(&agent.address);
+            assert_eq!(found, expected.map(|node| node.parse().unwrap()));
+        }
+        control.stop().await;
+    }
+
+    #[tokio::test]
     async fn removed_agent_is_not_entered_again() {
         let data = tempfile::tempdir().unwrap();
         let (directory, placement) = directory(data.path()).await;
