@@ -248,7 +248,10 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     for list in ["apikey", "tenant", "token"] {
         let list = ["--context", "node-3", list, "list", "--api-key-file", key];
         let refused = home.run(list)?.stderr;
-        ensure!(refused.contains("could not save"), "{list:?}: {refused}");
+        // The node has the revocation if it had written its copy of the control group before the crash.
+        let causes = ["could not save", "the API key was revoked"];
+        let is_named = causes.iter().any(|cause| refused.contains(cause));
+        ensure!(is_named, "{list:?}: {refused}");
     }
     let first = home.start_node(&["--name", "node-1"])?;
     let second = home.start_node(&["--name", "node-2"])?;
