@@ -207,7 +207,7 @@ impl PendingRenewal {
             return;
         }
         let view = cluster.mesh.view().borrow().clone();
-        // A node that has just started sees the CA before it knows who leads, and would ask nobody.
+        // After a start, a node connects to the CA before it knows the leader. A renewal would fail until then.
         let asked = cluster.authorities();
         let members = view.members.iter();
         let mut connected =
