@@ -128,8 +128,8 @@ pub(crate) fn answer(bytes: &[u8]) -> bool {
     if let Some(problem) = read::<Problem>(bytes) {
         is_valid = true;
         let problem = CliError::from(problem);
-        assert_sanitized(&error::human(&problem));
-        assert!(error::problem(&problem).is_object());
+        assert_sanitized(&error::human(&problem, &Default::default()));
+        assert!(error::problem(&problem, &Default::default()).is_object());
     }
     if let Some(trace) = read::<Trace>(bytes) {
         is_valid = true;

@@ -174,11 +174,31 @@ fn live<T: DeserializeOwned>(
     fetch(path).unwrap_or_default().iter().map(show).collect()
 }
 
+/// The node that the words before the cursor select. The shell passes them as arguments.
+fn wanted(words: impl Iterator<Item = String>) -> Wanted {
+    // Bash passes `--flag=value` as three words.
+    let words: Vec<String> = words.filter(|word| word != "=").collect();
+    let value = |flag: &str| {
+        words
+            .iter()
+            .enumerate()
+            .find_map(|(at, word)| match word.strip_prefix(flag)? {
+                "" => words.get(at + 1).filter(|value| !value.is_empty()).cloned(),
+                joined => joined.strip_prefix('=').map(str::to_owned),
+            })
+    };
+    // SECURITY: not `--server`: a key must not go to an address that is half typed.
+    Wanted {
+        context: value("--context"),
+        ..Wanted::default()
+    }
+}
+
 /// The items; `None` on any error.
 fn fetch<T: DeserializeOwned>(path: &str) -> Option<Vec<T>> {
     let environment = Environment::of_process();
     let contexts = Contexts::of(&environment).ok()?;
-    let target = Target::resolve(&Wanted::default(), &environment, &contexts).ok()?;
+    let target = Target::resolve(&wanted(std::env::args()), &environment, &contexts).ok()?;
     let timeout = environment.get(TIMEOUT_VARIABLE).map(parse_duration);
     let timeout = timeout.and_then(Result::ok).unwrap_or(TIMEOUT);
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -190,4 +210,22 @@ fn fetch<T: DeserializeOwned>(path: &str) -> Option<Vec<T>> {
         let items = client.list(Request::get(path), CANDIDATES_MAX);
         tokio::time::timeout(timeout, items).await.ok()?.ok()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn completions_use_the_context_of_the_command_line() {
+        let context = |line: &str| wanted(line.split(' ').map(str::to_owned)).context;
+        for line in [
+            "caxton --context prod agent show ",
+            "caxton --context=prod",
+            "caxton --context = prod",
+        ] {
+            assert_eq!(context(line).as_deref(), Some("prod"), "{line}");
+        }
+        assert_eq!(context("caxton agent show "), None);
+    }
 }

@@ -62,7 +62,11 @@ impl Environment {
     #[must_use]
     pub fn of_process() -> Self {
         let ours = |name: &str| {
-            name.starts_with("CAXTON_") || matches!(name, "HOME" | "XDG_CONFIG_HOME" | "SHELL")
+            name.starts_with("CAXTON_")
+                || matches!(
+                    name,
+                    "HOME" | "XDG_CONFIG_HOME" | "XDG_DATA_HOME" | "SHELL" | "PAGER" | "TERM"
+                )
         };
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))

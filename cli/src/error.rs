@@ -6,6 +6,40 @@ use caxton_api::{codes::Code, types::Problem};
 
 use crate::exit::Exit;
 
+/// What a user can do about an error.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Remedy {
+    /// Advice in words.
+    Advice(String),
+    /// A command that can be pasted into a shell: it has no placeholder.
+    Command(String),
+    /// The failed command again, with this flag.
+    WithFlag(&'static str),
+    /// The failed command again, with one word corrected.
+    Corrected {
+        /// The word in the failed command.
+        typed: String,
+        /// The word that was probably meant.
+        meant: String,
+    },
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Advice(text) | Self::Command(text) => f.write_str(text),
+            Self::WithFlag(flag) => write!(f, "repeat the command with {flag}"),
+            Self::Corrected { meant, .. } => write!(f, "did you mean `{meant}`?"),
+        }
+    }
+}
+
+impl PartialEq<&str> for Remedy {
+    fn eq(&self, text: &&str) -> bool {
+        matches!(self, Self::Advice(own) | Self::Command(own) if own == text)
+    }
+}
+
 /// The error of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CliError {
@@ -15,8 +49,8 @@ pub struct CliError {
     pub what: String,
     /// Why, one reason a line.
     pub why: Vec<String>,
-    /// Remedies: commands or advice, one a line.
-    pub fix: Vec<String>,
+    /// Remedies, the most specific first.
+    pub fix: Vec<Remedy>,
     /// The id under which the node logged the error.
     pub trace: Option<Box<str>>,
     /// The HTTP status, if a node responded.
@@ -35,7 +69,7 @@ impl CliError {
             code: code.code.to_owned(),
             what: what.into(),
             why: Vec::new(),
-            fix: vec![code.remedy.to_owned()],
+            fix: vec![Remedy::Advice(code.remedy.to_owned())],
             trace: None,
             status: None,
             exit,
@@ -73,17 +107,49 @@ impl CliError {
         self
     }
 
-    /// Replaces the remedies.
+    /// Replaces the remedies with this advice.
     #[must_use]
     pub fn fix(mut self, fix: impl Into<String>) -> Self {
-        self.fix = vec![fix.into()];
+        self.fix = vec![Remedy::Advice(fix.into())];
         self
     }
 
-    /// Adds a more specific remedy before the others.
+    /// Adds more specific advice before the other remedies.
     #[must_use]
     pub fn fix_first(mut self, fix: impl Into<String>) -> Self {
-        self.fix.insert(0, fix.into());
+        self.fix.insert(0, Remedy::Advice(fix.into()));
+        self
+    }
+
+    /// Adds a command that can be pasted. It replaces the general advice of the error's code.
+    #[must_use]
+    pub fn command(self, command: impl Into<String>) -> Self {
+        self.specific(Remedy::Command(command.into()))
+    }
+
+    /// Suggests the same command with another flag.
+    #[must_use]
+    pub fn repeat_with(self, flag: &'static str) -> Self {
+        self.specific(Remedy::WithFlag(flag))
+    }
+
+    /// Suggests the same command with a word corrected. A suggestion of the node is left out.
+    #[must_use]
+    pub fn corrected(mut self, typed: &str, meant: &str) -> Self {
+        for why in &mut self.why {
+            why.truncate(why.find("; did you mean").unwrap_or(why.len()));
+        }
+        let (typed, meant) = (typed.to_owned(), meant.to_owned());
+        self = self.specific(Remedy::Corrected { typed, meant });
+        self.fix.rotate_right(1);
+        self
+    }
+
+    fn specific(mut self, remedy: Remedy) -> Self {
+        let general = crate::explain::find(&self.code).map(|code| code.remedy);
+        self.fix
+            .retain(|known| general.is_none_or(|general| *known != general));
+        self.fix.push(remedy);
         self
     }
 
@@ -99,17 +165,29 @@ impl From<Problem> for CliError {
     fn from(problem: Problem) -> Self {
         let mut why: Vec<String> = problem.detail.lines().map(str::to_owned).collect();
         why.extend(problem.findings);
-        Self {
+        let error = Self {
             exit: Exit::of_problem(&problem.code, problem.status),
             code: problem.code,
             what: problem.title,
             why,
-            fix: vec![problem.remedy],
+            fix: vec![Remedy::Advice(problem.remedy)],
             trace: Some(problem.trace_id)
                 .filter(|id| !id.is_empty())
                 .map(Into::into),
             status: Some(problem.status),
             quiet: false,
+        };
+        // SECURITY: users paste the command, so a server must not get anything else to run with it.
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || " -/".contains(c);
+        let command = problem
+            .command
+            .filter(|command| command.starts_with("caxton ") && command.chars().all(is_plain));
+        match command {
+            Some(command) => Self {
+                fix: vec![Remedy::Command(command)],
+                ..error
+            },
+            None => error,
         }
     }
 }
@@ -152,7 +230,13 @@ mod tests {
             remedy: "build it".into(),
             trace_id: "77aa".into(),
             findings: vec!["no export".into(), "too large".into()],
+            command: Some("caxton version; reboot".into()),
         });
+        assert_eq!(
+            error.fix,
+            ["build it"],
+            "only plain commands of a node are shown"
+        );
         assert_eq!(error.why, ["2 findings", "no export", "too large"]);
         assert_eq!(
             (error.exit, error.trace.as_deref()),

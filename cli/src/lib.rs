@@ -13,6 +13,7 @@
 //! | [`render`] | tables, documents, waterfalls, errors, progress |
 //! | `login` | the context of a cluster's first operator |
 //! | [`error`], [`exit`], [`explain`] | errors, exit codes and error codes |
+//! | [`fixes`] | the commands that an error suggests |
 //! | `signals` | how a signal ends a command |
 //! | [`complete`] | dynamic completions |
 //! | [`node`] | calls into the code of the node |
@@ -27,6 +28,7 @@ pub mod deployer;
 pub mod error;
 pub mod exit;
 pub mod explain;
+pub mod fixes;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
@@ -40,18 +42,19 @@ mod suggest;
 mod temporary;
 pub mod values;
 
-use std::{ffi::OsString, io::Write, process::ExitCode};
+use std::{ffi::OsString, io::Write, process::ExitCode, sync::Arc};
 
-use clap::{CommandFactory, Parser, error::ErrorKind};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
-    args::{Cli, Command, NodeCommand},
+    args::{Command, Global, NodeCommand},
     commands::App,
     context::Environment,
     error::CliError,
     exit::Exit,
-    render::{Format, Terminal, terminal::Color},
+    fixes::Invocation,
+    render::{Format, Terminal, jq::Filter, pager::Pager, terminal::Color},
 };
 
 /// Most memory of a message is freed by another thread than the one that allocated it. That is slow with the system's allocator.
@@ -79,40 +82,76 @@ pub fn main() -> ExitCode {
 /// Runs one command line.
 pub fn run(args: &[OsString], environment: Environment) -> Exit {
     let args = &args::folder_for_output(args);
-    let cli = match Cli::try_parse_from(args) {
+    let cli = match args::parse(args) {
         Ok(cli) => cli,
-        Err(error) => return usage(args, &error),
+        Err(error) => return usage(args, &error, &environment),
     };
     let global = cli.global;
-    let terminal = Terminal::new(global.output, global.color, global.no_input, global.quiet);
+    let invocation = args::invocation(args);
+    let mut terminal = Terminal::new(global.output, global.color, global.no_input, global.quiet);
+    if let Err(error) = add_filter(&mut terminal, &global) {
+        show(&terminal, &error, &invocation);
+        return error.exit;
+    }
+    let starts_node = matches!(&cli.command, Some(Command::Node(NodeCommand::Start(_))));
+    if !(global.no_pager || global.no_input || starts_node) {
+        terminal.pager = Pager::of(&environment);
+    }
     let app = App {
         terminal: terminal.clone(),
         global,
         environment,
+        invocation: invocation.clone(),
     };
-    let starts_node = matches!(&cli.command, Some(Command::Node(NodeCommand::Start(_))));
-    panic::install(starts_node);
+    panic::install(starts_node, invocation.path.clone());
     let measures = matches!(&cli.command, Some(Command::Bench(_)));
+    let serves = matches!(&cli.command, Some(Command::Mcp(_)));
     // A node handles signals itself; a signal ends any other command.
     let ended = if starts_node {
         threads(true).and_then(|runtime| runtime.block_on(commands::run(&app, cli.command)))
     } else {
         signals::run(move |stopped| {
-            threads(measures)?.block_on(async {
+            let runtime = threads(measures)?;
+            let ended = runtime.block_on(async {
                 tokio::select! {
                     ended = commands::run(&app, cli.command) => ended,
                     _ = stopped => Err(CliError::quiet(Exit::Interrupted)),
                 }
-            })
+            });
+            if serves {
+                // A thread still waits for standard input, and cannot be interrupted.
+                runtime.shutdown_background();
+            }
+            ended
         })
     };
     match ended {
         Ok(exit) => exit,
         Err(error) => {
-            show(&terminal, &error);
+            show(&terminal, &error, &invocation);
             error.exit
         }
     }
+}
+
+/// Compiles the expression of `--jq` before the command changes anything, and selects JSON.
+fn add_filter(terminal: &mut Terminal, global: &Global) -> Result<(), CliError> {
+    let Some(expression) = &global.jq else {
+        return Ok(());
+    };
+    if matches!(terminal.format, Format::Yaml | Format::Name | Format::Wide) {
+        return Err(CliError::new(
+            &explain::USAGE,
+            Exit::Usage,
+            "--jq filters JSON, but -o selects another format",
+        )
+        .fix("omit -o, or use -o ndjson to filter each item of a list"));
+    }
+    terminal.filter = Some(Arc::new(Filter::parse(expression)?));
+    if terminal.format == Format::Table {
+        terminal.format = Format::Json;
+    }
+    Ok(())
 }
 
 /// A node uses every core; other commands wait for one response at a time.
@@ -126,50 +165,84 @@ fn threads(many: bool) -> Result<Runtime, CliError> {
 }
 
 /// Shows an error, as JSON if that is the output format.
-fn show(terminal: &Terminal, error: &CliError) {
+fn show(terminal: &Terminal, error: &CliError, invocation: &Invocation) {
     if error.quiet {
         return;
     }
     let text = if terminal.format.is_json() {
-        render::document::json(&render::error::problem(error))
+        render::document::json(&render::error::problem(error, invocation))
     } else {
-        render::error::human(error)
+        render::error::human(error, invocation)
     };
     // If standard error is closed, there is nowhere to report that.
     let _shown = terminal.err().write_all(text.as_bytes());
 }
 
 /// Reports an error of clap; help and version are not errors.
-fn usage(args: &[OsString], error: &clap::Error) -> Exit {
-    let exit = match error.kind() {
-        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Some(Exit::Ok),
+fn usage(args: &[OsString], error: &clap::Error, environment: &Environment) -> Exit {
+    let has = |flag: &str| args.iter().any(|word| word == flag);
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
+            let mut terminal = Terminal::new(Format::Table, Color::Auto, true, false);
+            terminal.pager =
+                Pager::of(environment).filter(|_| !has("--no-pager") && !has("--no-input"));
+            // If the stream is closed, there is nowhere to report that.
+            let _shown = terminal.write(&error.render().ansi().to_string());
+            return Exit::Ok;
+        }
         // A command group without a command shows its help.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand if !wants_json(args) => {
-            Some(Exit::Usage)
+            let _shown = error.print();
+            return Exit::Usage;
         }
-        _ => None,
-    };
-    if let Some(exit) = exit {
-        // clap selects the stream and the colours. If the stream is closed, there is nowhere to report that.
-        let _shown = error.print();
-        return exit;
+        _ => {}
     }
     let text = error.to_string();
     let text = text.strip_prefix("error: ").unwrap_or(&text);
     let mut lines = text.lines().filter(|line| !line.trim().is_empty());
     let what = lines.next().unwrap_or("the command does not parse");
-    let mut error = CliError::new(&explain::USAGE, Exit::Usage, what);
-    error.why = lines
-        .filter(|line| !line.starts_with("For more information"))
+    let mut shown = CliError::new(&explain::USAGE, Exit::Usage, what);
+    shown.fix.clear();
+    let correction = correction(error);
+    let is_tip = |line: &&str| correction.is_some() && line.trim_start().starts_with("tip:");
+    shown.why = lines
+        .filter(|line| !line.starts_with("For more information") && !is_tip(line))
         .map(|line| line.trim().to_owned())
         .collect();
+    if let Some((typed, meant)) = &correction {
+        shown = shown.corrected(typed, meant);
+    }
     let format = if wants_json(args) {
         Format::Json
     } else {
         Format::Table
     };
-    show(&Terminal::new(format, Color::Auto, true, false), &error);
+    show(
+        &Terminal::new(format, Color::Auto, true, false),
+        &shown,
+        &args::invocation(args),
+    );
     Exit::Usage
+}
+
+/// A misspelt command, flag or value, and the one that clap suggests for it.
+fn correction(error: &clap::Error) -> Option<(String, String)> {
+    let word = |kind| match error.get(kind)? {
+        ContextValue::String(word) => Some(word.clone()),
+        // The most similar comes last.
+        ContextValue::Strings(words) => words.last().cloned(),
+        _ => None,
+    };
+    [
+        (
+            ContextKind::InvalidSubcommand,
+            ContextKind::SuggestedSubcommand,
+        ),
+        (ContextKind::InvalidValue, ContextKind::SuggestedValue),
+        (ContextKind::InvalidArg, ContextKind::SuggestedArg),
+    ]
+    .into_iter()
+    .find_map(|(typed, meant)| word(typed).zip(word(meant)))
 }
 
 /// Whether a command line that does not parse contains `-o json`.
@@ -189,7 +262,7 @@ fn wants_json(args: &[OsString]) -> bool {
 /// The command tree, for help, completion and manual pages.
 #[must_use]
 pub fn command_tree() -> clap::Command {
-    Cli::command()
+    args::tree()
 }
 
 #[cfg(test)]

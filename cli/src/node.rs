@@ -4,7 +4,9 @@
 
 mod ready;
 
-use std::{error::Error, io::Write, path::Path, process::ExitCode, time::Duration};
+use std::{
+    error::Error, io::Write, net::SocketAddr, path::Path, process::ExitCode, time::Duration,
+};
 
 pub use caxton_node::{
     Handover,
@@ -49,7 +51,13 @@ pub fn agents_at_once(max_map_count: u64) -> usize {
 ///
 /// # Errors
 /// The configuration is not valid, the node cannot start, or it lost something when it stopped.
-pub async fn start(app: &App, start: Start) -> Result<Exit, CliError> {
+pub async fn start(app: &App, mut start: Start) -> Result<Exit, CliError> {
+    if start.random_ports {
+        let config = load(&start.flags)?.config;
+        let any_port = |address: SocketAddr| Some(SocketAddr::new(address.ip(), 0).to_string());
+        start.flags.listen = any_port(config.api.listen);
+        start.flags.mesh_listen = any_port(config.mesh.listen);
+    }
     let loaded = load(&start.flags)?;
     if start.token_stdin && loaded.config.mesh.join.0.is_empty() {
         let what = "a join token is given without the address of a member";
@@ -67,7 +75,7 @@ pub async fn start(app: &App, start: Start) -> Result<Exit, CliError> {
             let _shown = app
                 .terminal
                 .err()
-                .write_all(error::human(&error).as_bytes());
+                .write_all(error::human(&error, &app.invocation).as_bytes());
         }
         if let Some(temporary) = &mut temporary {
             temporary.written();
@@ -228,13 +236,9 @@ mod tests {
         let fix = |kind: ErrorKind| {
             let path = "/data".into();
             let source = kind.into();
-            not_run(&RunError::Start(StartNodeError::Data { path, source })).fix
+            not_run(&RunError::Start(StartNodeError::Data { path, source })).fix[0].to_string()
         };
-        assert!(
-            fix(ErrorKind::StorageFull)
-                .concat()
-                .starts_with("free space")
-        );
-        assert!(fix(ErrorKind::NotFound).concat().contains("setting"));
+        assert!(fix(ErrorKind::StorageFull).starts_with("free space"));
+        assert!(fix(ErrorKind::NotFound).contains("setting"));
     }
 }

@@ -1,10 +1,19 @@
-//! The report of a panic: its location and how to report the bug. The panic message is left out, because it may contain
-//! data of a tenant.
+//! The report of a panic: its location, a file with the backtrace, and how to report the bug. The panic message and the
+//! arguments are left out, because they may contain data of a tenant.
 
-use std::{io::Write, panic};
+use std::{
+    backtrace::Backtrace,
+    fs::OpenOptions,
+    io::Write,
+    os::unix::fs::OpenOptionsExt as _,
+    panic,
+    path::{Path, PathBuf},
+};
 
-/// Installs the panic hook. In a node the supervisor handles the panic, so the report is a single line.
-pub fn install(in_node: bool) {
+use caxton_capabilities::hex::hex;
+
+/// Installs the panic hook for a command. In a node the supervisor handles the panic, so the report is a single line.
+pub fn install(in_node: bool, command: String) {
     panic::set_hook(Box::new(move |panic| {
         // The database panics on a damaged file, which `caxton store` then reports as a finding.
         let is_database = |at: &panic::Location<'_>| at.file().contains("/redb-");
@@ -18,7 +27,7 @@ pub fn install(in_node: bool) {
         let text = if in_node {
             in_node_text(&place)
         } else {
-            text(&place)
+            report(&place, &command, &std::env::temp_dir())
         };
         // If standard error is closed, there is nowhere to report that.
         let _shown = anstream::stderr().write_all(text.as_bytes());
@@ -29,15 +38,36 @@ fn in_node_text(place: &str) -> String {
     format!("caxton: a component of the node panicked at {place}; its supervisor handles it\n")
 }
 
-fn text(place: &str) -> String {
+/// Writes the report into `folder`, and returns the text for the user.
+fn report(place: &str, command: &str, folder: &Path) -> String {
+    let mut id = [0; 16];
+    let _stays_zero = aws_lc_rs::rand::fill(&mut id);
+    let (id, version) = (hex(&id), env!("CARGO_PKG_VERSION"));
+    let backtrace = Backtrace::force_capture();
+    let contents =
+        format!("caxton {version}: `{command}` panicked at {place}\ntrace {id}\n\n{backtrace}\n");
+    let evidence = match save(folder.join(format!("caxton-panic-{id}.txt")), &contents) {
+        Some(file) => file.display().to_string(),
+        None => "these lines".to_owned(),
+    };
     format!(
         "error[CX1099]: internal error of the command\n\
-         \x20 why   a panic at {place}, in caxton {}\n\
-         \x20 fix   report it at {}/issues with this line and the command that you ran\n\
-         \x20 more  caxton explain CX1099\n",
-        env!("CARGO_PKG_VERSION"),
+         \x20 why   a panic at {place}, in caxton {version}\n\
+         \x20 hint  report it at {}/issues, and attach {evidence}\n\
+         \x20 fix   caxton debug bundle\n\
+         \x20 more  caxton explain CX1099 · trace {id}\n",
         env!("CARGO_PKG_REPOSITORY"),
     )
+}
+
+fn save(path: PathBuf, contents: &str) -> Option<PathBuf> {
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&path)
+        .ok()?;
+    file.write_all(contents.as_bytes()).ok().map(|()| path)
 }
 
 #[cfg(test)]
@@ -45,10 +75,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn panic_report_has_the_location_but_no_message() {
-        let report = text("cli/src/x.rs:3");
-        assert!(report.starts_with("error[CX1099]") && report.contains("cli/src/x.rs:3"));
-        assert!(report.contains("/issues"), "{report}");
-        assert_eq!(in_node_text("a:1").lines().count(), 1);
+    fn panic_reports_name_their_file_and_trace() {
+        let folder = tempfile::tempdir().unwrap();
+        let text = report("cli/src/x.rs:7", "agent list", folder.path());
+        let file = folder
+            .path()
+            .read_dir()
+            .unwrap()
+            .next()
+            .unwrap()
+            .unwrap()
+            .path();
+        assert!(
+            text.contains(&format!("/issues, and attach {}", file.display())),
+            "{text}"
+        );
+        let trace = text.rsplit_once("trace ").unwrap().1;
+        let saved = std::fs::read_to_string(file).unwrap();
+        assert!(
+            saved.contains(&format!(
+                "`agent list` panicked at cli/src/x.rs:7\ntrace {trace}"
+            )),
+            "{saved}"
+        );
+        assert!(report("x", "", Path::new("/no/such/folder")).contains("attach these lines"));
+        assert_eq!(in_node_text("x").lines().count(), 1);
     }
 }

@@ -48,8 +48,9 @@ where
             },
             exit = signals.next() => exit,
         };
+        let is_full_screen = input::is_full_screen();
         drop(stop);
-        if input::close() || modes.as_ref().is_some_and(is_hiding) {
+        if !is_full_screen && (input::close() || modes.as_ref().is_some_and(is_hiding)) {
             leave_prompt(modes.as_ref());
         } else {
             tokio::select! {

@@ -32,8 +32,7 @@ pub(crate) async fn send<T>(
 fn signer(client: &Client) -> Result<Signer<'_>, CliError> {
     Signer::of(client)?.ok_or_else(|| {
         let what = "no signing key: this connection uses no context";
-        CliError::new(&explain::INPUT, Exit::Usage, what)
-            .fix("add a context: caxton context add NAME --server URL …")
+        CliError::new(&explain::INPUT, Exit::Usage, what).command("caxton context add --help")
     })
 }
 

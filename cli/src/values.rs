@@ -193,6 +193,23 @@ pub fn tilde(home: Option<&str>, path: &str) -> String {
     rest.map_or_else(|| path.to_owned(), |rest| format!("~/{}", rest.display()))
 }
 
+/// Whether a time is the start of the epoch, which nodes report for what has always existed.
+#[must_use]
+pub fn is_unknown_time(rfc3339: &str) -> bool {
+    rfc3339.starts_with("1970-01-01T00:00:00")
+}
+
+/// A word as a shell reads it back.
+#[must_use]
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@,+%".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,6 +25,7 @@ pub mod config {
 mod drafts;
 mod ephemeral;
 mod logging;
+mod naming;
 mod node;
 mod open_store;
 mod ownership;
@@ -164,7 +165,7 @@ async fn run_until_stopped(
             }
         },
     };
-    let (node, ready) = match started {
+    let (mut node, ready) = match started {
         // A stop before anything was started is not an error.
         Err(StartNodeError::Store(OpenStoreError::Stopped { .. })) => {
             tracing::info!(
@@ -181,7 +182,10 @@ async fn run_until_stopped(
         sd_notify::NotifyState::Status("ready"),
     ]);
     let mut reloader = Reloader::new(read, origins);
-    let gave_up = wait(&node, &mut signals, &mut reloader).await;
+    let gave_up = wait(&mut node, &mut signals, &mut reloader).await;
+    // Requests that wait for a reload end now.
+    node.reloads.close();
+    while node.reloads.try_recv().is_ok() {}
     notify_systemd(&[
         sd_notify::NotifyState::Stopping,
         sd_notify::NotifyState::Status("draining"),
@@ -194,6 +198,7 @@ async fn run_until_stopped(
     let app = std::sync::Arc::clone(&node.app);
     let (lost, forced) = tokio::select! {
         lost = node.stop(grace) => (lost, false),
+        never = report_draining(&app) => match never {},
         () = signals.stop() => {
             let under_way = app.tree.gateway.under_way();
             let lost = format!("{under_way} messages in progress; durable ones are delivered after the next start");
@@ -206,25 +211,45 @@ async fn run_until_stopped(
     }
 }
 
+/// Reports each second what a stopping node still waits for.
+async fn report_draining(app: &caxton_http::app::App) -> std::convert::Infallible {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let messages = app.tree.gateway.under_way();
+        tracing::info!(
+            messages,
+            "still draining: a second signal stops the node at once"
+        );
+        let status = format!("draining: {messages} messages in progress");
+        notify_systemd(&[sd_notify::NotifyState::Status(&status)]);
+    }
+}
+
 /// Handles signals until one stops the node, or its actors give up. Answers systemd's watchdog meanwhile.
-async fn wait(node: &Node, signals: &mut Signals, reloader: &mut Reloader) -> Option<String> {
+async fn wait(node: &mut Node, signals: &mut Signals, reloader: &mut Reloader) -> Option<String> {
     let root = node.app.tree.root().clone();
-    let watchdog = watchdog_period();
+    // An interval, so that signals and requests do not postpone it.
+    let mut watchdog = tokio::time::interval(watchdog_period());
+    watchdog.reset();
     loop {
         tokio::select! {
             order = signals.next() => match order {
                 SignalAction::Stop => return None,
-                SignalAction::Reload => reloader.reload(&node.app),
+                // The log has the result.
+                SignalAction::Reload => drop(reloader.reload(&node.app)),
                 SignalAction::Report => caxton_http::report::log_all(&node.app),
                 SignalAction::Ignore => {}
             },
+            Some(request) = node.reloads.recv() => reloader.serve(&node.app, request),
             ended = root.ended() => return Some(ended.gave_up.unwrap_or_else(|| "the actors stopped".to_owned())),
-            () = tokio::time::sleep(watchdog) => notify_systemd(&[sd_notify::NotifyState::Watchdog]),
+            _ = watchdog.tick() => notify_systemd(&[sd_notify::NotifyState::Watchdog]),
         }
     }
 }
 
 /// Half the period that systemd requires; an hour without a watchdog.
 fn watchdog_period() -> Duration {
-    sd_notify::watchdog_enabled().map_or(Duration::from_secs(3_600), |period| period / 2)
+    sd_notify::watchdog_enabled().map_or(Duration::from_secs(3_600), |period| {
+        (period / 2).max(Duration::from_millis(1))
+    })
 }

@@ -32,21 +32,22 @@ use caxton_control::{
 };
 use caxton_http::{
     self,
-    app::{About, App},
+    app::{About, App, ReloadRequest},
     report,
 };
 use caxton_runtime::{garbage, host::ProgramHost, programs::Wasm, refusals::RefusalLog};
 use caxton_store::history::{Queue, logs::Logs, traces::TraceRing};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     drafts::remove_drafts,
     ephemeral::Scratch,
+    naming::named,
     open_store::open_store,
     parts::{
         StartNodeError, access_service, agents_max, compiler, data_folder, engine, history,
-        identity, listen, mesh_socket, named, prepare_clock, store_options,
+        identity, listen, mesh_socket, prepare_clock, store_options,
     },
     ready::{Ready, ready},
     remote::Remote,
@@ -56,6 +57,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) app: Arc<App>,
+    /// Requests of the API to reload the configuration.
+    pub(crate) reloads: mpsc::Receiver<ReloadRequest>,
     phase: watch::Sender<Phase>,
     control: Arc<ControlState>,
     /// INVARIANT: the last field, so that its folder is removed after everything that writes there is dropped.
@@ -71,7 +74,7 @@ impl Node {
         let begun = Environment::instant();
         let environment = Arc::new(Environment::new());
         let mut notes = Vec::new();
-        let config = named(config);
+        let config = named(config, environment.now());
         let folder = data_folder(&config, &environment)?;
         clocks::watch::restore(&folder, &environment);
         let scratch = config.node.ephemeral.then(|| Scratch::new(&folder));
@@ -253,6 +256,7 @@ impl Node {
             agents_max_reason: agents_max_reason.clone(),
             ca_files: checks::ca_files(&config),
         };
+        let (reload, reloads) = mpsc::channel(1);
         let app = Arc::new(App {
             config: Arc::new(Settings::new(config)),
             tree,
@@ -272,6 +276,7 @@ impl Node {
             drain,
             about,
             freed: Arc::default(),
+            reloads: reload,
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         });
@@ -297,6 +302,7 @@ impl Node {
         Ok((
             Self {
                 app,
+                reloads,
                 phase,
                 control,
                 _scratch: scratch,

@@ -10,7 +10,6 @@ use std::{
 };
 
 use caxton_actors::{ports::Ledger as _, supervision::StartError};
-use caxton_capabilities::Name;
 use caxton_config::{AgentsMax, Config, Mode, Secret, show_bytes};
 use caxton_control::{
     access::service::{AccessParts, AccessService, ChangeAccessError},
@@ -46,8 +45,6 @@ use crate::{clock, ephemeral};
 const DEVELOPMENT_DOMAIN: &str = "dev.caxton";
 /// Ports that a development node tries beyond the default.
 const PORTS_TRIED: u16 = 100;
-/// Names that a development node tries: from node-2 on.
-const NODES_TRIED: u16 = 100;
 /// The Linux limit of memory mappings per process.
 const MAP_COUNT_FILE: &str = "/proc/sys/vm/max_map_count";
 /// The default of that limit, in case the file cannot be read.
@@ -335,38 +332,6 @@ fn standalone_id(config: &Config) -> Result<SpiffeId, StartNodeError> {
         .parse()
         .map_err(|error| StartNodeError::Name(format!("{DEVELOPMENT_DOMAIN}: {error}")))?;
     SpiffeId::node(domain, name).map_err(|error| StartNodeError::Name(error.to_string()))
-}
-
-/// Gives a development node that joins a cluster the first unused name, unless one is configured.
-pub(crate) fn named(mut config: Config) -> Config {
-    let chooses = config.node.mode == Mode::Development
-        && !config.mesh.join.0.is_empty()
-        && !config.node.name_explicit
-        && !config.node.data_explicit;
-    let Some(base) = config
-        .node
-        .data
-        .parent()
-        .filter(|_| chooses)
-        .map(Path::to_owned)
-    else {
-        return config;
-    };
-    for number in 2..=NODES_TRIED {
-        let Ok(name) = format!("node-{number}").parse::<Name>() else {
-            continue;
-        };
-        let folder = if config.node.ephemeral {
-            base.clone()
-        } else {
-            base.join(name.as_str())
-        };
-        if config.node.ephemeral || !Store::is_in_use(&folder) {
-            (config.node.name, config.node.data) = (name, folder);
-            return config;
-        }
-    }
-    config
 }
 
 /// Opens the access service with the committed access document.

@@ -1,11 +1,12 @@
-//! SIGHUP reloads the configuration and the files of the API certificate. Live settings take effect; the log names the
-//! others, which need a restart. Invalid files change nothing.
+//! SIGHUP and the API reload the configuration and the files of the API certificate. Live settings take effect; the log
+//! names the others, which need a restart. Invalid files change nothing.
 
 use std::fmt;
 
+use caxton_api::types::Reloaded;
 use caxton_config::{ConfigError, Loaded, Setting, live::Changes};
 use caxton_control::audit::observer;
-use caxton_http::app::App;
+use caxton_http::app::{App, ReloadRequest};
 use sd_notify::NotifyState;
 
 use crate::{logging, node::notify_systemd};
@@ -31,39 +32,66 @@ impl Reloader {
         Self { read, in_effect }
     }
 
-    /// Reloads configuration and certificate.
-    pub(crate) fn reload(&mut self, app: &App) {
+    /// Answers a request of the API.
+    pub(crate) fn serve(&mut self, app: &App, request: ReloadRequest) {
+        let result = if request.dry_run {
+            self.compare(app).map(|(_, changes)| changes)
+        } else {
+            self.reload(app)
+        };
+        let _disconnected = request.reply.send(result);
+    }
+
+    /// Reloads configuration and certificate, each of them completely or not at all. Returns the changes, or the problems.
+    pub(crate) fn reload(&mut self, app: &App) -> Result<Reloaded, Vec<String>> {
         let now = NotifyState::monotonic_usec_now();
         let reloading = [NotifyState::Reloading, NotifyState::Status("reloading")];
         notify_systemd(&reloading.into_iter().chain(now.ok()).collect::<Vec<_>>());
-        self.settings(app);
-        match app.identity.reload(app.environment.now()) {
-            Ok(true) => tracing::info!("reloaded the API certificate"),
-            Ok(false) => {}
-            Err(error) => tracing::error!(
-                %error,
-                "cannot reload the API certificate: keeping the current one"
-            ),
+        let mut result = self.compare(app).map(|(read, changes)| {
+            self.apply(app, read, &changes);
+            changes
+        });
+        for problem in result.as_ref().err().into_iter().flatten() {
+            tracing::error!(problem, "invalid configuration: keeping the current one");
         }
-        notify_systemd(&[NotifyState::Ready, NotifyState::Status("ready")]);
-    }
-
-    fn settings(&mut self, app: &App) {
-        let read = match (self.read)() {
-            Ok(read) => read,
-            Err(ConfigError::Refused(problems)) => {
-                for problem in problems {
-                    let problem = problem.to_string();
-                    tracing::error!(problem, "invalid configuration: keeping the current one");
-                }
-                return;
+        match app.identity.reload(app.environment.now()) {
+            Ok(false) => {}
+            Ok(true) => {
+                tracing::info!("reloaded the API certificate");
+                result = result.map(|changes| Reloaded {
+                    has_new_certificate: true,
+                    ..changes
+                });
             }
             Err(error) => {
-                tracing::error!(%error, "cannot read the configuration: keeping the current one");
-                return;
+                tracing::error!(%error, "cannot reload the API certificate: keeping the current one");
+                let mut problems = result.err().unwrap_or_default();
+                problems.push(format!("the API certificate cannot be reloaded: {error}"));
+                result = Err(problems);
             }
-        };
+        }
+        notify_systemd(&[NotifyState::Ready, NotifyState::Status("ready")]);
+        result
+    }
+
+    /// Reads the configuration, and names the settings that differ from those in effect.
+    fn compare(&self, app: &App) -> Result<(Loaded, Reloaded), Vec<String>> {
+        let read = (self.read)().map_err(|error| match error {
+            ConfigError::Refused(problems) => problems.iter().map(ToString::to_string).collect(),
+            ConfigError::Read { .. } => vec![error.to_string()],
+        })?;
         let Changes { live, restart } = Changes::between(&self.in_effect, &read.origins);
+        let changes = Reloaded {
+            node: app.about.name.to_string(),
+            applied: live,
+            after_restart: restart,
+            has_new_certificate: false,
+        };
+        Ok((read, changes))
+    }
+
+    fn apply(&mut self, app: &App, read: Loaded, changes: &Reloaded) {
+        let (live, restart) = (&changes.applied, &changes.after_restart);
         if !restart.is_empty() {
             let settings = restart.join(", ");
             tracing::warn!(settings, "changed settings take effect after a restart");

@@ -105,11 +105,9 @@ impl AgentState {
             memory: usage.memory_peak,
         };
         gateway.record_at(now, &job.envelope, handled);
-        self.arguments
-            .port
-            .status
-            .handled
-            .fetch_add(1, Ordering::Relaxed);
+        let status = &self.arguments.port.status;
+        status.handled.fetch_add(1, Ordering::Relaxed);
+        status.recent.add(now, job.since.elapsed(), usage.cpu);
         let cause = job.envelope.id;
         drop(job); // Frees its capacity before the messages it caused are delivered.
         let mut acceptances = acceptances.into_iter();

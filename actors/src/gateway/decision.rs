@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use caxton_capabilities::{
-    Denied, DeniedReason, Permit, Principal, Refusal as WhyDenied, Right, TokenRefused, TraceId,
-    Trust,
+    Denied, DeniedReason, Permit, Principal, Refusal as WhyDenied, Right, RuleName, TokenRefused,
+    TraceId, Trust,
 };
 
 use super::{
@@ -12,7 +12,10 @@ use super::{
     handle::Gateway,
     order::Refusal,
 };
-use crate::envelope::Envelope;
+use crate::{
+    envelope::{Delivery, Envelope},
+    new_message::NewMessage,
+};
 
 impl Gateway {
     /// Checks whether such a message may be sent now.
@@ -23,6 +26,33 @@ impl Gateway {
         self.route(passage, self.now())
             .map(drop)
             .map_err(|reason| self.not_sent(passage, None, reason))
+    }
+
+    /// The rule that would permit a message of an operator. Nothing is sent, reserved or counted towards a rate.
+    ///
+    /// # Errors
+    /// The reason for which the message would be refused now, unless that is a lack of capacity.
+    pub fn rule_for(&self, message: &NewMessage) -> Result<RuleName, Refusal> {
+        let (bytes, max) = (message.content.len(), self.limits().message_bytes_max);
+        if self.is_draining() {
+            return Err(Refusal::Draining);
+        }
+        if bytes > max {
+            return Err(Refusal::TooLarge { bytes, max });
+        }
+        let passage = Passage {
+            sender: &message.sender,
+            receiver: &message.receiver,
+            delivery: message.delivery.unwrap_or(Delivery::AtMostOnce),
+            performative: message.performative,
+            bytes,
+            conversation: message.conversation,
+            token: None,
+            is_signed: message.is_signed,
+        };
+        let routed = self.route(&passage, self.now());
+        let (permit, _route) = routed.map_err(|reason| self.not_sent(&passage, None, reason))?;
+        Ok(permit.rule().clone())
     }
 
     /// Whether a message was refused only because this node has a wrong clock or is out of date, which will be mended.

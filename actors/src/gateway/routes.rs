@@ -17,7 +17,7 @@ use caxton_capabilities::{
 };
 use tokio::sync::Notify;
 
-use super::{accepts::Terms, admission::TenantBudget, backlog::Backlog};
+use super::{accepts::Terms, admission::TenantBudget, backlog::Backlog, recent::RecentMessages};
 use crate::{
     agent::{AgentMessage, SharedState, Turn},
     envelope::Envelope,
@@ -61,6 +61,8 @@ pub struct PortStatus {
     pub cpu_us: AtomicU64,
     /// Memory of the instance after its last message, in bytes.
     pub memory_bytes: AtomicU64,
+    /// The messages of the last seconds.
+    pub recent: RecentMessages,
     last_error: Mutex<Option<String>>,
     /// The current outage of the ledger that affects the agent.
     outage: ArcSwapOption<LedgerError>,

@@ -34,7 +34,12 @@ pub(crate) enum RegistryMessage {
     /// Deploy an agent, or only plan it (`true`).
     Deploy(Box<Deployment>, bool, Reply<Plan>),
     /// Roll an agent back to a version.
-    Rollback(Address, Option<u64>, Reply<Plan>),
+    Rollback {
+        address: Address,
+        version: Option<u64>,
+        dry_run: bool,
+        reply: Reply<Plan>,
+    },
     /// Start or stop an agent.
     SetDesired(Address, Desired, Reply<AgentRecord>),
     /// Remove an agent.
@@ -154,10 +159,15 @@ impl Actor for RegistryActor {
                 let plan = state.plan(&deployment);
                 state.carry_out(plan, dry_run, reply);
             }
-            RegistryMessage::Rollback(address, version, reply) => {
+            RegistryMessage::Rollback {
+                address,
+                version,
+                dry_run,
+                reply,
+            } => {
                 let record = state.known(&address);
                 let plan = record.and_then(|record| Ok(plan_rollback(record, version)?));
-                state.carry_out(plan, false, reply);
+                state.carry_out(plan, dry_run, reply);
             }
             RegistryMessage::SetDesired(address, desired, reply) => {
                 state.change(&address, reply, async move |runner, record| {

@@ -96,9 +96,15 @@ impl Registry {
         &self,
         address: Address,
         version: Option<u64>,
+        dry_run: bool,
     ) -> Result<Plan, RegistryError> {
-        self.ask(|reply| RegistryMessage::Rollback(address, version, reply))
-            .await
+        self.ask(|reply| RegistryMessage::Rollback {
+            address,
+            version,
+            dry_run,
+            reply,
+        })
+        .await
     }
 
     /// Starts or stops an agent.

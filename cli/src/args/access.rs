@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand, ValueHint};
 use clap_complete::ArgValueCandidates;
 
-use super::Paging;
+use super::{Paging, Watching};
 use crate::{
     complete,
     values::{parse_duration, parse_size},
@@ -15,25 +15,27 @@ use crate::{
 #[derive(Subcommand, Debug)]
 pub enum OperatorCommand {
     /// List operators with their roles
-    #[command(visible_alias = "ls")]
     List {
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Show details of an operator
     Show {
         /// Name of the operator
         #[arg(add = ArgValueCandidates::new(complete::operators))]
         name: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Create an operator, or change roles and groups
-    #[command(visible_alias = "add")]
+    #[command(alias = "add")]
     Set(SetOperator),
-    /// Add or remove a key with which an operator signs deployments
-    #[command(
-        after_help = "Examples:\n  caxton operator key ada --add ~/.config/caxton/deployer.key.pub\n  caxton operator show ada\n  caxton operator key ada --remove ID"
-    )]
+    /// Add or delete a key with which an operator signs deployments
     Key {
         /// Name of the operator
         #[arg(add = ArgValueCandidates::new(complete::operators))]
@@ -41,20 +43,19 @@ pub enum OperatorCommand {
         /// File with the public key to add, as written by `caxton agent deploy` and `caxton token keygen issuer`
         #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, required_unless_present = "remove")]
         add: Option<PathBuf>,
-        /// ID of the key to remove
-        #[arg(long, value_name = "ID", conflicts_with = "add")]
+        /// ID of the key to delete, or its beginning
+        #[arg(
+            long = "delete",
+            alias = "remove",
+            value_name = "ID",
+            conflicts_with = "add"
+        )]
         remove: Option<String>,
     },
     /// Issue a client certificate, with which an operator authenticates instead of an API key
     #[command(
         after_help = "The private key is created on this machine and stays here; the certificate authority of the cluster signs the certificate.
-To revoke the certificate, use its serial number.
-
-Examples:
-  caxton operator certificate ada --out ada
-  caxton context add prod --server URL --ca-file PEM --certificate ada/operator.crt.pem --certificate-key-file ada/operator.key.pem
-  caxton operator certificate ada --out ada-curl --classical --ttl 7d
-  caxton security revoke --serial SERIAL --reason key-compromise"
+To revoke the certificate, use its serial number."
     )]
     Certificate(MakeCertificate),
     /// Reinstate a revoked operator
@@ -89,13 +90,7 @@ pub struct MakeCertificate {
 #[derive(Args, Clone, Debug)]
 #[command(
     after_help = "Roles: administrator, project-manager, agent-designer, operator, viewer; for everything, or for one tenant as ROLE@TENANT.
-The given roles and groups replace all existing ones: without --role the operator has no roles, without --group no groups.
-
-Examples:
-  caxton operator set ada --role administrator
-  caxton operator set bob --role viewer --role operator@acme --group night-shift
-  caxton operator set pipeline --role agent-designer --identity sub=repo:octo-org/octo-repo:ref:refs/heads/main
-  caxton apikey create bob-laptop --operator bob      an API key for bob"
+The given roles and groups replace all existing ones: without --role the operator has no roles, without --group no groups."
 )]
 pub struct SetOperator {
     /// Name of the operator
@@ -119,11 +114,13 @@ pub enum ApiKeyCommand {
     /// Create an API key and print it once
     Create(CreateApiKey),
     /// List API keys, without their secrets
-    #[command(visible_alias = "ls")]
     List {
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Former name of `caxton revoke key`
     #[command(hide = true)]
@@ -141,12 +138,7 @@ pub enum ApiKeyCommand {
 #[derive(Args, Clone, Debug)]
 #[command(
     after_help = "A scope is ACTION PATTERN. The action is one of the actions of policies, a group of them (observe, manage, run) or *;
-the pattern is *, cluster, node, TENANT/* or TENANT/AGENT. A scope restricts the rights of the operator and never adds any.
-
-Examples:
-  caxton apikey create laptop --out laptop.key
-  caxton apikey create exporter --operator bob --scope 'observe acme/*' --from 192.0.2.0/24 --ttl 30d
-  caxton apikey create build --scope 'deploy acme/*' -q | ssh CI 'umask 077; cat >caxton.key'"
+the pattern is *, cluster, node, TENANT/* or TENANT/AGENT. A scope restricts the rights of the operator and never adds any."
 )]
 pub struct CreateApiKey {
     /// Name of the key, unique in the cluster
@@ -172,22 +164,24 @@ pub struct CreateApiKey {
 #[derive(Subcommand, Debug)]
 pub enum TenantCommand {
     /// List tenants
-    #[command(visible_alias = "ls")]
     List {
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Show a tenant: state, quota and usage
     Show {
         /// Name of the tenant
         #[arg(add = ArgValueCandidates::new(complete::tenants))]
         name: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Create a tenant
-    #[command(
-        after_help = "Examples:\n  caxton tenant create acme\n  caxton tenant create acme --agents 20 --memory 1GiB"
-    )]
     Create {
         /// Name of the tenant: 3 to 64 characters of a-z, 0-9 and hyphen
         name: String,
@@ -197,12 +191,7 @@ pub enum TenantCommand {
     },
     /// Show or change the quota of a tenant
     #[command(
-        after_help = "Only the given limits change. --none also removes all other limits of the tenant.
-
-Examples:
-  caxton tenant quota acme
-  caxton tenant quota acme --agents 20 --memory 1GiB --messages 500
-  caxton tenant quota acme --none --storage 10GiB"
+        after_help = "Only the given limits change. --none also removes all other limits of the tenant."
     )]
     Quota {
         /// Name of the tenant
@@ -216,9 +205,6 @@ Examples:
         none: bool,
     },
     /// Block a tenant: its agents neither run, send nor receive until --undo
-    #[command(
-        after_help = "Examples:\n  caxton tenant block acme\n  caxton tenant block acme --undo"
-    )]
     Block {
         /// Name of the tenant
         #[arg(add = ArgValueCandidates::new(complete::tenants))]
@@ -260,7 +246,7 @@ pub struct QuotaFlags {
 pub enum RevokeCommand {
     /// Revoke a capability token and all tokens derived from it
     Token {
-        /// ID of the token, or of one of its blocks
+        /// ID of the token or of one of its blocks, or its beginning
         #[arg(add = ArgValueCandidates::new(complete::capability_tokens))]
         id: String,
         /// Reason and confirmation.
@@ -269,13 +255,13 @@ pub enum RevokeCommand {
     },
     /// Revoke a join token; nodes that have joined with it stay members
     JoinToken {
-        /// ID of the token
+        /// ID of the token, or its beginning
         #[arg(add = ArgValueCandidates::new(complete::join_tokens))]
         id: String,
     },
     /// Revoke an API key
     Key {
-        /// Name of the key
+        /// Name of the key, or its credential as the audit log has it
         #[arg(add = ArgValueCandidates::new(complete::api_keys))]
         name: String,
         /// Reason and confirmation.
@@ -293,7 +279,7 @@ pub enum RevokeCommand {
     },
     /// Revoke an agent: it neither sends nor receives until it is reinstated
     Agent {
-        /// Name of the agent, or tenant/name
+        /// Name, tenant/name or id of the agent
         #[arg(value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
         name: String,
         /// Reason and confirmation.
@@ -301,9 +287,6 @@ pub enum RevokeCommand {
         options: RevokeOptions,
     },
     /// Revoke a version of an agent: it never runs again
-    #[command(
-        after_help = "Examples:\n  caxton revoke deployment acme/billing@3 --reason 'leaks what it reads'"
-    )]
     Deployment {
         /// Agent and number of the version
         #[arg(value_name = "AGENT@VERSION")]
@@ -313,11 +296,13 @@ pub enum RevokeCommand {
         options: RevokeOptions,
     },
     /// List revocations
-    #[command(visible_alias = "ls")]
     List {
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
 }
 
@@ -334,12 +319,15 @@ pub struct RevokeOptions {
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
+
     use clap::Parser as _;
 
-    use crate::args::Cli;
+    use crate::args::{Cli, parse};
 
     fn parses(line: &str) -> bool {
-        Cli::try_parse_from(std::iter::once("caxton").chain(line.split(' '))).is_ok()
+        let words = std::iter::once("caxton").chain(line.split(' '));
+        parse(&Vec::from_iter(words.map(OsString::from))).is_ok()
     }
 
     #[test]

@@ -18,13 +18,8 @@ pub enum AgentCommand {
     /// Build and deploy a project after each change of its source, and follow the agent's log
     Dev(Box<Develop>),
     /// List agents
-    #[command(visible_alias = "ls")]
     List(ListAgents),
     /// Show details of an agent
-    #[command(
-        alias = "inspect",
-        after_help = "Examples:\n  caxton agent show ping\n  caxton agent show acme/billing -o yaml"
-    )]
     Show {
         /// The agent.
         #[command(flatten)]
@@ -42,9 +37,8 @@ pub enum AgentCommand {
     Start(AgentRef),
     /// Stop an agent once it has handled its mailbox; durable messages are kept until it starts again
     Stop(AgentRef),
-    /// Remove an agent with its versions and its state
-    #[command(visible_alias = "rm")]
-    Remove(Remove),
+    /// Delete an agent with its versions and its state
+    Delete(Delete),
     /// Roll back to an earlier version
     Rollback(Rollback),
     /// Reinstate a revoked agent, so that it sends and receives again
@@ -58,7 +52,7 @@ pub enum AgentCommand {
 /// The agent that a command is about.
 #[derive(Args, Clone, Debug)]
 pub struct AgentRef {
-    /// Name of the agent, or tenant/name
+    /// Name, tenant/name or id of the agent
     #[arg(value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub name: String,
 }
@@ -78,9 +72,6 @@ pub enum Lang {
 
 /// `caxton agent new`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  caxton agent new my-agent\n  caxton agent new my-agent --lang js --dir ./agents/my-agent"
-)]
 pub struct NewAgent {
     /// Name of the agent: 3 to 64 characters of a-z, 0-9 and hyphen
     pub name: String,
@@ -94,9 +85,6 @@ pub struct NewAgent {
 
 /// `caxton agent list`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  caxton agent list\n  caxton agent list --tenant acme -o wide\n  caxton agent list -o name | xargs -n1 caxton agent stop"
-)]
 pub struct ListAgents {
     /// The flag `--limit`.
     #[command(flatten)]
@@ -108,15 +96,12 @@ pub struct ListAgents {
 
 /// `caxton agent logs`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  caxton agent logs ping --tail 20\n  caxton agent logs ping -f -o ndjson\n  caxton agent logs --level warn --since 10m\n  caxton agent logs --message msg_01m7zhkdz7e00v"
-)]
 pub struct Logs {
-    /// Names of agents, or tenant/name; without any, all agents of the tenant
+    /// Names, tenant/name or ids of agents; without any, all agents of the tenant
     #[arg(value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub agents: Vec<String>,
-    /// Follow the log
-    #[arg(short, long)]
+    /// Keep showing new lines until Ctrl-C
+    #[arg(short = 'w', long = "watch", short_alias = 'f', alias = "follow")]
     pub follow: bool,
     /// Show only the last N lines
     #[arg(long, value_name = "N")]
@@ -142,9 +127,6 @@ pub struct Logs {
 #[derive(Subcommand, Debug)]
 pub enum KvCommand {
     /// Print the value of a key, exactly as it is stored
-    #[command(
-        after_help = "Examples:\n  caxton agent kv get billing total\n  caxton agent kv get billing invoices/17 >17.pdf\n  caxton agent kv get billing total -o json        with size and digest"
-    )]
     Get {
         /// The agent.
         #[command(flatten)]
@@ -155,10 +137,6 @@ pub enum KvCommand {
     /// Set a key; a reaction that is running can overwrite it
     Set(SetKey),
     /// List keys with the sizes of their values
-    #[command(
-        visible_alias = "ls",
-        after_help = "Examples:\n  caxton agent kv list billing\n  caxton agent kv list billing --prefix invoices/ -o name"
-    )]
     List {
         /// The agent.
         #[command(flatten)]
@@ -169,9 +147,11 @@ pub enum KvCommand {
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Delete a key
-    #[command(visible_alias = "rm")]
     Delete {
         /// The agent.
         #[command(flatten)]
@@ -189,11 +169,6 @@ pub enum KvCommand {
 
 /// `caxton agent kv set`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton agent kv set billing rate 0.19
-  caxton agent kv set billing logo --file logo.png
-  date | caxton agent kv set billing checked -
-  caxton agent kv set billing rate 0.20 --if-digest sha256:…     only if its value is unchanged")]
 pub struct SetKey {
     /// The agent.
     #[command(flatten)]
@@ -215,10 +190,9 @@ pub struct SetKey {
     pub if_digest: Option<String>,
 }
 
-/// `caxton agent remove`.
+/// `caxton agent delete`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  caxton agent remove ping\n  caxton agent remove ping --yes")]
-pub struct Remove {
+pub struct Delete {
     /// The agent.
     #[command(flatten)]
     pub agent: AgentRef,
@@ -229,9 +203,6 @@ pub struct Remove {
 
 /// `caxton agent rollback`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  caxton agent rollback billing\n  caxton agent rollback billing --to 3"
-)]
 pub struct Rollback {
     /// The agent.
     #[command(flatten)]
@@ -246,11 +217,7 @@ pub struct Rollback {
 #[command(
     override_usage = "caxton agent freeze [OPTIONS] --all",
     after_help = "This is the emergency stop: no program runs until caxton agent unfreeze. While it lasts, caxton agent list,
-caxton node show and caxton doctor report it.
-
-Examples:
-  caxton agent freeze --all --reason 'a key may be lost' --yes
-  caxton agent unfreeze"
+caxton node show and caxton doctor report it."
 )]
 pub struct Freeze {
     /// Stop the programs of all tenants

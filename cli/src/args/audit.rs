@@ -4,14 +4,12 @@ use std::{num::NonZeroUsize, path::PathBuf};
 
 use clap::{Args, Subcommand, ValueHint};
 
+use super::Watching;
+
 /// `caxton audit …`.
 #[derive(Subcommand, Debug)]
 pub enum AuditCommand {
     /// List events of the audit log, by default the last 20
-    #[command(
-        visible_alias = "ls",
-        after_help = "Examples:\n  caxton audit list                  the last 20\n  caxton audit list --tail 200 -o ndjson\n  caxton audit list --all"
-    )]
     List {
         /// Number of events, counted from the end
         #[arg(long, value_name = "N", default_value_t = 20)]
@@ -19,16 +17,16 @@ pub enum AuditCommand {
         /// List all events
         #[arg(long, conflicts_with = "tail")]
         all: bool,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Show the signed head of the audit log and its public key
     #[command(
-        after_help = "Keep both on another machine: with a saved head, the verification detects a truncated log.\n\nExamples:\n  caxton audit head\n  caxton audit head -o json | jq -r .note >head.txt"
+        after_help = "Keep both on another machine: with a saved head, the verification detects a truncated log."
     )]
     Head,
     /// Export the audit log as NDJSON, each line with its sequence number and leaf hash
-    #[command(
-        after_help = "Examples:\n  caxton audit export --head head.txt >audit.ndjson     with a head that covers all lines\n  caxton audit export >audit.ndjson"
-    )]
     Export {
         /// Write the signed head of the exported lines to this file
         #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
@@ -36,7 +34,7 @@ pub enum AuditCommand {
     },
     /// Verify an audit log offline; exit 8 if the verification fails
     #[command(
-        after_help = "Needs the public key of the log, as shown by `caxton audit head`, and either its folder (DATA/audit) or an export with its head.\n\nExamples:\n  caxton audit verify --folder /var/lib/caxton/audit --key-file audit.pub\n  caxton audit verify --folder audit --key-file audit.pub --head head.txt     against a saved head\n  caxton audit verify --export audit.ndjson --key-file audit.pub --head head.txt"
+        after_help = "Needs the public key of the log, as shown by `caxton audit head`, and either its folder (DATA/audit) or an export with its head."
     )]
     Verify(VerifyAudit),
 }
@@ -45,7 +43,7 @@ pub enum AuditCommand {
 #[derive(Args, Debug)]
 pub struct VerifyAudit {
     /// Folder of the log
-    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, required_unless_present = "export", conflicts_with = "export")]
+    #[arg(long = "dir", alias = "folder", value_name = "DIR", value_hint = ValueHint::DirPath, required_unless_present = "export", conflicts_with = "export")]
     pub folder: Option<PathBuf>,
     /// Export to verify; --head determines how many of its lines are verified
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "head", conflicts_with = "growing")]

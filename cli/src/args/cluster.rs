@@ -14,16 +14,10 @@ pub enum ClusterCommand {
     /// Create a production cluster: its certificate authority and its first member
     #[command(
         after_help = "Works offline. The CA is stored in DIR/pki/ca, its keys encrypted with the passphrase: keep the two apart.
-Certificates for the mesh use ML-DSA-87, those for browsers P-384.
-
-Examples:
-  caxton cluster init --trust-domain acme.example --data /var/lib/caxton --node node-1 --passphrase-file /etc/caxton/ca-passphrase"
+Certificates for the mesh use ML-DSA-87, those for browsers P-384."
     )]
     Init(InitCluster),
     /// Show the state of the cluster, as the node sees it
-    #[command(
-        after_help = "Examples:\n  caxton cluster status\n  caxton cluster status --wait healthy --timeout 30s   for scripts: exits with 0 once it is healthy"
-    )]
     Status {
         /// Wait until the cluster is in this state
         #[arg(long, value_name = "STATE")]
@@ -36,7 +30,6 @@ Examples:
         watching: Watching,
     },
     /// List members: state, address, agents, load, version, certificate
-    #[command(visible_alias = "ls")]
     Members {
         /// The flag `--limit`.
         #[command(flatten)]
@@ -44,18 +37,24 @@ Examples:
         /// The flag `--watch`.
         #[command(flatten)]
         watching: Watching,
+        /// With --watch: print each change of a member instead of the table
+        #[arg(long, requires = "watch")]
+        changes: bool,
     },
     /// Show details of a member
-    #[command(alias = "inspect")]
     Show {
         /// Name of the member
         #[arg(add = ArgValueCandidates::new(complete::members))]
         member: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
-    /// Show membership changes live until Ctrl-C
+    /// Former name of `caxton cluster members --watch --changes`
+    #[command(hide = true)]
     Watch,
-    /// Remove a member: revoke its certificates and free its name
-    Remove {
+    /// Delete a member: revoke its certificates and free its name
+    Delete {
         /// Name of the member
         #[arg(add = ArgValueCandidates::new(complete::members))]
         member: String,
@@ -64,9 +63,6 @@ Examples:
         yes: bool,
     },
     /// Stop accepting new agents on the context's node, also after a restart; its agents keep running
-    #[command(
-        after_help = "Examples:\n  caxton cluster drain           before maintenance\n  caxton cluster drain --undo"
-    )]
     Drain {
         /// Accept new agents again
         #[arg(long)]
@@ -114,9 +110,6 @@ pub enum Wait {
 #[derive(Subcommand, Debug)]
 pub enum DevCommand {
     /// Start a cluster of development nodes on this machine, in the background
-    #[command(
-        after_help = "Examples:\n  caxton dev up                  three nodes, ready in a few seconds\n  caxton dev up --nodes 5 --demo\n  caxton dev down                stop the nodes; their data is kept"
-    )]
     Up {
         /// Number of nodes, 1 to 20
         #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=20))]
@@ -127,7 +120,7 @@ pub enum DevCommand {
     },
     /// Stop the nodes started by `dev up`
     Down {
-        /// Delete their data as well
+        /// Delete their data, logs and contexts as well
         #[arg(long)]
         purge: bool,
     },

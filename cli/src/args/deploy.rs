@@ -8,21 +8,14 @@ use crate::values::parse_pair;
 
 /// `caxton agent deploy`.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = "Examples:
-  caxton agent deploy                               build and deploy the project in this folder
-  caxton agent deploy ./billing.wasm
-  caxton agent deploy demo:ping demo:pong
-  caxton agent deploy ./billing.wasm --name billing-eu --memory 64MiB --limit wall=2s
-  caxton agent deploy ./billing.wasm --env-file eu.env --env REGION=eu
-  caxton agent deploy ./billing.wasm --dry-run      exit 8 when something would change
-  cat billing.wasm | caxton agent deploy - --name billing
-
-A new version keeps the settings of the current one, except those that flags change; --reset starts from the defaults. A \
+#[command(
+    after_help = "A new version keeps the settings of the current one, except those that flags change; --reset starts from the defaults. A \
 project takes them from its caxton.toml instead, which `caxton agent new` writes.
 
-Limits and their units: caxton node limits")]
+Limits and their units: caxton node limits"
+)]
 pub struct Deploy {
-    /// What to deploy: FILE.wasm, the folder of a project, demo:NAME, sha256:DIGEST, or - for standard input; if absent, the project in this folder or above it
+    /// What to deploy: FILE.wasm, the folder of a project, demo:NAME, sha256:DIGEST or its beginning, or - for standard input; if absent, the project in this folder or above it
     #[arg(value_name = "TARGET", value_hint = clap::ValueHint::AnyPath)]
     pub targets: Vec<String>,
     /// Name of the agent; if absent, that of the project, file or demo
@@ -35,13 +28,13 @@ pub struct Deploy {
     #[arg(long)]
     pub reset: bool,
     /// Allow the new version rights that the previous one did not have
-    #[arg(long)]
+    #[arg(long, help_heading = "Access")]
     pub grant: bool,
     /// Show what would change without deploying; exit 8 if something would
-    #[arg(long = "dry-run", alias = "plan")]
+    #[arg(long = "dry-run", alias = "plan", help_heading = "Safety")]
     pub plan: bool,
     /// Deploy only if this is the current version; 0 means "does not exist yet"
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", help_heading = "Safety")]
     pub if_version: Option<u64>,
     /// Node that runs the agent, if the agent is new; if absent, the node that receives the command
     #[arg(long, value_name = "NODE")]
@@ -58,37 +51,37 @@ pub struct Deploy {
 #[derive(Args, Clone, Debug, Default)]
 pub struct SettingFlags {
     /// Resource limit (repeatable), such as memory=100MiB or wall=2s
-    #[arg(long = "limit", value_name = "NAME=VALUE", value_parser = parse_pair)]
+    #[arg(long = "limit", value_name = "NAME=VALUE", value_parser = parse_pair, help_heading = "Limits")]
     pub limits: Vec<(String, String)>,
     /// Short for --limit memory=SIZE
-    #[arg(long, value_name = "SIZE")]
+    #[arg(long, value_name = "SIZE", help_heading = "Limits")]
     pub memory: Option<String>,
     /// Interaction protocol to enforce: request, query or contract-net; repeatable
-    #[arg(long = "protocol", value_name = "PROTOCOL")]
+    #[arg(long = "protocol", value_name = "PROTOCOL", help_heading = "Program")]
     pub protocols: Vec<String>,
     /// Service name under which other agents find it; repeatable
-    #[arg(long = "service", value_name = "SERVICE")]
+    #[arg(long = "service", value_name = "SERVICE", help_heading = "Program")]
     pub services: Vec<String>,
     /// Right of the agent's capability token, `ACTION PATTERN`, such as 'send acme/*'; repeatable. By default, to send within its tenant
-    #[arg(long = "right", value_name = "RIGHT")]
+    #[arg(long = "right", value_name = "RIGHT", help_heading = "Access")]
     pub rights: Vec<String>,
     /// Accept messages only from these senders: TENANT/*, TENANT/AGENT, operator:NAME; repeatable
-    #[arg(long = "accept-from", value_name = "PATTERN")]
+    #[arg(long = "accept-from", value_name = "PATTERN", help_heading = "Access")]
     pub accept_from: Vec<String>,
     /// Accept only this performative; repeatable
-    #[arg(long = "accept", value_name = "ACT")]
+    #[arg(long = "accept", value_name = "ACT", help_heading = "Access")]
     pub accept: Vec<String>,
     /// Maximum rate of messages from one sender, N/SECONDS
-    #[arg(long, value_name = "RATE")]
+    #[arg(long, value_name = "RATE", help_heading = "Access")]
     pub accept_rate: Option<String>,
     /// Accept messages from operators only if they are signed
-    #[arg(long)]
+    #[arg(long, help_heading = "Access")]
     pub accept_signed: bool,
     /// Variable of the program's environment, NAME=VALUE; repeatable. Other users of this machine can see it in the list of processes: prefer --env-file. Secrets are refused
-    #[arg(long = "env", value_name = "NAME=VALUE")]
+    #[arg(long = "env", value_name = "NAME=VALUE", help_heading = "Program")]
     pub variables: Vec<TypedVariable>,
     /// File with variables of the program's environment, one NAME=VALUE a line; repeatable, later files and --env replace earlier values
-    #[arg(long = "env-file", value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    #[arg(long = "env-file", value_name = "FILE", value_hint = clap::ValueHint::FilePath, help_heading = "Program")]
     pub variable_files: Vec<PathBuf>,
 }
 
@@ -111,12 +104,10 @@ impl fmt::Debug for TypedVariable {
 
 /// `caxton agent dev`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton agent new my-agent && cd my-agent && caxton agent dev
-  caxton agent dev ./my-agent --send hello
-
-After each change of a source file the project is built and deployed again. While the build or the deployment fails, the last \
-good version keeps running. Ctrl-C ends the command and leaves the agent deployed.")]
+#[command(
+    after_help = "After each change of a source file the project is built and deployed again. While the build or the deployment fails, the last \
+good version keeps running. Ctrl-C ends the command and leaves the agent deployed."
+)]
 pub struct Develop {
     /// Folder of the project; if absent, this folder or the nearest above it with a caxton.toml
     #[arg(value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
@@ -131,7 +122,7 @@ pub struct Develop {
     #[command(flatten)]
     pub settings: SettingFlags,
     /// Allow new versions rights that the previous one did not have
-    #[arg(long)]
+    #[arg(long, help_heading = "Access")]
     pub grant: bool,
 }
 

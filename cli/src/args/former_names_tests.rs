@@ -2,10 +2,8 @@
 
 use std::ffi::OsString;
 
-use clap::Parser as _;
-
 use super::{
-    AgentCommand, ApiKeyCommand, Cli, Command, SecurityCommand, TokenCommand, folder_for_output,
+    AgentCommand, ApiKeyCommand, Command, SecurityCommand, TokenCommand, folder_for_output, parse,
 };
 
 /// Every command of version 50082ae with its flags, except the global ones.
@@ -17,7 +15,7 @@ const RELEASED_GLOBAL: &str = "--api-key-file --ca-file --color --context --help
 fn command(line: &str) -> Command {
     let words = std::iter::once("caxton").chain(line.split(' '));
     let words: Vec<OsString> = words.map(OsString::from).collect();
-    let parsed = Cli::try_parse_from(folder_for_output(&words));
+    let parsed = parse(&folder_for_output(&words));
     let parsed = parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
     parsed.command.expect("the line names a command")
 }
@@ -84,9 +82,20 @@ fn renamed_commands_parse_to_the_same_command() {
             "token verify --token-file t --issuer k --trust-domain a.example",
         ),
         ("context ls", "context list"),
+        ("context remove dev", "context delete dev"),
+        ("agent remove ping", "agent delete ping"),
+        ("cluster remove node-2", "cluster delete node-2"),
+        ("agent logs ping -f", "agent logs ping --watch"),
+        ("agent logs ping --follow", "agent logs ping -w"),
+        ("message status msg_1", "message show msg_1"),
+        ("operator key ada --remove 1", "operator key ada --delete 1"),
         (
-            "policy delete messages --yes",
+            "audit verify --folder a --key-file k",
+            "audit verify --dir a --key-file k",
+        ),
+        (
             "policy remove messages --yes",
+            "policy delete messages --yes",
         ),
         (
             "security gen-cert --node-id node-1 --ca-cert ca.crt --ca-key ca.key --output certs/",

@@ -14,10 +14,9 @@ pub enum ContextCommand {
     /// Add or replace a context
     Add(ContextAdd),
     /// List contexts; * marks the current one
-    #[command(alias = "ls")]
     List,
     /// Select the current context
-    #[command(visible_alias = "use")]
+    #[command(alias = "use")]
     Select {
         /// Name of the context
         #[arg(add = ArgValueCandidates::new(complete::contexts))]
@@ -29,9 +28,8 @@ pub enum ContextCommand {
         #[arg(add = ArgValueCandidates::new(complete::contexts))]
         name: Option<String>,
     },
-    /// Remove a context with its credentials
-    #[command(visible_alias = "rm")]
-    Remove {
+    /// Delete a context with its credentials
+    Delete {
         /// Name of the context
         #[arg(add = ArgValueCandidates::new(complete::contexts))]
         name: String,
@@ -44,12 +42,7 @@ pub enum ContextCommand {
 /// `caxton context add`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The context stores the values of --server, --ca-file, --api-key-file (- for standard input) and --tenant.
-
-Examples:
-  caxton context add prod --server https://10.0.1.10:8443 --ca-file ca.pem --api-key-file key
-  pass caxton/prod | caxton context add prod --server https://10.0.1.10:8443 --ca-file ca.pem --api-key-file -
-  caxton context add prod --server https://10.0.1.10:8443 --ca-file ca.pem --certificate operator.crt.pem --certificate-key-file operator.key.pem"
+    after_help = "The context stores the values of --server, --ca-file, --api-key-file (- for standard input) and --tenant."
 )]
 pub struct ContextAdd {
     /// Name of the context
@@ -70,11 +63,7 @@ pub struct ContextAdd {
 pub enum StoreCommand {
     /// Verify the data folder of a stopped node; exit 8 if it is damaged
     #[command(
-        after_help = "Reads every page, row and program. Opens the store as a start does, so its log files change: check a copy of a backup.
-
-Examples:
-  caxton store check
-  caxton store check --data /var/lib/caxton -o json"
+        after_help = "Reads every page, row and program. Opens the store as a start does, so its log files change: check a copy of a backup."
     )]
     Check {
         /// The settings that the node is started with.
@@ -86,11 +75,7 @@ Examples:
         after_help = "The node numbers each acknowledged change with a `sequence`, which grows and is never reused. The export has each agent, \
 key, message and program with the sequence of its last change, so a script that recorded the acknowledgements can check \
 that nothing was lost. Contents are exported as length and SHA-256. A finished message is listed for \
-`messages.dedupe_window`, one day by default, and only until a million messages have followed it.
-
-Examples:
-  caxton store export | jq 'select(.kind == \"StoredMessage\")'
-  caxton store export --data /var/lib/caxton >store.ndjson"
+`messages.dedupe_window`, one day by default, and only until a million messages have followed it."
     )]
     Export {
         /// The settings that the node is started with.
@@ -117,8 +102,13 @@ pub enum ConfigCommand {
         #[arg(value_hint = clap::ValueHint::FilePath)]
         file: PathBuf,
     },
+    /// Make a running node read its configuration again; an invalid one changes nothing
+    Reload {
+        /// Name of the node; if absent, the node of the context
+        #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::nodes))]
+        node: Option<String>,
+    },
     /// Print a configuration file with every setting and its default
-    #[command(after_help = "Examples:\n  caxton config example > node.yaml")]
     Example,
 }
 
@@ -138,13 +128,7 @@ pub enum Method {
 
 /// `caxton api`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton api GET /api/v1/agents
-  caxton api GET /metrics
-  caxton api POST /api/v1/messages --data '{\"to\":\"ping\",\"content\":\"hello\"}'
-  caxton api POST /api/v1/programs --data @agent.wasm --content-type application/wasm
-
-The response body is written to standard output unchanged.")]
+#[command(after_help = "In a pipe, the response body is written unchanged.")]
 pub struct Api {
     /// HTTP method
     #[arg(ignore_case = true)]
@@ -163,12 +147,7 @@ pub struct Api {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Starts a temporary node on a free port, deploys a dispatcher and word counters written in Rust, C, JavaScript and \
-Python, has them count the words of a text, and stops the node.
-
-Examples:
-  caxton demo
-  caxton demo book.txt > counts.txt
-  caxton demo --keep              leave the node running, and print how to connect"
+Python, has them count the words of a text, and stops the node."
 )]
 pub struct Demo {
     /// Text file to count, or - for standard input; a built-in text if absent
@@ -183,12 +162,7 @@ pub struct Demo {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Starts temporary nodes; a node that is already running is not affected. Each figure is shown next to a physical limit \
-measured in the same run. Use an otherwise idle machine.
-
-Examples:
-  caxton bench
-  caxton bench latency throughput --time 10s
-  caxton bench agents --agents 5000 -o json"
+measured in the same run. Use an otherwise idle machine."
 )]
 pub struct Bench {
     /// Parts to measure; all if absent
@@ -230,7 +204,6 @@ pub enum BenchPart {
 
 /// `caxton doctor`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  caxton doctor\n  caxton doctor --strict -o json")]
 pub struct Doctor {
     /// Exit 8 for warnings too
     #[arg(long)]
@@ -254,11 +227,9 @@ pub enum Shell {
 
 /// `caxton completion`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton completion bash > /etc/bash_completion.d/caxton        static: commands and flags
-  echo 'source <(COMPLETE=bash caxton)' >> ~/.bashrc            dynamic: also names of agents
-
-Names that a node does not return within 100 ms are left out. To wait longer, set CAXTON_COMPLETION_TIMEOUT=1s.")]
+#[command(
+    after_help = "Names that a node does not return within 100 ms are left out. To wait longer, set CAXTON_COMPLETION_TIMEOUT=1s."
+)]
 pub struct Completion {
     /// Shell to generate the script for
     pub shell: Shell,

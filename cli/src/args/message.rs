@@ -18,23 +18,31 @@ use crate::{
 pub enum MessageCommand {
     /// Send a message to an agent
     Send(Box<SendArgs>),
-    /// Show messages live until Ctrl-C
+    /// List messages as they are sent; caxton trace list has earlier ones
+    List {
+        /// The filter.
+        #[command(flatten)]
+        stream: Stream,
+        /// Keep listing messages until Ctrl-C
+        #[arg(short, long, required = true)]
+        watch: bool,
+    },
+    /// Former name of `caxton message list --watch`
+    #[command(hide = true)]
     Stream(Stream),
     /// Show the trace of a message: each hop, the rule that permitted it, and timing
-    #[command(
-        after_help = "Examples:\n  caxton message trace msg_01k9x3v\n  caxton message trace 4bf92f35 -o wide\n  caxton message trace msg_01k9x3v --content"
-    )]
     Trace(TraceRef),
     /// Show the delivery status of a durable message or dead letter
-    Status {
-        /// Message ID
+    #[command(alias = "status")]
+    Show {
+        /// Message ID, or its beginning
         message: String,
         /// The flag `--watch`.
         #[command(flatten)]
         watching: Watching,
     },
     /// List, show, replay and purge dead letters: messages that could not be delivered
-    #[command(subcommand, visible_alias = "dl")]
+    #[command(subcommand, alias = "dl")]
     DeadLetters(DeadLetterCommand),
 }
 
@@ -42,10 +50,6 @@ pub enum MessageCommand {
 #[derive(Subcommand, Debug)]
 pub enum DeadLetterCommand {
     /// List dead letters
-    #[command(
-        visible_alias = "ls",
-        after_help = "Examples:\n  caxton message dead-letters list --agent billing --fault trap --since 2h\n  caxton message dead-letters list --tenant acme"
-    )]
     List {
         /// The filters.
         #[command(flatten)]
@@ -58,7 +62,6 @@ pub enum DeadLetterCommand {
         watching: Watching,
     },
     /// Show a dead letter with its content
-    #[command(alias = "inspect")]
     Show {
         /// Message ID
         #[arg(add = ArgValueCandidates::new(complete::dead_letters))]
@@ -96,7 +99,7 @@ pub struct LetterBatch {
     /// Select all dead letters that match the other flags
     #[arg(long)]
     pub all: bool,
-    /// Only count the dead letters
+    /// Show what the command would do, and change nothing
     #[arg(long)]
     pub dry_run: bool,
     /// Skip the confirmation
@@ -106,16 +109,13 @@ pub struct LetterBatch {
 
 /// `caxton message dead-letters replay`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton message dead-letters replay msg_01k9x3v
-  caxton message dead-letters replay --agent billing --fault trap --dry-run
-  caxton message dead-letters replay --all --yes
-
---all means all tenants, whatever the tenant of the context is, unless --tenant names one.")]
+#[command(
+    after_help = "--all means all tenants, whatever the tenant of the context is, unless --tenant names one."
+)]
 pub struct Replay {
     /// Message ID
     #[arg(add = ArgValueCandidates::new(complete::dead_letters),
-        conflicts_with_all = ["all", "dry_run", "agent", "fault", "since", "until"])]
+        conflicts_with_all = ["all", "agent", "fault", "since", "until"])]
     pub message: Option<String>,
     /// The flags for many dead letters.
     #[command(flatten)]
@@ -124,12 +124,9 @@ pub struct Replay {
 
 /// `caxton message dead-letters purge`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton message dead-letters purge --agent billing --fault trap --dry-run
-  caxton message dead-letters purge --until 30d --yes
-  caxton message dead-letters purge --all
-
---all means all tenants, whatever the tenant of the context is, unless --tenant names one.")]
+#[command(
+    after_help = "--all means all tenants, whatever the tenant of the context is, unless --tenant names one."
+)]
 pub struct Purge {
     /// The flags for many dead letters.
     #[command(flatten)]
@@ -140,10 +137,6 @@ pub struct Purge {
 #[derive(Subcommand, Debug)]
 pub enum TraceCommand {
     /// List recent traces
-    #[command(
-        visible_alias = "ls",
-        after_help = "Examples:\n  caxton trace list --limit 10\n  caxton trace list -o name | head -1 | xargs caxton message trace"
-    )]
     List {
         /// The flag `--limit`.
         #[command(flatten)]
@@ -165,19 +158,19 @@ pub struct TraceRef {
     /// Show the contents of messages, as far as the node keeps them and you may read them
     #[arg(long)]
     pub content: bool,
+    /// The flag `--watch`.
+    #[command(flatten)]
+    pub watching: Watching,
 }
 
 /// `caxton message send`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton message send --to ping --content '{\"say\":\"hello\"}' --wait --trace
-  caxton message send --to dispatcher --content-file book.txt --wait > counts.txt
-  date | caxton message send --to log --performative inform --content-file -
-
-With --wait, standard output is exactly the content of the reply.
-Exit 1: the reply is failure, refuse or not-understood. Exit 7: no reply in time.")]
+#[command(
+    after_help = "With --wait, standard output is exactly the content of the reply.
+Exit 1: the reply is failure, refuse or not-understood. Exit 7: no reply in time."
+)]
 pub struct SendArgs {
-    /// Receiver: agent or tenant/agent
+    /// Receiver: name, tenant/name or id of an agent
     #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub to: String,
     /// Performative of the message
@@ -203,6 +196,9 @@ pub struct SendArgs {
     /// Show the trace of the message
     #[arg(long)]
     pub trace: bool,
+    /// Show the path that the message would take, with the rule that permits it, and do not send it
+    #[arg(long, alias = "dry-run")]
+    pub trace_only: bool,
     /// Maximum time to wait for the reply
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_duration)]
     pub timeout: Duration,
@@ -223,11 +219,8 @@ pub struct SendArgs {
     pub conversation: Option<String>,
 }
 
-/// `caxton message stream`.
+/// The filter of `caxton message list`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  caxton message stream\n  caxton message stream --agents ping,pong -o ndjson"
-)]
 pub struct Stream {
     /// Show only messages from or to these agents
     #[arg(long, value_name = "AGENTS", value_delimiter = ',', add = ArgValueCandidates::new(complete::agents))]

@@ -5,6 +5,7 @@ mod agent;
 mod audit;
 mod cluster;
 mod deploy;
+pub mod examples;
 #[cfg(test)]
 mod former_names_tests;
 mod machine;
@@ -13,6 +14,8 @@ mod node;
 mod policy;
 mod security;
 mod token;
+mod tools;
+mod tree;
 
 use std::path::PathBuf;
 
@@ -24,7 +27,7 @@ pub use access::{
     RevokeOptions, SetOperator, TenantCommand,
 };
 pub use agent::{
-    AgentCommand, AgentRef, Freeze, KvCommand, Lang, ListAgents, Logs, NewAgent, Remove, Rollback,
+    AgentCommand, AgentRef, Delete, Freeze, KvCommand, Lang, ListAgents, Logs, NewAgent, Rollback,
     SetKey,
 };
 pub use audit::{AuditCommand, VerifyAudit};
@@ -42,10 +45,12 @@ pub use node::{ActorCommand, NodeCommand, NodeFlags, Start};
 pub use policy::{ApplyPolicy, ExplainRequest, PolicyCommand, PolicyFiles};
 pub use security::{
     CaLocation, Crl, EmergencyRotate, GenCert, InitCa, ListFormat, PassphraseFrom, Reason,
-    RenewCert, Retire, Revoke, RotateRoot, SecurityCommand, SetCrlLifetime, ShowSecurity,
-    UnlockedFolder, Verify, folder_for_output,
+    RenewCert, Retire, Revoke, RotateIntermediate, RotateRoot, SecurityCommand, SetCrlLifetime,
+    ShowSecurity, UnlockedFolder, Verify, folder_for_output,
 };
 pub use token::{Attenuate, CreateToken, KeyFor, TokenCommand, TokenTerms};
+pub use tools::{Bundle, DebugCommand, McpCommand, ServeMcp, SortBy, Top};
+pub use tree::{common_options, invocation, parse, tree};
 
 use crate::{
     complete,
@@ -53,23 +58,12 @@ use crate::{
     render::{Format, terminal::Color},
 };
 
-const EXAMPLES: &str = "\
-Examples:
-  caxton demo                                     a node, five agents and a traced message
-  caxton node start                               start a development node
-  caxton agent deploy demo:ping ./my-agent.wasm   deploy agents
-  caxton message send --to ping --content hello --wait --trace
-  caxton doctor                                   diagnose problems
-
-Environment: caxton help environment · exit codes: caxton help exit-codes";
-
 /// Secure messaging for agents on machines you own.
 #[derive(Parser, Debug)]
 #[command(
     name = "caxton",
     version,
     disable_help_subcommand = true,
-    after_help = EXAMPLES,
     max_term_width = 100
 )]
 pub struct Cli {
@@ -131,6 +125,15 @@ pub struct Global {
     /// Never prompt; fail where input is required
     #[arg(long, global = true, help_heading = "Output")]
     pub no_input: bool,
+    /// Filter the JSON output with a jq expression; strings are printed without quotes
+    #[arg(long, global = true, value_name = "EXPR", help_heading = "Output")]
+    pub jq: Option<String>,
+    /// Do not show long text in a pager [env: CAXTON_PAGER or PAGER name the pager]
+    #[arg(long, global = true, help_heading = "Output")]
+    pub no_pager: bool,
+    /// Whether the command has `--dry-run`, and only shows what it would do.
+    #[arg(skip)]
+    pub is_dry_run: bool,
 }
 
 impl Global {
@@ -198,7 +201,7 @@ pub enum Command {
     /// Manage contexts: the nodes to connect to, with credentials
     #[command(subcommand)]
     Context(ContextCommand),
-    /// Show, validate or generate a node's configuration
+    /// Show, validate, reload or generate a node's configuration
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Call the REST API with the context's credentials
@@ -207,14 +210,19 @@ pub enum Command {
     Demo(Demo),
     /// Benchmark a node, next to the limits of this machine
     Bench(Bench),
-    /// Diagnose problems: context, trust, clock, limits, disk, node
+    /// Diagnose problems of this machine, its context and the whole cluster
     Doctor(Doctor),
+    /// Show the cluster live: problems, messages per second, latency, the busiest agents
+    Top(Top),
+    /// Collect facts for a report of a problem
+    #[command(subcommand)]
+    Debug(DebugCommand),
+    /// Let a language model use the cluster, through the Model Context Protocol
+    #[command(subcommand)]
+    Mcp(McpCommand),
     /// Show the identity you are authenticated as
     Whoami,
     /// Explain an error code
-    #[command(
-        after_help = "Examples:\n  caxton explain CX0413\n  caxton explain          list all codes"
-    )]
     Explain {
         /// Error code; all codes are listed if absent
         code: Option<String>,
@@ -222,21 +230,18 @@ pub enum Command {
     /// Generate a completion script for a shell
     Completion(Completion),
     /// Generate the manual pages
-    #[command(
-        after_help = "Examples:\n  caxton man ./man        one page for each command\n  caxton man | man -l -   the page of `caxton` itself"
-    )]
     Man {
         /// Folder to write to; if absent, the page of `caxton` goes to standard output
         dir: Option<PathBuf>,
     },
     /// Print the version
     Version,
-    /// Show help for a command or a topic (exit-codes, environment)
+    /// Show help for a command or a topic
     Help {
         /// Print the command tree as JSON
         #[arg(long)]
         json: bool,
-        /// Command, or topic: exit-codes, environment
+        /// Command, or topic: options, production, environment, exit-codes
         #[arg(value_name = "COMMAND")]
         of: Vec<String>,
     },
@@ -266,7 +271,7 @@ mod tests {
 
     #[test]
     fn the_command_tree_is_valid() {
-        Cli::command().debug_assert();
+        tree().debug_assert();
     }
 
     #[test]

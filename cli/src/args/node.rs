@@ -14,10 +14,6 @@ pub enum NodeCommand {
     /// Start a node on this machine; without flags, a development node
     Start(Box<Start>),
     /// List nodes
-    #[command(
-        visible_alias = "ls",
-        after_help = "Examples:\n  caxton node list\n  caxton node list -o wide"
-    )]
     List {
         /// The flag `--limit`.
         #[command(flatten)]
@@ -27,10 +23,6 @@ pub enum NodeCommand {
         watching: Watching,
     },
     /// Show details of a node
-    #[command(
-        alias = "inspect",
-        after_help = "Examples:\n  caxton node show            the node of the context\n  caxton node show node-1 -o yaml"
-    )]
     Show {
         /// Name of the node; if absent, the node that answers the request
         #[arg(add = ArgValueCandidates::new(complete::nodes))]
@@ -40,10 +32,7 @@ pub enum NodeCommand {
         watching: Watching,
     },
     /// Show the supervision tree, or restart an actor in it
-    #[command(
-        args_conflicts_with_subcommands = true,
-        after_help = "Examples:\n  caxton node actors\n  caxton node actors restart node/agents/default/ping"
-    )]
+    #[command(args_conflicts_with_subcommands = true)]
     Actors {
         /// The action on one actor.
         #[command(subcommand)]
@@ -71,17 +60,13 @@ pub enum ActorCommand {
 
 /// `caxton node start`.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:
-  caxton node start                            development node on 127.0.0.1, data kept
-  caxton node start --ephemeral                data is deleted at the end
-  caxton node start --listen 127.0.0.1:0       a free port, printed when ready
-  caxton node start --join 127.0.0.1:7946      join a node on this machine
-  caxton node start --join a:7946 --token-stdin  join a node on another machine
-  caxton node start --config /etc/caxton/node.yaml")]
 pub struct Start {
     /// Settings of the node.
     #[command(flatten)]
     pub flags: NodeFlags,
+    /// Select free ports for the API and the mesh; the banner shows them in this order
+    #[arg(long, conflicts_with_all = ["listen", "mesh_listen"])]
+    pub random_ports: bool,
     /// Read the join token from standard input
     #[arg(long, conflicts_with = "token_file")]
     pub token_stdin: bool,

@@ -5,23 +5,19 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueHint};
 use clap_complete::ArgValueCandidates;
 
-use super::Paging;
+use super::{Paging, Watching};
 use crate::complete;
 
 /// `caxton policy …`.
 #[derive(Subcommand, Debug)]
 pub enum PolicyCommand {
     /// Find probable mistakes in policies; exit 8 if there are any
-    #[command(after_help = "Examples:\n  caxton policy lint config/policies/*.policy.yaml")]
     Lint {
         /// Policy documents, or Cedar files named NAME.cedar
         #[arg(required = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
         files: Vec<PathBuf>,
     },
     /// Run test cases against policies; exit 1 if one fails
-    #[command(
-        after_help = "Examples:\n  caxton policy test all.cases.yaml --policy messages.policy.yaml --policy owners.policy.yaml --policy production.policy.yaml"
-    )]
     Test {
         /// File with the test cases
         #[arg(value_name = "CASES", value_hint = ValueHint::FilePath)]
@@ -35,37 +31,38 @@ pub enum PolicyCommand {
     /// Apply policies to the cluster of the node
     Apply(ApplyPolicy),
     /// List the policy documents in force
-    #[command(visible_alias = "ls")]
     List {
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Print a policy document that is in force
-    #[command(
-        after_help = "Examples:\n  caxton policy show messages >messages.cedar\n  caxton policy show messages -o yaml"
-    )]
     Show {
         /// Name of the document
         #[arg(add = ArgValueCandidates::new(complete::policies))]
         name: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
-    /// Remove a policy document
-    #[command(visible_alias = "rm", alias = "delete")]
-    Remove {
+    /// Delete a policy document
+    Delete {
         /// Name of the document
         #[arg(add = ArgValueCandidates::new(complete::policies))]
         name: String,
         /// Skip the confirmation
         #[arg(short, long)]
         yes: bool,
-        /// Remove it even if that locks operators out
+        /// Delete it even if that locks operators out
         #[arg(long)]
         force: bool,
     },
     /// Convert a YAML policy (subjects, resources, conditions) to a policy document
     #[command(
-        after_help = "An unconditional deny is left out with a warning, since everything is denied unless a rule permits it.\n\nExamples:\n  caxton policy import production.yaml --author ada >production.policy.yaml"
+        after_help = "An unconditional deny is left out with a warning, since everything is denied unless a rule permits it."
     )]
     Import {
         /// File to convert
@@ -83,11 +80,7 @@ pub enum PolicyCommand {
     after_help = "A file is a policy document in YAML, or plain Cedar in NAME.cedar. You become its author, whatever author the file names.
 A document with a version above 0 must be the successor of the version in force; otherwise it is not applied (exit 5).
 All files are read before the first is applied; each is applied separately.
-A document that would lock operators out is refused, and the operators are listed; --force applies it anyway.
-
-Examples:
-  caxton policy apply messages.policy.yaml --dry-run
-  caxton policy apply messages.policy.yaml owners.cedar"
+A document that would lock operators out is refused, and the operators are listed; --force applies it anyway."
 )]
 pub struct ApplyPolicy {
     /// Policy documents, or Cedar files named NAME.cedar
@@ -104,12 +97,7 @@ pub struct ApplyPolicy {
 /// `caxton policy explain`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "With --node, the policies in force on the node decide, together with a document given by --policy.
-
-Examples:
-  caxton policy explain request.yaml --policy messages.policy.yaml -o json
-  caxton policy explain request.yaml --node
-  caxton policy explain request.yaml --node --policy messages.policy.yaml     before it is applied"
+    after_help = "With --node, the policies in force on the node decide, together with a document given by --policy."
 )]
 pub struct ExplainRequest {
     /// File with the request
@@ -136,13 +124,13 @@ pub struct PolicyFiles {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
-    use crate::args::Cli;
+    use std::ffi::OsString;
 
     #[test]
     fn policy_owner_applies_to_files_only() {
-        let parses = |line: &str| Cli::try_parse_from(line.split(' ')).is_ok();
+        let parses = |line: &str| {
+            crate::args::parse(&Vec::from_iter(line.split(' ').map(OsString::from))).is_ok()
+        };
         for line in [
             "caxton policy explain r --policy a --policy b --owner ada",
             "caxton policy explain r --node",

@@ -8,7 +8,12 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 
-pub use authority::{Crl, EmergencyRotate, InitCa, ListFormat, Retire, RotateRoot, SetCrlLifetime};
+use super::Watching;
+
+pub use authority::{
+    Crl, EmergencyRotate, InitCa, ListFormat, Retire, RotateIntermediate, RotateRoot,
+    SetCrlLifetime,
+};
 pub use certificates::{GenCert, Reason, RenewCert, Revoke, Verify};
 pub use folder_output::folder_for_output;
 
@@ -19,30 +24,14 @@ pub enum SecurityCommand {
     #[command(
         name = "init-ca",
         after_help = "The root and the intermediate use ML-DSA-87, for the mesh; the web root uses P-384, for browsers, and is not post-quantum.
-The private keys are stored in DIR/keys, encrypted with the passphrase. Root keys can be kept elsewhere until they are needed.
-
-Examples:
-  caxton security init-ca --dir ca --trust-domain acme.example --passphrase-file ~/.ca-passphrase
-  pass show caxton-ca | caxton security init-ca --dir ca --trust-domain acme.example --passphrase-stdin"
+The private keys are stored in DIR/keys, encrypted with the passphrase. Root keys can be kept elsewhere until they are needed."
     )]
     InitCa(InitCa),
     /// Issue a node certificate, for a new key or a certificate request
-    #[command(
-        name = "gen-cert",
-        after_help = "Examples:
-  caxton security gen-cert --dir ca --node-id node-2 --out node-2 --passphrase-file ~/.ca-passphrase
-  caxton security gen-cert --dir ca --node-id node-2 --csr node-2.csr --passphrase-file ~/.ca-passphrase >node-2.pem
-  caxton security gen-cert --ca-cert ca.crt --ca-key ca.key --node-id node-1 --output certs"
-    )]
+    #[command(name = "gen-cert")]
     GenCert(GenCert),
     /// Renew a certificate that is about to expire, with a new key
-    #[command(
-        name = "renew-cert",
-        after_help = "Examples:
-  caxton security renew-cert --dir ca --cert node-2/mesh.crt.pem --out node-2-next --passphrase-file ~/.ca-passphrase
-  caxton security renew-cert --dir ca --cert node-2/mesh.crt.pem --before-expiry 45d --out node-2-next --passphrase-stdin
-  caxton security renew-cert --before-expiry 30d          certs/node.crt, with the CA in ca.key"
-    )]
+    #[command(name = "renew-cert")]
     RenewCert(RenewCert),
     /// Former name of `caxton security show FILE`
     #[command(hide = true)]
@@ -52,84 +41,47 @@ Examples:
         files: Vec<PathBuf>,
     },
     /// Verify a certificate chain; exit 1 if it is not trusted
-    #[command(after_help = "Examples:
-  caxton security verify --dir ca node-2/mesh.crt.pem
-  caxton security verify --bundle trust.pem node-2/mesh.crt.pem -o json")]
     Verify(Verify),
     /// Revoke certificates
     #[command(
-        after_help = "Once members have the new revocation list, they refuse the certificate and close connections that use it.
-
-Examples:
-  caxton security revoke --node-id node-2 --reason key-compromise
-  caxton security revoke --dir ca --node-id node-2 --reason key-compromise --passphrase-file ~/.ca-passphrase
-  caxton security revoke --dir ca --serial 7f01a2 --reason superseded --passphrase-stdin
-  caxton security revoke --dir ca --cert node-2/mesh.crt.pem --reason cessation-of-operation --passphrase-stdin"
+        after_help = "Once members have the new revocation list, they refuse the certificate and close connections that use it."
     )]
     Revoke(Revoke),
     /// Write the revocation lists, after renewing those that are due
     #[command(
         after_help = "A member without a valid revocation list trusts no certificate. Lists are renewed after half of their lifetime, for which
-the passphrase is needed; without it, the existing lists are written.
-
-Examples:
-  caxton security crl --dir ca --passphrase-file ~/.ca-passphrase
-  caxton security crl --dir ca --out lists.pem
-  caxton security crl --dir ca --format der --out lists"
+the passphrase is needed; without it, the existing lists are written."
     )]
     Crl(Crl),
     /// Set the lifetime of revocation lists, and sign new ones
     #[command(
         name = "set-crl-lifetime",
         after_help = "Lists are renewed after half of their lifetime, so the cluster works for at least half of it while the node with the
-certificate authority is down. A longer lifetime also gives an attacker more time to withhold a revocation from a member.
-
-Examples:
-  caxton security set-crl-lifetime 14d
-  caxton security set-crl-lifetime 24h --dir ca --passphrase-file ~/.ca-passphrase"
+certificate authority is down. A longer lifetime also gives an attacker more time to withhold a revocation from a member."
     )]
     SetCrlLifetime(SetCrlLifetime),
     /// Show a certificate authority, or the certificates, revocation lists, requests and trust bundles in files
     #[command(
-        after_help = "Private keys are never shown. The contents of files are not verified: use caxton security verify for that.
-
-Examples:
-  caxton security show                                   the CA of the cluster
-  caxton security show --dir ca                          the CA in a folder
-  caxton security show node-2/mesh.crt.pem
-  caxton security show ca/trust.pem -o wide
-  caxton security show node-2.csr -o json"
+        after_help = "Private keys are never shown. The contents of files are not verified: use caxton security verify for that."
     )]
     Show(ShowSecurity),
     /// Create a new intermediate; certificates of the old one stay valid until it is retired
     #[command(
         name = "rotate-intermediate",
         after_help = "On a running cluster, members renew their certificates automatically; one minute after the last, the old CA is retired.
-With --dir, copy trust.pem to every member, renew the certificates, and run caxton security retire.
-
-Examples:
-  caxton security rotate-intermediate
-  caxton security rotate-intermediate --dir ca --passphrase-file ~/.ca-passphrase"
+With --dir, copy trust.pem to every member, renew the certificates, and run caxton security retire."
     )]
-    RotateIntermediate(CaLocation),
+    RotateIntermediate(RotateIntermediate),
     /// Create a new root and a new intermediate, which the old root cross-signs
     #[command(
         name = "rotate-root",
         after_help = "On a running cluster, members renew their certificates automatically; one minute after the last, the old CA is retired.
-With --dir, copy trust.pem to every member, renew the certificates, and run caxton security retire.
-
-Examples:
-  caxton security rotate-root --yes
-  caxton security rotate-root --dir ca --passphrase-file ~/.ca-passphrase --yes"
+With --dir, copy trust.pem to every member, renew the certificates, and run caxton security retire."
     )]
     RotateRoot(RotateRoot),
     /// Trust only the newest intermediate and its root
     #[command(
-        after_help = "The private keys of the older ones are deleted. A member without a certificate from the newest one is locked out.
-
-Examples:
-  caxton security retire --yes
-  caxton security retire --dir ca --passphrase-file ~/.ca-passphrase --yes"
+        after_help = "The private keys of the older ones are deleted. A member without a certificate from the newest one is locked out."
     )]
     Retire(Retire),
     /// Revoke every intermediate with all its certificates, and create a new one
@@ -138,11 +90,7 @@ Examples:
         after_help = "For the case that an intermediate's private key may be compromised. On a running cluster, members get new certificates
 first; the old ones are revoked as soon as all live members have theirs, after 30 seconds at the latest. With --dir, they
 are revoked at once, and every node needs a new certificate.
-If a root key may be compromised: caxton security rotate-root, then immediately caxton security retire.
-
-Examples:
-  caxton security emergency-rotate --reason 'laptop with the folder lost' --yes
-  caxton security emergency-rotate --dir ca --reason 'laptop with the folder lost' --passphrase-stdin --yes"
+If a root key may be compromised: caxton security rotate-root, then immediately caxton security retire."
     )]
     EmergencyRotate(EmergencyRotate),
 }
@@ -157,6 +105,9 @@ pub struct ShowSecurity {
     /// The certificate authority.
     #[command(flatten)]
     pub ca: CaLocation,
+    /// The flag `--watch`.
+    #[command(flatten)]
+    pub watching: Watching,
 }
 
 /// A certificate authority: in a folder, or that of the cluster.
@@ -174,7 +125,7 @@ pub struct CaLocation {
 #[derive(Args, Clone, Debug)]
 pub struct Folder {
     /// Folder of the certificate authority, with its private keys
-    #[arg(long, visible_alias = "ca-key", value_name = "DIR", value_hint = ValueHint::DirPath)]
+    #[arg(long, alias = "ca-key", value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub dir: PathBuf,
 }
 

@@ -5,23 +5,15 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use clap_complete::ArgValueCandidates;
 
-use super::{Paging, RevokeOptions};
+use super::{Paging, RevokeOptions, Watching};
 use crate::{complete, values::parse_duration};
 
 /// `caxton token …`.
 #[derive(Subcommand, Debug)]
 pub enum TokenCommand {
     /// Create a join token or a capability token, and print it
-    #[command(after_help = "Examples:
-  caxton token create --join                            for one node, valid for one hour
-  caxton token create --join --ttl 10m --uses 3
-  caxton token create --join -q | ssh NEW caxton node start --join HOST:7946 --token-stdin
-  caxton token create --issuer-key-file issuer.key --trust-domain acme.example --right 'send acme/billing' --holder ada.key.pub --ttl 8h")]
     Create(CreateToken),
     /// Create a key for issuing or holding capability tokens
-    #[command(
-        after_help = "Examples:\n  caxton token keygen issuer --out issuer.key     Ed25519 and ML-DSA-65; issuer.key.pub is for verification\n  caxton token keygen holder --out ada.key        Ed25519"
-    )]
     Keygen {
         /// What the key is for
         kind: KeyFor,
@@ -31,14 +23,10 @@ pub enum TokenCommand {
     },
     /// Derive a capability token with fewer rights, an earlier expiry or another holder; works offline
     #[command(
-        after_help = "Without --holder the new token is sealed: anyone who has it can use it, and it cannot be attenuated.
-
-Examples:
-  caxton token attenuate --token-file t --holder-key-file ada.key --right 'send acme/billing' --holder bot.key.pub --ttl 10m"
+        after_help = "Without --holder the new token is sealed: anyone who has it can use it, and it cannot be attenuated."
     )]
     Attenuate(Attenuate),
     /// Show the contents of a capability token, without verifying it
-    #[command(alias = "inspect")]
     Show {
         /// File with the token
         #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
@@ -57,7 +45,6 @@ Examples:
         domain: String,
     },
     /// List the capability tokens of agents, or join tokens; without their secrets
-    #[command(visible_alias = "ls")]
     List {
         /// List join tokens
         #[arg(long)]
@@ -65,6 +52,9 @@ Examples:
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
     },
     /// Former name of `caxton revoke token` and `caxton revoke join-token`
     #[command(hide = true)]

@@ -226,7 +226,11 @@ mod tests {
     fn certificate_for_another_name_has_its_own_remedy() {
         use rustls::{CertificateError as Certificate, Error as Tls};
         let fix = |why| of_tls("https://a:1", &Tls::InvalidCertificate(why)).fix;
-        assert!(fix(Certificate::NotValidForName)[0].contains("reaches its cluster"));
+        assert!(
+            fix(Certificate::NotValidForName)[0]
+                .to_string()
+                .contains("reaches its cluster")
+        );
         assert_eq!(
             fix(Certificate::UnknownIssuer),
             [explain::NOT_TRUSTED.remedy]

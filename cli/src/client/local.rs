@@ -70,6 +70,7 @@ impl Client {
             target,
             contexts: None,
             terminal: None,
+            is_dry_run: false,
             local: Some(Arc::new(Socket {
                 data: data.to_owned(),
                 _folder: folder,
@@ -104,7 +105,7 @@ impl Socket {
         }
         let what = format!("no node answers in {data}");
         let unreachable = CliError::new(&explain::NO_NODE, Exit::Unreachable, what)
-            .fix("check whether the node is running: systemctl status caxton");
+            .command("systemctl status caxton");
         match root_cause(error) {
             Some(cause) => unreachable.why(cause),
             None => unreachable,

@@ -2,42 +2,44 @@
 
 mod connection;
 pub mod fault;
+mod lists;
 mod local;
+mod request;
 pub mod sse;
 mod tls;
 
 use std::{
-    collections::BTreeSet,
     path::Path,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use caxton_api::types::{Page, Problem};
+use caxton_api::types::{DryRun, Problem};
 use reqwest::{
     Method, Response, StatusCode,
     header::{CONTENT_TYPE, HeaderMap},
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
 pub(crate) use self::connection::succeed;
+pub use self::request::{Body, Request};
 use self::{connection::Connection, local::Socket};
 use crate::{
     context::{Contexts, Target},
     error::CliError,
     exit::Exit,
     explain,
-    render::terminal::Terminal,
+    render::{progress::Progress, terminal::Terminal},
 };
 
-/// The default timeout of a request that compiles no program.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+/// A person notices a longer wait, so a spinner appears.
+const NOTICED: Duration = Duration::from_millis(200);
+/// Without a terminal, a line reports a wait of this length.
+const REPORTED: Duration = Duration::from_secs(10);
 /// Maximum time that a command waits because of request limits.
 const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum size of a response: a page of 1,000 items of 64 KiB each. No node sends more.
 const BODY_BYTES_MAX: usize = 64 << 20;
-/// Items requested per page: as many as nodes permit, because each page counts towards the limit of requests.
-const PAGE_ITEMS: usize = 1_000;
 /// `application/json`.
 pub const JSON: &str = "application/json";
 /// `application/wasm`.
@@ -64,111 +66,8 @@ pub struct Client {
     local: Option<Arc<Socket>>,
     /// Where notes about incomplete responses are shown.
     terminal: Option<Terminal>,
-}
-
-/// A body with its media type.
-#[derive(Clone, Debug)]
-pub struct Body {
-    /// The media type.
-    pub content_type: String,
-    /// The bytes.
-    pub bytes: Vec<u8>,
-}
-
-/// One request.
-#[derive(Clone, Debug)]
-pub struct Request {
-    method: Method,
-    path: String,
-    query: Vec<(String, String)>,
-    headers: Vec<(&'static str, String)>,
-    body: Option<Body>,
-    timeout: Option<Duration>,
-}
-
-impl Request {
-    /// Creates a GET request.
-    #[must_use]
-    pub fn get(path: impl Into<String>) -> Self {
-        Self::new(Method::GET, path)
-    }
-
-    /// Creates a request.
-    #[must_use]
-    pub fn new(method: Method, path: impl Into<String>) -> Self {
-        Self {
-            method,
-            path: path.into(),
-            query: Vec::new(),
-            headers: Vec::new(),
-            body: None,
-            timeout: Some(ANSWER_TIMEOUT),
-        }
-    }
-
-    /// Adds a query parameter.
-    #[must_use]
-    pub fn query(mut self, name: &str, value: impl ToString) -> Self {
-        self.query.push((name.to_owned(), value.to_string()));
-        self
-    }
-
-    /// Adds a query parameter if there is a value.
-    #[must_use]
-    pub fn query_if(self, name: &str, value: Option<impl ToString>) -> Self {
-        match value {
-            Some(value) => self.query(name, value),
-            None => self,
-        }
-    }
-
-    /// Adds a header if there is a value.
-    #[must_use]
-    pub fn header_if(mut self, name: &'static str, value: Option<String>) -> Self {
-        self.headers.extend(value.map(|value| (name, value)));
-        self
-    }
-
-    /// Adds a JSON body.
-    ///
-    /// # Errors
-    /// The value cannot be serialized; all types of the API can.
-    pub fn json<T: Serialize>(self, value: &T) -> Result<Self, CliError> {
-        let value = crate::render::document::value(value)?;
-        Ok(self.body(JSON, value.to_string().into_bytes()))
-    }
-
-    /// Adds a body.
-    #[must_use]
-    pub fn body(mut self, content_type: impl Into<String>, bytes: Vec<u8>) -> Self {
-        self.body = Some(Body {
-            content_type: content_type.into(),
-            bytes,
-        });
-        self
-    }
-
-    /// Sets the timeout for the whole response.
-    #[must_use]
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = Some(timeout);
-        self
-    }
-
-    /// Removes the timeout, for streams.
-    #[must_use]
-    pub fn endless(mut self) -> Self {
-        self.timeout = None;
-        self
-    }
-}
-
-/// A list, as a node sends it.
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Listed<T> {
-    Page(Page<T>),
-    All(Vec<T>),
+    /// Whether requests that would change something are only evaluated.
+    is_dry_run: bool,
 }
 
 impl Client {
@@ -184,6 +83,7 @@ impl Client {
             contexts: None,
             local: None,
             terminal: None,
+            is_dry_run: false,
         })
     }
 
@@ -198,6 +98,21 @@ impl Client {
     #[must_use]
     pub fn with_terminal(mut self, terminal: Terminal) -> Self {
         self.terminal = Some(terminal);
+        self
+    }
+
+    /// Has the node only evaluate the first request that would change something. The command then shows the effect and
+    /// ends: the request returns a quiet error with the exit code 0.
+    #[must_use]
+    pub fn with_dry_run(mut self, is_dry_run: bool) -> Self {
+        self.is_dry_run = is_dry_run;
+        self
+    }
+
+    /// Shows nothing on the terminal, for commands that draw all of it.
+    #[must_use]
+    pub fn without_terminal(mut self) -> Self {
+        self.terminal = None;
         self
     }
 
@@ -253,6 +168,35 @@ impl Client {
     /// # Errors
     /// The server is unreachable or untrusted, or did not answer in time.
     pub async fn send(&self, request: Request) -> Result<Response, CliError> {
+        self.with_progress(self.send_quietly(request)).await
+    }
+
+    /// Shows that the command is waiting, once that takes long.
+    async fn with_progress<T>(&self, waiting: impl Future<Output = T>) -> T {
+        let Some(terminal) = &self.terminal else {
+            return waiting.await;
+        };
+        let delay = if terminal.err_is_terminal() {
+            NOTICED
+        } else {
+            REPORTED
+        };
+        let mut waiting = Box::pin(waiting);
+        if let Ok(done) = tokio::time::timeout(delay, &mut waiting).await {
+            return done;
+        }
+        let progress = (!Progress::is_shown()).then(|| terminal.progress());
+        if let Some(progress) = &progress {
+            progress.step(&format!("waiting for {}", self.server()));
+        }
+        waiting.await
+    }
+
+    async fn send_quietly(&self, mut request: Request) -> Result<Response, CliError> {
+        // SECURITY: here, so that no command can change anything in a dry run. A route without dry runs refuses it.
+        if self.is_dry_run && request.method != Method::GET {
+            request = request.query("dry_run", true);
+        }
         let connection = self.connection().await?;
         let mut url = connection.url(&request.path)?;
         if !request.query.is_empty() {
@@ -295,6 +239,30 @@ impl Client {
     /// # Errors
     /// As [`Self::send`], or the node reported a problem.
     pub async fn succeed(&self, request: Request) -> Result<Response, CliError> {
+        let is_evaluated = self.is_dry_run && request.method != Method::GET;
+        let answer = self.until_admitted(request).await?;
+        if !is_evaluated {
+            return Ok(answer);
+        }
+        let plan: DryRun = parse(&self.bytes(answer).await?)?;
+        if let Some(terminal) = &self.terminal {
+            terminal.dry_run(&plan)?;
+        }
+        Err(CliError::quiet(Exit::Ok))
+    }
+
+    /// What a request would do; none if the node is of an earlier release, which has no dry runs.
+    ///
+    /// # Errors
+    /// As [`Self::succeed`]: the request would be refused.
+    pub async fn plan(&self, request: Request) -> Result<Option<DryRun>, CliError> {
+        match self.call(request.query("dry_run", true)).await {
+            Err(error) if error.status == Some(400) => Ok(None),
+            plan => plan.map(Some),
+        }
+    }
+
+    async fn until_admitted(&self, request: Request) -> Result<Response, CliError> {
         let mut waited = Duration::ZERO;
         loop {
             let answer = self.send(request.clone()).await?;
@@ -306,7 +274,7 @@ impl Client {
             let Some(pause) = pause else {
                 return Err(self.problem(answer).await);
             };
-            tokio::time::sleep(pause).await;
+            self.with_progress(tokio::time::sleep(pause)).await;
             waited += pause;
         }
     }
@@ -341,68 +309,6 @@ impl Client {
         } else {
             parse(&bytes)
         }
-    }
-
-    /// [`Self::list`] up to the limit of the user, who is told if there are more items.
-    ///
-    /// # Errors
-    /// As [`Self::call`].
-    pub async fn list_limited<T: DeserializeOwned>(
-        &self,
-        request: Request,
-        limit: usize,
-    ) -> Result<Vec<T>, CliError> {
-        let mut items = self.list(request, limit.saturating_add(1)).await?;
-        if let Some(terminal) = self.terminal.as_ref().filter(|_| items.len() > limit) {
-            terminal.hint(&format!("only the first {limit} are shown: raise --limit"));
-        }
-        items.truncate(limit);
-        Ok(items)
-    }
-
-    /// Reads a list, page after page, up to `limit` items.
-    ///
-    /// # Errors
-    /// As [`Self::call`].
-    pub async fn list<T: DeserializeOwned>(
-        &self,
-        request: Request,
-        limit: usize,
-    ) -> Result<Vec<T>, CliError> {
-        let mut items: Vec<T> = Vec::new();
-        let mut cursor: Option<String> = None;
-        let mut missing = BTreeSet::new();
-        while items.len() < limit {
-            let page = request
-                .clone()
-                .query("limit", (limit - items.len()).min(PAGE_ITEMS))
-                .query_if("cursor", cursor.as_deref());
-            match self.call(page).await? {
-                Listed::All(all) => {
-                    items.extend(all);
-                    break;
-                }
-                Listed::Page(Page {
-                    items: more,
-                    next,
-                    missing_nodes,
-                }) => {
-                    missing.extend(missing_nodes);
-                    // Protects from endless paging through empty pages.
-                    let ended = next.is_none() || more.is_empty() || next == cursor;
-                    items.extend(more);
-                    cursor = next;
-                    if ended {
-                        break;
-                    }
-                }
-            }
-        }
-        items.truncate(limit);
-        if let Some(terminal) = &self.terminal {
-            terminal.incomplete_list(missing);
-        }
-        Ok(items)
     }
 
     /// Opens a stream of server-sent events.

@@ -8,11 +8,11 @@ use reqwest::Method;
 use serde_json::Value;
 
 use super::{
-    App, address, confirm, deploy, develop, freeze, kv, logs, project, report_done, suggest_agent,
-    watched,
+    App, address, confirm::Question, deploy, develop, freeze, kv, logs, project, report_done,
+    suggest_agent, watched,
 };
 use crate::{
-    args::{AgentCommand, AgentRef, ListAgents, Rollback},
+    args::{AgentCommand, AgentRef, Delete, ListAgents, Rollback},
     client::{Client, Request},
     error::CliError,
     exit::Exit,
@@ -43,12 +43,7 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         AgentCommand::Stop(agent) => {
             act(app, &agent, Method::POST, paths::AGENT_STOP, "stopped").await
         }
-        AgentCommand::Remove(args) => {
-            // An invalid name is reported before the confirmation.
-            address(&app.target()?.tenant, &args.agent.name)?;
-            confirm(app, "Removing agent", &args.agent.name, args.yes)?;
-            act(app, &args.agent, Method::DELETE, paths::AGENT, "removed").await
-        }
+        AgentCommand::Delete(args) => delete(app, &args).await,
         AgentCommand::Rollback(args) => rollback(app, args).await,
         AgentCommand::Reinstate(agent) => {
             let (path, done) = (paths::AGENT_REINSTATE, "reinstated");
@@ -57,6 +52,22 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         AgentCommand::Freeze(args) => freeze::run(app, args).await,
         AgentCommand::Unfreeze => freeze::lift(app).await,
     }
+}
+
+async fn delete(app: &App, args: &Delete) -> Result<Exit, CliError> {
+    let (client, name) = (app.client()?, &args.agent.name);
+    let request = Request::new(Method::DELETE, path_of(&client, &args.agent, paths::AGENT)?);
+    let effect = format!("deletes agent {name} with its versions and stored keys");
+    let question = Question {
+        effect: &effect,
+        answer: name,
+        yes: args.yes,
+    };
+    match question.send(app, &client, request).await {
+        Ok(answer) => outcome(app, &answer, &format!("{name} deleted"))?,
+        Err(error) => return Err(suggest_agent(&client, name, error).await),
+    }
+    Ok(Exit::Ok)
 }
 
 async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
@@ -77,9 +88,11 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
 /// Suggests the list of one tenant to operators who may not list all.
 pub(super) fn suggest_tenant(error: CliError, tenant: Option<&str>) -> CliError {
     // The node names another remedy if no policy is the cause.
-    let is_by_policy = error.fix.iter().any(|fix| fix == codes::FORBIDDEN.remedy);
+    let is_by_policy = error.fix.iter().any(|fix| *fix == codes::FORBIDDEN.remedy);
     if tenant.is_none() && is_by_policy {
-        error.fix_first("name your tenant with --tenant")
+        error
+            .fix_first("name your tenant with --tenant")
+            .command("caxton tenant list")
     } else {
         error
     }
@@ -120,7 +133,15 @@ async fn act(
         Err(error) => return Err(suggest_agent(&client, &agent.name, error).await),
         Ok(answer) => answer,
     };
-    outcome(app, &answer, &format!("{} {done}", agent.name))?;
+    let is_unchanged = answer
+        .get("outcome")
+        .is_some_and(|outcome| outcome == "unchanged");
+    let before = if is_unchanged {
+        "unchanged: it was already "
+    } else {
+        ""
+    };
+    outcome(app, &answer, &format!("{} {before}{done}", agent.name))?;
     Ok(Exit::Ok)
 }
 
@@ -158,7 +179,7 @@ fn existing_versions(error: CliError, name: &str, agent: &Agent) -> CliError {
     match agent.versions.iter().find(|version| !version.current) {
         Some(other) => {
             let version = other.version;
-            error.fix(format!("caxton agent rollback {name} --to {version}"))
+            error.command(format!("caxton agent rollback {name} --to {version}"))
         }
         None => error.fix(format!(
             "deploy another program: caxton agent deploy FILE.wasm --name {name}"
@@ -212,6 +233,9 @@ mod tests {
         assert_eq!(error.why, ["versions of billing: 4, 3 (current), 2"]);
         assert_eq!(error.fix, ["caxton agent rollback billing --to 4"]);
         let error = existing_versions(missing(), "billing", &agent(vec![version(3, true)]));
-        assert!(error.fix[0].contains("agent deploy"), "{error:?}");
+        assert!(
+            error.fix[0].to_string().contains("agent deploy"),
+            "{error:?}"
+        );
     }
 }

@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
-use reqwest::{Method, StatusCode};
+use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 
 use super::App;
 use crate::{
     args::{Api, Method as Verb},
-    client::Request,
+    client::{JSON, Request},
     error::CliError,
     exit::Exit,
     explain,
     node::text,
+    render::document,
 };
 
 pub(super) async fn run(app: &App, args: Api) -> Result<Exit, CliError> {
@@ -40,6 +41,15 @@ pub(super) async fn run(app: &App, args: Api) -> Result<Exit, CliError> {
     }
     let answer = client.succeed(request.endless()).await?;
     if answer.status() == StatusCode::NO_CONTENT {
+        return Ok(Exit::Ok);
+    }
+    let content_type = answer.headers().get(CONTENT_TYPE);
+    let is_json = content_type.is_some_and(|value| value.as_bytes().starts_with(JSON.as_bytes()));
+    if app.terminal.filter.is_some() || (is_json && app.terminal.out_is_terminal()) {
+        let body = client.bytes(answer).await?;
+        let indented =
+            serde_json::from_slice(&body).map(|value| document::json(&value).into_bytes());
+        app.terminal.raw(&indented.unwrap_or(body))?;
         return Ok(Exit::Ok);
     }
     let mut answer = answer;

@@ -7,7 +7,7 @@ use caxton_api::{
 use reqwest::Method;
 use zeroize::Zeroizing;
 
-use super::{App, files::NewFile, revoke};
+use super::{App, files::NewFile, listed, revoke};
 use crate::{
     args::{ApiKeyCommand, CreateApiKey},
     client::Request,
@@ -21,11 +21,8 @@ use crate::{
 pub(super) async fn run(app: &App, command: ApiKeyCommand) -> Result<Exit, CliError> {
     match command {
         ApiKeyCommand::Create(args) => create(app, &args).await,
-        ApiKeyCommand::List { paging } => {
-            let request = Request::get(paths::API_KEYS);
-            let keys: Vec<ApiKey> = app.client()?.list_limited(request, paging.limit).await?;
-            app.terminal.list(&shapes::API_KEY, &keys)?;
-            Ok(Exit::Ok)
+        ApiKeyCommand::List { paging, watching } => {
+            listed::<ApiKey>(app, paths::API_KEYS, &shapes::API_KEY, paging, watching).await
         }
         ApiKeyCommand::Revoke { name, options } => revoke::key(app, &name, options).await,
     }
@@ -51,15 +48,14 @@ async fn create(app: &App, args: &CreateApiKey) -> Result<Exit, CliError> {
         file.into_iter().for_each(NewFile::remove);
         let what = "the node created a key but did not return it";
         return Err(CliError::new(&explain::BAD_ANSWER, Exit::Failed, what)
-            .fix(format!("caxton revoke key {}", args.name)));
+            .command(format!("caxton revoke key {}", args.name)));
     };
     if let (Some(file), Some(path)) = (file, &args.out) {
         let line = Zeroizing::new(format!("{}\n", &*key));
         file.write(line.as_bytes()).map_err(|error| {
-            error.fix(format!(
-                "the key is lost: run caxton revoke key {}, and create another",
-                args.name
-            ))
+            error
+                .fix("the key is lost: revoke it, and create another")
+                .command(format!("caxton revoke key {}", args.name))
         })?;
         app.terminal.item(&shapes::API_KEY, &rest)?;
         app.terminal.hint(&usage(&path.display().to_string()));

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::{
     App,
     files::{self, LINES_BYTES_MAX},
+    watched,
 };
 use crate::{
     args::{AuditCommand, VerifyAudit},
@@ -26,7 +27,11 @@ use crate::{
 
 pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliError> {
     match command {
-        AuditCommand::List { tail, all } => {
+        AuditCommand::List {
+            tail,
+            all,
+            watching,
+        } => {
             let request = Request::get(paths::AUDIT_EVENTS);
             let (request, most) = if all {
                 (request, usize::MAX)
@@ -38,13 +43,17 @@ pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliErr
             };
             let client = app.client()?;
             let of_cluster = request.clone().query("cluster", true);
-            let lines: Vec<AuditLine> = match client.list(of_cluster, most).await {
-                // A node of an earlier release lists only its own events.
-                Err(error) if error.status == Some(400) => client.list(request, most).await?,
-                lines => lines?,
-            };
-            app.terminal.list(&shapes::AUDIT_LINE, &lines)?;
-            Ok(Exit::Ok)
+            watched(app, watching, async |app| {
+                let lines: Vec<AuditLine> = match client.list(of_cluster.clone(), most).await {
+                    // A node of an earlier release lists only its own events.
+                    Err(error) if error.status == Some(400) => {
+                        client.list(request.clone(), most).await?
+                    }
+                    lines => lines?,
+                };
+                app.terminal.list(&shapes::AUDIT_LINE, &lines)
+            })
+            .await
         }
         AuditCommand::Head => {
             let head: AuditHead = app.client()?.call(Request::get(paths::AUDIT_HEAD)).await?;
@@ -112,6 +121,7 @@ fn check(app: &App, args: &VerifyAudit) -> Result<Exit, CliError> {
         growing: args.growing,
         ..Terms::new(&key)
     };
+    let spinner = app.terminal.spinner("verifying");
     let report = match (&args.export, &args.folder) {
         (Some(export), _) => of_export(export, head.as_deref().unwrap_or_default(), &terms)?,
         (None, folder) => {
@@ -123,6 +133,7 @@ fn check(app: &App, args: &VerifyAudit) -> Result<Exit, CliError> {
             verify(folder, &terms).map_err(|error| files::unreadable(folder, &error))?
         }
     };
+    drop(spinner);
     report_result(app, &report)
 }
 
@@ -157,7 +168,8 @@ fn no_key(path: &Path) -> CliError {
         path.display()
     );
     CliError::new(&explain::INPUT, Exit::Usage, what)
-        .fix("caxton audit head shows the key of the log and the witness key of the node")
+        .fix("the head has the key of the log and the witness key of the node")
+        .command("caxton audit head")
 }
 
 /// Verifies an export up to its head. The export may be longer, because the node continues to write between two commands.
@@ -174,7 +186,7 @@ fn of_export(path: &Path, head: &[u8], terms: &Terms<'_>) -> Result<Report, CliE
             let what = format!("`{}` is not an export of an audit log", path.display());
             CliError::new(&explain::INPUT, Exit::Usage, what)
                 .because(&error)
-                .fix("create an export with caxton audit export")
+                .command("caxton audit export --head head.txt >audit.ndjson")
         }
     })
 }

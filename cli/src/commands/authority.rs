@@ -11,18 +11,24 @@ use caxton_api::{
 };
 use reqwest::Method;
 
-use super::{App, confirm, security};
+use super::{App, confirm::Question, security, watched};
 use crate::{
-    args::{CaLocation, EmergencyRotate, PassphraseFrom, Reason, Retire, Revoke, SetCrlLifetime},
+    args::{
+        CaLocation, EmergencyRotate, PassphraseFrom, Reason, Retire, Revoke, RotateIntermediate,
+        RotateRoot, SetCrlLifetime, Watching,
+    },
     client::{Client, Request},
     error::CliError,
     exit::Exit,
     explain,
     render::shapes,
+    values::shell_word,
 };
 
-/// Polling interval during an emergency rotation.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Polling interval during a rotation: within the limit of requests of a production node.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Timeout of `--wait`. Members that are up renew within seconds.
+const RENEWAL_MAX: Duration = Duration::from_secs(300);
 /// Timeout of an emergency rotation: it takes at most 30 s, and the rest is for nodes that do not answer.
 const EMERGENCY_MAX: Duration = Duration::from_secs(90);
 
@@ -39,33 +45,70 @@ pub(super) fn refuse_passphrase(from: &PassphraseFrom) -> Result<(), CliError> {
         .fix("add --dir DIR, or omit the passphrase"))
 }
 
-pub(super) async fn show(app: &App, from: &CaLocation) -> Result<Exit, CliError> {
+pub(super) async fn show(
+    app: &App,
+    from: &CaLocation,
+    watching: Watching,
+) -> Result<Exit, CliError> {
     refuse_passphrase(&from.passphrase)?;
-    security::show(app, &look(&app.client()?).await?)
+    let client = app.client()?;
+    watched(app, watching, async |app| {
+        security::show(app, &look(&client).await?).map(drop)
+    })
+    .await
 }
 
 async fn look(client: &Client) -> Result<Authority, CliError> {
     client.call(Request::get(paths::AUTHORITY)).await
 }
 
-async fn begin(
-    client: &Client,
-    kind: RotationKind,
-    reason: Option<String>,
-) -> Result<Authority, CliError> {
-    let wanted = NewRotation { kind, reason };
-    client
-        .call(Request::new(Method::POST, paths::ROTATIONS).json(&wanted)?)
-        .await
+fn rotation(kind: RotationKind, reason: Option<String>) -> Result<Request, CliError> {
+    Request::new(Method::POST, paths::ROTATIONS).json(&NewRotation { kind, reason })
 }
 
-pub(super) async fn rotate(
+/// Counts the renewals of a rotation until `is_done`.
+async fn await_renewals(
     app: &App,
-    from: &CaLocation,
+    client: &Client,
+    mut now: Authority,
+    timeout: Duration,
+    is_done: impl Fn(&Authority) -> bool,
+) -> Result<Authority, CliError> {
+    let deadline = tokio::time::Instant::now() + timeout;
+    let (progress, all) = (app.terminal.progress(), now.waiting_for.len());
+    while !is_done(&now) {
+        let renewed = all.saturating_sub(now.waiting_for.len());
+        progress.step(&format!("  [{renewed}/{all}] certificates renewed"));
+        if tokio::time::Instant::now() >= deadline {
+            let what = format!("the rotation did not finish within {timeout:?}, and continues");
+            return Err(CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
+                .why(format!("it waits for {}", now.waiting_for.join(", ")))
+                .command("caxton security show"));
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+        match look(client).await {
+            Ok(seen) => now = seen,
+            Err(error) if error.exit == Exit::Unreachable => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let renewed = all.saturating_sub(now.waiting_for.len());
+    progress.done(&format!("✓ [{renewed}/{all}] certificates renewed"));
+    Ok(now)
+}
+
+async fn rotate(
+    app: &App,
+    client: &Client,
     kind: RotationKind,
+    wait: bool,
 ) -> Result<Exit, CliError> {
-    refuse_passphrase(&from.passphrase)?;
-    let mut begun = begin(&app.client()?, kind, None).await?;
+    let mut begun: Authority = client.call(rotation(kind, None)?).await?;
+    if wait {
+        // Operators renew their client certificates by hand.
+        let is_done = |now: &Authority| !now.waiting_for.iter().any(|id| id.contains("/node/"));
+        begun = await_renewals(app, client, begun, RENEWAL_MAX, is_done).await?;
+    }
     let note = "members renew their certificates automatically; one minute after the last, the old authority is retired: caxton security show";
     begun.notes.push(note.to_owned());
     if kind == RotationKind::Root {
@@ -75,30 +118,45 @@ pub(super) async fn rotate(
     security::show(app, &begun)
 }
 
-pub(super) async fn rotate_root(app: &App, from: &CaLocation, yes: bool) -> Result<Exit, CliError> {
-    refuse_passphrase(&from.passphrase)?;
-    let name = look(&app.client()?).await?.trust_domain;
-    security::confirm_root(app, &name, yes)?;
-    rotate(app, from, RotationKind::Root).await
+pub(super) async fn rotate_intermediate(
+    app: &App,
+    args: &RotateIntermediate,
+) -> Result<Exit, CliError> {
+    refuse_passphrase(&args.ca.passphrase)?;
+    rotate(app, &app.client()?, RotationKind::Intermediate, args.wait).await
+}
+
+pub(super) async fn rotate_root(app: &App, args: &RotateRoot) -> Result<Exit, CliError> {
+    refuse_passphrase(&args.ca.passphrase)?;
+    let (client, kind) = (app.client()?, RotationKind::Root);
+    confirm(app, &client, kind, &rotation(kind, None)?, args.yes).await?;
+    rotate(app, &client, kind, args.wait).await
+}
+
+async fn confirm(
+    app: &App,
+    client: &Client,
+    kind: RotationKind,
+    request: &Request,
+    yes: bool,
+) -> Result<(), CliError> {
+    let domain = look(client).await?.trust_domain;
+    let effect = security::effect(kind, &domain);
+    let yes = security::is_confirmed(app, kind, yes);
+    Question {
+        effect: &effect,
+        answer: &domain,
+        yes,
+    }
+    .about(app, client, request)
+    .await
 }
 
 pub(super) async fn retire(app: &App, args: &Retire) -> Result<Exit, CliError> {
     refuse_passphrase(&args.ca.passphrase)?;
-    let client = app.client()?;
-    let there = look(&client).await?;
-    if !there.waiting_for.is_empty() && !args.yes {
-        let waiting = there.waiting_for.join(", ");
-        app.terminal.hint(&format!(
-            "  members that will be locked out until they join again: {waiting}"
-        ));
-    }
-    confirm(
-        app,
-        "Retiring older authorities of",
-        &there.trust_domain,
-        args.yes,
-    )?;
-    security::show(app, &begin(&client, RotationKind::Retire, None).await?)
+    let (client, request) = (app.client()?, rotation(RotationKind::Retire, None)?);
+    confirm(app, &client, RotationKind::Retire, &request, args.yes).await?;
+    security::show(app, &client.call(request).await?)
 }
 
 pub(super) async fn set_list_lifetime(app: &App, args: &SetCrlLifetime) -> Result<Exit, CliError> {
@@ -115,30 +173,13 @@ pub(super) async fn set_list_lifetime(app: &App, args: &SetCrlLifetime) -> Resul
 pub(super) async fn emergency(app: &App, args: &EmergencyRotate) -> Result<Exit, CliError> {
     refuse_passphrase(&args.ca.passphrase)?;
     let client = app.client()?;
-    let name = look(&client).await?.trust_domain;
-    confirm(app, "Revoking every certificate of", &name, args.yes)?;
-    let mut now = begin(&client, RotationKind::Emergency, Some(args.reason.clone())).await?;
-    let deadline = tokio::time::Instant::now() + EMERGENCY_MAX;
-    let mut remaining = usize::MAX;
-    while now.rotation == "emergency" {
-        if now.waiting_for.len() < remaining {
-            remaining = now.waiting_for.len();
-            app.terminal.hint(&format!(
-                "  {remaining} certificates still have to be renewed"
-            ));
-        }
-        if tokio::time::Instant::now() >= deadline {
-            let what = format!("the emergency rotation did not finish within {EMERGENCY_MAX:?}");
-            return Err(CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
-                .fix("caxton security show lists the members that it is waiting for"));
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-        match look(&client).await {
-            Ok(seen) => now = seen,
-            Err(error) if error.exit == Exit::Unreachable => {}
-            Err(error) => return Err(error),
-        }
-    }
+    let request = rotation(RotationKind::Emergency, Some(args.reason.clone()))?;
+    confirm(app, &client, RotationKind::Emergency, &request, args.yes).await?;
+    let begun = client.call(request).await?;
+    let now = await_renewals(app, &client, begun, EMERGENCY_MAX, |now| {
+        now.rotation != "emergency"
+    })
+    .await?;
     security::show(app, &now)?;
     app.terminal
         .hint("✓ all older intermediates are revoked; members that were offline get a new certificate with their key");
@@ -148,10 +189,11 @@ pub(super) async fn emergency(app: &App, args: &EmergencyRotate) -> Result<Exit,
 
 pub(super) async fn revoke(app: &App, args: &Revoke) -> Result<Exit, CliError> {
     refuse_passphrase(&args.ca.passphrase)?;
-    if args.cert.is_some() {
+    if let Some(file) = &args.cert {
         let what = "--cert needs --dir: on a running cluster, select certificates by serial number or node";
+        let file = shell_word(&file.to_string_lossy());
         return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
-            .fix("caxton security show FILE shows the serial number"));
+            .command(format!("caxton security show {file}")));
     }
     let wanted = NewRevocation {
         serial: args.serial.clone(),

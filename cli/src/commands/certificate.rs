@@ -37,6 +37,10 @@ pub(super) async fn make(app: &App, args: &MakeCertificate) -> Result<(), CliErr
     };
     let path = paths::fill(paths::OPERATOR_CERTIFICATES, &[&args.name]);
     let request = Request::new(Method::POST, path).json(&body)?;
+    if app.global.is_dry_run {
+        // Before anything is created on this machine.
+        return client.succeed(request).await.map(drop);
+    }
     let mut folder = fs::DirBuilder::new();
     folder.recursive(true).mode(0o700);
     folder.create(&args.out).map_err(|error| {

@@ -171,7 +171,7 @@ impl Node {
             .and_then(|path| fs::read_to_string(path).ok())
             .unwrap_or_default();
         error.why.extend(last_lines(&log, LOG_LINES));
-        error.fix("for details, run caxton node start --ephemeral")
+        error.command("caxton node start --ephemeral")
     }
 
     /// Time from the start of the process until it was ready.

@@ -11,7 +11,7 @@ use caxton_api::{
 
 use reqwest::Method;
 
-use super::{App, agent::outcome, confirm, logs, suggested, watched};
+use super::{App, agent::outcome, confirm::Question, logs, suggest_named, watched};
 use crate::{
     args::{ClusterCommand, Wait},
     client::{Client, Request},
@@ -24,8 +24,10 @@ use crate::{
 
 /// Polling interval of `--wait`: 60 requests per minute, of the 100 that a production node permits an operator's key.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Maximum number of members searched for a suggestion.
-const ALL: usize = 10_000;
+/// Longer than the longest time for which a node drains.
+const STOP_TIMEOUT: Duration = Duration::from_secs(660);
+/// The command that lists the names.
+const LIST: &str = "caxton cluster members";
 
 pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliError> {
     // Works offline, so it needs no context.
@@ -46,13 +48,18 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
                 app.terminal.item(&shapes::CLUSTER, &status)?;
                 if status.state != "healthy" {
                     let (why, fix) = cause(&status);
+                    let fix = app.invocation.on_same_node(&fix);
                     app.terminal.hint(&format!("  why  {why}\n  fix  {fix}"));
                 }
                 Ok(())
             })
             .await
         }
-        ClusterCommand::Members { paging, watching } => {
+        ClusterCommand::Members {
+            paging,
+            watching,
+            changes: false,
+        } => {
             watched(app, watching, async |app| {
                 let members: Vec<Member> = client
                     .list_limited(Request::get(paths::MEMBERS), paging.limit)
@@ -61,31 +68,31 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
             })
             .await
         }
-        ClusterCommand::Show { member } => {
-            let path = paths::fill(paths::MEMBER, &[&member]);
-            match client.call::<Member>(Request::get(path)).await {
-                Ok(member) => {
-                    app.terminal.item(&shapes::MEMBER, &member)?;
-                    Ok(Exit::Ok)
+        ClusterCommand::Show { member, watching } => {
+            let request = Request::get(paths::fill(paths::MEMBER, &[&member]));
+            watched(app, watching, async |app| {
+                match client.call::<Member>(request.clone()).await {
+                    Ok(member) => app.terminal.item(&shapes::MEMBER, &member),
+                    Err(error) => {
+                        Err(suggest_named(&client, paths::MEMBERS, &member, error, LIST).await)
+                    }
                 }
-                Err(error) if error.exit == Exit::NotFound => {
-                    let members: Vec<Member> = client
-                        .list(Request::get(paths::MEMBERS), ALL)
-                        .await
-                        .unwrap_or_default();
-                    let names: Vec<String> = members.into_iter().map(|one| one.name).collect();
-                    Err(suggested(error, &member, &names, "caxton cluster members"))
-                }
-                Err(error) => Err(error),
-            }
+            })
+            .await
         }
-        ClusterCommand::Remove { member, yes } => {
-            confirm(app, "Removing member", &member, yes)?;
-            let path = paths::fill(paths::MEMBER, &[&member]);
-            let answer = client
-                .call_or_empty(Request::new(Method::DELETE, path))
-                .await?;
-            outcome(app, &answer, &format!("{member} removed from the cluster"))?;
+        ClusterCommand::Delete { member, yes } => {
+            let request = Request::new(Method::DELETE, paths::fill(paths::MEMBER, &[&member]));
+            let question = Question {
+                effect: &departure(&member),
+                answer: &member,
+                yes,
+            };
+            match question.send(app, &client, request).await {
+                Ok(answer) => outcome(app, &answer, &format!("{member} removed from the cluster"))?,
+                Err(error) => {
+                    return Err(suggest_named(&client, paths::MEMBERS, &member, error, LIST).await);
+                }
+            }
             Ok(Exit::Ok)
         }
         ClusterCommand::Drain { undo } => {
@@ -100,26 +107,51 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
             outcome(app, &answer, &format!("{node} {state}"))?;
             Ok(Exit::Ok)
         }
-        ClusterCommand::Leave { yes } => {
-            let status = status(&client).await?;
-            confirm(app, "Leaving the cluster with node", &status.node, yes)?;
-            let answer = client
-                .call_or_empty(Request::new(Method::POST, paths::CLUSTER_LEAVE))
-                .await?;
-            outcome(
-                app,
-                &answer,
-                &format!("{} leaves the cluster and stops", status.node),
-            )?;
-            Ok(Exit::Ok)
-        }
-        ClusterCommand::Watch => {
+        ClusterCommand::Leave { yes } => leave(app, &client, yes).await,
+        ClusterCommand::Watch | ClusterCommand::Members { changes: true, .. } => {
             let events = client.stream(Request::get(paths::MEMBERS_STREAM)).await?;
             app.terminal
                 .hint("showing membership changes; stop with Ctrl-C");
             logs::follow::<Member>(&app.terminal, events, &shapes::MEMBER, line).await
         }
     }
+}
+
+fn departure(member: &str) -> String {
+    format!("removes {member} from the cluster permanently, with its agents")
+}
+
+/// Lets the node of the context leave, and waits until it has drained.
+async fn leave(app: &App, client: &Client, yes: bool) -> Result<Exit, CliError> {
+    let node = status(client).await?.node;
+    let question = Question {
+        effect: &departure(&node),
+        answer: &node,
+        yes,
+    };
+    let answer = question
+        .send(
+            app,
+            client,
+            Request::new(Method::POST, paths::CLUSTER_LEAVE),
+        )
+        .await?;
+    let progress = app.terminal.progress();
+    progress.step(&format!("  {node} has left, and drains"));
+    let stopped = async {
+        while client.succeed(Request::get(paths::LIVE)).await.is_ok() {
+            tokio::time::sleep(LOOK_EVERY / 5).await;
+        }
+    };
+    // The node has left in any case.
+    let _still_running = tokio::time::timeout(STOP_TIMEOUT, stopped).await;
+    drop(progress);
+    outcome(
+        app,
+        &answer,
+        &format!("{node} leaves the cluster and stops"),
+    )?;
+    Ok(Exit::Ok)
 }
 
 async fn status(client: &Client) -> Result<ClusterStatus, CliError> {
@@ -129,15 +161,19 @@ async fn status(client: &Client) -> Result<ClusterStatus, CliError> {
 /// Waits until the cluster is healthy, also if the node is not reachable yet.
 async fn wait(app: &App, client: &Client, timeout: Duration) -> Result<Exit, CliError> {
     let deadline = tokio::time::Instant::now() + timeout;
+    let progress = app.terminal.progress();
     loop {
         let last = status(client).await;
         match &last {
             Ok(status) if status.state == "healthy" => {
+                drop(progress);
                 app.terminal.item(&shapes::CLUSTER, status)?;
                 return Ok(Exit::Ok);
             }
-            Ok(_) => {}
-            Err(error) if error.exit == Exit::Unreachable => {}
+            Ok(status) => progress.step(&format!("  {}", cause(status).0)),
+            Err(error) if error.exit == Exit::Unreachable => {
+                progress.step("  the node does not answer")
+            }
             Err(error) if error.fix == [caxton_api::codes::OUT_OF_DATE_REMEDY] => {}
             Err(_) => return last.map(|_status| Exit::Ok),
         }
@@ -147,26 +183,26 @@ async fn wait(app: &App, client: &Client, timeout: Duration) -> Result<Exit, Cli
             let (why, fix) = cause(&status);
             return Err(CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
                 .why(why)
-                .fix(fix));
+                .command(fix));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
 /// Why a cluster is not healthy, and where to look.
-fn cause(status: &ClusterStatus) -> (String, &'static str) {
+pub(super) fn cause(status: &ClusterStatus) -> (String, String) {
     let state = &status.state;
     if status.suspect + status.down > 0 || status.alive < status.agreed {
         let why = format!(
             "the cluster is {state}: {} of {} members are alive, {} suspected, {} down",
             status.alive, status.agreed, status.suspect, status.down
         );
-        return (why, "caxton cluster members shows the missing members");
+        return (why, LIST.to_owned());
     }
     if !status.not_ready.is_empty() {
         let members = sanitize(&status.not_ready.join(", "), false);
         let why = format!("the cluster is {state}: a health check fails on {members}");
-        return (why, "caxton cluster show MEMBER names the check");
+        return (why, "caxton doctor".to_owned());
     }
     let group = if status.leader.is_some() {
         "the control group lacks a member, or one has not caught up"
@@ -175,7 +211,7 @@ fn cause(status: &ClusterStatus) -> (String, &'static str) {
     };
     (
         format!("the cluster is {state}: all members are alive, but {group}"),
-        "caxton cluster members -o wide shows the control group",
+        format!("{LIST} -o wide"),
     )
 }
 

@@ -1,13 +1,20 @@
-//! `caxton config …`: shows and validates the configuration of a node, with the code of the node; see [`crate::node`].
+//! `caxton config …`: shows and validates the configuration of a node, with the code of the node ([`crate::node`]), and has a
+//! running node reload it.
 
 use std::path::Path;
 
+use caxton_api::{
+    paths,
+    types::{Reloaded, Whoami},
+};
 use jiff::Timestamp;
+use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::App;
+use super::{App, suggest_named};
 use crate::{
     args::{ConfigCommand, NodeFlags},
+    client::Request,
     error::CliError,
     exit::Exit,
     node::{
@@ -15,12 +22,14 @@ use crate::{
         config::{self, ConfigError},
     },
     render::shapes,
+    values::sanitize,
 };
 
-pub(super) fn run(app: &App, command: ConfigCommand) -> Result<Exit, CliError> {
+pub(super) async fn run(app: &App, command: ConfigCommand) -> Result<Exit, CliError> {
     match command {
         ConfigCommand::Show { flags, origin } => show(app, &flags, origin),
         ConfigCommand::Validate { file } => validate(app, &file),
+        ConfigCommand::Reload { node } => reload(app, node).await,
         ConfigCommand::Example => {
             app.terminal.write(config::EXAMPLE)?;
             Ok(Exit::Ok)
@@ -33,12 +42,7 @@ pub(super) fn run(app: &App, command: ConfigCommand) -> Result<Exit, CliError> {
 /// # Errors
 /// A file or value is not valid.
 fn show(app: &App, flags: &NodeFlags, origin: bool) -> Result<Exit, CliError> {
-    let loaded = node::load(flags)?;
-    let rows: Vec<Value> = loaded
-        .origins
-        .iter()
-        .map(|one| json!({ "key": one.key, "value": one.value, "origin": one.origin.to_string() }))
-        .collect();
+    let rows = rows(&node::load(flags)?);
     app.terminal.list(
         if origin {
             &shapes::SETTINGS_AND_ORIGIN
@@ -48,6 +52,68 @@ fn show(app: &App, flags: &NodeFlags, origin: bool) -> Result<Exit, CliError> {
         &rows,
     )?;
     Ok(Exit::Ok)
+}
+
+/// Each setting with its value and origin.
+pub(super) fn rows(loaded: &config::Loaded) -> Vec<Value> {
+    let settings = loaded.origins.iter();
+    settings
+        .map(|one| json!({ "key": one.key, "value": one.value, "origin": one.origin.to_string() }))
+        .collect()
+}
+
+async fn reload(app: &App, node: Option<String>) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    let node = match node {
+        Some(node) => node,
+        None => {
+            client
+                .call::<Whoami>(Request::get(paths::WHOAMI))
+                .await?
+                .node
+        }
+    };
+    let request = Request::new(Method::POST, paths::fill(paths::NODE_RELOAD, &[&node]));
+    let reloaded: Reloaded = match client.call(request).await {
+        Ok(reloaded) => reloaded,
+        Err(mut error) if error.exit == Exit::Conflict => {
+            for why in &mut error.why {
+                *why = why.trim_start_matches("error: ").to_owned();
+            }
+            return Err(error.command("caxton config example"));
+        }
+        Err(error) => {
+            return Err(
+                suggest_named(&client, paths::NODES, &node, error, "caxton node list").await,
+            );
+        }
+    };
+    app.terminal
+        .item_as(&shapes::RELOADED, &reloaded, |_| summary(&reloaded))?;
+    Ok(Exit::Ok)
+}
+
+fn summary(reloaded: &Reloaded) -> String {
+    let mut applied = reloaded.applied.clone();
+    applied.extend(
+        reloaded
+            .has_new_certificate
+            .then(|| "the API certificate".to_owned()),
+    );
+    let changed = [
+        ("in effect", &applied),
+        ("after a restart", &reloaded.after_restart),
+    ];
+    let changed = changed.iter().filter(|(_, settings)| !settings.is_empty());
+    let lines: String = changed
+        .map(|(when, settings)| format!("\n  {when:15}  {}", settings.join(", ")))
+        .collect();
+    let outcome = if lines.is_empty() {
+        "unchanged"
+    } else {
+        "reloaded"
+    };
+    sanitize(&format!("✓ {} {outcome}{lines}\n", reloaded.node), true)
 }
 
 /// Checks a configuration file.
@@ -90,7 +156,7 @@ fn validate(app: &App, file: &Path) -> Result<Exit, CliError> {
                 ..node::refused(&error)
             }
             .about(what)
-            .fix("caxton config example shows every setting"))
+            .command("caxton config example"))
         }
     }
 }

@@ -1,8 +1,9 @@
 //! `caxton context …`.
 
+use caxton_api::types::DryRun;
 use serde_json::{Value, json};
 
-use super::{App, confirm};
+use super::{App, confirm::Question};
 use crate::{
     args::{ContextAdd, ContextCommand},
     client::{Client, fault},
@@ -34,7 +35,7 @@ pub(super) fn run(app: &App, command: ContextCommand) -> Result<Exit, CliError> 
             app.terminal.hint(&format!("✓ context `{name}` is current"));
         }
         ContextCommand::Show { name } => show(app, &contexts, name)?,
-        ContextCommand::Remove { name, yes } => {
+        ContextCommand::Delete { name, yes } => {
             contexts.load(&name).or_else(|error| {
                 if error.code == explain::BAD_CONTEXT.code {
                     // A damaged context can still be removed.
@@ -49,9 +50,19 @@ pub(super) fn run(app: &App, command: ContextCommand) -> Result<Exit, CliError> 
                     Err(error)
                 }
             })?;
-            confirm(app, "Removing context", &name, yes)?;
+            let effect = format!("deletes context {name} with its credentials, on this machine");
+            if app.global.is_dry_run {
+                app.terminal.dry_run(&DryRun::new(effect))?;
+                return Ok(Exit::Ok);
+            }
+            Question {
+                effect: &effect,
+                answer: &name,
+                yes,
+            }
+            .ask(app)?;
             contexts.remove(&name)?;
-            app.terminal.hint(&format!("✓ context `{name}` removed"));
+            app.terminal.hint(&format!("✓ context `{name}` deleted"));
         }
     }
     Ok(Exit::Ok)
@@ -119,7 +130,7 @@ fn show(app: &App, contexts: &Contexts, name: Option<String>) -> Result<(), CliE
 fn add(app: &App, contexts: &Contexts, args: &ContextAdd) -> Result<(), CliError> {
     let missing = |flag: &str| {
         CliError::new(&explain::USAGE, Exit::Usage, format!("{flag} is missing"))
-            .fix("caxton context add --help")
+            .command("caxton context add --help")
     };
     let server = app
         .global

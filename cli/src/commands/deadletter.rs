@@ -10,6 +10,7 @@ use reqwest::Method;
 use super::{
     App, address,
     agent::{outcome, suggest_tenant},
+    ids,
     letter_batch::Batch,
     watched,
 };
@@ -21,9 +22,6 @@ use crate::{
     explain,
     render::shapes,
 };
-
-/// Maximum number of dead letters searched for the beginning of an id.
-const LOOK_MAX: usize = 10_000;
 
 pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, CliError> {
     let client = app.client()?;
@@ -56,25 +54,21 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
             .await
         }
         DeadLetterCommand::Show { message } => {
-            let request = |id: &str| Request::get(paths::fill(paths::DEAD_LETTER, &[id]));
-            let letter: DeadLetter = match client.call(request(&message)).await {
-                Err(error) => {
-                    let whole = whole_id(&client, &message, error).await?;
-                    client.call(request(&whole)).await?
-                }
-                Ok(letter) => letter,
-            };
+            let id = whole_id(&client, &message).await?;
+            let letter: DeadLetter = client
+                .call(Request::get(paths::fill(paths::DEAD_LETTER, &[&id])))
+                .await?;
             app.terminal.item(&shapes::DEAD_LETTER, &letter)?;
             Ok(Exit::Ok)
         }
         DeadLetterCommand::Replay(args) => match args.message {
-            Some(message) => replay(app, &client, message).await,
+            Some(message) => replay(app, &client.with_dry_run(args.batch.dry_run), &message).await,
             None => {
                 let batch = Batch {
                     path: paths::DEAD_LETTERS_REPLAY,
                     selection: selected(app, &client, &args.batch)?,
                     done: "delivered again",
-                    warning: "will be delivered again",
+                    verb: "replays",
                 };
                 batch
                     .run(app, &client, args.batch.dry_run, args.batch.yes)
@@ -86,7 +80,7 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
                 path: paths::DEAD_LETTERS_PURGE,
                 selection: selected(app, &client, &args.batch)?,
                 done: "deleted",
-                warning: "will be deleted, which cannot be undone",
+                verb: "deletes",
             };
             batch
                 .run(app, &client, args.batch.dry_run, args.batch.yes)
@@ -95,17 +89,10 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
     }
 }
 
-async fn replay(app: &App, client: &Client, message: String) -> Result<Exit, CliError> {
-    let request =
-        |id: &str| Request::new(Method::POST, paths::fill(paths::DEAD_LETTER_REPLAY, &[id]));
-    let (id, answer) = match client.call_or_empty(request(&message)).await {
-        Err(error) => {
-            let whole = whole_id(client, &message, error).await?;
-            let answer = client.call_or_empty(request(&whole)).await?;
-            (whole, answer)
-        }
-        Ok(answer) => (message, answer),
-    };
+async fn replay(app: &App, client: &Client, message: &str) -> Result<Exit, CliError> {
+    let id = whole_id(client, message).await?;
+    let request = Request::new(Method::POST, paths::fill(paths::DEAD_LETTER_REPLAY, &[&id]));
+    let answer = client.call_or_empty(request).await?;
     outcome(app, &answer, &format!("{id} delivered again"))?;
     app.terminal
         .hint(&format!("  next  caxton message trace {id}"));
@@ -125,7 +112,8 @@ fn selected(
     if !*all && !has_filter {
         let what = "no dead letters are selected";
         return Err(CliError::new(&explain::USAGE, Exit::Usage, what)
-            .fix("select them with --agent, --fault, --since or --until, or all with --all"));
+            .fix("select them with --agent, --fault, --since or --until, or all with --all")
+            .repeat_with("--all"));
     }
     selection(app, client, filter)
 }
@@ -155,62 +143,17 @@ fn selection(
     })
 }
 
-/// Completes the beginning of an id, if the node did not find the id itself.
-async fn whole_id(client: &Client, typed: &str, error: CliError) -> Result<String, CliError> {
-    if error.exit != Exit::NotFound && error.code != "CX0422" && error.code != "CX0400" {
-        return Err(error);
-    }
-    // No other id begins with a complete one.
+/// Completes the beginning of an id.
+async fn whole_id(client: &Client, typed: &str) -> Result<String, CliError> {
     if typed.parse::<MessageId>().is_ok() {
-        return choose(&[], typed, error);
+        return Ok(typed.to_owned());
     }
-    let letters: Vec<DeadLetter> = client
-        .list(Request::get(paths::DEAD_LETTERS), LOOK_MAX)
-        .await?;
-    let ids: Vec<String> = letters.into_iter().map(|letter| letter.message).collect();
-    choose(&ids, typed, error)
-}
-
-fn choose(ids: &[String], typed: &str, error: CliError) -> Result<String, CliError> {
-    let fits: Vec<&String> = ids
-        .iter()
-        .filter(|id| id.starts_with(typed) && *id != typed)
-        .collect();
-    match fits.as_slice() {
-        [one] => Ok((*one).clone()),
-        // Ids of the same day are similar, so a suggestion would be another message.
-        [] => Err(error.fix("caxton message dead-letters list")),
-        several => {
-            let shown: Vec<&str> = several.iter().take(10).map(|id| id.as_str()).collect();
-            let what = format!("{} dead letters begin with `{typed}`", several.len());
-            Err(CliError::new(&explain::AMBIGUOUS, Exit::Usage, what).why(shown.join(", ")))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unique_id_prefixes_are_accepted() {
-        let ids = [
-            "msg_01a".to_owned(),
-            "msg_01b".to_owned(),
-            "msg_02c".to_owned(),
-        ];
-        let missing = || CliError::new(&caxton_api::codes::NOT_FOUND, Exit::NotFound, "not found");
-        assert_eq!(choose(&ids, "msg_02", missing()).unwrap(), "msg_02c");
-        let several = choose(&ids, "msg_01", missing()).unwrap_err();
-        assert_eq!(
-            (several.code.as_str(), several.exit),
-            ("CX1014", Exit::Usage)
-        );
-        assert!(several.why[0].contains("msg_01a, msg_01b"));
-        for unknown in ["xyz", "msg_01c"] {
-            let error = choose(&ids, unknown, missing()).unwrap_err();
-            assert_eq!(error.exit, Exit::NotFound);
-            assert_eq!(error.fix, ["caxton message dead-letters list"]);
-        }
-    }
+    let found = ids::in_list(
+        client,
+        "dead letter",
+        typed,
+        paths::DEAD_LETTERS,
+        ["message", "receiver"],
+    );
+    Ok(found.await?.id)
 }

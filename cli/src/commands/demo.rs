@@ -77,7 +77,21 @@ pub(super) async fn run(app: &App, args: Demo) -> Result<Exit, CliError> {
 /// Runs the demo on an existing node.
 pub(super) async fn on(app: &App, client: &Client) -> Result<(), CliError> {
     let progress = app.terminal.progress();
-    path(app, client, &progress, TEXT.to_owned()).await
+    let (sent, _trace) = count(client, &progress, TEXT.to_owned()).await?;
+    let answer = sent.answer.filter(|answer| answer.performative == "inform");
+    let answer = answer.ok_or_else(|| {
+        CliError::new(
+            &explain::AGENT_SAID_NO,
+            Exit::Failed,
+            "the dispatcher did not count the words",
+        )
+    })?;
+    let words = answer.content.unwrap_or_default().lines().count();
+    progress.done(&format!(
+        "✓ {words} different words counted: caxton message trace {}",
+        sent.message
+    ));
+    Ok(())
 }
 
 fn read(app: &App, file: Option<&Path>) -> Result<String, CliError> {
@@ -108,6 +122,19 @@ async fn path(
     progress: &Progress,
     text: String,
 ) -> Result<(), CliError> {
+    let (sent, trace) = count(client, progress, text).await?;
+    // The spinner is still shown, and the node still runs.
+    let mut app = app.clone();
+    app.terminal.pager = None;
+    show(&app, &sent, &trace)
+}
+
+/// Deploys the agents and has them count the words of a text.
+async fn count(
+    client: &Client,
+    progress: &Progress,
+    text: String,
+) -> Result<(Sent, Trace), CliError> {
     for agent in AGENTS {
         progress.step(&format!("  deploying {agent} …"));
         let deployed = deploy(client, agent).await.map_err(|error| {
@@ -131,7 +158,7 @@ async fn path(
         .timeout(ANSWER_TIMEOUT + Duration::from_secs(5));
     let sent: Sent = client.call(request).await?;
     let trace = trace::settled(client, &sent.trace).await?;
-    show(app, &sent, &trace)
+    Ok((sent, trace))
 }
 
 async fn deploy(client: &Client, agent: &str) -> Result<Deployed, CliError> {
@@ -186,7 +213,7 @@ fn keep(app: &App, node: child::Node, of_node: &Contexts) -> Result<(), CliError
         home.display()
     ));
     app.terminal.hint(&format!(
-        "  next  caxton --context {CONTEXT} agent list        stop  kill {pid} && tail --pid={pid} -f /dev/null && caxton context remove {CONTEXT} --yes && rm -r {}",
+        "  next  caxton --context {CONTEXT} agent list        stop  kill {pid} && tail --pid={pid} -f /dev/null && caxton context delete {CONTEXT} --yes && rm -r {}",
         home.display()
     ));
     Ok(())

@@ -18,7 +18,7 @@ use self::{
     project::Project,
     settings::{Kept, Overrides},
 };
-use super::{App, address};
+use super::{App, address, ids};
 use crate::{
     args::Deploy,
     client::{Client, Request, WASM},
@@ -30,6 +30,9 @@ use crate::{
     render::{Format, Terminal, document, progress::Progress, shapes, table},
     values,
 };
+
+/// The length of `sha256:` with a whole digest.
+const DIGEST_CHARS: usize = 71;
 
 /// A program to deploy, and its agent.
 #[derive(Clone, Debug)]
@@ -245,6 +248,17 @@ impl Sender<'_> {
 
     /// Uploads a program unless the node has it. Returns its digest or name, and its imports if they are known.
     async fn program(&self, one: &Planned) -> Result<(String, Option<Vec<String>>), CliError> {
+        if one.target.starts_with("sha256:") && one.target.len() < DIGEST_CHARS {
+            let typed = one.target.trim_end_matches('…');
+            let found = ids::in_list(
+                self.client,
+                "program",
+                typed,
+                paths::PROGRAMS,
+                ["digest", "demo"],
+            );
+            return Ok((found.await?.id, None));
+        }
         if one.target.starts_with("demo:") || one.target.starts_with("sha256:") {
             return Ok((one.target.clone(), None));
         }
@@ -317,7 +331,7 @@ fn about(error: CliError, target: &str) -> CliError {
         "CX0413" => error.about(format!("{target} cannot run here")),
         "CX0414" => error.about(format!("{target} failed its trial")),
         "CX0409" if error.why.iter().any(|why| why.starts_with("+ ")) => {
-            error.fix("repeat the command with --grant")
+            error.repeat_with("--grant")
         }
         _ => error,
     }

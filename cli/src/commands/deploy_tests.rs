@@ -118,6 +118,7 @@ fn program_source_does_not_reveal_folders() {
 fn plan_lists_the_changes() {
     let agent = Agent {
         sequence: 0,
+        outcome: None,
         id: "agt_1".into(),
         tenant: "default".into(),
         name: "ping".into(),

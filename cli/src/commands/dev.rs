@@ -12,7 +12,7 @@ use std::{
 
 use caxton_api::{
     paths,
-    types::{ClusterStatus, Member},
+    types::{ClusterStatus, DryRun, Member, counted},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -26,6 +26,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     explain,
+    node::store::Store,
     render::shapes,
 };
 
@@ -96,6 +97,16 @@ impl Home {
         nodes
     }
 
+    /// The nodes that were ever started: their logs stay when they stop.
+    fn started(&self) -> Vec<String> {
+        let files = fs::read_dir(&self.up).into_iter().flatten().flatten();
+        let names = files
+            .filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".log")?.to_owned()));
+        let mut names: Vec<String> = names.filter(|name| name.starts_with("node-")).collect();
+        names.sort_by_key(|name| (name.len(), name.clone()));
+        names
+    }
+
     fn forget(&self, node: &str) {
         for kind in ["pid", "ready"] {
             let _gone_already = fs::remove_file(self.file(node, kind));
@@ -126,7 +137,8 @@ async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit,
     if home.nodes().iter().any(|(_, pid)| pid.is_some()) {
         let what = "a development cluster is already running";
         return Err(CliError::new(&explain::INPUT, Exit::Conflict, what)
-            .fix("stop it with caxton dev down, or list its nodes with caxton cluster members"));
+            .command("caxton cluster members")
+            .command("caxton dev down"));
     }
     fs::create_dir_all(&home.up)
         .map_err(|error| failed("the folder for the nodes cannot be created", &error))?;
@@ -243,32 +255,75 @@ async fn wait_whole(client: &Client, count: u16) -> Result<(), CliError> {
         }
         if Instant::now() >= deadline {
             let what = format!("only {} of {count} nodes are connected", status.alive);
-            return Err(
-                CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what).fix(
-                    "caxton cluster members shows the missing nodes; their logs have the reason",
-                ),
-            );
+            return Err(CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
+                .fix("the logs of the missing nodes have the reason")
+                .command("caxton cluster members"));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
 async fn down(app: &App, home: &Home, purge: bool) -> Result<Exit, CliError> {
-    let names: Vec<String> = home.nodes().into_iter().map(|(name, _)| name).collect();
-    let stopped = stop_all(home).await?;
-    if purge {
-        for name in &names {
-            let _gone_already = fs::remove_dir_all(home.data.join(name));
-        }
+    let names = home.started();
+    if app.global.is_dry_run {
+        let running = counted(
+            home.nodes().iter().filter(|(_, pid)| pid.is_some()).count(),
+            "node",
+        );
+        let effect = if purge && !names.is_empty() {
+            format!(
+                "stops {running}, and deletes the data, logs and contexts of {}",
+                names.join(", ")
+            )
+        } else {
+            format!("stops {running}")
+        };
+        app.terminal.dry_run(&DryRun::new(effect))?;
+        return Ok(Exit::Ok);
     }
-    let rest = if purge {
-        "their data deleted"
-    } else {
-        "their data kept"
-    };
-    app.terminal
-        .hint(&format!("✓ {stopped} nodes stopped, {rest}"));
+    let spinner = app.terminal.spinner("stopping the nodes");
+    let stopped = counted(stop_all(home).await?, "node");
+    drop(spinner);
+    let mut rest = "their data kept";
+    if purge {
+        names.iter().try_for_each(|name| delete(app, home, name))?;
+        let _has_other_files = fs::remove_dir(&home.up);
+        rest = "their data deleted";
+    }
+    app.terminal.hint(&format!("✓ {stopped} stopped, {rest}"));
     Ok(Exit::Ok)
+}
+
+/// Deletes the data folder, the log and the context of a stopped node.
+fn delete(app: &App, home: &Home, name: &str) -> Result<(), CliError> {
+    let (data, contexts) = (home.data.join(name), app.contexts()?);
+    if Store::is_in_use(&data) {
+        app.terminal.hint(&format!(
+            "  {name} runs outside of this cluster: its data is kept"
+        ));
+        return Ok(());
+    }
+    let context = if name == "node-1" { DEVELOPMENT } else { name };
+    // A context of that name may belong to another cluster by now.
+    let roots = fs::read_to_string(data.join("pki/trust.pem")).unwrap_or_default();
+    let is_own = |ca_pem: &str| {
+        ca_pem
+            .split("-----")
+            .any(|part| part.len() > 100 && roots.contains(part))
+    };
+    if contexts
+        .load(context)
+        .is_ok_and(|context| is_own(&context.ca_pem))
+    {
+        contexts.remove(context)?;
+    }
+    match fs::remove_dir_all(&data) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(failed(
+            &format!("the data of {name} cannot be deleted"),
+            &error,
+        )),
+        _ => Ok(fs::remove_file(home.file(name, "log"))?),
+    }
 }
 
 /// Stops the nodes, the last one first, and waits until they have exited. Returns their number.

@@ -87,7 +87,11 @@ impl Work<'_> {
                 if error.quiet {
                     return Err(error);
                 }
-                crate::show(&self.app.terminal, &error);
+                crate::show(
+                    &self.app.terminal,
+                    &error,
+                    &crate::fixes::Invocation::default(),
+                );
             }
             self.app
                 .terminal

@@ -8,7 +8,7 @@ use caxton_api::{
 };
 use reqwest::Method;
 
-use super::{App, confirm_effect, revoke::members};
+use super::{App, confirm::Question, revoke::members};
 use crate::{
     args::Freeze,
     client::{Client, Request},
@@ -28,8 +28,12 @@ pub(super) async fn run(app: &App, args: Freeze) -> Result<Exit, CliError> {
     let client = app.client()?;
     let mut changed = None;
     if args.all {
-        let effect = "the programs of `all` tenants stop immediately, until caxton agent unfreeze";
-        confirm_effect(app, effect, "all", args.yes)?;
+        let effect = "stops the programs of all tenants at once";
+        let question = Question {
+            effect,
+            answer: "all",
+            yes: args.yes,
+        };
         let body = NewFreeze {
             reason: args.reason,
         };
@@ -38,6 +42,10 @@ pub(super) async fn run(app: &App, args: Freeze) -> Result<Exit, CliError> {
         let advised = |error| {
             if is_local { error } else { without_disk(error) }
         };
+        question
+            .about(app, &client, &request)
+            .await
+            .map_err(advised)?;
         changed = Some(client.call(request).await.map_err(advised)?);
     }
     show(app, &client, changed).await
@@ -153,7 +161,12 @@ mod tests {
     #[test]
     fn full_disk_suggests_the_local_freeze() {
         let error = |code| CliError::new(code, Exit::Failed, "refused");
-        let named = |error: CliError| error.fix.iter().any(|fix| fix.contains("--local"));
+        let named = |error: CliError| {
+            error
+                .fix
+                .iter()
+                .any(|fix| fix.to_string().contains("--local"))
+        };
         assert!(named(without_disk(error(&codes::NOT_DURABLE))));
         assert!(!named(without_disk(error(&codes::NOT_READY))));
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::App;
 use crate::{
-    args::Shell,
+    args::{Shell, common_options},
     error::CliError,
     exit::{Exit, TABLE},
     explain,
@@ -26,7 +26,8 @@ const WELCOME: &str = concat!(
     "  Start a node         caxton node start\n",
     "  Deploy an agent      caxton agent deploy demo:ping\n",
     "  Write an agent       caxton agent new my-agent\n",
-    "  Help                 caxton --help · caxton help exit-codes · caxton doctor\n",
+    "  Run it in production caxton help production\n",
+    "  Help                 caxton --help · caxton doctor\n",
 );
 
 /// The help topic `environment`.
@@ -38,8 +39,44 @@ Environment variables. They take precedence over the context, and flags over the
   CAXTON_API_KEY    the API key itself
   CAXTON_TENANT     tenant of agent names that are given without one
   XDG_CONFIG_HOME   folder of the contexts: $XDG_CONFIG_HOME/caxton, or ~/.config/caxton
+  CAXTON_PAGER      pager for long text on a terminal; else PAGER, else less. `cat` turns it off
   NO_COLOR          disables colours, as does TERM=dumb; CLICOLOR_FORCE=1 forces them, even in a pipe
 ";
+
+/// The help topic `production`.
+const PRODUCTION: &str = "\
+A production cluster. All nodes share one file, /etc/caxton/node.yaml:
+
+  node: { mode: production }
+  api: { listen: 0.0.0.0:8443 }
+  mesh: { listen: 0.0.0.0:7946, join: 'node-1.acme.example:7946' }
+  security: { ca_passphrase_file: /etc/caxton/ca-passphrase }
+
+1. On the first machine, create the CA's passphrase and the cluster, and start
+   its node. `cluster init` writes the context of the first operator.
+
+     (umask 077; head -c 24 /dev/urandom | base64 >/etc/caxton/ca-passphrase)
+     caxton cluster init --trust-domain acme.example --node node-1 \\
+         --data /var/lib/caxton --passphrase-file /etc/caxton/ca-passphrase
+     caxton node start --config /etc/caxton/node.yaml
+
+2. Create a join token. Copy it and the passphrase to the other machines, and
+   start their nodes: each takes its host name. Three survive the loss of one.
+
+     caxton token create --join --uses 2 >join.token
+     caxton node start --config /etc/caxton/node.yaml --token-stdin <join.token
+
+3. Check the cluster, and give each person an operator and a key.
+
+     caxton doctor
+     caxton operator set ada --role administrator
+     caxton apikey create ada-laptop --operator ada
+
+As a service: systemctl enable --now caxton
+";
+
+/// The help topics besides the commands.
+const TOPICS: [&str; 4] = ["options", "production", "environment", "exit-codes"];
 
 pub(super) fn welcome(app: &App) -> Result<Exit, CliError> {
     app.terminal.write(WELCOME)?;
@@ -66,6 +103,10 @@ pub(super) fn help(app: &App, as_json: bool, of: &[String]) -> Result<Exit, CliE
     }
     match of.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["exit-codes"] => app.terminal.write(&exit_codes())?,
+        ["production"] => app.terminal.write(PRODUCTION)?,
+        ["options"] => app
+            .terminal
+            .write(&common_options().render_long_help().ansi().to_string())?,
         ["environment"] => app.terminal.write(ENVIRONMENT)?,
         path => {
             let mut found = &mut tree;
@@ -78,8 +119,8 @@ pub(super) fn help(app: &App, as_json: bool, of: &[String]) -> Result<Exit, CliE
                     .find_subcommand_mut(name)
                     .ok_or_else(|| no_help(name, &names))?;
             }
-            // clap selects the stream and the colours.
-            found.print_long_help()?;
+            app.terminal
+                .write(&found.render_long_help().ansi().to_string())?;
         }
     }
     Ok(Exit::Ok)
@@ -88,9 +129,10 @@ pub(super) fn help(app: &App, as_json: bool, of: &[String]) -> Result<Exit, CliE
 fn no_help(name: &str, names: &[String]) -> CliError {
     let what = format!("unknown command or topic `{name}`");
     let error = CliError::new(&explain::USAGE, Exit::Usage, what)
-        .fix("caxton --help lists the commands; topics: exit-codes, environment");
-    match suggest::nearest(name, names.iter().map(String::as_str)) {
-        Some(near) => error.fix_first(format!("did you mean `{near}`?")),
+        .why(format!("the topics are {}", TOPICS.join(", ")))
+        .command("caxton --help");
+    match suggest::nearest(name, names.iter().map(String::as_str).chain(TOPICS)) {
+        Some(near) => error.corrected(name, near),
         None => error,
     }
 }
@@ -130,7 +172,8 @@ fn command(tree: &Tree) -> Value {
     json!({
         "name": tree.get_name(),
         "about": text(tree.get_about()),
-        "examples": text(tree.get_after_help()),
+        "examples": text(tree.get_before_help()),
+        "notes": text(tree.get_after_help()),
         "arguments": arguments,
         "commands": inner,
     })
@@ -154,7 +197,7 @@ pub(super) fn explain(app: &App, code: Option<&str>) -> Result<Exit, CliError> {
             Exit::NotFound,
             format!("unknown error code `{code}`"),
         )
-        .fix("caxton explain lists all codes")
+        .command("caxton explain")
     })?;
     app.terminal.item_as(&shapes::CODE, &shown(found), |_| {
         format!(
@@ -184,8 +227,19 @@ pub(super) fn completion(app: &App, shell: Shell) -> Result<Exit, CliError> {
     Ok(Exit::Ok)
 }
 
+/// Moves the examples to where a manual page has them.
+fn with_examples_last(tree: Tree) -> Tree {
+    let parts = [tree.get_before_help(), tree.get_after_help()]
+        .into_iter()
+        .flatten();
+    let text = Vec::from_iter(parts.map(ToString::to_string)).join("\n\n");
+    tree.after_help(text)
+        .before_help(None::<&str>)
+        .mut_subcommands(with_examples_last)
+}
+
 pub(super) fn manual(app: &App, dir: Option<&Path>) -> Result<Exit, CliError> {
-    let tree = crate::command_tree();
+    let tree = with_examples_last(crate::command_tree());
     let Some(dir) = dir else {
         let mut page = Vec::new();
         clap_mangen::Man::new(tree).render(&mut page)?;
@@ -247,7 +301,7 @@ mod tests {
     fn unknown_help_topic_is_a_usage_error() {
         let error = no_help("agnet", &["agent".to_owned()]);
         assert_eq!(
-            (error.exit, error.fix[0].as_str()),
+            (error.exit, error.fix[0].to_string().as_str()),
             (Exit::Usage, "did you mean `agent`?")
         );
     }

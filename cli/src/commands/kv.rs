@@ -10,7 +10,7 @@ use caxton_api::{
 use reqwest::Method;
 use serde_json::Value;
 
-use super::{App, address, agent::path_of, confirm, files, report_done, suggest_agent};
+use super::{App, agent::path_of, confirm::Question, files, report_done, suggest_agent, watched};
 use crate::{
     args::{AgentRef, KvCommand, SetKey},
     client::{Client, Request},
@@ -31,16 +31,21 @@ pub(super) async fn run(app: &App, command: KvCommand) -> Result<Exit, CliError>
             agent,
             prefix,
             paging,
+            watching,
         } => {
             let client = app.client()?;
             let request = Request::get(path_of(&client, &agent, paths::AGENT_KEYS)?)
                 .query_if("prefix", prefix);
-            let keys: Vec<StoredKey> = match client.list_limited(request, paging.limit).await {
-                Err(error) => return Err(suggest_agent(&client, &agent.name, error).await),
-                Ok(keys) => keys,
-            };
-            app.terminal.list(&shapes::STORED_KEY, &keys)?;
-            Ok(Exit::Ok)
+            watched(app, watching, async |app| {
+                match client
+                    .list_limited::<StoredKey>(request.clone(), paging.limit)
+                    .await
+                {
+                    Ok(keys) => app.terminal.list(&shapes::STORED_KEY, &keys),
+                    Err(error) => Err(suggest_agent(&client, &agent.name, error).await),
+                }
+            })
+            .await
         }
         KvCommand::Delete {
             agent,
@@ -48,13 +53,16 @@ pub(super) async fn run(app: &App, command: KvCommand) -> Result<Exit, CliError>
             if_digest,
             yes,
         } => {
-            // An invalid name is reported before the confirmation.
-            address(&app.target()?.tenant, &agent.name)?;
-            confirm(app, "Deleting key", &key, yes)?;
+            let effect = format!("deletes key `{key}` of agent {}", agent.name);
+            let question = Question {
+                effect: &effect,
+                answer: &key,
+                yes,
+            };
             let client = app.client()?;
             let request = request(&client, Method::DELETE, &agent, &key)?;
             let request = request.query_if("if_digest", if_digest);
-            if let Err(error) = client.call_or_empty(request).await {
+            if let Err(error) = question.send(app, &client, request).await {
                 return Err(missing(&client, &agent, error).await);
             }
             report_done(
@@ -81,7 +89,7 @@ fn request(
 /// Suggests the list of keys if the key does not exist, or a similar name if the agent does not.
 async fn missing(client: &Client, agent: &AgentRef, error: CliError) -> CliError {
     if error.exit == Exit::NotFound && error.why.iter().any(|why| why.starts_with("unknown key")) {
-        return error.fix(format!("caxton agent kv list {}", agent.name));
+        return error.command(format!("caxton agent kv list {}", agent.name));
     }
     suggest_agent(client, &agent.name, error).await
 }

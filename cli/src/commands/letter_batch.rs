@@ -7,7 +7,7 @@ use caxton_api::types::{DeadLetterBatch, DeadLetterSelection};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{App, confirm_typed};
+use super::{App, confirm::Question};
 use crate::{
     client::{Client, Request},
     error::CliError,
@@ -23,8 +23,8 @@ pub(super) struct Batch {
     pub(super) selection: DeadLetterSelection,
     /// The action, completed: `deleted`.
     pub(super) done: &'static str,
-    /// The effect, for the confirmation.
-    pub(super) warning: &'static str,
+    /// The action, for the confirmation: `deletes`.
+    pub(super) verb: &'static str,
 }
 
 impl Batch {
@@ -49,8 +49,13 @@ impl Batch {
             }
             return Ok(Exit::Ok);
         }
-        let effect = format!("{} {}", self.named(count), self.warning);
-        confirm_typed(app, &effect, "the number", count.to_string().as_str(), yes)?;
+        let effect = format!("{} {}", self.verb, self.named(count));
+        Question {
+            effect: &effect,
+            answer: &count.to_string(),
+            yes,
+        }
+        .ask(app)?;
         self.selection.dry_run = false;
         self.selection.until = Some(until);
         let progress = app.terminal.progress();
@@ -144,7 +149,7 @@ mod tests {
                 path: "",
                 selection,
                 done: "",
-                warning: "",
+                verb: "",
             };
             batch.named(count)
         };

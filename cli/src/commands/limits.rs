@@ -62,8 +62,7 @@ fn find<'a>(known: &'a [LimitInfo], written: &str, value: &str) -> Result<&'a Li
         }
     }
     let what = format!("unknown limit `{written}`");
-    let mut error = CliError::new(&explain::INPUT, Exit::Usage, what)
-        .fix("caxton node limits lists all limits");
+    let mut error = CliError::new(&explain::INPUT, Exit::Usage, what).command("caxton node limits");
     let fitting = known.iter().filter(|limit| amount(limit, value).is_ok());
     let fitting: Vec<&str> = fitting.map(|limit| limit.name.as_str()).collect();
     if !fitting.is_empty() {
@@ -74,7 +73,7 @@ fn find<'a>(known: &'a [LimitInfo], written: &str, value: &str) -> Result<&'a Li
     }
     let names = known.iter().map(|limit| limit.name.as_str());
     Err(match suggest::nearest(&name, names) {
-        Some(near) => error.fix_first(format!("did you mean `{near}`?")),
+        Some(near) => error.corrected(written, near),
         None => error,
     })
 }
@@ -104,9 +103,8 @@ fn parse(limit: &LimitInfo, value: &str) -> Result<u64, CliError> {
         );
         return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
             .why(format!("the node allows {max} at most"))
-            .fix(format!(
-                "use {max} or less; caxton node limits lists all limits"
-            )));
+            .fix(format!("use {max} or less"))
+            .command("caxton node limits"));
     }
     Ok(amount)
 }
@@ -168,7 +166,7 @@ mod tests {
                 "{} {} {}",
                 error.what,
                 error.why.join(" "),
-                error.fix.join(" ")
+                Vec::from_iter(error.fix.iter().map(ToString::to_string)).join(" ")
             );
             assert!(all.contains(text), "{name}={value}: {all}");
         };

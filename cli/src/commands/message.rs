@@ -5,7 +5,7 @@ use caxton_api::{
     types::{MessageStatus, Passing},
 };
 
-use super::{App, address, deadletter, logs, send, trace, watched};
+use super::{App, address, deadletter, ids, logs, send, trace, watched};
 use crate::{
     args::{MessageCommand, Stream},
     client::Request,
@@ -18,11 +18,13 @@ use crate::{
 pub(super) async fn run(app: &App, command: MessageCommand) -> Result<Exit, CliError> {
     match command {
         MessageCommand::Send(args) => send::run(app, *args).await,
-        MessageCommand::Stream(args) => stream(app, args).await,
+        MessageCommand::List { stream: args, .. } | MessageCommand::Stream(args) => {
+            stream(app, args).await
+        }
         MessageCommand::Trace(wanted) => trace::show(app, &wanted).await,
-        MessageCommand::Status { message, watching } => {
+        MessageCommand::Show { message, watching } => {
             let client = app.client()?;
-            let path = paths::fill(paths::MESSAGE, &[&message]);
+            let path = paths::fill(paths::MESSAGE, &[&ids::message(&client, &message).await?]);
             watched(app, watching, async |app| {
                 let status: MessageStatus = client.call(Request::get(path.clone())).await?;
                 app.terminal.item(&shapes::STATUS, &status)

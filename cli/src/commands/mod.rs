@@ -6,10 +6,12 @@ mod apikey;
 mod audit;
 mod authority;
 mod bench;
+mod bundle;
 mod certificate;
 mod child;
 mod cluster;
 mod config;
+mod confirm;
 mod context;
 mod deadletter;
 mod demo;
@@ -20,10 +22,12 @@ pub mod doctor;
 mod files;
 mod freeze;
 mod help;
+mod ids;
 mod kv;
 mod letter_batch;
 mod limits;
 mod logs;
+mod mcp;
 mod message;
 mod node;
 mod operator;
@@ -36,6 +40,7 @@ mod store;
 mod templates;
 mod tenant;
 mod token;
+mod top;
 mod trace;
 mod waiting;
 
@@ -46,15 +51,17 @@ use caxton_api::{
     types::{Agent, Whoami},
 };
 use caxton_capabilities::id::{Address, TenantId};
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::{
-    args::{Command, Global, Watching},
+    args::{Command, DebugCommand, Global, McpCommand, Paging, Watching},
     client::{Client, Request},
     context::{Contexts, DEFAULT_TENANT, Environment, Target},
     error::CliError,
     exit::Exit,
     explain,
+    fixes::Invocation,
     node::secret_file,
     render::{Format, Shape, Terminal, shapes},
     suggest,
@@ -74,6 +81,8 @@ pub struct App {
     pub global: Global,
     /// The environment variables.
     pub environment: Environment,
+    /// The command line, for the commands that errors and checks suggest.
+    pub invocation: Invocation,
 }
 
 impl App {
@@ -98,13 +107,16 @@ impl App {
     /// # Errors
     /// As [`Self::target`], or the address or a certificate is not valid.
     pub fn client(&self) -> Result<Client, CliError> {
-        if let Some(data) = &self.global.local {
+        let client = if let Some(data) = &self.global.local {
             let tenant = self.global.tenant.as_deref();
             let tenant = tenant.or_else(|| self.environment.get("CAXTON_TENANT"));
-            return Client::local(data, tenant.unwrap_or(DEFAULT_TENANT));
-        }
-        let client = Client::new(self.target()?)?.with_contexts(self.contexts()?);
-        Ok(client.with_terminal(self.terminal.clone()))
+            Client::local(data, tenant.unwrap_or(DEFAULT_TENANT))?
+        } else {
+            Client::new(self.target()?)?.with_contexts(self.contexts()?)
+        };
+        Ok(client
+            .with_terminal(self.terminal.clone())
+            .with_dry_run(self.global.is_dry_run))
     }
 
     /// Warns if other users can read the file of `--api-key-file`. Other secrets are refused then; this file was accepted
@@ -122,10 +134,11 @@ impl App {
 /// # Errors
 /// The command failed.
 pub async fn run(app: &App, command: Option<Command>) -> Result<Exit, CliError> {
-    let Some(command) = command else {
+    let Some(mut command) = command else {
         return help::welcome(app);
     };
     app.warn_of_exposed_key();
+    ids::name_agents(app, &mut command).await?;
     match command {
         Command::Node(command) => node::run(app, command).await,
         Command::Cluster(command) => cluster::run(app, command).await,
@@ -143,11 +156,14 @@ pub async fn run(app: &App, command: Option<Command>) -> Result<Exit, CliError> 
         Command::Audit(command) => audit::run(app, command).await,
         Command::Store(command) => store::run(app, &command),
         Command::Context(command) => context::run(app, command),
-        Command::Config(command) => config::run(app, command),
+        Command::Config(command) => config::run(app, command).await,
         Command::Api(args) => api::run(app, args).await,
         Command::Demo(args) => demo::run(app, args).await,
         Command::Bench(args) => bench::run(app, args).await,
         Command::Doctor(args) => doctor::run(app, args).await,
+        Command::Top(args) => top::run(app, &args).await,
+        Command::Debug(DebugCommand::Bundle(args)) => bundle::run(app, &args).await,
+        Command::Mcp(McpCommand::Serve(args)) => mcp::serve(app, &args).await,
         Command::Whoami => whoami(app).await,
         Command::Explain { code } => help::explain(app, code.as_deref()),
         Command::Completion(args) => help::completion(app, args.shell),
@@ -169,7 +185,8 @@ fn address(tenant: &str, text: &str) -> Result<Address, CliError> {
         let what = format!("invalid agent name `{text}`");
         CliError::new(&explain::INPUT, Exit::Usage, what)
             .because(error)
-            .fix("use agent or tenant/agent; caxton agent list shows the agents")
+            .fix("use agent or tenant/agent")
+            .command("caxton agent list")
     };
     let home: TenantId = tenant.parse().map_err(|error| wrong(&error))?;
     Address::parse_in(&home, text).map_err(|error| wrong(&error))
@@ -190,7 +207,7 @@ async fn suggest_agent(client: &Client, name: &str, error: CliError) -> CliError
         })
     {
         // The agent exists: a part of it was not found, such as an earlier version.
-        return error.fix(format!("caxton agent show {name}"));
+        return error.command(format!("caxton agent show {name}"));
     }
     let names: Vec<String> = agents
         .iter()
@@ -207,8 +224,8 @@ async fn suggest_agent(client: &Client, name: &str, error: CliError) -> CliError
 
 fn suggested(error: CliError, name: &str, names: &[String], list: &str) -> CliError {
     match suggest::nearest(name, names.iter().map(String::as_str)) {
-        Some(near) => error.fix(list).fix_first(format!("did you mean `{near}`?")),
-        None => error.fix(list),
+        Some(near) => error.command(list).corrected(name, near),
+        None => error.command(list),
     }
 }
 
@@ -226,6 +243,7 @@ async fn watched(
     if app.terminal.format == Format::Json {
         app.terminal.format = Format::Ndjson;
     }
+    app.terminal.pager = None;
     let redraw = app.terminal.format.is_human() && app.terminal.out_is_terminal();
     loop {
         if redraw {
@@ -235,6 +253,24 @@ async fn watched(
         draw(&app).await?;
         tokio::time::sleep(WATCH_EVERY).await;
     }
+}
+
+/// Shows a list of the API once, or repeatedly with `--watch`.
+async fn listed<T: DeserializeOwned + Serialize>(
+    app: &App,
+    path: &str,
+    shape: &Shape,
+    paging: Paging,
+    watching: Watching,
+) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    watched(app, watching, async |app| {
+        let items: Vec<T> = client
+            .list_limited(Request::get(path), paging.limit)
+            .await?;
+        app.terminal.list(shape, &items)
+    })
+    .await
 }
 
 /// Adds the most similar name in a list of the API to an error if the name was not found.
@@ -270,60 +306,9 @@ fn report_done(app: &App, shape: &Shape, answer: &Value, done: &str) -> Result<(
         .item_as(shape, &answer, |_| format!("✓ {done}\n"))
 }
 
-/// Asks for confirmation of something that cannot be undone.
-fn confirm(app: &App, what: &str, name: &str, yes: bool) -> Result<(), CliError> {
-    confirm_effect(app, &format!("{what} `{name}` cannot be undone"), name, yes)
-}
-
-/// Shows the effect of a command and asks for the name of the affected thing.
-fn confirm_effect(app: &App, effect: &str, name: &str, yes: bool) -> Result<(), CliError> {
-    confirm_typed(app, effect, "its name", name, yes)
-}
-
-/// Shows the effect of a command and asks for a text, given with its description.
-fn confirm_typed(
-    app: &App,
-    effect: &str,
-    what: &str,
-    expected: &str,
-    yes: bool,
-) -> Result<(), CliError> {
-    if yes {
-        return Ok(());
-    }
-    if !app.terminal.can_ask() {
-        let what = "the command was not confirmed";
-        return Err(CliError::new(&explain::CONFIRM, Exit::Usage, what)
-            .why(effect)
-            .why("there is no terminal to prompt on, or --no-input is set"));
-    }
-    let typed = app
-        .terminal
-        .ask(&format!("{effect}. Type {what} to continue:"))?;
-    if typed == expected {
-        return Ok(());
-    }
-    let what = format!("`{typed}` does not match `{expected}`; nothing was done");
-    Err(CliError::new(&explain::CONFIRM, Exit::Usage, what))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::render::terminal::Color;
-
-    #[test]
-    fn irreversible_commands_need_yes_in_scripts() {
-        let terminal = Terminal::new(Format::Table, Color::Never, true, true);
-        let app = App {
-            terminal,
-            global: Global::default(),
-            environment: Environment::default(),
-        };
-        let error = confirm(&app, "Removing agent", "billing", false).unwrap_err();
-        assert_eq!((error.exit, error.code.as_str()), (Exit::Usage, "CX1003"));
-        assert!(confirm(&app, "Removing agent", "billing", true).is_ok());
-    }
 
     #[test]
     fn names_are_collected_from_a_list() {
@@ -345,10 +330,7 @@ mod tests {
         let missing = || CliError::new(&caxton_api::codes::NOT_FOUND, Exit::NotFound, "not found");
         let names = ["billing".to_owned(), "ping".to_owned()];
         let near = suggested(missing(), "biling", &names, "caxton agent list");
-        assert_eq!(
-            near.fix.first().map(String::as_str),
-            Some("did you mean `billing`?")
-        );
+        assert_eq!(near.fix[0].to_string(), "did you mean `billing`?");
         let far = suggested(missing(), "zebra", &names, "caxton agent list");
         assert_eq!(far.fix, ["caxton agent list"]);
     }

@@ -11,11 +11,12 @@ use reqwest::Method;
 use super::{
     App, certificate,
     files::{self, LINES_BYTES_MAX},
-    report_done, suggest_named,
+    ids::{self, Candidate},
+    listed, report_done, suggest_named, watched,
 };
 use crate::{
     args::{OperatorCommand, SetOperator},
-    client::Request,
+    client::{Client, Request},
     error::CliError,
     exit::Exit,
     render::shapes,
@@ -26,21 +27,17 @@ const LIST: &str = "caxton operator list";
 
 pub(super) async fn run(app: &App, command: OperatorCommand) -> Result<Exit, CliError> {
     match command {
-        OperatorCommand::List { paging } => {
-            let request = Request::get(paths::OPERATORS);
-            let operators: Vec<Operator> =
-                app.client()?.list_limited(request, paging.limit).await?;
-            app.terminal.list(&shapes::OPERATOR, &operators)?;
+        OperatorCommand::List { paging, watching } => {
+            return listed::<Operator>(app, paths::OPERATORS, &shapes::OPERATOR, paging, watching)
+                .await;
         }
-        OperatorCommand::Show { name } => {
+        OperatorCommand::Show { name, watching } => {
             let client = app.client()?;
-            let path = paths::fill(paths::OPERATOR, &[&name]);
-            match client.call::<Operator>(Request::get(path)).await {
-                Ok(operator) => app.terminal.item(&shapes::OPERATOR, &operator)?,
-                Err(error) => {
-                    return Err(suggest_named(&client, paths::OPERATORS, &name, error, LIST).await);
-                }
-            }
+            let show = async |app: &App| {
+                app.terminal
+                    .item(&shapes::OPERATOR, &known(&client, &name).await?)
+            };
+            return watched(app, watching, show).await;
         }
         OperatorCommand::Key { name, add, remove } => key(app, &name, add, remove).await?,
         OperatorCommand::Certificate(args) => certificate::make(app, &args).await?,
@@ -63,12 +60,42 @@ pub(super) async fn run(app: &App, command: OperatorCommand) -> Result<Exit, Cli
     Ok(Exit::Ok)
 }
 
+async fn known(client: &Client, name: &str) -> Result<Operator, CliError> {
+    match client
+        .call(Request::get(paths::fill(paths::OPERATOR, &[name])))
+        .await
+    {
+        Err(error) => Err(suggest_named(client, paths::OPERATORS, name, error, LIST).await),
+        found => found,
+    }
+}
+
+/// The whole id of a deployer key. An unknown one is left to the node.
+async fn key_id(client: &Client, operator: &str, typed: String) -> Result<String, CliError> {
+    let ids = known(client, operator)
+        .await
+        .map(|operator| operator.deployer_keys)
+        .unwrap_or_default();
+    let keys: Vec<Candidate> = ids
+        .into_iter()
+        .map(|id| Candidate {
+            id,
+            name: String::new(),
+        })
+        .collect();
+    match ids::unique("key", &typed, &keys, &[]) {
+        Err(error) if error.exit == Exit::NotFound => Ok(typed),
+        found => found.map(|key| key.id.clone()),
+    }
+}
+
 async fn key(
     app: &App,
     name: &str,
     add: Option<PathBuf>,
     remove: Option<String>,
 ) -> Result<(), CliError> {
+    let client = app.client()?;
     let (request, said) = match (add, remove) {
         (Some(file), _) => {
             let new = NewDeployerKey {
@@ -79,13 +106,13 @@ async fn key(
             (Request::new(Method::POST, path).json(&new)?, said)
         }
         (None, id) => {
-            let id = id.unwrap_or_default();
+            let id = key_id(&client, name, id.unwrap_or_default()).await?;
             let path = paths::fill(paths::DEPLOYER_KEY, &[name, &id]);
             let said = format!("{name} can no longer sign deployments with this key");
             (Request::new(Method::DELETE, path), said)
         }
     };
-    let answer = app.client()?.call_or_empty(request).await?;
+    let answer = client.call_or_empty(request).await?;
     report_done(app, &shapes::OPERATOR, &answer, &said)
 }
 

@@ -1,5 +1,6 @@
 //! `caxton policy …`: evaluates policies in files, without a node; `force` has the policies in force on a node.
 
+mod excerpt;
 mod force;
 
 use std::{
@@ -7,7 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use caxton_api::types::{ConsideredRule, Evaluated};
+use caxton_api::{
+    paths,
+    types::{ConsideredRule, Evaluated, Policy},
+};
 use caxton_capabilities::Name;
 use caxton_policy::{
     CASES_BYTES_MAX, Cases, Considered, DOCUMENT_BYTES_MAX, Engine, Lint, PolicyDocument, Said,
@@ -15,7 +19,7 @@ use caxton_policy::{
 };
 use serde_json::{Value, json};
 
-use super::{App, files::read_text};
+use super::{App, files::read_text, listed};
 use crate::{
     args::{PolicyCommand, PolicyFiles},
     error::CliError,
@@ -37,6 +41,17 @@ pub(super) async fn run(app: &App, command: PolicyCommand) -> Result<Exit, CliEr
             let found = lint(&documents, None);
             let rows: Vec<Value> = found.iter().map(row).collect();
             app.terminal.list(&shapes::LINT, &rows)?;
+            for lint in &found {
+                let source = files
+                    .iter()
+                    .zip(&documents)
+                    .find(|(_, document)| document.name == lint.document);
+                if let Some(((file, document), place)) = source.zip(lint.place) {
+                    let excerpt = excerpt::of_cedar(file, &document.text, place);
+                    app.terminal
+                        .hint(&sanitize(&format!("\n{}\n{excerpt}", summary(lint)), true));
+                }
+            }
             Ok(if found.is_empty() {
                 Exit::Ok
             } else {
@@ -47,9 +62,11 @@ pub(super) async fn run(app: &App, command: PolicyCommand) -> Result<Exit, CliEr
         PolicyCommand::Explain(args) if args.node => force::explain(app, &args).await,
         PolicyCommand::Explain(args) => explained(app, &args.request, &args.force),
         PolicyCommand::Apply(args) => force::apply(app, &args).await,
-        PolicyCommand::List { paging } => force::list(app, paging).await,
-        PolicyCommand::Show { name } => force::show(app, &name).await,
-        PolicyCommand::Remove { name, yes, force } => force::remove(app, &name, yes, force).await,
+        PolicyCommand::List { paging, watching } => {
+            listed::<Policy>(app, paths::POLICIES, &shapes::POLICY, paging, watching).await
+        }
+        PolicyCommand::Show { name, watching } => force::show(app, &name, watching).await,
+        PolicyCommand::Delete { name, yes, force } => force::delete(app, &name, yes, force).await,
         PolicyCommand::Import { file, author } => imported(app, &file, &author),
     }
 }
@@ -153,7 +170,7 @@ fn engine(force: &PolicyFiles) -> Result<Arc<Engine>, CliError> {
     load(&source).map(Arc::new).map_err(|problems| {
         let mut error = CliError::new(&explain::INPUT, Exit::Usage, "the policies are not valid");
         for problem in problems.lines() {
-            error = error.why(problem.to_string());
+            error = error.why(excerpt::described(problem, &force.policies, &documents));
         }
         error
     })
@@ -220,7 +237,13 @@ fn name(text: &str) -> Result<Name, CliError> {
 
 fn invalid(path: &Path, problem: &caxton_policy::Problem) -> CliError {
     let what = format!("`{}` is not valid", path.display());
-    CliError::new(&explain::INPUT, Exit::Usage, what).why(problem.to_string())
+    let error = CliError::new(&explain::INPUT, Exit::Usage, what);
+    match problem.place {
+        Some(place) => error
+            .why(&problem.message)
+            .why(excerpt::of_file(path, place)),
+        None => error.why(problem.to_string()),
+    }
 }
 
 #[cfg(test)]

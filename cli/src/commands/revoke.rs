@@ -4,10 +4,13 @@ use caxton_api::{
     paths,
     types::{AccessRevocation, NewAccessRevocation},
 };
+use caxton_capabilities::TokenId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{App, address, agent::outcome, confirm, confirm_effect, suggest_agent, suggest_named};
+use super::{
+    App, address, agent::outcome, confirm::Question, ids, suggest_agent, suggest_named, watched,
+};
 use crate::{
     args::{RevokeCommand, RevokeOptions},
     client::{Client, Request},
@@ -26,47 +29,99 @@ pub(super) async fn run(app: &App, command: RevokeCommand) -> Result<Exit, CliEr
         RevokeCommand::Operator { name, options } => operator(app, &name, options).await,
         RevokeCommand::Agent { name, options } => agent(app, &name, options).await,
         RevokeCommand::Deployment { version, options } => deployment(app, &version, options).await,
-        RevokeCommand::List { paging } => {
-            let request = Request::get(paths::ACCESS_REVOCATIONS);
-            let all: Vec<AccessRevocation> =
-                app.client()?.list_limited(request, paging.limit).await?;
-            let rows: Vec<Value> = all.iter().map(row).collect();
-            app.terminal.list(&shapes::ACCESS_REVOCATION, &rows)?;
-            Ok(Exit::Ok)
+        RevokeCommand::List { paging, watching } => {
+            let client = app.client()?;
+            watched(app, watching, async |app| {
+                let request = Request::get(paths::ACCESS_REVOCATIONS);
+                let all: Vec<AccessRevocation> = client.list_limited(request, paging.limit).await?;
+                app.terminal.list(
+                    &shapes::ACCESS_REVOCATION,
+                    &Vec::from_iter(all.iter().map(row)),
+                )
+            })
+            .await
         }
     }
 }
 
 /// Revokes a capability token.
 pub(super) async fn token(app: &App, id: &str, options: RevokeOptions) -> Result<Exit, CliError> {
-    confirm(app, "Revoking token", id, options.yes)?;
+    let client = app.client()?;
+    // A whole id need not be in the list: tokens are also issued and attenuated offline.
+    let id = &if id.parse::<TokenId>().is_ok() {
+        id.to_owned()
+    } else {
+        ids::in_list(&client, "token", id, paths::TOKENS, ["ids", "agent"])
+            .await?
+            .id
+    };
+    let effect = format!("revokes token {id} and all tokens derived from it, permanently");
+    let question = Question {
+        effect: &effect,
+        answer: id,
+        yes: options.yes,
+    };
     let revocation = NewAccessRevocation {
         token: Some(id.to_owned()),
         reason: options.reason,
         ..NewAccessRevocation::default()
     };
-    revoke(app, &app.client()?, &revocation).await
+    revoke(app, &client, &revocation, question).await
 }
 
 /// Revokes a join token.
 pub(super) async fn join_token(app: &App, id: &str) -> Result<Exit, CliError> {
-    let path = paths::fill(paths::JOIN_TOKEN, &[id]);
-    let request = Request::new(Method::DELETE, path);
-    let answer = app.client()?.call_or_empty(request).await?;
+    let client = app.client()?;
+    let request = |id: &str| Request::new(Method::DELETE, paths::fill(paths::JOIN_TOKEN, &[id]));
+    let (id, answer) = match client.call_or_empty(request(id)).await {
+        Err(error) if error.exit == Exit::NotFound => {
+            let id = ids::in_list(
+                &client,
+                "join token",
+                id,
+                paths::JOIN_TOKENS,
+                ["id", "created_by"],
+            )
+            .await?
+            .id;
+            let answer = client.call_or_empty(request(&id)).await?;
+            (id, answer)
+        }
+        answer => (id.to_owned(), answer?),
+    };
     outcome(app, &answer, &format!("join token {id} revoked"))?;
     Ok(Exit::Ok)
 }
 
 /// Revokes an API key.
 pub(super) async fn key(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
-    confirm(app, "Revoking API key", name, options.yes)?;
+    let client = app.client()?;
+    let name = &if name.contains(':') {
+        ids::in_list(
+            &client,
+            "API key",
+            name,
+            paths::API_KEYS,
+            ["credential", "name"],
+        )
+        .await?
+        .name
+    } else {
+        name.to_owned()
+    };
+    let effect = format!("revokes API key {name} permanently");
+    let question = Question {
+        effect: &effect,
+        answer: name,
+        yes: options.yes,
+    };
     let revocation = NewAccessRevocation {
         key: Some(name.to_owned()),
         reason: options.reason,
         ..NewAccessRevocation::default()
     };
-    let client = app.client()?;
-    match revoke(app, &client, &revocation).await {
+
+    match revoke(app, &client, &revocation, question).await {
         Err(error) => {
             let list = "caxton apikey list";
             Err(suggest_named(&client, paths::API_KEYS, name, error, list).await)
@@ -76,15 +131,19 @@ pub(super) async fn key(app: &App, name: &str, options: RevokeOptions) -> Result
 }
 
 async fn operator(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
-    let effect = format!("all keys, sessions and tokens of operator `{name}` will be refused");
-    confirm_effect(app, &effect, name, options.yes)?;
+    let effect = format!("revokes operator {name} with all their keys, certificates and tokens");
+    let question = Question {
+        effect: &effect,
+        answer: name,
+        yes: options.yes,
+    };
     let revocation = NewAccessRevocation {
         operator: Some(name.to_owned()),
         reason: options.reason,
         ..NewAccessRevocation::default()
     };
     let client = app.client()?;
-    match revoke(app, &client, &revocation).await {
+    match revoke(app, &client, &revocation, question).await {
         Err(error) => {
             let list = "caxton operator list";
             Err(suggest_named(&client, paths::OPERATORS, name, error, list).await)
@@ -96,14 +155,18 @@ async fn operator(app: &App, name: &str, options: RevokeOptions) -> Result<Exit,
 async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
     let agent = address(&client.target().tenant, name)?.to_string();
-    let effect = format!("agent `{agent}` will neither send nor receive");
-    confirm_effect(app, &effect, &agent, options.yes)?;
+    let effect = format!("revokes agent {agent}: it neither sends nor receives");
+    let question = Question {
+        effect: &effect,
+        answer: &agent,
+        yes: options.yes,
+    };
     let revocation = NewAccessRevocation {
-        agent: Some(agent),
+        agent: Some(agent.clone()),
         reason: options.reason,
         ..NewAccessRevocation::default()
     };
-    match revoke(app, &client, &revocation).await {
+    match revoke(app, &client, &revocation, question).await {
         Err(error) => Err(suggest_agent(&client, name, error).await),
         done => done,
     }
@@ -112,13 +175,18 @@ async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, Cl
 async fn deployment(app: &App, text: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
     let version = version(&client.target().tenant, text)?;
-    confirm(app, "Revoking deployment", &version, options.yes)?;
+    let effect = format!("revokes deployment {version}: it never runs again");
+    let question = Question {
+        effect: &effect,
+        answer: &version,
+        yes: options.yes,
+    };
     let revocation = NewAccessRevocation {
-        deployment: Some(version),
+        deployment: Some(version.clone()),
         reason: options.reason,
         ..NewAccessRevocation::default()
     };
-    match revoke(app, &client, &revocation).await {
+    match revoke(app, &client, &revocation, question).await {
         Err(error) => {
             let name = text.split('@').next().unwrap_or_default();
             Err(suggest_agent(&client, name, error).await)
@@ -133,9 +201,9 @@ fn version(tenant: &str, text: &str) -> Result<String, CliError> {
     let number = parts.and_then(|(_, number)| number.parse::<u64>().ok());
     let (Some((agent, _)), Some(number)) = (parts, number.filter(|number| *number > 0)) else {
         let what = format!("invalid agent version `{text}`");
-        return Err(CliError::new(&explain::INPUT, Exit::Usage, what).fix(
-            "use agent@NUMBER or tenant/agent@NUMBER; caxton agent show AGENT lists the versions",
-        ));
+        return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
+            .fix("use agent@NUMBER or tenant/agent@NUMBER")
+            .command("caxton agent list"));
     };
     Ok(format!("{}@{number}", address(tenant, agent)?))
 }
@@ -144,8 +212,10 @@ async fn revoke(
     app: &App,
     client: &Client,
     revocation: &NewAccessRevocation,
+    question: Question<'_>,
 ) -> Result<Exit, CliError> {
     let request = Request::new(Method::POST, paths::ACCESS_REVOCATIONS).json(revocation)?;
+    question.about(app, client, &request).await?;
     let revoked: AccessRevocation = client.call(request).await?;
     app.terminal
         .item_as(&shapes::ACCESS_REVOCATION, &row(&revoked), |_| {

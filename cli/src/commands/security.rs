@@ -15,9 +15,9 @@ use std::{
 use caxton_api::{codes::Code, types::RotationKind};
 use jiff::Timestamp;
 
-use super::{App, authority, confirm};
+use super::{App, authority};
 use crate::{
-    args::{RotateRoot, SecurityCommand},
+    args::SecurityCommand,
     error::CliError,
     exit::Exit,
     explain,
@@ -28,6 +28,7 @@ use crate::{
     render::{shapes, table},
 };
 
+use offline::Rotation;
 pub(super) use passphrase::required as required_passphrase;
 
 /// The folder of the certificate authority that a command changes.
@@ -38,7 +39,7 @@ fn folder(command: &SecurityCommand) -> Option<&Path> {
         SecurityCommand::RenewCert(args) => Some(&args.dir),
         SecurityCommand::Crl(args) => Some(&args.ca.folder.dir),
         SecurityCommand::Revoke(args) => args.ca.dir.as_deref(),
-        SecurityCommand::RotateIntermediate(ca) => ca.dir.as_deref(),
+        SecurityCommand::RotateIntermediate(args) => args.ca.dir.as_deref(),
         SecurityCommand::RotateRoot(args) => args.ca.dir.as_deref(),
         SecurityCommand::Retire(args) => args.ca.dir.as_deref(),
         SecurityCommand::EmergencyRotate(args) => args.ca.dir.as_deref(),
@@ -69,33 +70,54 @@ pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, Cli
                 let view = CaView::read(dir).map_err(|error| refused(&error))?;
                 show(app, &view.report())
             }
-            None => authority::show(app, &args.ca).await,
+            None => authority::show(app, &args.ca, args.watching).await,
         },
         SecurityCommand::SetCrlLifetime(args) => match &args.ca.dir {
-            Some(dir) => offline::step(app, dir, &args.ca.passphrase, |ca| {
-                ca.set_list_lifetime(args.lifetime, now)?;
-                ca.report()
-            }),
+            Some(dir) => offline::set_list_lifetime(app, &args, dir, now),
             None => authority::set_list_lifetime(app, &args).await,
         },
-        SecurityCommand::RotateIntermediate(ca) => match &ca.dir {
-            Some(dir) => offline::step(app, dir, &ca.passphrase, |ca| ca.rotate_intermediate(now)),
-            None => authority::rotate(app, &ca, RotationKind::Intermediate).await,
-        },
-        SecurityCommand::RotateRoot(RotateRoot { ca, yes }) => match &ca.dir {
+        SecurityCommand::RotateIntermediate(args) => match &args.ca.dir {
             Some(dir) => {
-                let view = CaView::read(dir).map_err(|error| refused(&error))?;
-                confirm_root(app, &view.report().trust_domain, yes)?;
-                offline::step(app, dir, &ca.passphrase, |ca| ca.rotate_root(now))
+                let rotation = Rotation {
+                    kind: RotationKind::Intermediate,
+                    reason: "",
+                    yes: true,
+                };
+                rotation.run(app, dir, &args.ca.passphrase, now)
             }
-            None => authority::rotate_root(app, &ca, yes).await,
+            None => authority::rotate_intermediate(app, &args).await,
+        },
+        SecurityCommand::RotateRoot(args) => match &args.ca.dir {
+            Some(dir) => {
+                let rotation = Rotation {
+                    kind: RotationKind::Root,
+                    reason: "",
+                    yes: args.yes,
+                };
+                rotation.run(app, dir, &args.ca.passphrase, now)
+            }
+            None => authority::rotate_root(app, &args).await,
         },
         SecurityCommand::Retire(args) => match &args.ca.dir {
-            Some(dir) => offline::retire(app, &args, dir, now),
+            Some(dir) => {
+                let rotation = Rotation {
+                    kind: RotationKind::Retire,
+                    reason: "",
+                    yes: args.yes,
+                };
+                rotation.run(app, dir, &args.ca.passphrase, now)
+            }
             None => authority::retire(app, &args).await,
         },
         SecurityCommand::EmergencyRotate(args) => match &args.ca.dir {
-            Some(dir) => offline::emergency(app, &args, dir, now),
+            Some(dir) => {
+                let rotation = Rotation {
+                    kind: RotationKind::Emergency,
+                    reason: &args.reason,
+                    yes: args.yes,
+                };
+                rotation.run(app, dir, &args.ca.passphrase, now)
+            }
             None => authority::emergency(app, &args).await,
         },
     }
@@ -145,15 +167,32 @@ pub(super) fn show(app: &App, report: &CaReport) -> Result<Exit, CliError> {
     Ok(Exit::Ok)
 }
 
-/// Asks before a new root is created. Without a terminal it continues, so that older scripts keep working.
-pub(super) fn confirm_root(app: &App, name: &str, yes: bool) -> Result<(), CliError> {
-    if yes || app.terminal.can_ask() {
-        return confirm(app, "Replacing the root of", name, yes);
+/// The consequence of a rotation, as far as it is known without the authority.
+pub(super) fn effect(kind: RotationKind, domain: &str) -> String {
+    match kind {
+        RotationKind::Intermediate => format!("replaces the intermediate of {domain}"),
+        RotationKind::Root => {
+            format!("replaces the root of {domain}: every member and client needs the new one")
+        }
+        RotationKind::Retire => format!(
+            "ends the trust in the older authorities of {domain}: it locks out members that have not renewed"
+        ),
+        RotationKind::Emergency => {
+            format!("revokes every intermediate of {domain}, with all certificates of members")
+        }
     }
-    app.terminal.hint(
-        "  continuing without confirmation, because there is no terminal: use --yes in scripts",
-    );
-    Ok(())
+}
+
+/// Whether a rotation needs no prompt. Without a terminal a new root needs none, so that older scripts keep working.
+pub(super) fn is_confirmed(app: &App, kind: RotationKind, yes: bool) -> bool {
+    let is_assumed =
+        kind == RotationKind::Root && !yes && !app.terminal.can_ask() && !app.global.is_dry_run;
+    if is_assumed {
+        app.terminal.hint(
+            "  continuing without confirmation, because there is no terminal: use --yes in scripts",
+        );
+    }
+    yes || is_assumed
 }
 
 pub(super) fn refused(error: &CaError) -> CliError {
@@ -171,7 +210,8 @@ pub(super) fn refused(error: &CaError) -> CliError {
         }
         CaError::PassphraseUnneeded => shown.fix("omit the passphrase"),
         CaError::NoCa(_) => shown
-            .fix("create one with caxton security init-ca, or select another folder with --dir"),
+            .fix("create an authority, or select another folder with --dir")
+            .command("caxton security init-ca --help"),
         _ => shown,
     }
 }

@@ -31,6 +31,7 @@ use crate::{
 
 /// Time for the transfer, in addition to the time for the reply.
 const TRANSFER: Duration = Duration::from_secs(15);
+const WAIT_LONGER: &str = "wait longer with --timeout";
 
 pub(super) async fn run(app: &App, args: SendArgs) -> Result<Exit, CliError> {
     let has_content = args.content.is_some() || args.content_file.is_some();
@@ -50,7 +51,7 @@ pub(super) async fn run(app: &App, args: SendArgs) -> Result<Exit, CliError> {
         })?),
         None => None,
     };
-    let client = app.client()?;
+    let client = app.client()?.with_dry_run(args.trace_only);
     let message = message(&args, content, &client.target().tenant)?;
     let progress = args.wait.then(|| app.terminal.progress());
     if let Some(progress) = progress.as_ref().filter(|_| app.terminal.err_is_terminal()) {
@@ -116,8 +117,8 @@ fn name_message(error: CliError) -> CliError {
         .iter()
         .find_map(|why| why.strip_prefix("message "))
         .filter(|_| is_late);
-    match id.map(|id| format!("caxton message trace {id} · wait longer with --timeout")) {
-        Some(fix) => error.fix(fix),
+    match id.map(|id| format!("caxton message trace {id}")) {
+        Some(command) => error.fix(WAIT_LONGER).command(command),
         None => error,
     }
 }
@@ -233,10 +234,9 @@ fn verdict(args: &SendArgs, sent: &Sent) -> Result<Exit, CliError> {
                 error = error.why(said);
             }
             error.trace = Some(sent.trace.clone().into());
-            Err(error.fix(format!(
-                "caxton message trace {} · caxton agent logs {}",
-                sent.message, args.to
-            )))
+            Err(error
+                .command(format!("caxton message trace {}", sent.message))
+                .command(format!("caxton agent logs {}", args.to)))
         }
         None if args.wait && sent.duplicate => {
             let what = "the reply to this request is no longer stored";
@@ -253,10 +253,8 @@ fn verdict(args: &SendArgs, sent: &Sent) -> Result<Exit, CliError> {
             );
             let mut error = CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
                 .why("the message was accepted and may still be processed")
-                .fix(format!(
-                    "caxton message trace {} · wait longer with --timeout",
-                    sent.message
-                ));
+                .fix(WAIT_LONGER)
+                .command(format!("caxton message trace {}", sent.message));
             error.trace = Some(sent.trace.clone().into());
             Err(error)
         }

@@ -34,7 +34,10 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     let folder = loaded.config.node.data;
     let _handover = Handover::of(&folder);
     let shown = folder.display().to_string();
-    let mut report = match store::check(&folder) {
+    let spinner = app.terminal.spinner("reading the store");
+    let checked = store::check(&folder);
+    drop(spinner);
+    let mut report = match checked {
         Ok(report) => report,
         Err(
             error @ (OpenStoreError::Damaged { .. }
@@ -100,7 +103,8 @@ struct StoreDocument {
 /// # Errors
 /// Another output format is requested, or the store cannot be read completely.
 fn export(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
-    if !matches!(app.terminal.format, Format::Table | Format::Ndjson) {
+    let filter = app.terminal.filter.as_deref();
+    if filter.is_none() && !matches!(app.terminal.format, Format::Table | Format::Ndjson) {
         let what = "exports support only the output format ndjson";
         return Err(CliError::new(&explain::USAGE, Exit::Usage, what));
     }
@@ -108,11 +112,22 @@ fn export(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     let folder = loaded.config.node.data;
     let _handover = Handover::of(&folder);
     let mut out = BufWriter::new(app.terminal.out());
+    let mut filtered = Ok(());
     let exported = store::export(&folder, &mut |row| {
         let api_version = API_VERSION;
-        serde_json::to_writer(&mut out, &StoreDocument { api_version, row })?;
+        let document = StoreDocument { api_version, row };
+        if let Some(filter) = filter {
+            filtered = filter.write(
+                &serde_json::to_vec(&document)?,
+                &mut out,
+                app.terminal.out_is_terminal(),
+            );
+            return filtered.clone().map_err(std::io::Error::other);
+        }
+        serde_json::to_writer(&mut out, &document)?;
         writeln!(out)
     });
+    filtered?;
     let exported = exported.and_then(|()| out.flush().map_err(ExportError::Write));
     match exported {
         Ok(()) => Ok(Exit::Ok),

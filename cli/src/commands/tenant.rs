@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use caxton_api::{
     codes, paths,
-    types::{Tenant, TenantWish},
+    types::{DryRun, Tenant, TenantWish},
 };
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{App, confirm_effect, report_done, suggest_named};
+use super::{App, confirm::Question, listed, report_done, suggest_named, watched};
 use crate::{
     args::{QuotaFlags, TenantCommand},
     client::{Client, Request},
     error::CliError,
     exit::Exit,
-    render::shapes,
+    render::{document, shapes},
 };
 
 /// The command that lists the names.
@@ -24,14 +24,15 @@ const LIST: &str = "caxton tenant list";
 pub(super) async fn run(app: &App, command: TenantCommand) -> Result<Exit, CliError> {
     let client = app.client()?;
     match command {
-        TenantCommand::List { paging } => {
-            let request = Request::get(paths::TENANTS);
-            let tenants: Vec<Tenant> = client.list_limited(request, paging.limit).await?;
-            app.terminal.list(&shapes::TENANT, &tenants)?;
+        TenantCommand::List { paging, watching } => {
+            return listed::<Tenant>(app, paths::TENANTS, &shapes::TENANT, paging, watching).await;
         }
-        TenantCommand::Show { name } => {
-            let tenant = known(&client, &name).await?;
-            app.terminal.item(&shapes::TENANT, &tenant)?;
+        TenantCommand::Show { name, watching } => {
+            let show = async |app: &App| {
+                app.terminal
+                    .item(&shapes::TENANT, &known(&client, &name).await?)
+            };
+            return watched(app, watching, show).await;
         }
         TenantCommand::Create { name, quota } => create(app, &client, &name, &quota).await?,
         TenantCommand::Quota { name, quota, none } => {
@@ -69,19 +70,30 @@ async fn create(
     name: &str,
     quota: &QuotaFlags,
 ) -> Result<(), CliError> {
+    let wanted = merged(BTreeMap::new(), quota, false);
     match look(client, name).await {
-        Ok(_there) => {
-            let what = format!("tenant `{name}` already exists");
-            return Err(
-                CliError::new(&codes::CONFLICT, Exit::Conflict, what).fix(format!(
-                    "to change its quota, run caxton tenant quota {name}"
-                )),
+        Ok(there) if there.quota == wanted => {
+            if app.global.is_dry_run {
+                return app.terminal.dry_run(&DryRun::unchanged(&format!(
+                    "tenant {name} exists with this quota"
+                )));
+            }
+            return report_done(
+                app,
+                &shapes::TENANT,
+                &document::value(&there)?,
+                &format!("tenant {name} unchanged"),
             );
+        }
+        Ok(_there) => {
+            let what = format!("tenant `{name}` already exists, with another quota");
+            return Err(CliError::new(&codes::CONFLICT, Exit::Conflict, what)
+                .command(format!("caxton tenant quota {name}")));
         }
         Err(error) if error.exit == Exit::NotFound => {}
         Err(error) => return Err(error),
     }
-    let answer = put(client, name, merged(BTreeMap::new(), quota, false)).await?;
+    let answer = put(client, name, wanted).await?;
     report_done(
         app,
         &shapes::TENANT,
@@ -150,15 +162,19 @@ async fn block(
     let (method, said) = if undo {
         (Method::DELETE, "unblocked")
     } else {
-        let effect = format!("agents of tenant `{name}` will neither run, send nor receive");
-        confirm_effect(app, &effect, name, yes)?;
         (
             Method::POST,
             "blocked: its agents neither run, send nor receive",
         )
     };
     let request = Request::new(method, paths::fill(paths::TENANT_BLOCK, &[name]));
-    match client.call_or_empty(request).await {
+    let effect = format!("stops tenant {name}: its agents neither run, send nor receive");
+    let question = Question {
+        effect: &effect,
+        answer: name,
+        yes: yes || undo,
+    };
+    match question.send(app, client, request).await {
         Ok(answer) => report_done(
             app,
             &shapes::TENANT,

@@ -4,11 +4,11 @@ mod capability;
 
 use caxton_api::{
     paths,
-    types::{CapabilityToken, JoinToken, NewJoinToken},
+    types::{CapabilityToken, DryRun, JoinToken, NewJoinToken},
 };
 use reqwest::Method;
 
-use super::{App, revoke};
+use super::{App, listed, revoke, watched};
 use crate::{
     args::{CreateToken, TokenCommand},
     client::Request,
@@ -20,6 +20,11 @@ use crate::{
 pub(super) async fn run(app: &App, command: TokenCommand) -> Result<Exit, CliError> {
     match command {
         TokenCommand::Create(args) => match &args.issuer_key_file {
+            Some(_) if app.global.is_dry_run => {
+                app.terminal
+                    .dry_run(&DryRun::unchanged("a capability token is only printed"))?;
+                Ok(Exit::Ok)
+            }
             Some(key) => capability::create(app, &args, key),
             None => create(app, args).await,
         },
@@ -31,19 +36,34 @@ pub(super) async fn run(app: &App, command: TokenCommand) -> Result<Exit, CliErr
             issuer,
             domain,
         } => capability::check(app, &token_file, &issuer, &domain),
-        TokenCommand::List { join: true, paging } => {
-            let request = Request::get(paths::JOIN_TOKENS);
-            let tokens: Vec<JoinToken> = app.client()?.list_limited(request, paging.limit).await?;
-            let tokens: Vec<JoinToken> = tokens.into_iter().map(with_creator).collect();
-            app.terminal.list(&shapes::JOIN_TOKEN, &tokens)?;
-            Ok(Exit::Ok)
+        TokenCommand::List {
+            join: true,
+            paging,
+            watching,
+        } => {
+            let client = app.client()?;
+            watched(app, watching, async |app| {
+                let tokens: Vec<JoinToken> = client
+                    .list_limited(Request::get(paths::JOIN_TOKENS), paging.limit)
+                    .await?;
+                app.terminal.list(
+                    &shapes::JOIN_TOKEN,
+                    &Vec::from_iter(tokens.into_iter().map(with_creator)),
+                )
+            })
+            .await
         }
-        TokenCommand::List { paging, .. } => {
-            let request = Request::get(paths::TOKENS);
-            let tokens: Vec<CapabilityToken> =
-                app.client()?.list_limited(request, paging.limit).await?;
-            app.terminal.list(&shapes::CAPABILITY_TOKEN, &tokens)?;
-            Ok(Exit::Ok)
+        TokenCommand::List {
+            paging, watching, ..
+        } => {
+            listed::<CapabilityToken>(
+                app,
+                paths::TOKENS,
+                &shapes::CAPABILITY_TOKEN,
+                paging,
+                watching,
+            )
+            .await
         }
         TokenCommand::Revoke { join: true, id, .. } => revoke::join_token(app, &id).await,
         TokenCommand::Revoke { id, options, .. } => revoke::token(app, &id, options).await,

@@ -39,20 +39,17 @@ pub(super) async fn run(app: &App, command: TraceCommand) -> Result<Exit, CliErr
 
 pub(super) async fn show(app: &App, wanted: &TraceRef) -> Result<Exit, CliError> {
     let request = request(&wanted.id).query_if("content", wanted.content.then_some(true));
-    let trace: Trace = app
-        .client()?
-        .call(request)
-        .await
-        .map_err(|error| match error.exit {
-            Exit::NotFound => error.fix("caxton trace list shows recent traces"),
-            _ => error,
+    let client = app.client()?;
+    watched(app, wanted.watching, async |app| {
+        let trace: Trace = client.call(request.clone()).await?;
+        let wide = app.terminal.format == Format::Wide;
+        app.terminal.item_as(&shapes::TRACE, &trace, |_| {
+            waterfall::render(&trace, app.terminal.width(), wide)
         })?;
-    let wide = app.terminal.format == Format::Wide;
-    app.terminal.item_as(&shapes::TRACE, &trace, |_| {
-        waterfall::render(&trace, app.terminal.width(), wide)
-    })?;
-    app.terminal.incomplete("the trace", &trace.missing_nodes);
-    Ok(Exit::Ok)
+        app.terminal.incomplete("the trace", &trace.missing_nodes);
+        Ok(())
+    })
+    .await
 }
 
 fn request(id: &str) -> Request {

@@ -120,7 +120,7 @@ impl Contexts {
             vec![format!("known contexts: {}", names.join(", "))]
         };
         match crate::suggest::nearest(name, names.iter().map(String::as_str)) {
-            Some(near) => missing.fix_first(format!("did you mean `{near}`?")),
+            Some(near) => missing.corrected(name, near),
             None => missing,
         }
     }

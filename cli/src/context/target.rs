@@ -124,6 +124,9 @@ fn none_selected(contexts: &Contexts, has_server: bool) -> CliError {
                 "no context is current; known contexts: {}",
                 names.join(", ")
             ))
-            .fix("caxton context select NAME"),
+            .command(format!(
+                "caxton context select {}",
+                names.first().map_or("", String::as_str)
+            )),
     }
 }

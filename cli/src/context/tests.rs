@@ -100,7 +100,7 @@ fn misspelt_context_gets_a_suggestion() {
     contexts.save("production", &example("x")).unwrap();
     let error = contexts.load("prodution").unwrap_err();
     assert_eq!(
-        error.fix.first().map(String::as_str),
+        error.fix.first().map(ToString::to_string).as_deref(),
         Some("did you mean `production`?")
     );
 }

@@ -31,7 +31,12 @@ pub(super) fn announce(app: &App, start: &Start, ready: &Ready) -> Result<(), Cl
     let mut facts = facts(ready, context);
     facts.notes.extend(notes);
     app.terminal.item_as(&shapes::NODE_READY, &facts, |_| {
-        banner::render(&facts, app.environment.get("HOME"), Timestamp::now())
+        banner::render(
+            &facts,
+            app.environment.get("HOME"),
+            app.terminal.width(),
+            Timestamp::now(),
+        )
     })?;
     trouble.map_or(Ok(()), Err)
 }

@@ -6,9 +6,14 @@ use serde::Serialize;
 use unicode_width::UnicodeWidthStr;
 
 use crate::{
-    render::table::short_digest,
+    render::{table::short_digest, wrapped},
     values::{relative, sanitize, tilde},
 };
+
+/// The column in which the values begin.
+const INDENT: usize = 12;
+/// A value that leaves less room than this for remarks does not move those of the other values.
+const REMARK_MIN: usize = 38;
 
 /// The facts in the banner; they do not contain the API key.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -57,7 +62,7 @@ pub struct Facts {
 
 /// Draws the banner; paths in `home` are shortened.
 #[must_use]
-pub fn render(facts: &Facts, home: Option<&str>, now: Timestamp) -> String {
+pub fn render(facts: &Facts, home: Option<&str>, width: Option<usize>, now: Timestamp) -> String {
     let kind = if facts.development {
         "development node"
     } else {
@@ -74,31 +79,41 @@ pub fn render(facts: &Facts, home: Option<&str>, now: Timestamp) -> String {
         "✓".green()
     );
     let rows = rows(facts, home, now);
-    let widest = rows
-        .iter()
-        .map(|(_, value, _)| value.width())
+    let room = width.unwrap_or(usize::MAX);
+    let values = rows.iter().map(|(_, value, _)| value.width());
+    let widest = values
+        .filter(|width| INDENT + width + REMARK_MIN <= room)
         .max()
         .unwrap_or_default();
     for (label, value, remark) in &rows {
-        let line = format!("  {label:<9} {value}{}  {remark}", pad(value, widest));
-        text.push_str(sanitize(line.trim_end(), false).as_str());
-        text.push('\n');
+        let pad = " ".repeat(widest.saturating_sub(value.width()));
+        let line = sanitize(&format!("  {label:<9} {value}{pad}  {remark}"), false);
+        if line.width() <= room {
+            text.push_str(&format!("{}\n", line.trim_end()));
+        } else {
+            text.push_str(&format!("  {label:<9} {}\n", sanitize(value, false)));
+            text.push_str(&wrapped(&" ".repeat(INDENT), remark, room));
+        }
     }
     for note in &facts.notes {
-        text.push_str(&format!("  ! {}\n", sanitize(note, false)));
+        // A command stays on one line, to be copied.
+        let room = if note.contains("caxton ") {
+            usize::MAX
+        } else {
+            room
+        };
+        text.push_str(&wrapped("  ! ", note, room));
     }
     if facts.development {
         text.push_str("  ! development node: loopback only, keys on this disk\n");
     }
-    let next = "caxton agent deploy demo:ping · caxton doctor";
-    text.push_str(&format!(
-        "  next  {next}        stop  Ctrl-C drains; twice forces\n"
-    ));
+    if facts.context.is_some() {
+        text.push_str("  next  caxton agent deploy demo:ping · caxton doctor\n");
+    } else {
+        text.push_str("  next  caxton help production\n");
+    }
+    text.push_str("  stop  Ctrl-C drains; twice forces\n");
     text
-}
-
-fn pad(value: &str, widest: usize) -> String {
-    " ".repeat(widest.saturating_sub(value.width()))
 }
 
 fn rows(facts: &Facts, home: Option<&str>, now: Timestamp) -> Vec<(&'static str, String, String)> {
@@ -185,8 +200,8 @@ mod tests {
     #[test]
     fn banner_is_aligned_and_complete() {
         let now = "2026-11-21T12:00:00Z".parse().unwrap();
-        let plain =
-            anstream::adapter::strip_str(&render(&facts(), Some("/home/me"), now)).to_string();
+        let plain = anstream::adapter::strip_str(&render(&facts(), Some("/home/me"), None, now))
+            .to_string();
         let version = env!("CARGO_PKG_VERSION");
         assert_eq!(
             plain,
@@ -202,7 +217,8 @@ mod tests {
                  \x20 context   dev                              ~/dev.yaml (0600)\n\
                  \x20 ! port 8443 is taken: using 8444\n\
                  \x20 ! development node: loopback only, keys on this disk\n\
-                 \x20 next  caxton agent deploy demo:ping · caxton doctor        stop  Ctrl-C drains; twice forces\n"
+                 \x20 next  caxton agent deploy demo:ping · caxton doctor\n\
+                 \x20 stop  Ctrl-C drains; twice forces\n"
             )
         );
     }
@@ -215,7 +231,12 @@ mod tests {
             notes: vec![],
             ..facts()
         };
-        let drawn = render(&production, None, "2026-11-21T12:00:00Z".parse().unwrap());
+        let drawn = render(
+            &production,
+            None,
+            None,
+            "2026-11-21T12:00:00Z".parse().unwrap(),
+        );
         assert!(
             !drawn.contains("development") && !drawn.contains("context"),
             "{drawn}"
@@ -224,15 +245,23 @@ mod tests {
             ca_file: String::new(),
             ..facts()
         };
-        let drawn = render(&without_ca_file, None, Timestamp::UNIX_EPOCH);
+        let drawn = render(&without_ca_file, None, None, Timestamp::UNIX_EPOCH);
         assert!(!drawn.contains("ca file"), "{drawn}");
         let ephemeral = Facts {
             persistent: false,
             ..facts()
         };
         assert!(
-            render(&ephemeral, None, Timestamp::UNIX_EPOCH)
+            render(&ephemeral, None, None, Timestamp::UNIX_EPOCH)
                 .contains("discarded when the node ends")
         );
+    }
+
+    #[test]
+    fn banner_fits_a_terminal_of_80_columns() {
+        let drawn = render(&facts(), None, Some(80), Timestamp::UNIX_EPOCH);
+        let plain = anstream::adapter::strip_str(&drawn).to_string();
+        assert!(plain.lines().all(|line| line.width() <= 80), "{plain}");
+        assert!(plain.contains("post-quantum mutual TLS"), "{plain}");
     }
 }

@@ -102,7 +102,7 @@ fn is_empty(value: &Value) -> bool {
         Value::Null => true,
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => fields.is_empty(),
-        Value::String(text) => text.is_empty(),
+        Value::String(text) => text.is_empty() || values::is_unknown_time(text),
         Value::Bool(_) | Value::Number(_) => false,
     }
 }

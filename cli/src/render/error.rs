@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use owo_colors::OwoColorize;
 use serde_json::{Map, Value};
 
-use crate::{error::CliError, render::document::API_VERSION, values::sanitize};
+use crate::{error::CliError, fixes::Invocation, render::document::API_VERSION, values::sanitize};
 
-/// The text for people: what, why, fix, more.
+/// The text for people: what, why, hints, commands that fix it, more.
 #[must_use]
-pub fn human(error: &CliError) -> String {
+pub fn human(error: &CliError, invocation: &Invocation) -> String {
     let mut text = String::new();
     let head = format!("error[{}]", sanitize(&error.code, false));
     // Writing into a string cannot fail.
@@ -20,7 +20,9 @@ pub fn human(error: &CliError) -> String {
         sanitize(&error.what, true).bold()
     );
     block(&mut text, "why", &error.why);
-    block(&mut text, "fix", &error.fix);
+    let fixes = invocation.fixes(error);
+    block(&mut text, "hint", &fixes.hints);
+    block(&mut text, "fix", &fixes.commands);
     let mut more = vec![format!("caxton explain {}", error.code)];
     if let Some(trace) = &error.trace {
         more.push(format!("trace {trace}"));
@@ -44,7 +46,7 @@ fn block(text: &mut String, label: &str, entries: &[String]) {
 
 /// The problem document for programs.
 #[must_use]
-pub fn problem(error: &CliError) -> Value {
+pub fn problem(error: &CliError, invocation: &Invocation) -> Value {
     let mut fields = Map::new();
     let mut put = |name: &str, value: Value| fields.insert(name.to_owned(), value);
     put("apiVersion", API_VERSION.into());
@@ -53,7 +55,9 @@ pub fn problem(error: &CliError) -> Value {
     put("code", error.code.as_str().into());
     put("title", error.what.as_str().into());
     put("detail", error.why.join("; ").into());
-    put("remedy", error.fix.join("; ").into());
+    let remedies: Vec<String> = error.fix.iter().map(ToString::to_string).collect();
+    put("remedy", remedies.join("; ").into());
+    put("commands", invocation.fixes(error).commands.into());
     put(
         "findings",
         error
@@ -81,7 +85,7 @@ mod tests {
         let mut error = CliError::new(&explain::INPUT, Exit::Usage, "broken.wasm cannot run here")
             .why("it does not export `caxton:agent/handler`\nat all")
             .why("it asks for 500 MiB")
-            .fix("caxton agent new my-agent")
+            .command("caxton agent new my-agent")
             .fix_first("read \u{1b}[2Jthis");
         error.trace = Some("77aa01".into());
         error
@@ -89,22 +93,23 @@ mod tests {
 
     #[test]
     fn text_has_what_why_fix_and_more() {
-        let plain = anstream::adapter::strip_str(&human(&example())).to_string();
+        let plain =
+            anstream::adapter::strip_str(&human(&example(), &Invocation::default())).to_string();
         assert_eq!(
             plain,
             "error[CX1002]: broken.wasm cannot run here\n\
              \x20 why   it does not export `caxton:agent/handler`\n\
              \x20       at all\n\
              \x20       it asks for 500 MiB\n\
-             \x20 fix   read \\u{1b}[2Jthis\n\
-             \x20       caxton agent new my-agent\n\
+             \x20 hint  read \\u{1b}[2Jthis\n\
+             \x20 fix   caxton agent new my-agent\n\
              \x20 more  caxton explain CX1002 · trace 77aa01\n"
         );
     }
 
     #[test]
     fn json_is_a_problem_document() {
-        let document = problem(&example());
+        let document = problem(&example(), &Invocation::default());
         assert_eq!(document["code"], "CX1002");
         assert_eq!(document["exit_code"], 2);
         assert_eq!(document["trace_id"], "77aa01");

@@ -3,7 +3,10 @@
 
 use std::{
     io,
-    sync::{Mutex, PoisonError},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,4 +66,16 @@ impl io::Read for Stdin {
 /// Prevents further reads. Returns whether one is in progress, which then blocks until Enter is pressed.
 pub(crate) fn close() -> bool {
     replace(|_| State::Closed) == State::Reading
+}
+
+static IS_FULL_SCREEN: AtomicBool = AtomicBool::new(false);
+
+/// Notes that a command has taken the whole screen, or has given it back. After a signal, it restores the terminal itself.
+pub(crate) fn set_full_screen(is_taken: bool) {
+    IS_FULL_SCREEN.store(is_taken, Ordering::Release);
+}
+
+/// Whether a command has taken the whole screen.
+pub(crate) fn is_full_screen() -> bool {
+    IS_FULL_SCREEN.load(Ordering::Acquire)
 }

@@ -4,13 +4,18 @@ pub mod banner;
 pub mod details;
 pub mod document;
 pub mod error;
+mod fit;
 pub mod hidden;
 pub mod input;
+pub mod jq;
+pub mod pager;
 pub mod progress;
 pub mod shapes;
 pub mod table;
 pub mod terminal;
 pub mod waterfall;
+mod wrap;
 
 pub use shapes::Shape;
 pub use terminal::{Format, Terminal};
+pub use wrap::wrapped;

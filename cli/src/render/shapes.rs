@@ -13,6 +13,7 @@ mod cluster;
 mod machine;
 mod message;
 mod node;
+mod operations;
 mod policy;
 mod token;
 
@@ -29,6 +30,7 @@ pub use cluster::{CLUSTER, JOIN_TOKEN, MEMBER};
 pub use machine::{CHECK, CODE, CONTEXT, FIGURE, OUTCOME, SETTINGS, SETTINGS_AND_ORIGIN};
 pub use message::{DEAD_LETTER, PASSING, SENT, STATUS, TRACE, TRACE_SUMMARY};
 pub use node::{ACTOR, LIMIT, NODE, NODE_READY};
+pub use operations::{AGENT_LOAD, BUNDLE_FILE, DRY_RUN, OVERVIEW, RELOADED};
 pub use policy::{APPLIED, CASE, CONSIDERED, LINT, POLICY, RULING};
 pub use token::{CAPABILITY_TOKEN, TOKEN_BLOCK, TOKEN_VERDICT};
 
@@ -82,6 +84,7 @@ mod tests {
             include_str!("../../../node/api/src/types/cluster.rs"),
             include_str!("../../../node/api/src/types/keys.rs"),
             include_str!("../../../node/api/src/types/messages.rs"),
+            include_str!("../../../node/api/src/types/operations.rs"),
         ]
         .concat();
         for shape in [
@@ -111,6 +114,9 @@ mod tests {
             POLICY,
             CONSIDERED,
             CAPABILITY_TOKEN,
+            DRY_RUN,
+            OVERVIEW,
+            AGENT_LOAD,
         ] {
             for column in shape.columns {
                 let field = format!("pub {}:", column.field);

@@ -1,19 +1,24 @@
-//! Tables. Ids and names are never truncated; other text is truncated only on a terminal that is too narrow.
+//! Tables: one line for each row. On a terminal they fit its width (`fit`); elsewhere they have every column in full.
 
 use jiff::Timestamp;
 use owo_colors::OwoColorize;
 use serde_json::Value;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use crate::values;
+use crate::{
+    render::fit::{GAP, fit},
+    values,
+};
 
 /// The format of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Show {
     /// Text that may be truncated on a narrow terminal.
     Text,
-    /// A name or id, never truncated.
+    /// A name or id. An id is never truncated, and a name only if it is longer than any id.
     Id,
+    /// The last of several ids, or all of them in wide tables.
+    LastId,
     /// A state, with a colour.
     State,
     /// A whole number.
@@ -41,6 +46,19 @@ pub struct Column {
     pub show: Show,
     /// Whether the column is only in wide tables.
     pub wide: bool,
+    /// When the column is dropped on a narrow terminal: 1 is the first. Columns without a number go last.
+    pub drop_order: Option<u8>,
+}
+
+impl Column {
+    /// A column that is dropped on a narrow terminal, after those with lower numbers.
+    #[must_use]
+    pub const fn dropped(self, order: u8) -> Self {
+        Self {
+            drop_order: Some(order),
+            ..self
+        }
+    }
 }
 
 /// A column of every table.
@@ -51,6 +69,7 @@ pub const fn column(title: &'static str, field: &'static str, show: Show) -> Col
         field,
         show,
         wide: false,
+        drop_order: None,
     }
 }
 
@@ -62,13 +81,57 @@ pub const fn wide(title: &'static str, field: &'static str, show: Show) -> Colum
         field,
         show,
         wide: true,
+        drop_order: None,
     }
 }
 
-/// Minimum width of truncated text.
-const TEXT_MIN: usize = 8;
-/// Space between two columns.
-const GAP: usize = 2;
+/// The meaning of a text, which decides its colour.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tone {
+    /// No meaning.
+    Plain,
+    /// A heading.
+    Heading,
+    /// A state that needs no attention.
+    Good,
+    /// A state that passes, or that an operator has chosen.
+    Notable,
+    /// A problem.
+    Bad,
+}
+
+impl Tone {
+    /// The tone of a state.
+    #[must_use]
+    pub fn of(state: &str) -> Self {
+        match state {
+            "running" | "ready" | "pass" | "done" | "handled" | "answered" | "created"
+            | "updated" | "info" | "ok" | "met" | "alive" | "healthy" | "active" | "valid"
+            | "success" => Self::Good,
+            "failed" | "fail" | "dead" | "dead-lettered" | "refused" | "error" | "missed"
+            | "not-ready" | "down" | "isolated" | "minority" | "blocked" | "revoked"
+            | "expired" | "denied" | "failure" => Self::Bad,
+            "starting" | "restarting" | "draining" | "warn" | "pending" | "accepted"
+            | "started" | "suspect" | "degraded" | "stopped" | "left" | "unknown" => Self::Notable,
+            _ => Self::Plain,
+        }
+    }
+
+    /// Colours a text. Problems are also bold, so that they stand out in every theme.
+    #[must_use]
+    pub fn paint(self, text: &str) -> String {
+        match self {
+            Self::Plain => text.to_owned(),
+            Self::Heading => text.bold().to_string(),
+            Self::Good => text.green().to_string(),
+            Self::Notable => text.yellow().to_string(),
+            Self::Bad => text.red().bold().to_string(),
+        }
+    }
+}
+
+/// A line of a table, in parts with their tones.
+pub type Line = Vec<(String, Tone)>;
 
 /// Draws a table. Without a terminal, `width` is `None` and nothing is truncated.
 #[must_use]
@@ -79,103 +142,89 @@ pub fn render(
     width: Option<usize>,
     now: Timestamp,
 ) -> String {
-    let columns: Vec<&Column> = columns
-        .iter()
-        .filter(|column| is_wide || !column.wide)
-        .collect();
-    let cells: Vec<Vec<String>> = rows
-        .iter()
-        .map(|row| {
-            columns
-                .iter()
-                .map(|column| cell(column, row, is_wide, now))
-                .collect()
-        })
-        .collect();
-    let mut widths: Vec<usize> = columns
-        .iter()
-        .enumerate()
-        .map(|(at, column)| {
-            let widest = cells
-                .iter()
-                .filter_map(|row| row.get(at))
-                .map(|cell| cell.width())
-                .max();
-            widest.unwrap_or(0).max(column.title.width())
-        })
-        .collect();
-    if let Some(width) = width.filter(|_| !is_wide) {
-        shrink(&columns, &mut widths, width);
-    }
+    painted(&lines(columns, rows, is_wide, width, now))
+}
+
+/// Lines as text with colours.
+#[must_use]
+pub fn painted(lines: &[Line]) -> String {
     let mut text = String::new();
-    let heads: Vec<String> = columns
-        .iter()
-        .map(|column| column.title.to_owned())
-        .collect();
-    push_row(&mut text, &columns, &widths, &heads, true);
-    for row in &cells {
-        push_row(&mut text, &columns, &widths, row, false);
+    for line in lines {
+        let line: String = line.iter().map(|(part, tone)| tone.paint(part)).collect();
+        text.push_str(line.trim_end());
+        text.push('\n');
     }
     text
 }
 
-/// Narrows the widest text columns until the row fits or none can be narrowed further.
-fn shrink(columns: &[&Column], widths: &mut [usize], width: usize) {
-    let gaps = GAP * columns.len().saturating_sub(1);
-    while widths.iter().sum::<usize>() + gaps > width {
-        let widest = columns
+/// The heading and the rows of a table.
+#[must_use]
+pub fn lines(
+    columns: &[Column],
+    rows: &[Value],
+    is_wide: bool,
+    width: Option<usize>,
+    now: Timestamp,
+) -> Vec<Line> {
+    let columns: Vec<&Column> = columns
+        .iter()
+        .filter(|column| is_wide || !column.wide)
+        .collect();
+    let heading = columns.iter().map(|column| column.title.to_owned());
+    let mut cells: Vec<Vec<String>> = vec![heading.collect()];
+    let texts = |row| {
+        columns
             .iter()
-            .zip(widths.iter_mut())
-            .filter(|(column, width)| column.show == Show::Text && **width > TEXT_MIN)
-            .max_by_key(|(_, width)| **width);
-        let Some((_, widest)) = widest else { return };
-        *widest -= 1;
+            .map(|column| cell(column, row, is_wide, now))
+            .collect()
+    };
+    cells.extend(rows.iter().map(texts));
+    let widest = |at: usize| {
+        cells
+            .iter()
+            .filter_map(|row| row.get(at))
+            .map(|cell| cell.width())
+            .max()
+    };
+    let mut widths: Vec<Option<usize>> = (0..columns.len()).map(widest).collect();
+    if let Some(room) = width.filter(|_| !is_wide) {
+        fit(&columns, &mut widths, room);
     }
+    let rows = cells.iter().enumerate();
+    rows.map(|(at, row)| line(&columns, &widths, row, at == 0))
+        .collect()
 }
 
-fn push_row(text: &mut String, columns: &[&Column], widths: &[usize], row: &[String], head: bool) {
-    let mut line = String::new();
-    for (at, ((column, &width), cell)) in columns.iter().zip(widths).zip(row).enumerate() {
-        if at > 0 {
-            line.push_str(&" ".repeat(GAP));
-        }
-        let cell = cut(cell, width);
-        let pad = " ".repeat(width.saturating_sub(cell.width()));
-        let right = matches!(
+fn line(columns: &[&Column], widths: &[Option<usize>], row: &[String], is_heading: bool) -> Line {
+    let (mut line, mut space) = (Line::new(), 0);
+    for ((column, width), cell) in columns.iter().zip(widths).zip(row) {
+        let Some(width) = *width else { continue };
+        let (cell, tone) = match column.show {
+            _ if is_heading => (cut(cell, width), Tone::Heading),
+            Show::State => (cut(cell, width), Tone::of(cell)),
+            Show::Id => (cut_middle(cell, width), Tone::Plain),
+            _ => (cut(cell, width), Tone::Plain),
+        };
+        let pad = width.saturating_sub(cell.width());
+        let is_right = matches!(
             column.show,
             Show::Count | Show::Number | Show::Bytes | Show::Micros
         );
-        let shown = if head {
-            cell.bold().to_string()
-        } else if column.show == Show::State {
-            state(&cell)
-        } else {
-            cell
-        };
-        let last = at + 1 == columns.len();
-        match (right, last) {
-            (true, _) => line.extend([pad.as_str(), shown.as_str()]),
-            (false, true) => line.push_str(&shown),
-            (false, false) => line.extend([shown.as_str(), pad.as_str()]),
+        let (before, after) = if is_right { (pad, 0) } else { (0, pad) };
+        if cell.is_empty() {
+            space += width + GAP;
+            continue;
         }
+        line.extend([(" ".repeat(space + before), Tone::Plain), (cell, tone)]);
+        space = after + GAP;
     }
-    text.push_str(line.trim_end());
-    text.push('\n');
+    line
 }
 
 /// Colours a state by its meaning.
 #[must_use]
 pub fn state(word: &str) -> String {
-    match word {
-        "running" | "ready" | "pass" | "done" | "handled" | "answered" | "created" | "updated"
-        | "info" | "ok" | "met" => word.green().to_string(),
-        "failed" | "fail" | "dead" | "dead-lettered" | "refused" | "error" | "missed"
-        | "not-ready" => word.red().to_string(),
-        "starting" | "restarting" | "draining" | "warn" | "pending" | "accepted" | "started" => {
-            word.yellow().to_string()
-        }
-        _ => word.to_owned(),
-    }
+    Tone::of(word).paint(word)
 }
 
 fn cell(column: &Column, row: &Value, is_wide: bool, now: Timestamp) -> String {
@@ -187,8 +236,10 @@ fn cell(column: &Column, row: &Value, is_wide: bool, now: Timestamp) -> String {
         (Show::Bytes, value) => value.as_u64().map_or_else(|| plain(value), values::bytes),
         (Show::Micros, value) => value.as_u64().map_or_else(|| plain(value), values::micros),
         (Show::Number, value) => value.as_f64().map_or_else(|| plain(value), values::number),
+        (Show::Time, Value::String(time)) if values::is_unknown_time(time) => "-".to_owned(),
         (Show::Time, Value::String(time)) if !is_wide => values::relative(now, time),
         (Show::Digest, Value::String(digest)) if !is_wide => short_digest(digest),
+        (Show::LastId, Value::Array(ids)) if !is_wide => ids.last().map(plain).unwrap_or_default(),
         (_, value) => plain(value),
     };
     if text.is_empty() {
@@ -242,6 +293,17 @@ pub fn cut(text: &str, width: usize) -> String {
     kept
 }
 
+/// Truncates a name in its middle, because names often differ only at their ends.
+fn cut_middle(name: &str, width: usize) -> String {
+    if name.width() <= width {
+        return name.to_owned();
+    }
+    let reversed: String = name.chars().rev().collect();
+    let end = cut(&reversed, width / 2 + 1);
+    let end: String = end.chars().rev().skip(1).collect();
+    cut(name, width.saturating_sub(end.width())) + &end
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -284,10 +346,26 @@ mod tests {
              billing  running   1 MiB  -              10m\n\
              größe    failed    512 B  trap: out of…  2s\n"
         );
-        assert!(
-            draw(false, Some(10)).contains("billing"),
-            "a name is never truncated"
+        assert_eq!(
+            draw(false, Some(20)),
+            "NAME     STATE\nbilling  running\ngröße    failed\n"
         );
+    }
+
+    #[test]
+    fn long_names_lose_their_middle() {
+        assert_eq!(cut_middle("billing-europe-west", 11), "billi…-west");
+        assert_eq!(cut_middle("billing", 7), "billing");
+    }
+
+    #[test]
+    fn problem_states_stand_out() {
+        for word in [
+            "down", "isolated", "minority", "failed", "revoked", "blocked",
+        ] {
+            assert_eq!(state(word), word.red().bold().to_string());
+        }
+        assert_eq!(Tone::of("degraded"), Tone::Notable);
     }
 
     #[test]
@@ -299,7 +377,7 @@ mod tests {
         let id = "agt_01m7z17kk9e008jr3nv9yqw8re";
         let rows = [json!({ "id": id, "why": "because it is so" })];
         let now = "2026-11-21T12:00:00Z".parse().unwrap();
-        let drawn = render(&columns, &rows, false, Some(12), now);
+        let drawn = render(&columns, &rows, false, Some(40), now);
         assert!(drawn.contains(&format!("{id}  because…\n")), "{drawn}");
     }
 

@@ -8,13 +8,17 @@ use std::{
 };
 
 use anstream::{AutoStream, ColorChoice};
+use caxton_api::types::DryRun;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
     error::CliError,
-    render::{Shape, details, document, input, progress::Progress, table},
+    render::{
+        Shape, details, document, input, jq::Filter, pager::Pager, progress::Progress, shapes,
+        table,
+    },
     values,
 };
 
@@ -71,6 +75,10 @@ pub struct Terminal {
     pub no_input: bool,
     /// Whether progress and hints are hidden.
     pub quiet: bool,
+    /// The filter of `--jq`.
+    pub filter: Option<Arc<Filter>>,
+    /// The pager for long text.
+    pub pager: Option<Pager>,
     color: Color,
     /// Nodes whose items the next list lacks.
     missing_nodes: Arc<Mutex<BTreeSet<String>>>,
@@ -84,6 +92,8 @@ impl Terminal {
             format,
             no_input,
             quiet,
+            filter: None,
+            pager: None,
             color,
             missing_nodes: Arc::default(),
         }
@@ -152,15 +162,20 @@ impl Terminal {
         )
     }
 
+    /// A spinner with this text on a terminal, for a step that can take a moment; nothing elsewhere.
+    #[must_use]
+    pub fn spinner(&self, text: &str) -> Option<Progress> {
+        let progress = self.err_is_terminal().then(|| self.progress())?;
+        progress.step(text);
+        Some(progress)
+    }
+
     /// Writes one line of text to standard output.
     ///
     /// # Errors
     /// It cannot be written.
     pub fn line(&self, text: &str) -> Result<(), CliError> {
-        let mut out = self.out();
-        writeln!(out, "{text}")?;
-        out.flush()?;
-        Ok(())
+        self.write_unpaged(&format!("{text}\n"))
     }
 
     /// Writes a hint to standard error, except in JSON formats and with `--quiet`.
@@ -199,6 +214,15 @@ impl Terminal {
     /// # Errors
     /// They cannot be written.
     pub fn raw(&self, bytes: &[u8]) -> Result<(), CliError> {
+        if self.filter.is_some() {
+            return self.write_unpaged(&String::from_utf8_lossy(bytes));
+        }
+        if self.pager.is_some()
+            && let Ok(text) = str::from_utf8(bytes)
+        {
+            let text = values::sanitize(text, true);
+            return self.write(&format!("{}\n", text.strip_suffix('\n').unwrap_or(&text)));
+        }
         self.raw_part(bytes)?;
         if bytes.ends_with(b"\n") {
             Ok(())
@@ -314,15 +338,58 @@ impl Terminal {
         self.write(&text)
     }
 
-    /// Writes text to standard output.
+    /// Writes text to standard output, through the filter or the pager if there is one.
     ///
     /// # Errors
     /// It cannot be written.
     pub fn write(&self, text: &str) -> Result<(), CliError> {
+        if let Some(pager) = self.pager.as_ref().filter(|_| self.filter.is_none())
+            && pager.show(text, self.has_colours(), self.format == Format::Wide)
+        {
+            return Ok(());
+        }
+        self.write_unpaged(text)
+    }
+
+    fn write_unpaged(&self, text: &str) -> Result<(), CliError> {
+        if let Some(filter) = &self.filter {
+            return filter.write(
+                text.as_bytes(),
+                &mut io::stdout().lock(),
+                self.out_is_terminal(),
+            );
+        }
         let mut out = self.out();
         out.write_all(text.as_bytes())?;
         out.flush()?;
         Ok(())
+    }
+
+    /// Whether standard output shows colours.
+    #[must_use]
+    pub fn has_colours(&self) -> bool {
+        self.choice(AutoStream::choice(&io::stdout())) != ColorChoice::Never
+    }
+
+    /// Writes what a command would do.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn dry_run(&self, plan: &DryRun) -> Result<(), CliError> {
+        self.item_as(&shapes::DRY_RUN, plan, |value| {
+            let hops = value.get("path").and_then(Value::as_array);
+            let path = hops.map(|hops| {
+                table::render(
+                    shapes::DRY_RUN.columns,
+                    hops,
+                    false,
+                    self.width(),
+                    Timestamp::now(),
+                )
+            });
+            let effect = values::sanitize(&plan.effect, false);
+            format!("{}Dry run: this {effect}.\n", path.unwrap_or_default())
+        })
     }
 
     /// Prompts for one line on the terminal.

@@ -93,9 +93,8 @@ fn shown(child: &mut Child, text: &str) {
 fn ctrl_c_ends_every_prompt() {
     let home = Home::with_absent_node();
     for (line, prompt) in [
-        ("agent remove billing", "to continue:"),
-        ("context remove here", "to continue:"),
-        ("tenant block acme", "to continue:"),
+        ("context delete here", "Type here to confirm:"),
+        ("context remove here", "Type here to confirm:"),
     ] {
         // Several tries, to find a race between the prompt and the signal handler.
         for _ in 0..5 {

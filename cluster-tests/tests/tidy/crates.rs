@@ -88,6 +88,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "node",
         &[
             "caxton-actors",
+            "caxton-api",
             "caxton-audit",
             "caxton-capabilities",
             "caxton-config",

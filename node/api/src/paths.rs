@@ -17,6 +17,12 @@ pub const WHOAMI: &str = "/api/v1/whoami";
 pub const NODES: &str = "/api/v1/nodes";
 /// `GET`: one node.
 pub const NODE: &str = "/api/v1/nodes/{node}";
+/// `POST`: a node reads its configuration again.
+pub const NODE_RELOAD: &str = "/api/v1/nodes/{node}/reload";
+/// `GET`: the checks of all nodes.
+pub const CHECKS: &str = "/api/v1/checks";
+/// `GET`: the recent work of all nodes and their busiest agents.
+pub const LOAD: &str = "/api/v1/load";
 /// `GET`: the supervised tree.
 pub const ACTORS: &str = "/api/v1/actors";
 /// `POST`: restarts one actor.

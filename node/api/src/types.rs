@@ -13,6 +13,7 @@ mod authority;
 mod cluster;
 mod keys;
 mod messages;
+mod operations;
 
 pub use access::{
     AccessRevocation, ApiKey, CapabilityToken, ConsideredRule, EvaluatePolicies, Evaluated, Freeze,
@@ -33,6 +34,10 @@ pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{
     DeadLetter, DeadLetterBatch, DeadLetterSelection, Message, MessageStatus, Passing, SendMessage,
     Sent, Trace, TraceSummary, TracedContent, TracedMessage,
+};
+pub use operations::{
+    AgentLoad, DryRun, LatencyBucket, LoadOrder, NodeChecks, NodeLoad, PlannedHop, Reloaded,
+    counted,
 };
 
 /// One page of a list.
@@ -79,6 +84,9 @@ pub struct Problem {
     /// Individual findings, if there are several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<String>,
+    /// A `caxton` command that removes the cause, if the node knows one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
 }
 
 /// The authenticated caller.

@@ -415,6 +415,12 @@ fn check_node(from: &mut Resolver<'_>, node: NodeSettings) -> Option<Node> {
         return None;
     };
     from.show("node.data", data.display().to_string());
+    if mode == Mode::Production && !from.is_given("node.name") {
+        from.show(
+            "node.name",
+            "that of the certificate or the host".to_owned(),
+        );
+    }
     let base = base_folder(from.environment, "XDG_DATA_HOME", ".local/share");
     Some(Node {
         name,

@@ -2,8 +2,9 @@
 //! same list.
 //!
 //! ```text
-//! facts ..... the observed state of the running node, which the management API collects
-//! validity .. what expires: certificates, revocation lists, policies, keys
+//! connections .. ports, clocks, MTU and seeds, for authenticated callers only
+//! facts ........ the observed state of the running node, which the management API collects
+//! validity ..... what expires: certificates, revocation lists, policies, keys
 //! ```
 //!
 //! [`judge`] decides and is pure. A failed check makes the node not ready; a warning does not.
@@ -11,6 +12,7 @@
 //! SECURITY: `/health/ready` needs no credential, so texts contain figures and dates, and never a path, name or
 //! address.
 
+pub mod connections;
 pub mod facts;
 mod validity;
 
@@ -255,7 +257,7 @@ fn members(other_members: OtherMembers) -> Check {
             name,
             "this node's certificate was revoked: by an operator, or by its removal if another node has its name now",
             "stop the node; if caxton cluster members on another node shows a running node with this name, this data \
-             folder is obsolete; otherwise run caxton cluster remove there, and start this node with --join and a new \
+             folder is obsolete; otherwise run caxton cluster delete there, and start this node with --join and a new \
              join token",
         );
     }

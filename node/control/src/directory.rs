@@ -356,6 +356,16 @@ pub fn tenants(control: &ControlState, state: &SignedState) -> BTreeMap<TenantId
     tenants
 }
 
+/// The agents of all members, each with its member.
+pub fn placements(control: &ControlState, state: &SignedState) -> Vec<(Address, Name)> {
+    let rows = control.list(AGENTS).into_iter();
+    rows.filter_map(|(name, row)| {
+        let address = name.strip_prefix(AGENTS)?.parse().ok()?;
+        Some((address, running_member(&row.bytes, &state.state.members)?))
+    })
+    .collect()
+}
+
 fn running_member(entry: &[u8], members: &[String]) -> Option<Name> {
     let node = AgentRow::decode(entry).ok()?.node;
     members.contains(&node).then(|| node.parse().ok()).flatten()

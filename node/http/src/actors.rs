@@ -6,19 +6,20 @@ use axum::{Json, extract::State, http::StatusCode};
 use caxton_actors::supervision::{ChildState, ChildStatus};
 use caxton_api::{
     codes, paths,
-    types::{Actor, Page, Problem},
+    types::{Actor, Page, Problem, counted},
 };
 use tokio::time::Instant;
 
 use super::{
     convert::{count, rfc3339},
-    extract::{Caller, NoQuery, PathParam, QueryParams, shown},
+    extract::{Caller, PathParam, QueryParams, shown},
     nodes::PageQuery,
     page::{limit, page},
     permit::Shared,
     problem::{Answer, Failure},
 };
 use crate::app::App;
+use crate::dry_run::{DryRunQuery, Outcome, planned};
 
 /// Name of the root of the tree.
 const ROOT: &str = "node";
@@ -122,15 +123,15 @@ const fn state(state: ChildState) -> &'static str {
 
 /// Restarts an actor, whatever its state, and resets its restart intensity.
 #[utoipa::path(post, path = paths::ACTOR_RESTART, tag = "actors",
-    params(("actor" = String, Path, description = "Full name of the actor, percent-encoded: `node%2Fgateway`")),
+    params(("actor" = String, Path, description = "Full name of the actor, percent-encoded: `node%2Fgateway`"), DryRunQuery),
     responses((status = 202, description = "The restart was requested; the actor before the restart", body = Actor),
         (status = 409, description = "The root cannot be restarted on its own", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn restart_actor(
     State(plane): Shared,
     caller: Caller,
     PathParam(name): PathParam,
-    _none: NoQuery,
-) -> Answer<(StatusCode, Json<Actor>)> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<(StatusCode, Json<Actor>)>> {
     let node = plane.operate(&caller).await?;
     let actor = tree(&node).into_iter().find(|actor| actor.name == name);
     let actor =
@@ -142,10 +143,14 @@ pub(super) async fn restart_actor(
                 "the root actor cannot be restarted on its own: restart the node",
             ));
         }
+        Some(_) if dry_run => {
+            let waiting = counted(actor.mailbox, "message");
+            return planned(format!("restarts actor {name}: {waiting} in its mailbox"));
+        }
         Some((true, agent)) => node.tree.agents().restart_child(agent).await?,
         Some((false, child)) => node.tree.root().restart_child(child).await?,
     }
-    Ok((StatusCode::ACCEPTED, Json(actor)))
+    Ok(Outcome::Done((StatusCode::ACCEPTED, Json(actor))))
 }
 
 /// Whether an actor is an agent's, and its name below its supervisor; none for the root.

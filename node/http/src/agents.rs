@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use axum::{Json, extract::State};
 use caxton_actors::{
-    ports::{AgentRecord, Desired},
-    registry::{PageOf, RegistryError},
+    ports::{AgentRecord, Desired, Ledger as _},
+    registry::{PageOf, PlanResult, RegistryError},
 };
 use caxton_api::{
     paths,
-    types::{Agent, Deployed, Page, Problem, Rollback},
+    types::{Agent, Deployed, Page, Problem, Rollback, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{
@@ -27,9 +27,12 @@ use super::{
     permit::{HandlerContext, Permitted, Shared},
     problem::{Answer, Failure},
 };
+use crate::dry_run::{DryRunQuery, Outcome, planned, unchanged};
 
 /// States of an agent.
 const STATES: [&str; 5] = ["running", "starting", "restarting", "stopped", "failed"];
+/// Waiting messages that a dry run counts: each is read with its content.
+const COUNTED_MAX: usize = 50;
 
 /// Filters for agents.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -124,68 +127,79 @@ pub(super) async fn get_agent(
 
 /// Starts an agent. A running agent is unchanged.
 #[utoipa::path(post, path = paths::AGENT_START, tag = "agents",
-    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 200, description = "The agent", body = Agent),
         (status = 409, description = "A deployment of this agent is in progress", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn start_agent(
     State(plane): Shared,
     caller: Caller,
     AgentPath(address): AgentPath,
-    _none: NoQuery,
-) -> Answer<Json<Agent>> {
-    set_desired(
-        &plane,
-        &caller,
-        address,
-        PolicyAction::Start,
-        Desired::Running,
-    )
-    .await
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Agent>>> {
+    set_desired(&plane, &caller, address, Desired::Running, dry_run).await
 }
 
 /// Stops an agent. Durable messages to it are kept until it starts again.
 #[utoipa::path(post, path = paths::AGENT_STOP, tag = "agents",
-    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 200, description = "The agent", body = Agent),
         (status = 409, description = "A deployment of this agent is in progress", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn stop_agent(
     State(plane): Shared,
     caller: Caller,
     AgentPath(address): AgentPath,
-    _none: NoQuery,
-) -> Answer<Json<Agent>> {
-    set_desired(
-        &plane,
-        &caller,
-        address,
-        PolicyAction::Stop,
-        Desired::Stopped,
-    )
-    .await
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Agent>>> {
+    set_desired(&plane, &caller, address, Desired::Stopped, dry_run).await
 }
 
 async fn set_desired(
     plane: &Arc<HandlerContext>,
     caller: &Caller,
     address: Address,
-    action: PolicyAction,
     desired: Desired,
-) -> Answer<Json<Agent>> {
-    let node = plane.agent(caller, action, &address).await?;
-    let done = node.tree.registry.set_desired(address, desired).await;
-    let record = done.map_err(|error| unknown(&node, error))?;
-    let kind = match desired {
-        Desired::Running => EventType::AgentStarted,
-        Desired::Stopped => EventType::AgentStopped,
+    dry_run: bool,
+) -> Answer<Outcome<Json<Agent>>> {
+    let (action, kind, verb, done) = match desired {
+        Desired::Running => (
+            PolicyAction::Start,
+            EventType::AgentStarted,
+            "starts",
+            "started",
+        ),
+        Desired::Stopped => (
+            PolicyAction::Stop,
+            EventType::AgentStopped,
+            "stops",
+            "stopped",
+        ),
     };
+    let node = plane.agent(caller, action, &address).await?;
+    let before = convert::agent(&node, &agent_record(&node, &address).await?);
+    let is_reached = matches!(
+        (desired, before.state.as_str()),
+        (Desired::Running, "running") | (Desired::Stopped, "stopped")
+    );
+    if dry_run && is_reached {
+        return unchanged(&format!("agent {address} is {} already", before.state));
+    }
+    if dry_run {
+        let waiting = counted(before.mailbox, "message");
+        return planned(format!("{verb} agent {address}: {waiting} in its mailbox"));
+    }
+    let changed = node.tree.registry.set_desired(address, desired).await;
+    let record = changed.map_err(|error| unknown(&node, error))?;
     let words = format!("version {}", record.current);
     node.record_event(caller, kind, &words).await;
-    Ok(Json(convert::whole_agent(&node, &record)))
+    Ok(Outcome::Done(Json(Agent {
+        outcome: Some(if is_reached { "unchanged" } else { done }.to_owned()),
+        ..convert::whole_agent(&node, &record)
+    })))
 }
 
 /// Rolls an agent back to an earlier version, by default to the previous one.
 #[utoipa::path(post, path = paths::AGENT_ROLLBACK, tag = "agents", request_body = Rollback,
-    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 200, description = "The result of the rollback", body = Deployed),
         (status = 409, description = "A deployment of this agent is in progress", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The version failed its trial", body = Problem, content_type = "application/problem+json")))]
@@ -193,30 +207,50 @@ pub(super) async fn roll_back_agent(
     State(plane): Shared,
     caller: Caller,
     AgentPath(address): AgentPath,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(body): JsonBody<Rollback, true>,
-) -> Answer<Json<Deployed>> {
+) -> Answer<Outcome<Json<Deployed>>> {
     let begun = Instant::now();
     let node = plane.agent(&caller, PolicyAction::Deploy, &address).await?;
-    let done = node.tree.registry.rollback(address, body.version).await;
+    let done = node
+        .tree
+        .registry
+        .rollback(address, body.version, dry_run)
+        .await;
     let plan = done.map_err(|error| unknown(&node, error))?;
+    if dry_run {
+        let (address, version) = (&plan.record.address, plan.record.current);
+        if plan.outcome == PlanResult::Unchanged {
+            return unchanged(&format!(
+                "version {version} of {address} is the current one"
+            ));
+        }
+        let changes = counted(plan.changes.len(), "change");
+        return planned(format!(
+            "rolls agent {address} back to version {version}, if that passes its trial: {changes}"
+        ));
+    }
     record_deployment(&node, &caller, &plan).await;
-    Ok(Json(deployed(&node, plan, false, begun)))
+    Ok(Outcome::Done(Json(deployed(&node, plan, false, begun))))
 }
 
 /// Removes an agent with its stored keys and its log. Unhandled messages become dead letters.
 #[utoipa::path(delete, path = paths::AGENT, tag = "agents",
-    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 200, description = "The removed agent; `sequence` is that of the removal", body = Agent),
         (status = 409, description = "A deployment of this agent is in progress", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn remove_agent(
     State(plane): Shared,
     caller: Caller,
     AgentPath(address): AgentPath,
-    _none: NoQuery,
-) -> Answer<Json<Agent>> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Agent>>> {
     let node = plane.agent(&caller, PolicyAction::Remove, &address).await?;
-    let before = convert::whole_agent(&node, &agent_record(&node, &address).await?);
+    let record = agent_record(&node, &address).await?;
+    let before = convert::whole_agent(&node, &record);
+    if dry_run {
+        return planned(removal(&node, &record)?);
+    }
     let removed = node.tree.registry.remove(address).await;
     let record = removed.map_err(|error| unknown(&node, error))?;
     node.logs.forget(record.id);
@@ -224,10 +258,26 @@ pub(super) async fn remove_agent(
     let words = format!("was version {}", record.current);
     node.record_event(&caller, EventType::AgentRemoved, &words)
         .await;
-    Ok(Json(Agent {
+    Ok(Outcome::Done(Json(Agent {
         sequence: record.sequence,
         ..before
-    }))
+    })))
+}
+
+/// The effect of removing an agent.
+fn removal(node: &Permitted<'_>, record: &AgentRecord) -> Answer<String> {
+    let versions = counted(record.versions.len(), "version");
+    let keys = counted(node.store.usage(record.id)?.keys, "stored key");
+    let waiting = match node.store.pending(record.id, 0, COUNTED_MAX)?.len() {
+        0 => "no durable message waits".to_owned(),
+        COUNTED_MAX => format!("{COUNTED_MAX} or more durable messages become dead letters"),
+        1 => "1 durable message becomes a dead letter".to_owned(),
+        waiting => format!("{waiting} durable messages become dead letters"),
+    };
+    Ok(format!(
+        "deletes agent {} with {versions} and {keys}; {waiting}",
+        record.address
+    ))
 }
 
 /// The record of an agent. For an unknown agent the error suggests a similar name that the caller may see.

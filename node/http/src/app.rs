@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::SystemTime};
 
 use caxton_actors::tree::Tree;
+use caxton_api::types::Reloaded;
 use caxton_capabilities::Name;
 use caxton_config::live::Settings;
 use caxton_control::{
@@ -18,7 +19,7 @@ use caxton_store::{
     Store,
     history::{History, Queue, logs::Logs, traces::TraceRing},
 };
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// Facts about a node that do not change while it runs.
@@ -35,6 +36,15 @@ pub struct About {
     pub agents_max_reason: String,
     /// CA certificates in files that the configuration names.
     pub ca_files: Vec<Validity>,
+}
+
+/// A request to read the configuration again.
+#[derive(Debug)]
+pub struct ReloadRequest {
+    /// Only compare the settings.
+    pub dry_run: bool,
+    /// Receives the changed settings, or the problems of the files.
+    pub reply: oneshot::Sender<Result<Reloaded, Vec<String>>>,
 }
 
 /// The parts of a running node.
@@ -66,6 +76,8 @@ pub struct App {
     pub about: About,
     /// Notified when programs may have become unused.
     pub freed: Arc<Notify>,
+    /// Requests for the task that also handles SIGHUP.
+    pub reloads: mpsc::Sender<ReloadRequest>,
     pub stop: CancellationToken,
     pub tasks: TaskTracker,
 }

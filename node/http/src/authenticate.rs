@@ -19,6 +19,7 @@ use caxton_jwt::TOKEN_BYTES_MAX;
 
 use super::{
     credentials::Presented,
+    dry_run,
     extract::{Caller, Peer, RequestTrace, UnauthenticatedRequest},
     forward::{ForwardedBy, Forwarding, Responder, pass},
     forwarded::client,
@@ -110,7 +111,8 @@ pub(super) async fn authenticate(
 }
 
 fn origin(plane: &HandlerContext, request: &Request) -> UnauthenticatedRequest {
-    let operation = format!("{} {}", request.method(), request.uri().path());
+    let mark = dry_run::mark(request.uri().query());
+    let operation = format!("{} {}{mark}", request.method(), request.uri().path());
     let trace = request.extensions().get().map(|RequestTrace(trace)| *trace);
     if let Some(by) = request.extensions().get::<Arc<ForwardedBy>>() {
         return UnauthenticatedRequest {

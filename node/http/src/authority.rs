@@ -20,11 +20,12 @@ use caxton_files::full_disk::is_caused_by_full;
 
 use super::{
     cluster::{is_the_ca, part},
-    extract::{Caller, JsonBody, NoQuery},
+    extract::{Caller, JsonBody, NoQuery, QueryParams},
     join_tokens::ca,
     permit::Shared,
     problem::{Answer, Failure},
 };
+use crate::dry_run::{DryRunQuery, Outcome};
 
 /// Shows the certificate authority, and members whose certificate was issued by an older one.
 #[utoipa::path(get, path = paths::AUTHORITY, tag = "cluster",
@@ -58,16 +59,16 @@ pub(super) async fn get_trust(
 ///
 /// Members renew their certificates automatically. The older authorities stay trusted until a minute after the last
 /// renewal, in an emergency for at most 30 seconds; `retire` ends their trust at once.
-#[utoipa::path(post, path = paths::ROTATIONS, tag = "cluster", request_body = NewRotation,
+#[utoipa::path(post, path = paths::ROTATIONS, tag = "cluster", request_body = NewRotation, params(DryRunQuery),
     responses((status = 202, description = "The rotation has started", body = Authority),
         (status = 409, description = "This node is not the CA, or the authority refuses the step", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "`reason` is missing for an emergency, or given for another kind", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn rotate_authority(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewRotation>,
-) -> Answer<(StatusCode, Json<Authority>)> {
+) -> Answer<Outcome<(StatusCode, Json<Authority>)>> {
     let node = plane
         .permit(
             &caller,
@@ -91,15 +92,19 @@ pub(super) async fn rotate_authority(
             ));
         }
     };
+    if dry_run {
+        let plan = ca(&node).await?.plan_rotation(rotation).await;
+        return plan.map(Outcome::Planned).map_err(|error| failed(&error));
+    }
     let begun = ca(&node).await?.rotate(rotation).await;
     let begun = begun.map_err(|error| failed(&error))?;
-    Ok((StatusCode::ACCEPTED, Json(begun)))
+    Ok(Outcome::Done((StatusCode::ACCEPTED, Json(begun))))
 }
 
 /// Revokes certificates.
 ///
 /// Every member refuses them, and closes connections that use them, as soon as it receives the new revocation list.
-#[utoipa::path(post, path = paths::REVOCATIONS, tag = "cluster", request_body = NewRevocation,
+#[utoipa::path(post, path = paths::REVOCATIONS, tag = "cluster", request_body = NewRevocation, params(DryRunQuery),
     responses((status = 200, description = "The revoked certificates", body = Vec<RevokedCertificate>),
         (status = 404, description = "There is no such valid certificate", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "This node is not the CA, or the certificate is the CA's own", body = Problem, content_type = "application/problem+json"),
@@ -107,9 +112,9 @@ pub(super) async fn rotate_authority(
 pub(super) async fn revoke_certificates(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewRevocation>,
-) -> Answer<Json<Vec<RevokedCertificate>>> {
+) -> Answer<Outcome<Json<Vec<RevokedCertificate>>>> {
     let node = plane
         .permit(&caller, PolicyAction::Revoke, certificate(&new))
         .await?;
@@ -125,29 +130,33 @@ pub(super) async fn revoke_certificates(
     if is_own && !part(&node)?.is_replaceable() {
         return Err(is_the_ca());
     }
+    if dry_run {
+        let plan = ca.plan_revocation(which).await;
+        return plan.map(Outcome::Planned).map_err(|error| failed(&error));
+    }
     let revoked = ca.revoke(which, new.reason.word()).await;
     let revoked = revoked.map_err(|error| failed(&error))?;
     let all: Vec<&str> = revoked.iter().map(|one| one.serial.as_str()).collect();
     let words = format!("{}: {}", new.reason.word(), all.join(", "));
     node.record_event(&caller, EventType::CertificateRevoked, &words)
         .await;
-    Ok(Json(revoked))
+    Ok(Outcome::Done(Json(revoked)))
 }
 
 /// Sets the lifetime of revocation lists, and signs new lists.
 ///
 /// With a longer lifetime the cluster works longer without the CA, but an attacker can also withhold a revocation
 /// from a member for longer.
-#[utoipa::path(put, path = paths::REVOCATION_LISTS, tag = "cluster", request_body = RevocationListTerms,
+#[utoipa::path(put, path = paths::REVOCATION_LISTS, tag = "cluster", request_body = RevocationListTerms, params(DryRunQuery),
     responses((status = 200, description = "The authority with its new revocation lists", body = Authority),
         (status = 409, description = "This node is not the CA", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The lifetime is out of bounds", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn set_revocation_lists(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<RevocationListTerms>,
-) -> Answer<Json<Authority>> {
+) -> Answer<Outcome<Json<Authority>>> {
     let node = plane
         .permit(
             &caller,
@@ -156,12 +165,16 @@ pub(super) async fn set_revocation_lists(
         )
         .await?;
     let lifetime = Duration::from_secs(new.lifetime_s);
+    if dry_run {
+        let plan = ca(&node).await?.plan_list_lifetime(lifetime).await;
+        return plan.map(Outcome::Planned).map_err(|error| failed(&error));
+    }
     let report = ca(&node).await?.set_list_lifetime(lifetime).await;
     let report = report.map_err(|error| failed(&error))?;
     let words = format!("revocation lists are valid for {} s", new.lifetime_s);
     node.record_event(&caller, EventType::ConfigurationChanged, &words)
         .await;
-    Ok(Json(report))
+    Ok(Outcome::Done(Json(report)))
 }
 
 fn certificate(new: &NewRevocation) -> ResourceId {

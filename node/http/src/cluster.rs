@@ -28,6 +28,7 @@ use super::{
     problem::{Answer, Failure},
     streams::{self, Next, Source},
 };
+use crate::dry_run::{self, DryRunQuery, Outcome, planned, unchanged};
 
 /// The cluster that this node is a member of.
 pub(super) fn part<'a>(node: &'a Permitted<'_>) -> Answer<&'a Cluster> {
@@ -138,15 +139,15 @@ pub(super) async fn get_member(
 ///
 /// Its certificates are revoked, every node closes its connections to it, and its name becomes available.
 #[utoipa::path(delete, path = paths::MEMBER, tag = "cluster",
-    params(("member" = String, Path, description = "Name of the member")),
+    params(("member" = String, Path, description = "Name of the member"), DryRunQuery),
     responses((status = 204, description = "The member was removed"),
         (status = 409, description = "This node is not the CA, the member is the CA itself, or the cluster would lose its majority", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn remove_member(
     State(plane): Shared,
     caller: Caller,
     PathParam(name): PathParam,
-    _none: NoQuery,
-) -> Answer<StatusCode> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
     let node = plane
         .permit(&caller, PolicyAction::ClusterAdmin, ResourceId::Cluster)
         .await?;
@@ -155,16 +156,29 @@ pub(super) async fn remove_member(
         return Err(is_the_ca());
     }
     refuse_loss_of_majority(part(&node)?, &name)?;
+    let unknown = || Failure::not_found(format!("unknown member `{}`", shown(&name)));
+    if dry_run {
+        ca.roster()
+            .is_member(&name)
+            .then_some(())
+            .ok_or_else(unknown)?;
+        return planned(departure(&node, &name));
+    }
     let removed = ca
         .remove(&name, Departure::Removed)
         .await
         .map_err(|error| Failure::internal("the member was not removed", &error))?;
     if removed {
-        Ok(StatusCode::NO_CONTENT)
+        Ok(Outcome::Done(StatusCode::NO_CONTENT))
     } else {
-        let detail = format!("unknown member `{}`", shown(&name));
-        Err(Failure::not_found(detail))
+        Err(unknown())
     }
+}
+
+/// The effect of a member's removal.
+fn departure(node: &Permitted<'_>, name: &str) -> String {
+    let agents = dry_run::agents(node, |_, member| member.as_str() == name);
+    format!("removes {name} from the cluster permanently, with its {agents}")
 }
 
 pub(super) fn is_the_ca() -> Failure {
@@ -216,14 +230,14 @@ fn refuse_loss_of_messages(node: &Permitted<'_>, cluster: &Cluster) -> Answer<()
 /// Removes this node from its cluster permanently.
 ///
 /// The CA revokes the node's certificates and frees its name; the node drains and stops.
-#[utoipa::path(post, path = paths::CLUSTER_LEAVE, tag = "cluster",
+#[utoipa::path(post, path = paths::CLUSTER_LEAVE, tag = "cluster", params(DryRunQuery),
     responses((status = 202, description = "The node is leaving"),
         (status = 409, description = "The node is the CA, the CA does not respond, the cluster would lose its majority, or durable messages wait for another node", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn leave_cluster(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
-) -> Answer<StatusCode> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
     let node = plane
         .permit(&caller, PolicyAction::ClusterAdmin, ResourceId::Cluster)
         .await?;
@@ -233,38 +247,53 @@ pub(super) async fn leave_cluster(
     }
     refuse_loss_of_majority(cluster, node.about.name.as_str())?;
     refuse_loss_of_messages(&node, cluster)?;
+    if dry_run {
+        return planned(departure(&node, node.about.name.as_str()));
+    }
     cluster
         .leave()
         .await
         .map_err(|reason| Failure::new(caxton_api::codes::CONFLICT, reason))?;
-    Ok(StatusCode::ACCEPTED)
+    Ok(Outcome::Done(StatusCode::ACCEPTED))
 }
 
 /// Drains this node: it accepts no new agents, also after a restart.
 ///
 /// Agents on the node keep running.
-#[utoipa::path(post, path = paths::CLUSTER_DRAIN, tag = "cluster",
+#[utoipa::path(post, path = paths::CLUSTER_DRAIN, tag = "cluster", params(DryRunQuery),
     responses((status = 204, description = "The node accepts no new agents")))]
 pub(super) async fn drain_node(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
-) -> Answer<StatusCode> {
-    drain(&plane.operate(&caller).await?, true)
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
+    drain(&plane.operate(&caller).await?, true, dry_run)
 }
 
 /// Ends the drain: this node accepts new agents again.
-#[utoipa::path(delete, path = paths::CLUSTER_DRAIN, tag = "cluster",
+#[utoipa::path(delete, path = paths::CLUSTER_DRAIN, tag = "cluster", params(DryRunQuery),
     responses((status = 204, description = "The node accepts new agents")))]
 pub(super) async fn undrain_node(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
-) -> Answer<StatusCode> {
-    drain(&plane.operate(&caller).await?, false)
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
+    drain(&plane.operate(&caller).await?, false, dry_run)
 }
 
-fn drain(node: &Permitted<'_>, on: bool) -> Answer<StatusCode> {
+fn drain(node: &Permitted<'_>, on: bool, dry_run: bool) -> Answer<Outcome<StatusCode>> {
+    if dry_run {
+        let name = &node.about.name;
+        let agents = dry_run::agents(node, |_, member| member == name);
+        return match (node.drain.is_on(), on) {
+            (false, true) => planned(format!(
+                "closes {name} to new agents, and keeps its {agents}"
+            )),
+            (true, false) => planned(format!("opens {name} to new agents")),
+            (true, true) => unchanged(&format!("{name} is drained already")),
+            (false, false) => unchanged(&format!("{name} is not drained")),
+        };
+    }
     node.drain
         .set(on)
         .map_err(|error| Failure::internal("the drain could not be saved", &error))?;
@@ -273,7 +302,7 @@ fn drain(node: &Permitted<'_>, on: bool) -> Answer<StatusCode> {
     } else {
         tracing::info!("drain ended: the node accepts new agents");
     }
-    Ok(StatusCode::NO_CONTENT)
+    Ok(Outcome::Done(StatusCode::NO_CONTENT))
 }
 
 /// Streams the members of the cluster: first all, then each change.

@@ -126,6 +126,7 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
             .effective_limits(version.map_or(&nothing, |version| &version.limits)),
         versions: Vec::new(),
         settings: None,
+        outcome: None,
     }
 }
 

@@ -23,6 +23,7 @@ use super::{
     permit::{HandlerContext, Permitted, RequestedAction, Shared},
     problem::{Answer, Failure},
 };
+use crate::dry_run::{DryRunQuery, Outcome, planned};
 
 /// Filters for dead letters.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -215,15 +216,15 @@ pub(super) async fn get_dead_letter(
 
 /// Delivers a dead letter again, as a durable message. It has the same id, unless its agent was moved to another node.
 #[utoipa::path(post, path = paths::DEAD_LETTER_REPLAY, tag = "dead letters",
-    params(("message" = String, Path, description = "`msg_…`")),
+    params(("message" = String, Path, description = "`msg_…`"), DryRunQuery),
     responses((status = 202, description = "The message is queued for its receiver", body = MessageStatus),
         (status = 422, description = "The message id is invalid, or the receiver is not an agent", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn replay_dead_letter(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
-) -> Answer<(StatusCode, Json<MessageStatus>)> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<(StatusCode, Json<MessageStatus>)>> {
     let (node, id) = access_to(&plane, &caller, &text, REPLAYING).await?;
     let letter = letter(&node, id)?;
     let Some(address) = letter.envelope.receiver.as_agent() else {
@@ -236,6 +237,9 @@ pub(super) async fn replay_dead_letter(
         Some(agent) => agent,
         None => agent_record(&node, address).await?.id,
     };
+    if dry_run {
+        return planned(format!("delivers message {id} to {address} again"));
+    }
     let replayed = node.store.replay(id, agent).await?;
     let replayed = replayed.ok_or_else(|| missing(&text))?;
     // A stopped agent reads its messages from the ledger when it starts.
@@ -246,7 +250,7 @@ pub(super) async fn replay_dead_letter(
         attempts: 1,
         sequence: Some(replayed.acceptance.sequence),
     };
-    Ok((StatusCode::ACCEPTED, Json(status)))
+    Ok(Outcome::Done((StatusCode::ACCEPTED, Json(status))))
 }
 
 fn letter(node: &Permitted<'_>, id: MessageId) -> Answer<caxton_actors::ports::DeadLetter> {

@@ -8,7 +8,9 @@ use caxton_actors::{
     supervision::ChildError,
 };
 use caxton_api::codes;
-use caxton_capabilities::{Denied, ParseIdError, ParseNameError, Refusal as WhyDenied};
+use caxton_capabilities::{
+    Denied, ParseIdError, ParseNameError, PolicyResource, Refusal as WhyDenied, ResourceId,
+};
 use caxton_control::{
     access::{document::ChangeError, manifests::NotSigned, service::ChangeAccessError},
     cluster::ca::CaServiceError,
@@ -28,6 +30,23 @@ pub(super) const QUOTA_RETRY_S: u64 = 60;
 impl From<Denied> for Failure {
     fn from(denied: Denied) -> Self {
         forbidden(denied.to_string(), &denied.refusal)
+    }
+}
+
+/// The command that ends a denial of an action on `resource`, if no policy has caused it.
+pub(super) fn command_for(refusal: &WhyDenied, resource: &PolicyResource) -> Option<String> {
+    let WhyDenied::Standing(reason) = refusal else {
+        return None;
+    };
+    match &resource.id {
+        _ if reason.contains("frozen") => Some("caxton agent unfreeze".to_owned()),
+        _ if reason.contains("tenant is blocked") => {
+            Some(format!("caxton tenant block {} --undo", resource.tenant()?))
+        }
+        ResourceId::Agent(agent) if reason.contains("agent was revoked") => {
+            Some(format!("caxton agent reinstate {agent}"))
+        }
+        _ => None,
     }
 }
 
@@ -109,7 +128,9 @@ impl From<Refusal> for Failure {
                 Self::new(codes::FORBIDDEN, text)
             }
             Refusal::UnknownReceiver(_) => Self::not_found(text),
-            Refusal::Stopped(_) => Self::new(codes::CONFLICT, text),
+            Refusal::Stopped(agent) => {
+                Self::new(codes::CONFLICT, text).command(format!("caxton agent start {agent}"))
+            }
             Refusal::Busy { .. } => Self::new(codes::BUSY, text).retry_after(RETRY_AFTER_S),
             Refusal::TooLarge { .. } => Self::new(codes::TOO_LARGE, text),
             Refusal::NotDurable(error) => error.into(),

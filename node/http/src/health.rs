@@ -1,13 +1,20 @@
-//! Health probes for load balancers and service managers: the only paths without authentication.
+//! Health probes for load balancers and service managers, the only paths without authentication; and the checks of all
+//! nodes, for operators.
 
 use axum::{Json, extract::State, http::StatusCode};
 use caxton_api::{
     paths,
-    types::{Health, HealthCheck},
+    types::{Health, HealthCheck, NodeChecks, Page},
 };
-use caxton_control::checks::{Check, CheckStatus};
+use caxton_control::checks::{Check, CheckStatus, connections};
 
-use super::{extract::NoQuery, permit::Shared};
+use super::{
+    extract::{Caller, NoQuery, QueryParams},
+    nodes::PageQuery,
+    page::{limit, whole},
+    permit::Shared,
+    problem::Answer,
+};
 
 /// Reports that the node is running.
 #[utoipa::path(get, path = paths::LIVE, tag = "health", security(()),
@@ -29,6 +36,31 @@ pub(super) async fn ready(State(plane): Shared, _none: NoQuery) -> (StatusCode, 
     (status, Json(health(checks)))
 }
 
+/// Lists the checks of all nodes, by name.
+///
+/// Each node runs the checks of `/health/ready`, and tests its connections to the other members: ports, clocks, MTU and seeds.
+#[utoipa::path(get, path = paths::CHECKS, tag = "health", params(PageQuery),
+    responses((status = 200, description = "A page of nodes with their checks", body = Page<NodeChecks>)))]
+pub(super) async fn list_checks(
+    State(plane): Shared,
+    caller: Caller,
+    QueryParams(query): QueryParams<PageQuery>,
+) -> Answer<Json<Page<NodeChecks>>> {
+    limit(query.limit)?;
+    let node = plane.read_node(&caller).await?;
+    let name = node.about.name.to_string();
+    if query.cursor.is_some_and(|after| name <= after) {
+        return Ok(Json(Page::default()));
+    }
+    let mut checks = plane.checks();
+    if let Some(cluster) = &node.cluster {
+        let seeds = node.config.mesh.join.0.clone();
+        checks.extend(connections::check(cluster, &node.environment, &seeds).await);
+    }
+    let checks = checks.into_iter().map(shape).collect();
+    Ok(Json(whole(vec![NodeChecks { name, checks }])))
+}
+
 fn health(checks: Vec<Check>) -> Health {
     let failed = checks
         .iter()
@@ -40,7 +72,7 @@ fn health(checks: Vec<Check>) -> Health {
     }
 }
 
-fn shape(check: Check) -> HealthCheck {
+pub(super) fn shape(check: Check) -> HealthCheck {
     HealthCheck {
         name: check.name.to_owned(),
         status: check.outcome.word().to_owned(),

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{Json, extract::State, http::StatusCode};
 use caxton_api::{
     paths,
-    types::{JoinToken, NewJoinToken, Page, Problem},
+    types::{JoinToken, NewJoinToken, Page, Problem, counted},
 };
 use caxton_capabilities::{PolicyAction, ResourceId};
 use caxton_control::cluster::{authority::NO_PASSPHRASE, ca::Ca, roster::TokenRow};
@@ -13,12 +13,13 @@ use caxton_control::cluster::{authority::NO_PASSPHRASE, ca::Ca, roster::TokenRow
 use super::{
     cluster::part,
     convert::rfc3339_ms,
-    extract::{Caller, JsonBody, NoQuery, PathParam, QueryParams, shown},
+    extract::{Caller, JsonBody, PathParam, QueryParams, shown},
     nodes::PageQuery,
     page::{limit, page},
     permit::{Permitted, Shared},
     problem::{Answer, Failure},
 };
+use crate::dry_run::{DryRunQuery, Outcome, planned};
 
 /// Default lifetime of a token.
 const TTL_S: u64 = 3_600;
@@ -54,16 +55,16 @@ fn elsewhere(there: &[String]) -> Failure {
 /// Creates a join token.
 ///
 /// Only this response contains the secret token.
-#[utoipa::path(post, path = paths::JOIN_TOKENS, tag = "cluster", request_body = NewJoinToken,
+#[utoipa::path(post, path = paths::JOIN_TOKENS, tag = "cluster", request_body = NewJoinToken, params(DryRunQuery),
     responses((status = 201, description = "The token with its secret", body = JoinToken),
         (status = 409, description = "This node is not the CA", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "A value is out of bounds", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn make_join_token(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewJoinToken>,
-) -> Answer<(StatusCode, Json<JoinToken>)> {
+) -> Answer<Outcome<(StatusCode, Json<JoinToken>)>> {
     let node = plane
         .permit(&caller, PolicyAction::ClusterAdmin, ResourceId::Cluster)
         .await?;
@@ -75,9 +76,15 @@ pub(super) async fn make_join_token(
         .ok()
         .filter(|uses| USES_BOUNDS.contains(uses))
         .ok_or_else(|| Failure::invalid("`uses` must be 1 to 1000"))?;
+    let ca = ca(&node).await?;
+    if dry_run {
+        let nodes = counted(uses, "node");
+        return planned(format!(
+            "creates a join token for {nodes}, valid for {ttl_s} s"
+        ));
+    }
     let made_by = node.principal().to_string();
-    let made = ca(&node)
-        .await?
+    let made = ca
         .token_create(Duration::from_secs(ttl_s), uses, &made_by)
         .await
         .map_err(|error| Failure::new(caxton_api::codes::BUSY, error.to_string()))?;
@@ -85,7 +92,7 @@ pub(super) async fn make_join_token(
         token: Some(made.token.expose().to_string()),
         ..shape(made.token.id(), &made.row)
     };
-    Ok((StatusCode::CREATED, Json(token)))
+    Ok(Outcome::Done((StatusCode::CREATED, Json(token))))
 }
 
 /// Lists join tokens, without their secrets.
@@ -117,28 +124,35 @@ pub(super) async fn list_join_tokens(
 ///
 /// Nodes that joined with the token remain members.
 #[utoipa::path(delete, path = paths::JOIN_TOKEN, tag = "cluster",
-    params(("id" = String, Path, description = "Id of the token")),
+    params(("id" = String, Path, description = "Id of the token"), DryRunQuery),
     responses((status = 204, description = "The token was revoked"),
         (status = 409, description = "This node is not the CA", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn revoke_join_token(
     State(plane): Shared,
     caller: Caller,
     PathParam(id): PathParam,
-    _none: NoQuery,
-) -> Answer<StatusCode> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
     let node = plane
         .permit(&caller, PolicyAction::ClusterAdmin, ResourceId::Cluster)
         .await?;
-    let revoked = ca(&node)
-        .await?
+    let ca = ca(&node).await?;
+    let unknown = || Failure::not_found(format!("unknown join token `{}`", shown(&id)));
+    if dry_run {
+        let left = ca.roster().tokens.get(&id).ok_or_else(unknown)?.uses_left;
+        return planned(format!(
+            "revokes join token {id}: {} left",
+            counted(left, "use")
+        ));
+    }
+    let revoked = ca
         .token_revoke(&id)
         .await
         .map_err(|error| Failure::new(caxton_api::codes::BUSY, error.to_string()))?;
     if revoked {
-        Ok(StatusCode::NO_CONTENT)
+        Ok(Outcome::Done(StatusCode::NO_CONTENT))
     } else {
-        let detail = format!("unknown join token `{}`", shown(&id));
-        Err(Failure::not_found(detail))
+        Err(unknown())
     }
 }
 

@@ -30,6 +30,7 @@ use super::{
     permit::{Permitted, Shared},
     problem::{Answer, Failure},
 };
+use crate::dry_run::{self, Outcome, planned};
 
 /// Filter for keys.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -63,6 +64,9 @@ pub(super) struct ChangedKeyQuery {
     key: String,
     /// Change the key only if its value has this `digest`, or with `none` if it does not exist.
     if_digest: Option<String>,
+    /// Only report what the request would do; absent: `false`.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// Lists the keys that an agent stores, in byte order, with the sizes of their values.
@@ -160,8 +164,12 @@ pub(super) async fn set_key(
     AgentPath(address): AgentPath,
     QueryParams(query): QueryParams<ChangedKeyQuery>,
     JsonBody(body): JsonBody<NewValue>,
-) -> Answer<Json<StoredValue>> {
-    let ChangedKeyQuery { key, if_digest } = query;
+) -> Answer<Outcome<Json<StoredValue>>> {
+    let ChangedKeyQuery {
+        key,
+        if_digest,
+        dry_run,
+    } = query;
     check_key(&key)?;
     let expected = expected(if_digest.as_deref())?;
     let value = content(body.content, body.content_base64)?;
@@ -174,6 +182,17 @@ pub(super) async fn set_key(
     let more = count(key.len().saturating_add(value.len()));
     check_quota(&node, &address.tenant, more)?;
     let (bytes, digest) = (count(value.len()), Digest::of(&value).to_string());
+    if dry_run {
+        let before = current(&node, record.id, &key, expected)?;
+        let before = before.map_or_else(
+            || "it is new".to_owned(),
+            |bytes| format!("it replaces {bytes} bytes"),
+        );
+        return planned(format!(
+            "stores {bytes} bytes in key `{}` of agent {address}: {before}",
+            shown(&key)
+        ));
+    }
     let written = node
         .store
         .kv_write(record.id, key.clone(), Some(value), expected);
@@ -181,13 +200,13 @@ pub(super) async fn set_key(
     let words = format!("{bytes} bytes in key {key}");
     node.record_event(&caller, EventType::ResourceUpdated, &words)
         .await;
-    Ok(Json(StoredValue {
+    Ok(Outcome::Done(Json(StoredValue {
         key,
         bytes,
         digest,
         content: None,
         content_base64: None,
-    }))
+    })))
 }
 
 /// Deletes a key.
@@ -200,8 +219,12 @@ pub(super) async fn delete_key(
     caller: Caller,
     AgentPath(address): AgentPath,
     QueryParams(query): QueryParams<ChangedKeyQuery>,
-) -> Answer<StatusCode> {
-    let ChangedKeyQuery { key, if_digest } = query;
+) -> Answer<Outcome<StatusCode>> {
+    let ChangedKeyQuery {
+        key,
+        if_digest,
+        dry_run,
+    } = query;
     check_key(&key)?;
     let expected = expected(if_digest.as_deref())?;
     let caller = with_key(caller, &key);
@@ -209,12 +232,39 @@ pub(super) async fn delete_key(
         .agent(&caller, PolicyAction::KvWrite, &address)
         .await?;
     let agent = agent_record(&node, &address).await?.id;
+    if dry_run {
+        let bytes = current(&node, agent, &key, expected)?.ok_or_else(|| unknown(&key))?;
+        return planned(format!(
+            "deletes key `{}` of agent {address}: {bytes} bytes",
+            shown(&key)
+        ));
+    }
     let written = node.store.kv_write(agent, key.clone(), None, expected);
     check_written(written.await?, &key)?;
     let words = format!("key {key}");
     node.record_event(&caller, EventType::ResourceDeleted, &words)
         .await;
-    Ok(StatusCode::NO_CONTENT)
+    Ok(Outcome::Done(StatusCode::NO_CONTENT))
+}
+
+/// The size of a key's value, if the value is the expected one; none if the key does not exist.
+fn current(
+    node: &Permitted<'_>,
+    agent: AgentId,
+    key: &str,
+    expected: KvExpected,
+) -> Answer<Option<usize>> {
+    let value = node.store.kv_get(agent, key)?;
+    let digest = value.as_deref().map(Digest::of);
+    let is_expected = match expected {
+        KvExpected::Anything => true,
+        KvExpected::Nothing => digest.is_none(),
+        KvExpected::Value(wanted) => digest == Some(wanted),
+    };
+    if !is_expected {
+        check_written(KvWritten::Changed(digest), key)?;
+    }
+    Ok(value.map(|value| value.len()))
 }
 
 /// The caller with the key in the name of the operation, which is in every audit event of the request. It replaces the
@@ -222,7 +272,12 @@ pub(super) async fn delete_key(
 fn with_key(mut caller: Caller, key: &str) -> Caller {
     let operation = &caller.origin.operation;
     let method = operation.split(' ').next().unwrap_or_default();
-    caller.origin.operation = format!("{method} kv {}", shown(key));
+    let mark = if operation.contains(dry_run::MARK) {
+        dry_run::MARK
+    } else {
+        ""
+    };
+    caller.origin.operation = format!("{method}{mark} kv {}", shown(key));
     caller
 }
 

@@ -27,9 +27,10 @@
 //!   messages, traces, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
 //!   kv ......... keys that agents store
 //!   cluster, authority, join_tokens ... members and certificates
-//!   actors, audit, health, metrics, nodes, programs ... the node
+//!   actors, audit, health, load, metrics, nodes, programs ... the node
 //! Used by routes
 //!   new_message ........... parses a message to send
+//!   dry_run, message_path . what a request would do
 //!   signatures ............ verifies messages signed by their sender
 //!   token_rights .......... rights of an agent's capability token
 //!   trace_view ............ summarizes hops as a trace
@@ -71,6 +72,7 @@ mod credentials;
 mod dead_letter_batches;
 mod dead_letters;
 mod deploy;
+mod dry_run;
 mod error_codes;
 mod extract;
 mod forward;
@@ -82,9 +84,11 @@ mod health;
 mod join_tokens;
 mod kv;
 mod limits;
+mod load;
 mod local_socket;
 mod log_search;
 mod logs;
+mod message_path;
 mod messages;
 mod metrics;
 mod new_message;

@@ -46,13 +46,14 @@ use tokio::{
 use super::{
     access::{api_keys, freeze, operators, policies, revocations, tenants},
     actors, agents, audit, authority, cluster,
-    extract::{Caller, JsonBody, Method, NoQuery, RequestTrace, UnauthenticatedRequest},
-    health, join_tokens, metrics, nodes,
+    extract::{Caller, JsonBody, Method, QueryParams, RequestTrace, UnauthenticatedRequest},
+    health, join_tokens, load, metrics, nodes,
     observe::observe,
     permit::{HandlerContext, Shared},
     problem::{Answer, Failure},
 };
 use crate::app::App;
+use crate::dry_run::{self, DryRunQuery, Outcome};
 
 /// Most connections at the same time: people and scripts on this machine.
 const CONNECTIONS_MAX: usize = 16;
@@ -178,6 +179,8 @@ fn router(plane: &Arc<HandlerContext>, uid: u32) -> Router {
         .route(paths::WHOAMI, get(nodes::whoami))
         .route(paths::NODES, get(nodes::list_nodes))
         .route(paths::NODE, get(nodes::get_node))
+        .route(paths::CHECKS, get(health::list_checks))
+        .route(paths::LOAD, get(load::list_load))
         .route(paths::ACTORS, get(actors::list_actors))
         .route(paths::CLUSTER, get(cluster::get_cluster))
         .route(paths::MEMBERS, get(cluster::list_members))
@@ -220,7 +223,12 @@ async fn as_owner(
         chain: Arc::default(),
         groups: Arc::default(),
         origin: UnauthenticatedRequest {
-            operation: format!("{} {}", request.method(), request.uri().path()),
+            operation: format!(
+                "{} {}{}",
+                request.method(),
+                request.uri().path(),
+                dry_run::mark(request.uri().query())
+            ),
             address: None,
             trace: request.extensions().get().map(|RequestTrace(trace)| *trace),
             forwarded_by: None,
@@ -233,18 +241,18 @@ async fn as_owner(
 async fn freeze_here(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewFreeze, true>,
-) -> Answer<Json<Freeze>> {
-    freeze::here(&plane, &caller, Some(new)).await
+) -> Answer<Outcome<Json<Freeze>>> {
+    freeze::here(&plane, &caller, Some(new), dry_run).await
 }
 
 async fn unfreeze_here(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
-) -> Answer<Json<Freeze>> {
-    freeze::here(&plane, &caller, None).await
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Freeze>>> {
+    freeze::here(&plane, &caller, None, dry_run).await
 }
 
 #[cfg(test)]

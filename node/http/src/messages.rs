@@ -32,11 +32,13 @@ use super::{
     convert::{message, micros, passing},
     extract::{Caller, JsonBody, NoQuery, PathParam, QueryParams, RequestTrace, name},
     forward::Resend,
+    message_path,
     new_message::{idempotency_key, new_message, receiver, wait},
     permit::{HandlerContext, Permitted, Shared},
     problem::{Answer, Failure},
     streams::{self, Next, Source, StreamRights},
 };
+use crate::dry_run::DryRunQuery;
 
 /// Most agents that one stream can be filtered by.
 const AGENTS_MAX: usize = 64;
@@ -49,7 +51,7 @@ const FROZEN: &str =
     "an operator has frozen all programs: the message is handled when they run again";
 
 /// Refuses messages before they fill the space that operators need: each is also an event in the audit log.
-fn refuse_on_full_disk(plane: &HandlerContext) -> Answer<()> {
+pub(super) fn refuse_on_full_disk(plane: &HandlerContext) -> Answer<()> {
     if plane.is_disk_full() {
         return Err(Failure::new(codes::NOT_DURABLE, full_disk::NO_SPACE));
     }
@@ -57,7 +59,7 @@ fn refuse_on_full_disk(plane: &HandlerContext) -> Answer<()> {
 }
 
 /// Refuses a durable message on a node that reaches no other one again: neither it nor its effects might arrive.
-fn refuse_on_excluded_node(plane: &HandlerContext, message: &NewMessage) -> Answer<()> {
+pub(super) fn refuse_on_excluded_node(plane: &HandlerContext, message: &NewMessage) -> Answer<()> {
     if message.delivery == Some(Delivery::AtLeastOnce) && plane.is_excluded() {
         let detail =
             "this node is no longer a member of its cluster, and accepts no durable messages";
@@ -70,9 +72,10 @@ fn refuse_on_excluded_node(plane: &HandlerContext, message: &NewMessage) -> Answ
 ///
 /// An `Idempotency-Key` makes it safe to repeat the request: of the at-least-once messages with the same caller and
 /// key only one is accepted, and each request receives its reply, also after a restart of the node. With a key, `delivery`
-/// is `at-least-once` by default.
+/// is `at-least-once` by default. A dry run shows the path that the message would take; it does not verify a signature,
+/// which can be used only once.
 #[utoipa::path(post, path = paths::MESSAGES, tag = "messages", request_body = SendMessage,
-    params(("Idempotency-Key" = Option<String>, Header, description = "1 to 128 visible ASCII characters; only for at-least-once delivery, which it makes the default")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "1 to 128 visible ASCII characters; only for at-least-once delivery, which it makes the default"), DryRunQuery),
     responses((status = 200, description = "The message was answered", body = Sent),
         (status = 202, description = "The message was accepted", body = Sent),
         (status = 404, description = "The agent does not exist", body = Problem, content_type = "application/problem+json"),
@@ -85,13 +88,14 @@ pub(super) async fn send_message(
     State(plane): Shared,
     caller: Caller,
     RequestTrace(trace): RequestTrace,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     headers: HeaderMap,
     JsonBody(body): JsonBody<SendMessage>,
 ) -> Answer<Response> {
     let receiver = receiver(&body.to)?;
     // SECURITY: only the receiver's node verifies signatures, so that each is used once in the whole cluster.
-    if body.signature.is_some()
+    // Only that node knows what the receiver accepts, which a dry run reports.
+    if (body.signature.is_some() || dry_run)
         && caller.origin.forwarded_by.is_none()
         && let Some(forwarding) = &plane.forwarding
         && let Some(to) = forwarding.node_of(&receiver)
@@ -99,11 +103,15 @@ pub(super) async fn send_message(
         let request = Resend {
             to,
             method: Method::POST,
-            path: paths::MESSAGES.to_owned(),
+            path: [paths::MESSAGES, if dry_run { "?dry_run=true" } else { "" }].concat(),
             headers: &headers,
             body: &body,
         };
         return Box::pin(forwarding.resend(&caller, request)).await;
+    }
+    if dry_run {
+        let plan = message_path::plan(&plane, &caller, trace, &headers, receiver, body);
+        return Ok(Json(Box::pin(plan).await?).into_response());
     }
     let (status, sent) = send_here(&plane, &caller, trace, &headers, receiver, body).await?;
     // `Json` would grow its buffer several times.
@@ -277,7 +285,7 @@ fn earlier(node: &Permitted<'_>, id: MessageId, keyed: &KeyedMessage) -> Answer<
     })))
 }
 
-fn refused(node: &Permitted<'_>, receiver: &Address, refusal: Refusal) -> Failure {
+pub(super) fn refused(node: &Permitted<'_>, receiver: &Address, refusal: Refusal) -> Failure {
     match (&refusal, suggestion(node, receiver)) {
         (Refusal::UnknownReceiver(_), Some(close)) => {
             Failure::not_found(format!("{refusal}; did you mean `{close}`?"))

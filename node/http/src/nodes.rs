@@ -5,20 +5,24 @@ use std::fs;
 use axum::{Json, extract::State};
 use caxton_actors::ca::Certificates as _;
 use caxton_api::{
-    paths,
-    types::{LimitInfo, Node, Page, Whoami},
+    codes, paths,
+    types::{LimitInfo, Node, Page, Problem, Reloaded, Whoami},
 };
+use caxton_capabilities::{PolicyAction, ResourceId};
 use caxton_control::checks::{CheckStatus, Phase};
 use caxton_sandbox::LIMITS;
 use serde::Deserialize;
+use tokio::sync::oneshot;
 
 use super::{
+    app::ReloadRequest,
     convert::{count, rfc3339},
     extract::{Caller, NoQuery, PathParam, QueryParams, shown},
     page::{limit, number, page, whole},
     permit::{HandlerContext, Permitted, Shared},
     problem::{Answer, Failure},
 };
+use crate::dry_run::{DryRunQuery, Outcome, planned, unchanged};
 
 /// The page to show.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -86,13 +90,67 @@ pub(super) async fn get_node(
     _none: NoQuery,
 ) -> Answer<Json<Node>> {
     let node = plane.read_node(&caller).await?;
-    if name != node.about.name.as_str() {
-        let (name, known) = (shown(&name), &node.about.name);
-        return Err(Failure::not_found(format!(
-            "unknown node `{name}`; this node is `{known}`"
-        )));
-    }
+    require_own(&node, &name)?;
     Ok(Json(shape(&plane, &node)?))
+}
+
+/// Refuses the name of another node: the request would have been forwarded to a known one.
+fn require_own(node: &Permitted<'_>, name: &str) -> Answer<()> {
+    let (name, own) = (shown(name), &node.about.name);
+    if name == own.as_str() {
+        return Ok(());
+    }
+    Err(Failure::not_found(format!(
+        "unknown node `{name}`; this node is `{own}`"
+    )))
+}
+
+/// Makes a node read its configuration and the files of its API certificate again, as SIGHUP does.
+#[utoipa::path(post, path = paths::NODE_RELOAD, tag = "nodes",
+    params(("node" = String, Path, description = "Name of the node"), DryRunQuery),
+    responses((status = 200, description = "The settings that changed", body = Reloaded),
+        (status = 409, description = "A file is invalid: the node keeps what it read from it before", body = Problem, content_type = "application/problem+json")))]
+pub(super) async fn reload_node(
+    State(plane): Shared,
+    caller: Caller,
+    PathParam(name): PathParam,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Reloaded>>> {
+    // SECURITY: problems quote the file, which the role that operates nodes may not read.
+    let node = plane
+        .permit(&caller, PolicyAction::ClusterAdmin, ResourceId::Cluster)
+        .await?;
+    require_own(&node, &name)?;
+    let (reply, replied) = oneshot::channel();
+    let stopping = || Failure::new(codes::NOT_READY, "the node is stopping");
+    let sent = node.reloads.send(ReloadRequest { dry_run, reply }).await;
+    sent.map_err(|_closed| stopping())?;
+    let reloaded = replied
+        .await
+        .map_err(|_closed| stopping())?
+        .map_err(|problems| {
+            let detail = "a file is invalid: the node keeps what it read from it before";
+            let failure = Failure::new(codes::CONFLICT, detail).findings(problems);
+            failure.remedy("correct the file on the node's machine, and reload again")
+        })?;
+    if !dry_run {
+        return Ok(Outcome::Done(Json(reloaded)));
+    }
+    let changed = [
+        ("at once", &reloaded.applied),
+        ("after a restart", &reloaded.after_restart),
+    ];
+    let changed = changed.iter().filter(|(_, settings)| !settings.is_empty());
+    let changed: Vec<String> = changed
+        .map(|(when, settings)| format!("{} {when}", settings.join(", ")))
+        .collect();
+    if changed.is_empty() {
+        return unchanged(&format!("the settings of {name} are those of its files"));
+    }
+    planned(format!(
+        "changes settings of {name}: {}",
+        changed.join("; ")
+    ))
 }
 
 fn shape(plane: &HandlerContext, node: &Permitted<'_>) -> Answer<Node> {

@@ -7,13 +7,17 @@ use axum::{
     extract::State,
     http::{HeaderName, header},
 };
-use caxton_api::{paths, types::Problem};
+use caxton_api::{
+    paths,
+    types::{DryRun, PlannedHop, Problem},
+};
 use utoipa::{
     PartialSchema as _, ToSchema as _,
     openapi::{
         ContentBuilder, InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, Ref, RefOr, Required,
-        ResponseBuilder,
+        ResponseBuilder, Schema,
         path::Operation,
+        schema::AnyOfBuilder,
         security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme},
     },
 };
@@ -23,7 +27,7 @@ use super::{
     access::{api_keys, certificates, freeze, operators, policies, revocations, tenants, tokens},
     actors, agents, audit, authority, cluster, dead_letter_batches, dead_letters, deploy,
     extract::{Caller, NoQuery},
-    health, join_tokens, kv, log_search, logs, messages, metrics, nodes,
+    health, join_tokens, kv, load, log_search, logs, messages, metrics, nodes,
     permit::{HandlerContext, Shared},
     problem::PROBLEM_JSON,
     programs, schemas, traces,
@@ -56,6 +60,9 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(nodes::whoami))
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::get_node))
+        .routes(routes!(nodes::reload_node))
+        .routes(routes!(health::list_checks))
+        .routes(routes!(load::list_load))
         .routes(routes!(nodes::list_limits))
         .routes(routes!(actors::list_actors))
         .routes(routes!(actors::restart_actor))
@@ -141,6 +148,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         ];
         for operation in operations.into_iter().flatten() {
             add_problems(operation, path);
+            add_dry_run(operation);
             schemas::parameters(operation);
         }
         let post = item.post.as_mut().filter(|_| path == paths::AGENT_ROLLBACK);
@@ -199,6 +207,10 @@ fn frame() -> OpenApi {
     components
         .schemas
         .insert(Problem::name().into_owned(), Problem::schema());
+    components.schemas.extend([
+        (DryRun::name().into_owned(), DryRun::schema()),
+        (PlannedHop::name().into_owned(), PlannedHop::schema()),
+    ]);
     components
         .responses
         .insert(PROBLEM.to_owned(), RefOr::T(problem));
@@ -227,6 +239,32 @@ fn add_problems(operation: &mut Operation, path: &str) {
             .entry(status.to_owned())
             .or_insert_with(problem);
     }
+}
+
+/// Adds the response of a dry run, if the operation has the parameter.
+fn add_dry_run(operation: &mut Operation) {
+    let mut parameters = operation.parameters.iter().flatten();
+    if !parameters.any(|parameter| matches!(parameter, RefOr::T(one) if one.name == "dry_run")) {
+        return;
+    }
+    let only = || {
+        ResponseBuilder::new()
+            .description("The effect of a dry run")
+            .into()
+    };
+    let responses = &mut operation.responses.responses;
+    let RefOr::T(response) = responses.entry("200".to_owned()).or_insert_with(only) else {
+        return;
+    };
+    let plan = Ref::from_schema_name(DryRun::name());
+    let content = response.content.entry("application/json".to_owned());
+    let RefOr::T(content) = content.or_insert_with(|| ContentBuilder::new().build().into()) else {
+        return;
+    };
+    content.schema = Some(match content.schema.take() {
+        Some(done) => Schema::AnyOf(AnyOfBuilder::new().item(done).item(plan).build()).into(),
+        None => plan.into(),
+    });
 }
 
 /// Shows this OpenAPI document.

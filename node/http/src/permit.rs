@@ -34,6 +34,7 @@ use tokio::{
 
 use super::{
     credentials::Credentials,
+    error_codes,
     extract::{Caller, Method, UnauthenticatedRequest},
     forward::Forwarding,
     limits::Limits,
@@ -267,7 +268,9 @@ impl HandlerContext {
                 "; on the node's machine, its user and root can still diagnose and freeze the node: caxton --local DATA doctor",
             );
         }
-        super::error_codes::forbidden(detail, refusal)
+        let failure = error_codes::forbidden(detail, refusal);
+        let command = error_codes::command_for(refusal, &requested.resource);
+        command.into_iter().fold(failure, Failure::command)
     }
 
     /// Verifies the signatures of a deployment's manifest. This has no effect, so it need not wait until the deployment is

@@ -35,6 +35,7 @@ struct Inside {
     findings: Vec<String>,
     retry_after_s: Option<u64>,
     cause: Option<String>,
+    command: Option<String>,
 }
 
 /// The result of a handler.
@@ -49,6 +50,7 @@ impl Failure {
             findings: Vec::new(),
             retry_after_s: None,
             cause: None,
+            command: None,
         }))
     }
 
@@ -106,6 +108,12 @@ impl Failure {
         self
     }
 
+    /// Adds the command that removes the cause.
+    pub(super) fn command(mut self, command: impl Into<String>) -> Self {
+        self.0.command = Some(command.into());
+        self
+    }
+
     /// The public detail.
     #[cfg(test)]
     pub(super) fn detail(&self) -> &str {
@@ -128,6 +136,7 @@ impl Failure {
             code,
             detail,
             findings,
+            command,
             ..
         } = &*self.0;
         Problem {
@@ -138,6 +147,7 @@ impl Failure {
             code: code.code.to_owned(),
             remedy: code.remedy.to_owned(),
             trace_id: trace.to_string(),
+            command: command.clone(),
             findings: findings.iter().map(|finding| clip(finding)).collect(),
         }
     }

@@ -184,6 +184,14 @@ impl Mesh {
         self.net.certificate_of(member)
     }
 
+    /// The largest UDP payload that reaches a connected member, and whether larger packets were lost on the way.
+    #[must_use]
+    pub fn path_mtu(&self, member: &str) -> Option<(u16, bool)> {
+        let path = self.net.table().link(member)?.connection.stats().path;
+        let has_lost = path.lost_plpmtud_probes > 0 || path.black_holes_detected > 0;
+        Some((path.current_mtu, has_lost))
+    }
+
     /// The chain that a connected member showed, leaf first.
     #[must_use]
     pub fn chain_of(&self, member: &str) -> Option<Vec<CertificateDer<'static>>> {

@@ -11,7 +11,7 @@ use crate::values::parse_duration;
 #[derive(Args, Clone, Debug)]
 pub struct InitCa {
     /// Folder for the certificate authority and its private keys, empty or new
-    #[arg(long, visible_alias = "ca-key", value_name = "DIR", value_hint = ValueHint::DirPath)]
+    #[arg(long, alias = "ca-key", value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub dir: PathBuf,
     /// Also write the CA certificates to this file
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
@@ -64,14 +64,28 @@ pub struct SetCrlLifetime {
     pub ca: CaLocation,
 }
 
+/// `caxton security rotate-intermediate`.
+#[derive(Args, Clone, Debug)]
+pub struct RotateIntermediate {
+    /// The certificate authority.
+    #[command(flatten)]
+    pub ca: CaLocation,
+    /// Wait until every member of the cluster has renewed its certificate, and count them
+    #[arg(long, conflicts_with = "dir")]
+    pub wait: bool,
+}
+
 /// `caxton security rotate-root`.
 #[derive(Args, Clone, Debug)]
 pub struct RotateRoot {
     /// The certificate authority.
     #[command(flatten)]
     pub ca: CaLocation,
+    /// Wait until every member of the cluster has renewed its certificate, and count them
+    #[arg(long, conflicts_with = "dir")]
+    pub wait: bool,
     /// Skip the confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
 }
 
@@ -82,7 +96,7 @@ pub struct Retire {
     #[command(flatten)]
     pub ca: CaLocation,
     /// Skip the confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
 }
 
@@ -96,6 +110,6 @@ pub struct EmergencyRotate {
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
     /// Skip the confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
 }

@@ -37,7 +37,7 @@ pub struct GenCert {
 #[derive(Args, Clone, Debug)]
 pub struct RenewCert {
     /// Folder of the certificate authority, with its private keys
-    #[arg(long, visible_alias = "ca-key", value_name = "DIR", value_hint = ValueHint::DirPath, default_value = "ca.key")]
+    #[arg(long, alias = "ca-key", value_name = "DIR", value_hint = ValueHint::DirPath, default_value = "ca.key")]
     pub dir: PathBuf,
     /// The passphrase of the private keys.
     #[command(flatten)]

@@ -63,7 +63,8 @@ impl Project {
         if !path.exists() {
             let what = format!("`{}` contains no {PROJECT_FILE}", folder.display());
             return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
-                .fix("create a project with caxton agent new NAME, or name a FILE.wasm"));
+                .fix("name a FILE.wasm, or create a project")
+                .command("caxton agent new my-agent"));
         }
         let text = files::read_text(&path, FILE_BYTES_MAX)?;
         let file = ProjectFile::parse(&text).map_err(|problems| {
@@ -161,8 +162,8 @@ fn find(here: &Path) -> Result<PathBuf, CliError> {
         let what =
             format!("no target is given, and no {PROJECT_FILE} is in this folder or above it");
         return Err(CliError::new(&explain::USAGE, Exit::Usage, what)
-            .fix("name a program: caxton agent deploy FILE.wasm")
-            .fix_first("create a project: caxton agent new NAME"));
+            .fix("name a FILE.wasm, or create a project")
+            .command("caxton agent new my-agent"));
     };
     // SECURITY: a project file contains a command. In a shared folder such as /tmp, another user could leave one for
     // everybody who works below it.
@@ -173,8 +174,10 @@ fn find(here: &Path) -> Result<PathBuf, CliError> {
         let what = format!("`{shown}/{PROJECT_FILE}` belongs to another user");
         return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
             .why("its build command would run as you")
-            .fix(format!(
-                "if you trust it, name the folder: caxton agent deploy {shown}"
+            .fix("if you trust it, name the folder")
+            .command(format!(
+                "caxton agent deploy {}",
+                crate::values::shell_word(&shown.to_string())
             )));
     }
     Ok(folder.to_owned())
@@ -205,7 +208,7 @@ mod tests {
         let project = root.path().join("billing");
         let deep = project.join("src/rules");
         fs::create_dir_all(&deep).unwrap();
-        assert!(find(&deep).unwrap_err().fix[0].contains("agent new"));
+        assert!(find(&deep).unwrap_err().fix[1] == "caxton agent new my-agent");
         fs::write(project.join(PROJECT_FILE), "program = 'billing.wasm'\n").unwrap();
         assert_eq!(find(&deep).unwrap(), project);
         assert_eq!(find(&project).unwrap(), project);

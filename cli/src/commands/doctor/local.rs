@@ -33,14 +33,17 @@ pub(super) fn checks(node: Option<&Node>) -> Vec<Check> {
 }
 
 fn open_files(limit: Option<u64>) -> Check {
-    let advice = "raise the limit: ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit";
+    let advice = "raise the limit before you start a node here; the systemd unit does";
+    let command = "ulimit -n 65536";
     match limit {
         None => Check::pass("open files", "no limit"),
         Some(limit) if limit >= OPEN_FILES_GOOD => Check::pass("open files", limit.to_string()),
         Some(limit) if limit >= OPEN_FILES_POOR => {
             Check::warn("open files", format!("{limit} in this shell"), advice)
+                .with_command(command)
         }
-        Some(limit) => Check::fail("open files", format!("{limit} in this shell"), advice),
+        Some(limit) => Check::fail("open files", format!("{limit} in this shell"), advice)
+            .with_command(command),
     }
 }
 
@@ -55,7 +58,8 @@ fn mappings(text: Option<&str>) -> Check {
     if limit >= MAPPINGS_GOOD {
         Check::pass("mappings", found)
     } else {
-        Check::warn("mappings", found, "sysctl vm.max_map_count=1048576")
+        Check::warn("mappings", found, "raise the limit")
+            .with_command("sudo sysctl vm.max_map_count=1048576")
     }
 }
 

@@ -1,5 +1,6 @@
-//! `caxton doctor`: diagnoses problems, from the context to the disk, and suggests fixes.
+//! `caxton doctor`: diagnoses problems, from the context to the disks of all members, and suggests fixes.
 
+mod cluster;
 mod local;
 mod remote;
 
@@ -15,7 +16,8 @@ use crate::{
     args::Doctor,
     error::CliError,
     exit::Exit,
-    render::{document, shapes},
+    fixes::{Fixes, Invocation},
+    render::{document, shapes, wrapped},
     values::sanitize,
 };
 
@@ -37,6 +39,12 @@ pub(super) struct Check {
     found: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     advice: Option<String>,
+    /// A command that fixes the problem, or shows more of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command: Option<String>,
+    /// The node with the finding, if it is not the node of the context.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<String>,
 }
 
 impl Check {
@@ -46,6 +54,8 @@ impl Check {
             result: CheckStatus::Pass,
             found: found.into(),
             advice: None,
+            command: None,
+            node: None,
         }
     }
 
@@ -71,6 +81,21 @@ impl Check {
         }
     }
 
+    fn with_command(self, command: impl Into<String>) -> Self {
+        Self {
+            command: Some(command.into()),
+            ..self
+        }
+    }
+
+    /// Whether all nodes report the same for this check.
+    fn is_of_cluster(&self) -> bool {
+        matches!(
+            &*self.check,
+            "freeze" | "control-group" | "api-keys" | "policies" | "root" | "intermediate"
+        )
+    }
+
     /// A check by the node itself.
     fn of_node(check: HealthCheck) -> Self {
         let HealthCheck {
@@ -86,6 +111,10 @@ impl Check {
                 // SECURITY: an unknown status counts as a failure.
                 _ => CheckStatus::Fail,
             },
+            command: remedy
+                .as_ref()
+                .and_then(|_| command_for(&name))
+                .map(str::to_owned),
             advice: remedy,
             ..Self::pass(name, text)
         }
@@ -94,18 +123,52 @@ impl Check {
     fn of_error(check: &'static str, error: &CliError) -> Self {
         let mut found = vec![error.what.clone()];
         found.extend(error.why.iter().map(|why| why.trim().to_owned()));
-        Self::fail(check, found.join(": "), error.fix.join("; "))
+        let Fixes { hints, commands } = Invocation::default().fixes(error);
+        let command = commands
+            .into_iter()
+            .find(|command| command != "caxton doctor");
+        Self {
+            command,
+            advice: (!hints.is_empty()).then(|| hints.join("; ")),
+            ..Self::fail(check, found.join(": "), "")
+        }
     }
 }
 
+/// The command for a check of a node that does not pass.
+fn command_for(check: &str) -> Option<&'static str> {
+    Some(match check {
+        "drain" => "caxton cluster drain --undo",
+        "freeze" => "caxton agent unfreeze",
+        "dead-letters" => "caxton message dead-letters list",
+        "api-keys" => "caxton apikey list",
+        "members" | "control-group" | "ports" | "mtu" | "seeds" | "contact" => {
+            "caxton cluster members -o wide"
+        }
+        "root" | "intermediate" | "revocation-lists" | "certificate" => "caxton security show",
+        "policies" => "caxton policy list",
+        "clocks" => "timedatectl status",
+        _ => return None,
+    })
+}
+
 pub(super) async fn run(app: &App, args: Doctor) -> Result<Exit, CliError> {
+    let checks = checks(app).await;
+    show(app, &checks, args.strict)?;
+    Ok(verdict(&checks, args.strict))
+}
+
+/// Runs all checks.
+pub(super) async fn checks(app: &App) -> Vec<Check> {
     let (mut checks, node) = remote::checks(app).await;
     // Nodes check their own disk, except those of earlier versions.
     let is_disk_known = checks.iter().any(|check| check.check == "disk");
     let seen = local::checks(node.as_ref()).into_iter();
     checks.extend(seen.filter(|check| !is_disk_known || check.check != "disk"));
-    show(app, &checks, args.strict)?;
-    Ok(verdict(&checks, args.strict))
+    for command in checks.iter_mut().filter_map(|check| check.command.as_mut()) {
+        *command = app.invocation.on_same_node(command);
+    }
+    checks
 }
 
 fn verdict(checks: &[Check], strict: bool) -> Exit {
@@ -121,7 +184,7 @@ fn verdict(checks: &[Check], strict: bool) -> Exit {
 
 fn show(app: &App, checks: &[Check], strict: bool) -> Result<(), CliError> {
     if app.terminal.format.is_human() {
-        return app.terminal.write(&human(checks));
+        return app.terminal.write(&human(checks, app.terminal.width()));
     }
     if app.terminal.format == crate::render::Format::Ndjson {
         return app.terminal.list(&shapes::CHECK, checks);
@@ -149,7 +212,7 @@ fn show(app: &App, checks: &[Check], strict: bool) -> Result<(), CliError> {
     )
 }
 
-fn human(checks: &[Check]) -> String {
+fn human(checks: &[Check], width: Option<usize>) -> String {
     let mut text = String::new();
     let widest = checks
         .iter()
@@ -160,16 +223,36 @@ fn human(checks: &[Check]) -> String {
         let word = match check.result {
             CheckStatus::Pass => "[pass]".green().to_string(),
             CheckStatus::Warn => "[warn]".yellow().to_string(),
-            CheckStatus::Fail => "[fail]".red().to_string(),
+            CheckStatus::Fail => "[fail]".red().bold().to_string(),
             CheckStatus::Skip => "[skip]".dimmed().to_string(),
         };
-        let found = sanitize(&check.found, false);
-        text.push_str(&format!("{word} {:<widest$}  {found}\n", check.check));
-        if let Some(advice) = &check.advice {
+        let (room, indent) = (width.unwrap_or(usize::MAX), " ".repeat(widest + 9));
+        let node = check
+            .node
+            .as_ref()
+            .map(|node| format!("{node}: "))
+            .unwrap_or_default();
+        let found = wrapped(&indent, &format!("{node}{}", check.found), room);
+        let name = sanitize(&check.check, false);
+        text.push_str(&format!(
+            "{word} {name:<widest$}  {}",
+            found.get(indent.len()..).unwrap_or(
+                "
+"
+            )
+        ));
+        if let Some(advice) = check
+            .advice
+            .as_ref()
+            .filter(|advice| Some(*advice) != check.command.as_ref())
+        {
+            text.push_str(&wrapped(&format!("{indent}hint: "), advice, room));
+        }
+        if let Some(command) = &check.command {
             text.push_str(&format!(
-                "       {:<widest$}  fix: {}\n",
-                "",
-                sanitize(advice, false)
+                "{indent}fix:  {}
+",
+                sanitize(command, false)
             ));
         }
     }
@@ -220,14 +303,15 @@ mod tests {
     fn checks_show_advice_for_their_findings() {
         let checks = [
             Check::pass("trust", "good"),
-            Check::warn("limits", "open files 1024", "raise it"),
+            Check::warn("limits", "open files 1024", "raise it").with_command("ulimit -n 65536"),
         ];
-        let drawn = anstream::adapter::strip_str(&human(&checks)).to_string();
+        let drawn = anstream::adapter::strip_str(&human(&checks, None)).to_string();
         assert_eq!(
             drawn,
             "[pass] trust   good\n\
              [warn] limits  open files 1024\n\
-             \x20              fix: raise it\n\
+             \x20              hint: raise it\n\
+             \x20              fix:  ulimit -n 65536\n\
              1 passed, 1 warnings, 0 failed, 0 skipped\n"
         );
     }

@@ -9,14 +9,14 @@ use reqwest::{Response, header::DATE};
 
 use super::{
     super::{App, freeze},
-    Check,
+    Check, cluster,
 };
 use crate::{
     client::{Client, Request, fault},
     context::Contexts,
     error::CliError,
     explain,
-    values::relative,
+    values::{relative, shell_word},
 };
 
 /// From this clock difference on, there is a warning.
@@ -68,6 +68,10 @@ pub(super) async fn checks(app: &App) -> (Vec<Check>, Option<Node>) {
             checks.push(clock(&answer, Timestamp::now()));
             checks.extend(readiness(&client).await);
             let node = access(&client, &mut checks).await;
+            if let Some(node) = &node {
+                let of_cluster = cluster::checks(&client, &node.name, &checks).await;
+                checks.extend(of_cluster);
+            }
             let here = fault::host(&client.server()).is_ok_and(|host| fault::is_loopback(&host));
             (checks, node.filter(|_| here))
         }
@@ -99,8 +103,9 @@ fn file(contexts: &Contexts, name: &str) -> Check {
         Ok(Some(mode)) => Check::fail(
             "context",
             format!("{path} contains an API key and has mode {mode:04o}"),
-            format!("chmod 600 {path}, and replace the key if other people use this machine"),
-        ),
+            "replace the key if other people use this machine",
+        )
+        .with_command(format!("chmod 600 {}", shell_word(&path))),
         Err(error) => Check::of_error("context", &error),
     }
 }
@@ -137,11 +142,14 @@ fn skew(date: Option<&str>, now: Timestamp) -> Check {
     };
     let skew = now.as_second().abs_diff(there.as_second());
     let found = format!("{skew} s difference");
-    let advice = "synchronize both clocks with a time server: systemctl status systemd-timesyncd";
+    let advice = "synchronize both clocks with a time server";
+    let command = "timedatectl status";
     match skew {
         0..SKEW_WARN_SECONDS => Check::pass("clock", found),
-        SKEW_WARN_SECONDS..SKEW_FAIL_SECONDS => Check::warn("clock", found, advice),
-        _ => Check::fail("clock", found, advice),
+        SKEW_WARN_SECONDS..SKEW_FAIL_SECONDS => {
+            Check::warn("clock", found, advice).with_command(command)
+        }
+        _ => Check::fail("clock", found, advice).with_command(command),
     }
 }
 

@@ -13,12 +13,12 @@ use reqwest::Method;
 use serde_json::Value;
 
 use super::{
-    super::{App, confirm_effect, files::read_text, report_done, suggest_named},
-    document, invalid, show_decision,
+    super::{App, confirm::Question, files::read_text, report_done, suggest_named, watched},
+    document, engine, invalid, show_decision,
 };
 use crate::{
-    args::{ApplyPolicy, ExplainRequest, Paging},
-    client::Request,
+    args::{ApplyPolicy, ExplainRequest, PolicyFiles, Watching},
+    client::{Client, Request},
     error::CliError,
     exit::Exit,
     explain,
@@ -82,17 +82,34 @@ pub(super) async fn apply(app: &App, args: &ApplyPolicy) -> Result<Exit, CliErro
     }
 }
 
-fn located(error: CliError, file: &Path, name: &Name) -> CliError {
-    let what = format!("{}: {}", file.display(), error.what);
-    let follows = error.code == codes::VERSION_MISMATCH.code;
-    let error = error.about(what);
-    if follows {
-        error.fix_first(format!(
-            "set the version in the file to the one after the version in force: caxton policy show {name} -o yaml"
-        ))
-    } else {
-        error
+fn located(mut error: CliError, file: &Path, name: &Name) -> CliError {
+    error.what = format!("{}: {}", file.display(), error.what);
+    if error.code == codes::VERSION_MISMATCH.code {
+        let advice = "set the version in the file to the one after the version in force";
+        return error
+            .fix(advice)
+            .command(format!("caxton policy show {name} -o yaml"));
     }
+    if error.code == codes::INVALID_VALUE.code {
+        // The node does not know the file, so the problems are found again here.
+        let files = PolicyFiles {
+            policies: vec![file.to_owned()],
+            owner: "admin".to_owned(),
+        };
+        if let Some(Err(local)) = file.is_file().then(|| engine(&files)) {
+            error.why = local.why;
+            return error.fix("correct the file");
+        }
+    }
+    with_force(error)
+}
+
+/// Suggests `--force` if the node has refused to lock operators out.
+fn with_force(error: CliError) -> CliError {
+    if error.why.iter().any(|why| why.contains("`--force`")) {
+        return error.repeat_with("--force");
+    }
+    error
 }
 
 fn show_applied(app: &App, applied: &[PolicyApplied]) -> Result<(), CliError> {
@@ -128,24 +145,23 @@ fn summary(applied: &PolicyApplied) -> String {
     format!("{mark} {name} {would}{outcome}: version {version}, {rules}")
 }
 
-pub(super) async fn list(app: &App, paging: Paging) -> Result<Exit, CliError> {
-    let request = Request::get(paths::POLICIES);
-    let policies: Vec<Policy> = app.client()?.list_limited(request, paging.limit).await?;
-    app.terminal.list(&shapes::POLICY, &policies)?;
-    Ok(Exit::Ok)
+/// Prints the text of the policy, which can be applied again; in formats for programs, all fields.
+pub(super) async fn show(app: &App, name: &str, watching: Watching) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    watched(app, watching, async |app| {
+        show_once(app, &client, name).await
+    })
+    .await
 }
 
-/// Prints the text of the policy, which can be applied again; in formats for programs, all fields.
-pub(super) async fn show(app: &App, name: &str) -> Result<Exit, CliError> {
-    let client = app.client()?;
+async fn show_once(app: &App, client: &Client, name: &str) -> Result<(), CliError> {
     let path = paths::fill(paths::POLICY, &[name]);
     let policy: Policy = match client.call(Request::get(path)).await {
         Ok(policy) => policy,
-        Err(error) => return Err(suggest_named(&client, paths::POLICIES, name, error, LIST).await),
+        Err(error) => return Err(suggest_named(client, paths::POLICIES, name, error, LIST).await),
     };
     if !app.terminal.format.is_human() {
-        app.terminal.item(&shapes::POLICY, &policy)?;
-        return Ok(Exit::Ok);
+        return app.terminal.item(&shapes::POLICY, &policy);
     }
     app.terminal
         .raw(policy.text.as_deref().unwrap_or_default().as_bytes())?;
@@ -154,31 +170,39 @@ pub(super) async fn show(app: &App, name: &str) -> Result<Exit, CliError> {
         policy.name, policy.version, policy.author, policy.applied_at
     );
     app.terminal.hint(&sanitize(&summary, false));
-    Ok(Exit::Ok)
+    Ok(())
 }
 
-pub(super) async fn remove(
+pub(super) async fn delete(
     app: &App,
     name: &str,
     yes: bool,
     force: bool,
 ) -> Result<Exit, CliError> {
-    let effect = format!("policy `{name}` will no longer permit or forbid anything");
-    confirm_effect(app, &effect, name, yes)?;
+    let effect = format!("deletes policy {name}: it no longer permits or forbids anything");
+    let question = Question {
+        effect: &effect,
+        answer: name,
+        yes,
+    };
     let client = app.client()?;
     let path = paths::fill(paths::POLICY, &[name]);
     let mut request = Request::new(Method::DELETE, path);
     if force {
         request = request.query("force", "true");
     }
-    match client.call_or_empty(request).await {
+    match question.send(app, &client, request).await {
         Ok(answer) => report_done(
             app,
             &shapes::POLICY,
             &answer,
-            &format!("policy {name} removed"),
+            &format!("policy {name} deleted"),
         )?,
-        Err(error) => return Err(suggest_named(&client, paths::POLICIES, name, error, LIST).await),
+        Err(error) => {
+            return Err(
+                suggest_named(&client, paths::POLICIES, name, with_force(error), LIST).await,
+            );
+        }
     }
     Ok(Exit::Ok)
 }

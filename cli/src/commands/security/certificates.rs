@@ -2,7 +2,11 @@
 
 use std::{path::Path, time::SystemTime};
 
-use super::{App, input_fault, offline::open, refused};
+use super::{
+    App, input_fault,
+    offline::{open, show_plan},
+    refused,
+};
 use crate::{
     args::{GenCert, RenewCert, Revoke, Verify},
     error::CliError,
@@ -96,6 +100,9 @@ pub(super) fn revoke(
         (None, None, name) => Which::Node(name.as_deref().unwrap_or_default()),
     };
     let mut ca = open(app, dir, &args.ca.passphrase)?;
+    if app.global.is_dry_run {
+        return show_plan(app, ca.plan_revocation(which, now));
+    }
     let revoked = ca.revoke(which, &args.reason.word(), now);
     let revoked = revoked.map_err(|error| refused(&error))?;
     app.terminal.list(&shapes::REVOKED, &revoked)?;

@@ -2,13 +2,17 @@
 
 use std::{io, path::Path, time::SystemTime};
 
-use super::{super::confirm, App, passphrase, passphrase_file, refused, show};
+use caxton_api::types::{DryRun, RotationKind};
+
+use super::{
+    super::confirm::Question, App, effect, is_confirmed, passphrase, passphrase_file, refused, show,
+};
 use crate::{
-    args::{EmergencyRotate, InitCa, PassphraseFrom, Retire},
+    args::{InitCa, PassphraseFrom, SetCrlLifetime},
     error::CliError,
     exit::Exit,
     explain,
-    node::security::{self, CaError, CaFolder, CaReport, CaView, Protection, Terms},
+    node::security::{self, CaError, CaFolder, CaView, Protection, Terms},
 };
 
 const UNENCRYPTED: &str = "the private keys in this folder are NOT encrypted: anyone who can read them controls the certificate authority. Use it only for development";
@@ -34,7 +38,9 @@ pub(super) fn init(app: &App, args: &InitCa, now: SystemTime) -> Result<Exit, Cl
         list_lifetime: args.crl_lifetime,
     };
     let protection = Protection::of(phrase);
+    let spinner = app.terminal.spinner("creating the keys");
     let made = CaFolder::create(&args.dir, &args.trust_domain, protection, terms, now);
+    drop(spinner);
     let made = made.and_then(|made| {
         if let Some(path) = &args.ca_cert {
             made.write_certificates(path)?;
@@ -69,47 +75,74 @@ pub(super) fn open(app: &App, dir: &Path, from: &PassphraseFrom) -> Result<CaFol
         },
         given => given,
     };
+    let spinner = app.terminal.spinner("opening the keys");
     let opened = CaFolder::open(dir, phrase).map_err(|error| refused(&error))?;
+    drop(spinner);
     if let Some(note) = opened.passphrase_note() {
         app.terminal.hint(&format!("  {note}"));
     }
     Ok(opened)
 }
 
-/// Changes the certificate authority in a folder by one operation, and shows the result.
-pub(super) fn step(
-    app: &App,
-    dir: &Path,
-    passphrase: &PassphraseFrom,
-    step: impl FnOnce(&mut CaFolder) -> Result<CaReport, CaError>,
-) -> Result<Exit, CliError> {
-    let mut ca = open(app, dir, passphrase)?;
-    let report = step(&mut ca).map_err(|error| refused(&error))?;
-    show(app, &report)
+/// Shows what a step would do.
+pub(super) fn show_plan(app: &App, plan: Result<DryRun, CaError>) -> Result<Exit, CliError> {
+    app.terminal
+        .dry_run(&plan.map_err(|error| refused(&error))?)?;
+    Ok(Exit::Ok)
 }
 
-pub(super) fn retire(
+pub(super) fn set_list_lifetime(
     app: &App,
-    args: &Retire,
+    args: &SetCrlLifetime,
     dir: &Path,
     now: SystemTime,
 ) -> Result<Exit, CliError> {
-    let view = CaView::read(dir).map_err(|error| refused(&error))?;
-    let name = view.report().trust_domain;
-    confirm(app, "Retiring older authorities of", &name, args.yes)?;
-    step(app, dir, &args.ca.passphrase, |ca| ca.retire(now))
+    let mut ca = open(app, dir, &args.ca.passphrase)?;
+    if app.global.is_dry_run {
+        return show_plan(app, ca.plan_list_lifetime(args.lifetime));
+    }
+    let report = ca
+        .set_list_lifetime(args.lifetime, now)
+        .and_then(|()| ca.report());
+    show(app, &report.map_err(|error| refused(&error))?)
 }
 
-pub(super) fn emergency(
-    app: &App,
-    args: &EmergencyRotate,
-    dir: &Path,
-    now: SystemTime,
-) -> Result<Exit, CliError> {
-    let view = CaView::read(dir).map_err(|error| refused(&error))?;
-    let name = view.report().trust_domain;
-    confirm(app, "Revoking every certificate of", &name, args.yes)?;
-    step(app, dir, &args.ca.passphrase, |ca| {
-        ca.emergency(&args.reason, now)
-    })
+/// A rotation of the certificate authority in a folder.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rotation<'a> {
+    pub(super) kind: RotationKind,
+    /// What has happened, in an emergency.
+    pub(super) reason: &'a str,
+    pub(super) yes: bool,
+}
+
+impl Rotation<'_> {
+    pub(super) fn run(
+        self,
+        app: &App,
+        dir: &Path,
+        passphrase: &PassphraseFrom,
+        now: SystemTime,
+    ) -> Result<Exit, CliError> {
+        let Self { kind, reason, yes } = self;
+        let view = CaView::read(dir).map_err(|error| refused(&error))?;
+        let domain = view.report().trust_domain;
+        Question {
+            effect: &effect(kind, &domain),
+            answer: &domain,
+            yes: is_confirmed(app, kind, yes),
+        }
+        .ask(app)?;
+        let mut ca = open(app, dir, passphrase)?;
+        if app.global.is_dry_run {
+            return show_plan(app, ca.plan_rotation(kind, reason, now));
+        }
+        let report = match kind {
+            RotationKind::Intermediate => ca.rotate_intermediate(now),
+            RotationKind::Root => ca.rotate_root(now),
+            RotationKind::Retire => ca.retire(now),
+            RotationKind::Emergency => ca.emergency(reason, now),
+        };
+        show(app, &report.map_err(|error| refused(&error))?)
+    }
 }

@@ -318,8 +318,12 @@ fn secret(file: &Path, format: KeyFormat) -> Result<Zeroizing<Vec<u8>>, CliError
     let open = fs::metadata(file).map(|held| held.permissions().mode() & 0o077 != 0);
     if open.unwrap_or(false) {
         let what = format!("`{}` is readable by other users", file.display());
-        return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
-            .fix(format!("chmod 600 {}", file.display())));
+        return Err(
+            CliError::new(&explain::INPUT, Exit::Usage, what).command(format!(
+                "chmod 600 {}",
+                crate::values::shell_word(&file.to_string_lossy())
+            )),
+        );
     }
     let text = Zeroizing::new(text(file)?);
     let bytes = text
@@ -333,8 +337,7 @@ fn secret(file: &Path, format: KeyFormat) -> Result<Zeroizing<Vec<u8>>, CliError
                 "`{}` does not contain a private key of this kind",
                 file.display()
             );
-            CliError::new(&explain::INPUT, Exit::Usage, what)
-                .fix("create one with caxton token keygen")
+            CliError::new(&explain::INPUT, Exit::Usage, what).command("caxton token keygen --help")
         })
 }
 

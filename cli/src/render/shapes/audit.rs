@@ -17,15 +17,15 @@ pub const AUDIT_LINE: Shape = Shape {
             .unwrap_or_default()
     },
     columns: &[
-        column("EVENT", "sequence", Count),
+        column("EVENT", "sequence", Count).dropped(1),
         column("WHEN", "timestamp", Time),
         column("TYPE", "event_type", Text),
         column("ACTOR", "actor", Id),
-        column("ACTION", "action", Text),
+        column("ACTION", "action", Text).dropped(2),
         column("RESOURCE", "resource", Id),
         column("RESULT", "result", State),
-        column("REASON", "reason", Text),
-        column("NODE", "node", Id),
+        column("REASON", "reason", Text).dropped(3),
+        column("NODE", "node", Id).dropped(4),
         wide("LEAF", "leaf", Text),
     ],
 };

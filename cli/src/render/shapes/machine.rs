@@ -17,14 +17,14 @@ pub const SETTINGS: Shape = Shape {
     kind: "Setting",
     plural: "settings",
     name: setting,
-    columns: &[column("SETTING", "key", Id), column("VALUE", "value", Id)],
+    columns: &[column("SETTING", "key", Id), column("VALUE", "value", Text)],
 };
 
 /// Settings with their origins.
 pub const SETTINGS_AND_ORIGIN: Shape = Shape {
     columns: &[
         column("SETTING", "key", Id),
-        column("VALUE", "value", Id),
+        column("VALUE", "value", Text),
         column("ORIGIN", "origin", Text),
     ],
     ..SETTINGS
@@ -40,11 +40,11 @@ pub const FIGURE: Shape = Shape {
         column("P50", "p50", Number),
         column("P99", "p99", Number),
         column("UNIT", "unit", Id),
-        column("LIMIT", "limit", Number),
-        column("RATIO", "ratio", Number),
-        column("TARGET", "target", Id),
+        column("LIMIT", "limit", Number).dropped(2),
+        column("RATIO", "ratio", Number).dropped(4),
+        column("TARGET", "target", Id).dropped(3),
         column("", "verdict", State),
-        column("THE LIMIT", "limit_of", Text),
+        column("THE LIMIT", "limit_of", Text).dropped(1),
     ],
 };
 
@@ -58,7 +58,7 @@ pub const CONTEXT: Shape = Shape {
         column("CONTEXT", "name", Id),
         column("SERVER", "server", Id),
         column("TENANT", "tenant", Id),
-        column("KEY", "has_key", Text),
+        column("KEY", "has_key", Text).dropped(1),
         wide("FILE", "file", Text),
     ],
 };
@@ -84,7 +84,7 @@ pub const CODE: Shape = Shape {
     columns: &[
         column("CODE", "code", Id),
         column("TITLE", "title", Text),
-        column("REMEDY", "remedy", Text),
+        column("REMEDY", "remedy", Text).dropped(1),
     ],
 };
 

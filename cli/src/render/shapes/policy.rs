@@ -13,9 +13,9 @@ pub const LINT: Shape = Shape {
     name: |value| text(value, "code"),
     columns: &[
         column("CODE", "code", Id),
-        column("DOCUMENT", "document", Id),
+        column("DOCUMENT", "document", Id).dropped(2),
         column("RULE", "rule", Id),
-        column("PLACE", "place", Text),
+        column("PLACE", "place", Text).dropped(1),
         column("WHAT", "message", Text),
     ],
 };
@@ -62,7 +62,7 @@ pub const POLICY: Shape = Shape {
     columns: &[
         column("POLICY", "name", Id),
         column("VERSION", "version", Count),
-        column("AUTHOR", "author", Id),
+        column("AUTHOR", "author", Id).dropped(1),
         column("APPLIED", "applied_at", Time),
         column("RULES", "rules", Text),
         wide("DIGEST", "digest", Digest),

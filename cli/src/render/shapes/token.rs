@@ -2,7 +2,7 @@
 
 use super::{Shape, text};
 use crate::render::table::{
-    Show::{Count, Id, State, Text, Time},
+    Show::{Count, Id, LastId, State, Text, Time},
     column, wide,
 };
 
@@ -16,7 +16,7 @@ pub const TOKEN_BLOCK: Shape = Shape {
         column("FOR", "subject", Id),
         column("RIGHTS", "rights", Text),
         column("EXPIRES", "expires_at", Time),
-        column("CAVEATS", "caveats", Text),
+        column("CAVEATS", "caveats", Text).dropped(1),
         wide("HOLDER", "holder", Text),
         wide("ISSUER", "issuer", Text),
         wide("DOMAIN", "domain", Id),
@@ -43,11 +43,11 @@ pub const CAPABILITY_TOKEN: Shape = Shape {
             .to_owned()
     },
     columns: &[
-        column("TOKEN", "ids", Id),
+        column("TOKEN", "ids", LastId),
         column("AGENT", "agent", Id),
-        column("VERSION", "version", Count),
+        column("VERSION", "version", Count).dropped(1),
         column("STATE", "state", State),
-        column("RIGHTS", "rights", Text),
+        column("RIGHTS", "rights", Text).dropped(2),
         column("EXPIRES", "expires_at", Time),
         wide("FOR", "subjects", Text),
     ],

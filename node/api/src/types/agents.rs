@@ -189,6 +189,9 @@ pub struct Agent {
     /// The settings of the current version; only in the response for a single agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings: Option<AgentSettings>,
+    /// `started`, `stopped` or `unchanged`; only in the response to a start or a stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<String>,
 }
 
 /// What a version was deployed with. A deployment with the same program and settings changes nothing.

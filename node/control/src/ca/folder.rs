@@ -22,6 +22,7 @@ use super::{
     report::{self, CaReport, certificates},
     state::{KeyEntry, KeyPurpose, STATE_BYTES_MAX, State},
 };
+use caxton_api::types::DryRun;
 
 pub(super) const STATE: &str = "ca.json";
 pub(super) const KEYS: &str = "keys";
@@ -281,6 +282,18 @@ impl CaFolder {
             state.choose_list_lifetime(lifetime);
             Ok(authority.renew_lists(now)?)
         })
+    }
+
+    /// The effect of [`Self::set_list_lifetime`].
+    ///
+    /// # Errors
+    /// The lifetime is out of bounds.
+    pub fn plan_list_lifetime(&self, lifetime: Duration) -> Result<DryRun, CaError> {
+        check_list_lifetime(lifetime)?;
+        let [from, to] = [self.state.list_lifetime(), lifetime].map(|time| time.as_secs() / 3_600);
+        Ok(DryRun::new(format!(
+            "signs new revocation lists, valid for {to} h instead of {from} h"
+        )))
     }
 
     /// Whether writing the last change failed, so that it may be on disk.

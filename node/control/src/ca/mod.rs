@@ -30,6 +30,7 @@ mod issue;
 mod keys;
 mod node_files;
 mod passphrase;
+mod plan;
 mod replicated;
 mod report;
 mod restore;

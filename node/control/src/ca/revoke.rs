@@ -3,6 +3,7 @@
 use std::{path::Path, time::SystemTime};
 
 pub use caxton_api::types::RevokedCertificate as Revoked;
+use caxton_api::types::{DryRun, counted};
 use caxton_pki::{
     CertificateDer, CertificateSummary, IssuerId, RevocationList, RevocationReason, Serial,
     SpiffeId, TrustBundle, pem,
@@ -85,12 +86,7 @@ impl CaFolder {
         now: SystemTime,
     ) -> Result<Vec<Revoked>, CaError> {
         let reason = reason(word)?;
-        let bundle = self.bundle()?;
-        let targets = match which {
-            Which::Serial(text) => self.by_serial(&bundle, text)?,
-            Which::Certificate(path) => by_certificate(&bundle, path)?,
-            Which::Node(name) => self.by_node(&bundle, name, now)?,
-        };
+        let targets = self.targets(which, now)?;
         let serials: Vec<String> = targets.iter().map(|one| one.serial.to_string()).collect();
         let what = format!("revoked {}", serials.join(", "));
         self.change(Some((what, word)), now, |authority, _| {
@@ -174,6 +170,36 @@ impl CaFolder {
         self.change(Some(what), now, |authority, _| {
             Ok(authority.revoke(issuer, &serial, RevocationReason::PrivilegeWithdrawn, now)?)
         })
+    }
+
+    /// The effect of [`Self::revoke`].
+    ///
+    /// # Errors
+    /// There is no such certificate, or it is not of this authority.
+    pub fn plan_revocation(&self, which: Which<'_>, now: SystemTime) -> Result<DryRun, CaError> {
+        let targets = self.targets(which, now)?;
+        let is_revoked = |target: &Target| {
+            let lists = self.authority.revocations().lists();
+            let mut entries = lists.flat_map(RevocationList::revocations);
+            entries.any(|entry| entry.serial == target.serial)
+        };
+        let valid: Vec<&Target> = targets.iter().filter(|one| !is_revoked(one)).collect();
+        Ok(match valid.first() {
+            None => DryRun::unchanged("the certificates are revoked already"),
+            Some(Target { id, .. }) => DryRun::new(format!(
+                "revokes {} of {id}, and closes the connections that use them",
+                counted(valid.len(), "certificate")
+            )),
+        })
+    }
+
+    fn targets(&self, which: Which<'_>, now: SystemTime) -> Result<Vec<Target>, CaError> {
+        let bundle = self.bundle()?;
+        match which {
+            Which::Serial(text) => self.by_serial(&bundle, text),
+            Which::Certificate(path) => by_certificate(&bundle, path),
+            Which::Node(name) => self.by_node(&bundle, name, now),
+        }
     }
 
     fn by_serial(&self, bundle: &TrustBundle, text: &str) -> Result<Vec<Target>, CaError> {

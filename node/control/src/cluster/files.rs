@@ -200,7 +200,7 @@ pub struct Membership {
 
 impl Membership {
     /// The node name in the certificate.
-    pub(crate) fn name(&self) -> Option<String> {
+    pub fn name(&self) -> Option<String> {
         let leaf = CertificateSummary::parse(self.mesh_chain.first()?).ok()?;
         Some(leaf.spiffe?.name().to_owned())
     }

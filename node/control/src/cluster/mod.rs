@@ -25,7 +25,7 @@
 
 use serde::de::DeserializeOwned;
 
-mod addresses;
+pub(crate) mod addresses;
 pub mod api_addresses;
 pub mod api_calls;
 pub mod authority;

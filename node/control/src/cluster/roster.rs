@@ -160,7 +160,7 @@ impl Roster {
     }
 
     /// Whether there is a member with this name.
-    pub(crate) fn is_member(&self, name: &str) -> bool {
+    pub fn is_member(&self, name: &str) -> bool {
         self.names
             .get(name)
             .is_some_and(|row| row.removed_ms.is_none())

@@ -8,15 +8,16 @@ use caxton_api::{
 use caxton_audit::EventType;
 use caxton_capabilities::{Name, PolicyAction, Principal, Refusal, ResourceId, Scopes};
 use caxton_config::Network;
-use caxton_control::access::document::KeyRow;
+use caxton_control::access::document::{Access, KeyRow};
 use sha2::{Digest as _, Sha256};
 
 use super::{change_record, operator};
+use crate::dry_run::{DryRunQuery, Outcome};
 use crate::{
     action_events::ActionEvent,
     convert::rfc3339_ms,
     credentials::short,
-    extract::{Caller, JsonBody, Method, NoQuery, QueryParams, name, shown},
+    extract::{Caller, JsonBody, Method, QueryParams, name, shown},
     nodes::PageQuery,
     page::{limit, page},
     permit::{RequestedAction, Shared},
@@ -64,16 +65,16 @@ pub(crate) async fn list_api_keys(
 /// Creates an API key.
 ///
 /// Only this response contains the secret key.
-#[utoipa::path(post, path = paths::API_KEYS, tag = "access", request_body = NewApiKey,
+#[utoipa::path(post, path = paths::API_KEYS, tag = "access", request_body = NewApiKey, params(DryRunQuery),
     responses((status = 201, description = "The key with its secret", body = ApiKey),
         (status = 409, description = "The name is taken, or the access document is read-only on this node", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "A value is out of bounds", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn make_api_key(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewApiKey>,
-) -> Answer<(StatusCode, Json<ApiKey>)> {
+) -> Answer<Outcome<(StatusCode, Json<ApiKey>)>> {
     let wanted: Name = name("name", &new.name)?;
     let (scopes, networks) = (scopes(&new.scopes)?, networks(new.networks)?);
     let ttl_s = new.ttl_s.unwrap_or(TTL_S);
@@ -123,16 +124,23 @@ pub(crate) async fn make_api_key(
         words: &words,
         force: false,
     };
-    let added = node.change(&caller, event, |access| {
+    let change = |access: &mut Access| {
         if !is_founder && !access.operators.contains_key(&owner) {
             let (kind, name) = ("operator", owner.to_string());
             return Err(caxton_control::access::document::ChangeError::Unknown { kind, name });
         }
         access.add_key(&wanted, row)
-    });
-    added.await?;
+    };
+    if dry_run {
+        let effect = format!("creates API key {wanted} for operator {owner}");
+        return node.plan_change(effect, false, change).await;
+    }
+    node.change(&caller, event, change).await?;
     let key = Some(key.to_string());
-    Ok((StatusCode::CREATED, Json(ApiKey { key, ..shown })))
+    Ok(Outcome::Done((
+        StatusCode::CREATED,
+        Json(ApiKey { key, ..shown }),
+    )))
 }
 
 fn scopes(texts: &[String]) -> Answer<Vec<String>> {

@@ -14,10 +14,11 @@ use caxton_capabilities::{Name, PolicyAction, Principal, Refusal, ResourceId};
 use caxton_pki::{Artefact, CertificateRequest, CertificateSummary, pem};
 
 use super::missing;
+use crate::dry_run::{DryRunQuery, Outcome, planned};
 use crate::{
     authority::failed,
     convert::rfc3339_ms,
-    extract::{Caller, JsonBody, Method, NoQuery, PathParam, name},
+    extract::{Caller, JsonBody, Method, PathParam, QueryParams, name},
     join_tokens::ca,
     permit::{Permitted, RequestedAction, Shared},
     problem::{Answer, Failure},
@@ -33,7 +34,7 @@ const TTL_BOUNDS_S: std::ops::RangeInclusive<u64> = 3_600..=100 * DAY_S;
 /// The certificate has all rights of the operator. It requires the private key, which never leaves the machine that
 /// made the request.
 #[utoipa::path(post, path = paths::OPERATOR_CERTIFICATES, tag = "access", request_body = NewOperatorCertificate,
-    params(("operator" = String, Path, description = "Name of the operator")),
+    params(("operator" = String, Path, description = "Name of the operator"), DryRunQuery),
     responses((status = 201, description = "The certificate", body = OperatorCertificate),
         (status = 409, description = "This node is not the CA, the operator was revoked or has too many certificates, or the private key of the web root is not on this node", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The certificate request is invalid, or a value is out of bounds", body = Problem, content_type = "application/problem+json")))]
@@ -41,9 +42,9 @@ pub(crate) async fn make_operator_certificate(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewOperatorCertificate>,
-) -> Answer<(StatusCode, Json<OperatorCertificate>)> {
+) -> Answer<Outcome<(StatusCode, Json<OperatorCertificate>)>> {
     let wanted: Name = name("operator", &text)?;
     let ttl_s = new.ttl_s.unwrap_or(TTL_S);
     if !TTL_BOUNDS_S.contains(&ttl_s) {
@@ -74,6 +75,11 @@ pub(crate) async fn make_operator_certificate(
     let request = request(&new.request)?;
     let lifetime = Duration::from_secs(ttl_s);
     let ca = ca(&node).await?;
+    if dry_run {
+        return planned(format!(
+            "issues a client certificate with all rights of operator {wanted}"
+        ));
+    }
     let issued = ca.issue_operator(request, wanted.to_string(), lifetime);
     let chain = issued.await.map_err(|error| failed(&error))?;
     let leaf = chain.first().map(|leaf| CertificateSummary::parse(leaf));
@@ -90,7 +96,7 @@ pub(crate) async fn make_operator_certificate(
     let words = format!("for operator:{wanted}, serial {serial}, until {until}");
     node.record_event(&caller, EventType::CertificateIssued, &words)
         .await;
-    Ok((StatusCode::CREATED, Json(made)))
+    Ok(Outcome::Done((StatusCode::CREATED, Json(made))))
 }
 
 /// Refuses unknown and revoked operators.

@@ -8,15 +8,19 @@ use caxton_api::{
 use caxton_audit::EventType;
 use caxton_capabilities::{PolicyAction, ResourceId};
 use caxton_control::{
-    access::{document::ChangeRecord, service::ChangeAccessError},
+    access::{
+        document::{Access, ChangeRecord},
+        service::ChangeAccessError,
+    },
     cluster::ca::Propagation,
 };
 
 use super::change_record;
+use crate::dry_run::{self, DryRunQuery, Outcome, planned};
 use crate::{
     app::App,
     convert::rfc3339_ms,
-    extract::{Caller, JsonBody, NoQuery},
+    extract::{Caller, JsonBody, NoQuery, QueryParams},
     permit::{HandlerContext, Shared},
     problem::{Answer, Failure},
 };
@@ -37,50 +41,58 @@ pub(crate) async fn get_freeze(
 ///
 /// Running programs are interrupted, and what they did while handling the current message is discarded. Messages are
 /// kept.
-#[utoipa::path(post, path = paths::FREEZE, tag = "access", request_body = NewFreeze,
+#[utoipa::path(post, path = paths::FREEZE, tag = "access", request_body = NewFreeze, params(DryRunQuery),
     responses((status = 200, description = "The programs are frozen", body = Freeze),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The reason is too long", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn freeze(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewFreeze, true>,
-) -> Answer<Json<Freeze>> {
+) -> Answer<Outcome<Json<Freeze>>> {
     let node = plane
         .permit(&caller, PolicyAction::Freeze, ResourceId::Cluster)
         .await?;
     let record = change_record(&node, new.reason)?;
-    let ((), reached) = node
-        .change(&caller, EventType::Frozen, |access| {
-            access.frozen.get_or_insert(record);
-            Ok(())
-        })
-        .await?;
+    let change = |access: &mut Access| {
+        access.frozen.get_or_insert(record);
+        Ok(())
+    };
+    if dry_run {
+        let agents = dry_run::agents(&node, |_, _| true);
+        let effect = format!("stops the programs of all tenants: {agents}");
+        return node.plan_change(effect, false, change).await;
+    }
+    let ((), reached) = node.change(&caller, EventType::Frozen, change).await?;
     tracing::warn!("programs of all tenants frozen");
-    Ok(Json(changed(&node, reached)))
+    Ok(Outcome::Done(Json(changed(&node, reached))))
 }
 
 /// Unfreezes the programs of all tenants.
-#[utoipa::path(delete, path = paths::FREEZE, tag = "access",
+#[utoipa::path(delete, path = paths::FREEZE, tag = "access", params(DryRunQuery),
     responses((status = 200, description = "The programs run again", body = Freeze),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn unfreeze(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
-) -> Answer<Json<Freeze>> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Freeze>>> {
     let node = plane
         .permit(&caller, PolicyAction::Freeze, ResourceId::Cluster)
         .await?;
-    let ((), reached) = node
-        .change(&caller, EventType::Unfrozen, |access| {
-            access.frozen = None;
-            Ok(())
-        })
-        .await?;
+    let change = |access: &mut Access| {
+        access.frozen = None;
+        Ok(())
+    };
+    if dry_run {
+        let agents = dry_run::agents(&node, |_, _| true);
+        let effect = format!("lets the programs of all tenants run again: {agents}");
+        return node.plan_change(effect, false, change).await;
+    }
+    let ((), reached) = node.change(&caller, EventType::Unfrozen, change).await?;
     tracing::warn!("programs of all tenants unfrozen");
-    Ok(Json(changed(&node, reached)))
+    Ok(Outcome::Done(Json(changed(&node, reached))))
 }
 
 /// Freezes or unfreezes the programs of this node only, for the user that runs the node. A freeze of the whole
@@ -89,7 +101,8 @@ pub(crate) async fn here(
     plane: &HandlerContext,
     caller: &Caller,
     new: Option<NewFreeze>,
-) -> Answer<Json<Freeze>> {
+    dry_run: bool,
+) -> Answer<Outcome<Json<Freeze>>> {
     let permitted = plane.permit(caller, PolicyAction::Freeze, ResourceId::Node(None));
     let node = match (permitted.await, &new) {
         (Ok(node), _) => node,
@@ -115,6 +128,14 @@ pub(crate) async fn here(
         None => None,
     };
     let is_frozen = record.is_some();
+    if dry_run {
+        let agents = dry_run::agents(&node, |_, member| *member == node.about.name);
+        let verb = if is_frozen { "stops" } else { "unfreezes" };
+        return planned(format!(
+            "{verb} the programs of node {}: {agents}",
+            node.about.name
+        ));
+    }
     tracing::warn!(
         by = caller.credential,
         is_frozen,
@@ -123,7 +144,7 @@ pub(crate) async fn here(
     let changed = node.access.freeze_here(record).await;
     node.record_event(caller, kind, "this node").await;
     changed.map_err(|error| not_durable(error, is_frozen))?;
-    Ok(Json(shape(&node)))
+    Ok(Outcome::Done(Json(shape(&node))))
 }
 
 /// The error for a change of the freeze that could not be written to disk. It first says whether the programs are

@@ -16,6 +16,7 @@ use caxton_control::access::{
 };
 
 use super::{change_record, missing};
+use crate::dry_run::{DryRunQuery, Outcome};
 use crate::{
     action_events::ActionEvent,
     convert::rfc3339_ms,
@@ -91,7 +92,7 @@ fn find_operator(node: &Permitted<'_>, wanted: &Name) -> Answer<Operator> {
 ///
 /// The roles and groups in the body replace the current ones.
 #[utoipa::path(put, path = paths::OPERATOR, tag = "access", request_body = OperatorWish,
-    params(("operator" = String, Path, description = "Name of the operator")),
+    params(("operator" = String, Path, description = "Name of the operator"), DryRunQuery),
     responses((status = 200, description = "The operator was updated or is unchanged", body = Operator),
         (status = 201, description = "The operator was created", body = Operator),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json"),
@@ -100,9 +101,9 @@ pub(crate) async fn set_operator(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(body): JsonBody<OperatorWish>,
-) -> Answer<(StatusCode, Json<Operator>)> {
+) -> Answer<Outcome<(StatusCode, Json<Operator>)>> {
     let wanted: Name = name("operator", &text)?;
     let (roles, groups) = (roles(&body.roles)?, groups(&body.groups)?);
     let identities = body.identities.as_deref().map(identities).transpose()?;
@@ -111,21 +112,44 @@ pub(crate) async fn set_operator(
         .permit(&caller, PolicyAction::OperatorAdmin, id)
         .await?;
     let made = change_record(&node, None)?;
-    let changed = node
-        .change(&caller, EventType::OperatorUpdated, |access| {
-            let is_new = access.set_operator(&wanted, roles, groups, made)?;
-            if let Some(identities) = identities {
-                access.set_identities(&wanted, identities)?;
+    let change = |access: &mut Access| {
+        let is_new = access.set_operator(&wanted, roles, groups, made)?;
+        if let Some(identities) = identities {
+            access.set_identities(&wanted, identities)?;
+        }
+        Ok(is_new)
+    };
+    if dry_run {
+        let listed = |all: &[String]| {
+            if all.is_empty() {
+                "none".to_owned()
+            } else {
+                all.join(", ")
             }
-            Ok(is_new)
-        })
+        };
+        let (roles, groups) = (listed(&body.roles), listed(&body.groups));
+        let effect = match find_operator(&node, &wanted) {
+            Ok(before) => format!(
+                "changes operator {wanted}: roles {} → {roles}; groups {} → {groups}",
+                listed(&before.roles),
+                listed(&before.groups)
+            ),
+            Err(_unknown) => format!("creates operator {wanted}: roles {roles}; groups {groups}"),
+        };
+        return node.plan_change(effect, false, change).await;
+    }
+    let changed = node
+        .change(&caller, EventType::OperatorUpdated, change)
         .await?;
     let status = if changed.0 {
         StatusCode::CREATED
     } else {
         StatusCode::OK
     };
-    Ok((status, Json(find_operator(&node, &wanted)?)))
+    Ok(Outcome::Done((
+        status,
+        Json(find_operator(&node, &wanted)?),
+    )))
 }
 
 fn identities(texts: &[String]) -> Answer<BTreeSet<Identity>> {
@@ -138,7 +162,7 @@ fn identities(texts: &[String]) -> Answer<BTreeSet<Identity>> {
 
 /// Adds a key with which the operator signs deployments.
 #[utoipa::path(post, path = paths::DEPLOYER_KEYS, tag = "access", request_body = NewDeployerKey,
-    params(("operator" = String, Path, description = "Name of the operator")),
+    params(("operator" = String, Path, description = "Name of the operator"), DryRunQuery),
     responses((status = 200, description = "The operator with the key", body = Operator),
         (status = 409, description = "The key belongs to another operator, or the access document is read-only on this node", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The public key is invalid, or the operator has too many keys", body = Problem, content_type = "application/problem+json")))]
@@ -146,32 +170,40 @@ pub(crate) async fn add_deployer_key(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewDeployerKey>,
-) -> Answer<Json<Operator>> {
+) -> Answer<Outcome<Json<Operator>>> {
     let public: IssuerPublic = new
         .public_key
         .trim()
         .parse()
         .map_err(|error| Failure::invalid(format!("public_key: {error}")))?;
     let key = public.id().to_string();
-    deployer_key(&plane, &caller, &text, key, Some(public.to_string())).await
+    deployer_key(
+        &plane,
+        &caller,
+        &text,
+        key,
+        Some(public.to_string()),
+        dry_run,
+    )
+    .await
 }
 
 /// Removes a key with which the operator signs deployments.
 ///
 /// Agents that were deployed with the key keep running.
 #[utoipa::path(delete, path = paths::DEPLOYER_KEY, tag = "access",
-    params(("operator" = String, Path, description = "Name of the operator"), ("key" = String, Path, description = "Id of the key")),
+    params(("operator" = String, Path, description = "Name of the operator"), ("key" = String, Path, description = "Id of the key"), DryRunQuery),
     responses((status = 200, description = "The operator without the key", body = Operator),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn remove_deployer_key(
     State(plane): Shared,
     caller: Caller,
     PathParams(text, key): PathParams,
-    _none: NoQuery,
-) -> Answer<Json<Operator>> {
-    deployer_key(&plane, &caller, &text, key, None).await
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Operator>>> {
+    deployer_key(&plane, &caller, &text, key, None, dry_run).await
 }
 
 async fn deployer_key(
@@ -180,7 +212,8 @@ async fn deployer_key(
     text: &str,
     key: String,
     public: Option<String>,
-) -> Answer<Json<Operator>> {
+    dry_run: bool,
+) -> Answer<Outcome<Json<Operator>>> {
     let wanted: Name = name("operator", text)?;
     let id = ResourceId::Operator(wanted.clone());
     let node = plane
@@ -199,32 +232,40 @@ async fn deployer_key(
         words: &words,
         force: false,
     };
+    let verb = if public.is_some() { "adds" } else { "deletes" };
     let change = |access: &mut Access| access.set_deployer(&wanted, key, public, made);
+    if dry_run {
+        let effect = format!("{verb} {words} of operator {wanted}");
+        return node.plan_change(effect, false, change).await;
+    }
     node.change(caller, done, change).await?;
-    find_operator(&node, &wanted).map(Json)
+    find_operator(&node, &wanted).map(Json).map(Outcome::Done)
 }
 
 /// Reinstates a revoked operator.
 #[utoipa::path(post, path = paths::OPERATOR_REINSTATE, tag = "access",
-    params(("operator" = String, Path, description = "Name of the operator")),
+    params(("operator" = String, Path, description = "Name of the operator"), DryRunQuery),
     responses((status = 200, description = "The operator is active again", body = Operator),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn reinstate_operator(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
-) -> Answer<Json<Operator>> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Operator>>> {
     let wanted: Name = name("operator", &text)?;
     let id = ResourceId::Operator(wanted.clone());
     let node = plane
         .permit(&caller, PolicyAction::OperatorAdmin, id)
         .await?;
-    node.change(&caller, EventType::OperatorRestored, |access| {
-        access.revoke_operator(&wanted, None)
-    })
-    .await?;
-    find_operator(&node, &wanted).map(Json)
+    let change = |access: &mut Access| access.revoke_operator(&wanted, None);
+    if dry_run {
+        let effect = format!("reinstates operator {wanted}: their credentials are valid again");
+        return node.plan_change(effect, false, change).await;
+    }
+    node.change(&caller, EventType::OperatorRestored, change)
+        .await?;
+    find_operator(&node, &wanted).map(Json).map(Outcome::Done)
 }
 
 /// Issues a service token to the caller, valid for 15 minutes.

@@ -8,7 +8,7 @@ use caxton_api::{
     paths,
     types::{
         ConsideredRule, EvaluatePolicies, Evaluated, Page, Policy, PolicyApplied, PolicyDraft,
-        PolicyWish, Problem,
+        PolicyWish, Problem, counted,
     },
 };
 use caxton_audit::EventType;
@@ -23,6 +23,7 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
 use super::{missing, operator};
+use crate::dry_run::Outcome;
 use crate::{
     action_events::ActionEvent,
     convert::{count, rfc3339_ms},
@@ -175,6 +176,9 @@ pub(crate) struct RemoveQuery {
     /// Remove the document even if that locks out operators; absent: `false`.
     #[serde(default)]
     force: bool,
+    /// Only report what the request would do; absent: `false`.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// Removes a policy document.
@@ -186,19 +190,23 @@ pub(crate) async fn delete_policy(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    QueryParams(RemoveQuery { force }): QueryParams<RemoveQuery>,
-) -> Answer<Json<Policy>> {
+    QueryParams(RemoveQuery { force, dry_run }): QueryParams<RemoveQuery>,
+) -> Answer<Outcome<Json<Policy>>> {
     let wanted: Name = name("policy", &text)?;
     let id = ResourceId::Policy(wanted.clone());
     let node = plane.permit(&caller, PolicyAction::PolicyWrite, id).await?;
     let was = find_policy(&node, &wanted)?;
-    node.change(
-        &caller,
-        policy_event(EventType::PolicyRemoved, force),
-        |access| access.delete_policy(&wanted),
-    )
-    .await?;
-    Ok(Json(was))
+    let change = |access: &mut Access| access.delete_policy(&wanted);
+    if dry_run {
+        let effect = format!(
+            "deletes policy {wanted}: {}",
+            counted(was.rules.len(), "rule")
+        );
+        return node.plan_change(effect, force, change).await;
+    }
+    let event = policy_event(EventType::PolicyRemoved, force);
+    node.change(&caller, event, change).await?;
+    Ok(Outcome::Done(Json(was)))
 }
 
 /// Evaluates a request against the policies in force, and explains the decision.

@@ -3,7 +3,7 @@
 use axum::{Json, extract::State};
 use caxton_api::{
     paths,
-    types::{AccessRevocation, NewAccessRevocation, Page, Problem},
+    types::{AccessRevocation, NewAccessRevocation, Page, Problem, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, TokenId};
@@ -13,12 +13,13 @@ use caxton_control::{
 };
 
 use super::change_record;
+use crate::dry_run::{DryRunQuery, Outcome};
 use crate::{
     action_events::ActionEvent,
     agents::agent_record,
     app::App,
     convert::rfc3339_ms,
-    extract::{AgentPath, Caller, JsonBody, NoQuery, QueryParams, name, shown},
+    extract::{AgentPath, Caller, JsonBody, QueryParams, name, shown},
     nodes::PageQuery,
     page::{limit, page},
     permit::Shared,
@@ -101,6 +102,37 @@ impl Revoked {
         }
     }
 
+    /// The consequence, for a dry run.
+    fn effect(&self, access: &Access) -> String {
+        match self {
+            Self::Token(id) => {
+                format!("revokes token {id} and all tokens derived from it, permanently")
+            }
+            Self::Key(name) => {
+                let operator = access
+                    .keys
+                    .get(name)
+                    .map(|row| format!(" of {}", row.operator));
+                format!(
+                    "revokes API key {name}{} permanently",
+                    operator.unwrap_or_default()
+                )
+            }
+            Self::Operator(name) => {
+                let keys = access.keys.values();
+                let keys = keys.filter(|row| row.operator == *name && row.revoked.is_none());
+                let keys = counted(keys.count(), "API key");
+                format!("revokes operator {name}: {keys}, and all their certificates and tokens")
+            }
+            Self::Agent(address) => {
+                format!("revokes agent {address}: it neither sends nor receives")
+            }
+            Self::Deployment(address, number) => {
+                format!("revokes version {number} of {address}: it never runs again")
+            }
+        }
+    }
+
     fn apply(&self, access: &mut Access, record: ChangeRecord) -> Result<(), ChangeError> {
         match self {
             Self::Token(id) => access.revoke_token(*id, record),
@@ -131,16 +163,16 @@ fn is_in_directory(node: &App, agent: &Address) -> bool {
 ///
 /// When this returns, the revocation is in force on this node, for open connections and queued messages too, and on
 /// the members in `effective_on`.
-#[utoipa::path(post, path = paths::ACCESS_REVOCATIONS, tag = "access", request_body = NewAccessRevocation,
+#[utoipa::path(post, path = paths::ACCESS_REVOCATIONS, tag = "access", request_body = NewAccessRevocation, params(DryRunQuery),
     responses((status = 200, description = "The revocation", body = AccessRevocation),
         (status = 409, description = "The owner cannot be revoked, or the access document is read-only on this node", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "Not exactly one thing is given, or its id is invalid", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn revoke(
     State(plane): Shared,
     caller: Caller,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(new): JsonBody<NewAccessRevocation>,
-) -> Answer<Json<AccessRevocation>> {
+) -> Answer<Outcome<Json<AccessRevocation>>> {
     let revoked = Revoked::of(&new)?;
     let (action, resource) = revoked.required_action();
     let node = plane.permit(&caller, action, resource).await?;
@@ -164,6 +196,10 @@ pub(crate) async fn revoke(
         force: false,
     };
     let change = |access: &mut Access| revoked.apply(access, record);
+    if dry_run {
+        let effect = revoked.effect(&node.access.in_force().access);
+        return node.plan_change(effect, false, change).await;
+    }
     let ((), reached) = node.change(&caller, done, change).await?;
     tracing::warn!(kind = revocation.kind, id = revocation.id, "access revoked");
     let effective_on = if reached.effective_on.is_empty() {
@@ -171,11 +207,11 @@ pub(crate) async fn revoke(
     } else {
         reached.effective_on
     };
-    Ok(Json(AccessRevocation {
+    Ok(Outcome::Done(Json(AccessRevocation {
         effective_on,
         awaited: reached.awaited,
         ..revocation
-    }))
+    })))
 }
 
 /// Lists revocations.
@@ -226,21 +262,24 @@ fn place(one: &AccessRevocation) -> String {
 
 /// Reinstates a revoked agent, which can then send and receive again.
 #[utoipa::path(post, path = paths::AGENT_REINSTATE, tag = "access",
-    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 204, description = "The agent is reinstated"),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn reinstate_agent(
     State(plane): Shared,
     caller: Caller,
     AgentPath(address): AgentPath,
-    _none: NoQuery,
-) -> Answer<http::StatusCode> {
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<http::StatusCode>> {
     let node = plane.agent(&caller, PolicyAction::Freeze, &address).await?;
-    node.change(&caller, EventType::AgentRestored, |access| {
-        access.reinstate_agent(&address)
-    })
-    .await?;
-    Ok(http::StatusCode::NO_CONTENT)
+    let change = |access: &mut Access| access.reinstate_agent(&address);
+    if dry_run {
+        let effect = format!("reinstates agent {address}: it sends and receives again");
+        return node.plan_change(effect, false, change).await;
+    }
+    node.change(&caller, EventType::AgentRestored, change)
+        .await?;
+    Ok(Outcome::Done(http::StatusCode::NO_CONTENT))
 }
 
 fn shape(kind: &str, id: String, record: &ChangeRecord) -> AccessRevocation {

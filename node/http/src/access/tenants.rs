@@ -10,9 +10,13 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
-use caxton_control::{access::document::TenantRow, directory};
+use caxton_control::{
+    access::document::{Access, TenantRow},
+    directory,
+};
 
 use super::{change_record, missing};
+use crate::dry_run::{self, DryRunQuery, Outcome};
 use crate::{
     app::App,
     convert::{count, rfc3339_ms},
@@ -84,7 +88,7 @@ fn find_tenant(node: &Permitted<'_>, tenant: &TenantId) -> Answer<Tenant> {
 ///
 /// The quotas in the body replace the current ones.
 #[utoipa::path(put, path = paths::TENANT, tag = "access", request_body = TenantWish,
-    params(("tenant" = String, Path, description = "Name of the tenant")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), DryRunQuery),
     responses((status = 200, description = "The tenant was updated or is unchanged", body = Tenant),
         (status = 201, description = "The tenant was created", body = Tenant),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json"),
@@ -93,23 +97,35 @@ pub(crate) async fn set_tenant(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
     JsonBody(body): JsonBody<TenantWish>,
-) -> Answer<(StatusCode, Json<Tenant>)> {
+) -> Answer<Outcome<(StatusCode, Json<Tenant>)>> {
     let tenant: TenantId = name("tenant", &text)?;
     let node = administer(&plane, &caller, &tenant).await?;
     let made = change_record(&node, None)?;
+    let limits = body
+        .quota
+        .iter()
+        .map(|(limit, most)| format!("{limit} {most}"));
+    let quota = limits.reduce(|all, one| format!("{all}, {one}"));
+    let change = |access: &mut Access| access.set_tenant(&tenant, body.quota, made);
+    if dry_run {
+        let verb = find_tenant(&node, &tenant).map_or("creates", |_exists| "changes");
+        let effect = format!(
+            "{verb} tenant {tenant}: {}",
+            quota.as_deref().unwrap_or("no quota")
+        );
+        return node.plan_change(effect, false, change).await;
+    }
     let changed = node
-        .change(&caller, EventType::TenantUpdated, |access| {
-            access.set_tenant(&tenant, body.quota, made)
-        })
+        .change(&caller, EventType::TenantUpdated, change)
         .await?;
     let status = if changed.0 {
         StatusCode::CREATED
     } else {
         StatusCode::OK
     };
-    Ok((status, Json(find_tenant(&node, &tenant)?)))
+    Ok(Outcome::Done((status, Json(find_tenant(&node, &tenant)?))))
 }
 
 async fn administer<'a>(
@@ -125,30 +141,30 @@ async fn administer<'a>(
 ///
 /// Its agents stop, and can neither send nor receive. Waiting messages are kept.
 #[utoipa::path(post, path = paths::TENANT_BLOCK, tag = "access",
-    params(("tenant" = String, Path, description = "Name of the tenant")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), DryRunQuery),
     responses((status = 200, description = "The tenant is blocked", body = Tenant),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn block_tenant(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
-) -> Answer<Json<Tenant>> {
-    block(&plane, &caller, &text, true).await
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Tenant>>> {
+    block(&plane, &caller, &text, true, dry_run).await
 }
 
 /// Unblocks a tenant.
 #[utoipa::path(delete, path = paths::TENANT_BLOCK, tag = "access",
-    params(("tenant" = String, Path, description = "Name of the tenant")),
+    params(("tenant" = String, Path, description = "Name of the tenant"), DryRunQuery),
     responses((status = 200, description = "The tenant is active", body = Tenant),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn unblock_tenant(
     State(plane): Shared,
     caller: Caller,
     PathParam(text): PathParam,
-    _none: NoQuery,
-) -> Answer<Json<Tenant>> {
-    block(&plane, &caller, &text, false).await
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<Json<Tenant>>> {
+    block(&plane, &caller, &text, false, dry_run).await
 }
 
 async fn block(
@@ -156,7 +172,8 @@ async fn block(
     caller: &Caller,
     text: &str,
     on: bool,
-) -> Answer<Json<Tenant>> {
+    dry_run: bool,
+) -> Answer<Outcome<Json<Tenant>>> {
     let tenant: TenantId = name("tenant", text)?;
     let id = ResourceId::Tenant(tenant.clone());
     let node = plane.permit(caller, PolicyAction::Freeze, id).await?;
@@ -167,11 +184,16 @@ async fn block(
     } else {
         EventType::TenantUnblocked
     };
-    node.change(caller, kind, |access| {
-        access.block_tenant(&tenant, record, on)
-    })
-    .await?;
-    find_tenant(&node, &tenant).map(Json)
+    let change = |access: &mut Access| access.block_tenant(&tenant, record, on);
+    if dry_run {
+        let agents = dry_run::agents(&node, |agent, _| agent.tenant == tenant);
+        let verb = if on { "stops" } else { "unblocks" };
+        return node
+            .plan_change(format!("{verb} tenant {tenant}: {agents}"), false, change)
+            .await;
+    }
+    node.change(caller, kind, change).await?;
+    find_tenant(&node, &tenant).map(Json).map(Outcome::Done)
 }
 
 /// When the first agent of each tenant was created, on any member. This is the start of tenants that no operator created.

@@ -107,7 +107,7 @@ impl From<SendError> for Failure {
                 let detail = format!("node `{member}`, which must answer this, cannot be reached");
                 Self::new(codes::NOT_READY, detail)
                     .retry_after(RETRY_AFTER_S)
-                    .remedy("start that node; if it is lost for good: caxton cluster remove NAME")
+                    .remedy("start that node; if it is lost for good: caxton cluster delete NAME")
             }
             SendError::Busy(member) => {
                 let detail = format!("too many requests wait for node `{member}`");

@@ -47,6 +47,9 @@ const PLACES: &[(&str, Method, Responder)] = &[
     (paths::WHOAMI, GET, Responder::Here),
     (paths::NODES, GET, NODES),
     (paths::NODE, GET, Responder::Node),
+    (paths::NODE_RELOAD, POST, Responder::Node),
+    (paths::CHECKS, GET, NODES),
+    (paths::LOAD, GET, NODES),
     (paths::LIMITS, GET, Responder::Here),
     (paths::ACTORS, GET, Responder::Here),
     (paths::ACTOR_RESTART, POST, Responder::Here),
@@ -156,8 +159,8 @@ pub(super) fn place(method: &Method, route: &str) -> Responder {
 
 /// The node in the path of a request.
 pub(super) fn node(path: &str) -> Option<Name> {
-    let name = path.strip_prefix(paths::NODES)?.strip_prefix('/')?;
-    name.parse().ok()
+    let rest = path.strip_prefix(paths::NODES)?.strip_prefix('/')?;
+    rest.split('/').next()?.parse().ok()
 }
 
 /// The agent in the path of a request.

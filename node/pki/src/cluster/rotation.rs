@@ -32,6 +32,19 @@ fn succeeding(last: &CertificateDer<'_>, now: SystemTime) -> SystemTime {
 }
 
 impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
+    /// Checks that a new intermediate can be created now, `with_root` also a new root.
+    ///
+    /// # Errors
+    /// When the root's key is not here, or older authorities must be retired first.
+    pub fn check_rotation(&self, with_root: bool) -> Result<(), ClusterError> {
+        self.roots.first().ok_or(ClusterError::RootOffline)?;
+        let has_all_roots = with_root && self.mesh_roots_known() >= ROOTS_MAX;
+        if has_all_roots || self.former.len() >= FORMER_MAX {
+            return Err(ClusterError::TooManyAuthorities);
+        }
+        Ok(())
+    }
+
     /// A new intermediate under the newest root. Leaves of the old one stay trusted until it is retired.
     ///
     /// # Errors
@@ -42,9 +55,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
         lifetime: Duration,
         now: SystemTime,
     ) -> Result<(), ClusterError> {
-        if self.former.len() >= FORMER_MAX {
-            return Err(ClusterError::TooManyAuthorities);
-        }
+        self.check_rotation(false)?;
         let next = self.make_generation(key, lifetime, now)?;
         let list = issuing_list(&next.authority, &self.revocations, &self.terms, None, now)?;
         let last = std::mem::replace(&mut self.current, next);
@@ -87,9 +98,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
         let old = self.roots.first().ok_or(ClusterError::RootOffline)?;
         let now = succeeding(old.certificate(), now);
         let now = succeeding(self.current.authority.certificate(), now);
-        if self.mesh_roots_known() >= ROOTS_MAX || self.former.len() >= FORMER_MAX {
-            return Err(ClusterError::TooManyAuthorities);
-        }
+        self.check_rotation(true)?;
         let make = || {
             let root =
                 CertificateAuthority::mesh_root(&self.trust_domain, root, lifetimes.root, now)?;

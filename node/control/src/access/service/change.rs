@@ -106,6 +106,27 @@ impl AccessService {
         })
     }
 
+    /// Checks a change as [`Self::change`] does, without making it. Returns whether the document would differ.
+    ///
+    /// # Errors
+    /// The change would be refused.
+    pub async fn try_change<T>(
+        &self,
+        by: Author<'_>,
+        change: impl FnOnce(&mut Access) -> Result<T, ChangeError>,
+    ) -> Result<bool, ChangeAccessError> {
+        if let Some(authority) = &self.parts.authority {
+            (authority.acting().await).ok_or_else(|| without_ca(authority))?;
+        }
+        let before = self.in_force();
+        let mut next = Access::clone(&before.access);
+        change(&mut next)?;
+        if next.policies != before.access.policies {
+            self.check_policies(by, &next).await?;
+        }
+        Ok(next != *before.access)
+    }
+
     /// Puts a change in force on this node and publishes it. Returns the epoch that it begins.
     async fn change_here<T>(
         &self,

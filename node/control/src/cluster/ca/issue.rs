@@ -57,7 +57,7 @@ impl Ca {
             && !mesh.has_room(members.iter().map(String::as_str))
         {
             return Err(format!(
-                "the cluster is full with {} members, the most that gossip supports: remove some with `caxton cluster remove`",
+                "the cluster is full with {} members, the most that gossip supports: delete some with `caxton cluster delete`",
                 members.len() - 1
             ));
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use caxton_api::types::DryRun;
 use caxton_audit::EventType;
 
 use super::{Ca, CaServiceError, node_named};
@@ -17,6 +18,15 @@ pub enum RevokedCertificates {
     Serial(String),
     /// All valid certificates of a node.
     Node(String),
+}
+
+impl RevokedCertificates {
+    fn in_folder(&self) -> Which<'_> {
+        match self {
+            Self::Serial(serial) => Which::Serial(serial),
+            Self::Node(name) => Which::Node(name),
+        }
+    }
 }
 
 impl Ca {
@@ -71,13 +81,7 @@ impl Ca {
             self.note_shown(&name).await?;
         }
         let taken = self
-            .work(move |folder, now| {
-                let which = match &which {
-                    RevokedCertificates::Serial(serial) => Which::Serial(serial),
-                    RevokedCertificates::Node(name) => Which::Node(name),
-                };
-                Ok(folder.revoke(which, reason, now)?)
-            })
+            .work(move |folder, now| Ok(folder.revoke(which.in_folder(), reason, now)?))
             .await?;
         self.publish_state(&roster).await?;
         for one in &taken {
@@ -87,6 +91,21 @@ impl Ca {
         }
         tracing::warn!(certificates = taken.len(), "certificates were revoked");
         Ok(taken)
+    }
+
+    /// The effect of [`Self::revoke`].
+    pub async fn plan_revocation(
+        &self,
+        which: RevokedCertificates,
+    ) -> Result<DryRun, CaServiceError> {
+        self.work(move |folder, now| Ok(folder.plan_revocation(which.in_folder(), now)?))
+            .await
+    }
+
+    /// The effect of [`Self::set_list_lifetime`].
+    pub async fn plan_list_lifetime(&self, lifetime: Duration) -> Result<DryRun, CaServiceError> {
+        self.work(move |folder, _| Ok(folder.plan_list_lifetime(lifetime)?))
+            .await
     }
 
     /// Sets the lifetime of revocation lists, and publishes new ones.

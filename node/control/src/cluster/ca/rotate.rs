@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use caxton_api::types::{DryRun, RotationKind};
 use caxton_audit::EventType;
 use caxton_mesh::membership::State as Liveness;
 use tokio::time::Instant;
@@ -76,6 +77,19 @@ impl Ca {
             "the cluster's certificate authority was changed"
         );
         Ok(report)
+    }
+
+    /// The effect of [`Self::rotate`].
+    pub async fn plan_rotation(&self, rotation: Rotation) -> Result<DryRun, CaServiceError> {
+        self.check_clock()?;
+        let (kind, reason) = match rotation {
+            Rotation::Intermediate => (RotationKind::Intermediate, String::new()),
+            Rotation::Root => (RotationKind::Root, String::new()),
+            Rotation::Emergency(reason) => (RotationKind::Emergency, reason),
+            Rotation::Retire => (RotationKind::Retire, String::new()),
+        };
+        self.work(move |folder, now| Ok(folder.plan_rotation(kind, &reason, now)?))
+            .await
     }
 
     fn progress(&self) -> MutexGuard<'_, RotationProgress> {

@@ -16,7 +16,7 @@ pub(crate) enum AdmissionRefused {
     #[error("the join token is used up: create one with `caxton token create --join`")]
     UsedUp,
     #[error(
-        "the name `{0}` belongs to another node: choose another with --name, in a new data folder, or remove that node with `caxton cluster remove {0}`"
+        "the name `{0}` belongs to another node: choose another with --name, in a new data folder, or delete that node with `caxton cluster delete {0}`"
     )]
     NameTaken(String),
     /// SECURITY: a removed node may still have a token with uses left.
@@ -25,7 +25,7 @@ pub(crate) enum AdmissionRefused {
     )]
     Removed(String),
     #[error(
-        "the certificates of `{0}` were revoked: remove it with `caxton cluster remove {0}`, then join with a new token"
+        "the certificates of `{0}` were revoked: delete it with `caxton cluster delete {0}`, then join with a new token"
     )]
     Revoked(String),
     #[error("the key of this request was revoked: join with a new key")]

@@ -1,0 +1,210 @@
+//! What all commands have in common: the layout of their help, the other words for their verbs, and `--dry-run`.
+
+use std::{ffi::OsString, io::IsTerminal as _};
+
+use clap::{
+    Arg, ArgAction, ArgMatches, Args as _, Command, CommandFactory as _, FromArgMatches as _,
+};
+
+use super::{
+    Cli, Global,
+    examples::{Example, examples},
+};
+use crate::fixes::Invocation;
+
+/// Each verb with the words that mean the same. Help shows only the verb.
+const VERBS: [(&str, &[&str]); 4] = [
+    ("show", &["inspect"]),
+    ("list", &["ls"]),
+    ("members", &["list", "ls"]),
+    ("delete", &["remove", "rm"]),
+];
+
+/// The commands that get `--dry-run` here. The client passes it on to the node. `agent deploy`, `policy apply` and the
+/// commands for dead letters have flags of their own, with other results.
+const CHANGING: &[&str] = &[
+    "agent delete",
+    "agent freeze",
+    "agent kv delete",
+    "agent kv set",
+    "agent reinstate",
+    "agent rollback",
+    "agent start",
+    "agent stop",
+    "agent unfreeze",
+    "apikey create",
+    "apikey revoke",
+    "cluster delete",
+    "cluster drain",
+    "cluster leave",
+    "config reload",
+    "context delete",
+    "debug bundle",
+    "dev down",
+    "node actors restart",
+    "operator certificate",
+    "operator key",
+    "operator reinstate",
+    "operator set",
+    "policy delete",
+    "revoke agent",
+    "revoke deployment",
+    "revoke join-token",
+    "revoke key",
+    "revoke operator",
+    "revoke token",
+    "security emergency-rotate",
+    "security retire",
+    "security revoke",
+    "security rotate-intermediate",
+    "security rotate-root",
+    "security set-crl-lifetime",
+    "tenant block",
+    "tenant create",
+    "tenant quota",
+    "token create",
+    "token revoke",
+];
+
+/// The id of that flag.
+const DRY_RUN: &str = "only_evaluate";
+/// Examples in the help of a group of commands.
+const GROUP_EXAMPLES: usize = 4;
+/// Replaces the options of all commands on each page.
+const COMMON: &str = "Options of all commands (--context, -o, --jq, …): caxton help options";
+const TOPICS: &str = "More topics: caxton help production · environment · exit-codes";
+const TEMPLATE: &str =
+    "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
+
+/// The commands with their flags and help.
+#[must_use]
+pub fn tree() -> Command {
+    let examples: Vec<Example> = examples().collect();
+    let common = |argument: Arg| {
+        let is_global = argument.is_global_set();
+        argument
+            .hide_short_help(is_global)
+            .hide_long_help(is_global)
+    };
+    complete(Cli::command().mut_args(common), "", &examples)
+}
+
+/// The help of the options that all commands have.
+#[must_use]
+pub fn common_options() -> Command {
+    let options = Global::augment_args(Command::new("caxton")).max_term_width(100);
+    options
+        .disable_help_flag(true)
+        .help_template("Options of all commands.\n\n{all-args}")
+}
+
+fn complete(mut command: Command, path: &str, examples: &[Example]) -> Command {
+    if CHANGING.contains(&path) {
+        let flag = Arg::new(DRY_RUN).long("dry-run").action(ArgAction::SetTrue);
+        command = command.arg(flag.help("Show what the command would do, and change nothing"));
+    }
+    if let Some((_, words)) = VERBS.iter().find(|(verb, _)| *verb == command.get_name()) {
+        // `security inspect` is a command of its own.
+        command = command.aliases(words.iter().filter(|_| path != "security show"));
+    }
+    let shown = shown_examples(&command, path, examples);
+    if !shown.is_empty() {
+        let header = *command.get_styles().get_header();
+        let lines = shown.iter().flat_map(|example| example.lines());
+        let lines: String = lines.map(|line| format!("\n  {line}")).collect();
+        command = command.before_help(format!("{header}Examples:{header:#}{lines}"));
+    }
+    let own = command.get_after_help().map(|text| format!("{text}\n\n"));
+    let topics = if path.is_empty() {
+        format!("\n{TOPICS}")
+    } else {
+        String::new()
+    };
+    command
+        .after_help(format!("{}{COMMON}{topics}", own.unwrap_or_default()))
+        .help_template(TEMPLATE)
+        .mut_subcommands(|inner| {
+            let path = format!("{path} {}", inner.get_name());
+            complete(inner, path.trim_start(), examples)
+        })
+}
+
+/// The examples of a command; for a group, the first one of its first commands.
+fn shown_examples(command: &Command, path: &str, examples: &[Example]) -> Vec<&'static str> {
+    let of = |path: String| {
+        examples
+            .iter()
+            .filter(move |example| example.command == path)
+    };
+    let own: Vec<&str> = of(path.to_owned()).map(|example| example.text).collect();
+    if !own.is_empty() {
+        return own;
+    }
+    let inner = command.get_subcommands();
+    let first = inner.filter_map(|inner| of(format!("{path} {}", inner.get_name())).next());
+    let bare = |example: &Example| {
+        example
+            .text
+            .split("  #")
+            .next()
+            .unwrap_or_default()
+            .trim_end()
+    };
+    first.take(GROUP_EXAMPLES).map(bare).collect()
+}
+
+/// Parses a command line.
+///
+/// # Errors
+/// It is not valid, or it asks for help or the version.
+pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+    let matches = tree().try_get_matches_from(args)?;
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    let inner = std::iter::successors(Some(&matches), |outer: &&ArgMatches| {
+        Some(outer.subcommand()?.1)
+    });
+    // Each command with the flag has a value for it, also if it is not given.
+    let mut flags = inner.filter(|matches| matches.ids().any(|id| id == DRY_RUN));
+    cli.global.is_dry_run = flags.any(|matches| matches.get_flag(DRY_RUN));
+    Ok(cli)
+}
+
+/// A command line as errors refer to it, whether it is valid or not.
+#[must_use]
+pub fn invocation(args: &[OsString]) -> Invocation {
+    let words = args
+        .iter()
+        .skip(1)
+        .map(|word| word.to_string_lossy().into_owned());
+    let (words, tree) = (words.collect::<Vec<String>>(), tree());
+    let has_value = |word: &str| {
+        let mut flags = tree
+            .get_arguments()
+            .filter(|flag| flag.get_action().takes_values());
+        word == "-o"
+            || flags.any(|flag| {
+                flag.get_long()
+                    .is_some_and(|long| word.strip_prefix("--") == Some(long))
+            })
+    };
+    let (mut command, mut path, mut rest) = (&tree, Vec::new(), words.iter());
+    while let Some(word) = rest.next() {
+        if has_value(word) {
+            rest.next();
+        } else if let Some(inner) = command.find_subcommand(word) {
+            path.push(inner.get_name());
+            command = inner;
+        } else if !word.starts_with('-') {
+            break;
+        }
+    }
+    Invocation {
+        path: path.join(" "),
+        is_on_terminal: std::io::stderr().is_terminal(),
+        words,
+    }
+}
+
+#[cfg(test)]
+#[path = "tree_tests.rs"]
+mod tests;

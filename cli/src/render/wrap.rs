@@ -1,0 +1,19 @@
+//! Breaks a text between words.
+
+use unicode_width::UnicodeWidthStr as _;
+
+use crate::values::sanitize;
+
+/// A text behind `start`, in lines of at most `room` columns unless a word is longer. Control characters are escaped.
+#[must_use]
+pub fn wrapped(start: &str, text: &str, room: usize) -> String {
+    let (mut lines, mut line) = (String::new(), start.to_owned());
+    for word in sanitize(text, false).split(' ') {
+        if line.width() > start.width() && line.width() + word.width() > room {
+            lines.push_str(&format!("{}\n", line.trim_end()));
+            line = " ".repeat(start.width());
+        }
+        line.push_str(&format!("{word} "));
+    }
+    format!("{lines}{}\n", line.trim_end())
+}

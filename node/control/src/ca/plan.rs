@@ -1,0 +1,63 @@
+//! What a step of the authority would do, for dry runs. Nothing is signed or written.
+
+use std::time::SystemTime;
+
+use caxton_api::types::{DryRun, RotationKind, counted};
+use caxton_pki::ClusterError;
+
+use super::{error::CaError, folder::CaFolder, rotate::emergency_reason, state::seconds};
+
+impl CaFolder {
+    /// The effect of a rotation.
+    ///
+    /// # Errors
+    /// The rotation would be refused.
+    pub fn plan_rotation(
+        &self,
+        kind: RotationKind,
+        reason: &str,
+        now: SystemTime,
+    ) -> Result<DryRun, CaError> {
+        let domain = self.trust_domain();
+        let issued = self.state.issued.iter();
+        let valid = issued.filter(|noted| noted.not_after_s >= seconds(now));
+        let mut owners: Vec<&str> = valid.map(|noted| noted.id.as_str()).collect();
+        owners.sort_unstable();
+        owners.dedup();
+        let owners = counted(owners.len(), "certificate");
+        let effect = match kind {
+            RotationKind::Intermediate => {
+                self.authority.check_rotation(false)?;
+                format!("replaces the intermediate of {domain}: {owners} to renew")
+            }
+            RotationKind::Root => {
+                self.authority.check_rotation(true)?;
+                format!(
+                    "replaces the root of {domain}: {owners} to renew, and every client needs the new root"
+                )
+            }
+            RotationKind::Emergency => {
+                emergency_reason(reason)?;
+                match self.authority.check_rotation(false) {
+                    // An emergency makes room.
+                    Ok(()) | Err(ClusterError::TooManyAuthorities) => {}
+                    Err(error) => return Err(error.into()),
+                }
+                format!("revokes every intermediate of {domain}: {owners} to replace at once")
+            }
+            RotationKind::Retire if !self.is_between() => {
+                return Ok(DryRun::unchanged("there is no older authority"));
+            }
+            RotationKind::Retire => {
+                let behind = Vec::from_iter(self.behind(now));
+                let locked_out = if behind.is_empty() {
+                    "every certificate was renewed".to_owned()
+                } else {
+                    format!("it locks out {}", behind.join(", "))
+                };
+                format!("ends the trust in the older authorities of {domain}: {locked_out}")
+            }
+        };
+        Ok(DryRun::new(effect))
+    }
+}

@@ -1,0 +1,81 @@
+//! The dry run of a message: the path that it would take. Runs on the receiver's node.
+
+use axum::http::HeaderMap;
+use caxton_actors::{envelope::Delivery, gateway::Refusal, ports::unix_ms};
+use caxton_api::types::{DryRun, PlannedHop, SendMessage};
+use caxton_capabilities::{Address, PolicyAction, ResourceId, TraceId};
+
+use super::{
+    agents::agent_record,
+    convert,
+    extract::Caller,
+    messages::{refuse_on_excluded_node, refuse_on_full_disk, refused},
+    new_message::{idempotency_key, new_message, wait},
+    permit::{HandlerContext, RequestedAction},
+    problem::Answer,
+};
+
+/// Authorizes and routes a message without sending it.
+pub(super) async fn plan(
+    plane: &HandlerContext,
+    caller: &Caller,
+    trace: TraceId,
+    headers: &HeaderMap,
+    receiver: Address,
+    mut body: SendMessage,
+) -> Answer<DryRun> {
+    wait(body.wait_ms)?;
+    let is_signed = body.signature.take().is_some();
+    let (key, now_ms) = (idempotency_key(headers)?, unix_ms(plane.now()));
+    let mut message = new_message(
+        body,
+        &caller.principal,
+        receiver.clone(),
+        key,
+        trace,
+        now_ms,
+    )?;
+    message.is_signed = is_signed;
+    refuse_on_full_disk(plane)?;
+    refuse_on_excluded_node(plane, &message)?;
+    let node = plane.agent(caller, PolicyAction::Send, &receiver).await?;
+    let refused = |refusal: Refusal| refused(&node, &receiver, refusal);
+    let rule = node.tree.gateway.rule_for(&message).map_err(refused)?;
+    let agent = convert::agent(&node, &agent_record(&node, &receiver).await?);
+    let here = node.about.name.as_str();
+    let hop = |node: &str, step: &str, detail: String| PlannedHop {
+        node: node.to_owned(),
+        step: step.to_owned(),
+        detail,
+    };
+    let mut path = Vec::new();
+    if let Some(by) = &caller.origin.forwarded_by {
+        path.push(hop(&by.node, "forward", format!("to {here}")));
+    }
+    path.push(hop(here, "authorize", format!("rule {rule}")));
+    if message.delivery == Some(Delivery::AtLeastOnce) {
+        path.push(hop(
+            here,
+            "store",
+            "durably, before the acknowledgement".to_owned(),
+        ));
+    }
+    // The right to send does not include the right to read the agent.
+    let resource = plane.resource(ResourceId::Agent(receiver.clone()));
+    let action = PolicyAction::Read;
+    let detail = if plane.may(caller, &RequestedAction { action, resource }) {
+        let (state, version) = (&agent.state, agent.version);
+        format!(
+            "{receiver}: {state}, version {version}, mailbox {} of {}",
+            agent.mailbox, agent.mailbox_max
+        )
+    } else {
+        receiver.to_string()
+    };
+    path.push(hop(here, "deliver", detail));
+    let effect = format!("sends a message ({}) to {receiver}", message.performative);
+    Ok(DryRun {
+        path,
+        ..DryRun::new(effect)
+    })
+}
