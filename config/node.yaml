@@ -15,8 +15,8 @@ node:
   # `production`: a member of a cluster, or a single node with a certificate of your own CA (api.tls).
   #mode: development
 
-  # 3 to 64 lower-case letters, digits and hyphens, unique in the cluster. Unset in production: a member keeps the name in
-  # its certificate, and a node that joins takes its host name, so that all nodes can share this file.
+  # 3 to 64 lower-case letters, digits and hyphens, unique in the cluster. Unset in production: a member keeps the
+  # name in its certificate, and a node that joins takes its host name, so that all nodes can share this file.
   #name: node-1
 
   # The folder for the store, keys and compiled programs, readable only by the node.

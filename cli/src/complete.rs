@@ -45,6 +45,14 @@ pub fn contexts() -> Vec<CompletionCandidate> {
         .collect()
 }
 
+/// Error codes, with their titles.
+#[must_use]
+pub fn codes() -> Vec<CompletionCandidate> {
+    let all = crate::explain::all();
+    all.map(|code| candidate(code.code, code.title.to_owned()))
+        .collect()
+}
+
 /// Names of agents, with their state.
 #[must_use]
 pub fn agents() -> Vec<CompletionCandidate> {

@@ -145,6 +145,12 @@ impl CliError {
         self
     }
 
+    /// Whether a remedy is more than advice.
+    #[must_use]
+    pub fn has_command(&self) -> bool {
+        self.fix.iter().any(|fix| !matches!(fix, Remedy::Advice(_)))
+    }
+
     fn specific(mut self, remedy: Remedy) -> Self {
         let general = crate::explain::find(&self.code).map(|code| code.remedy);
         self.fix
@@ -177,6 +183,20 @@ impl From<Problem> for CliError {
             status: Some(problem.status),
             quiet: false,
         };
+        if error
+            .why
+            .first()
+            .is_some_and(|why| why.ends_with("is the prefix of several ids"))
+        {
+            let mut ambiguous = Self::new(
+                &crate::explain::AMBIGUOUS,
+                Exit::Usage,
+                "the id is ambiguous",
+            );
+            (ambiguous.why, ambiguous.trace, ambiguous.status) =
+                (error.why, error.trace, error.status);
+            return ambiguous;
+        }
         // SECURITY: users paste the command, so a server must not get anything else to run with it.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || " -/".contains(c);
         let command = problem

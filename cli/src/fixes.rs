@@ -3,6 +3,7 @@
 
 use crate::{
     error::{CliError, Remedy},
+    explain,
     values::shell_word,
 };
 
@@ -50,25 +51,26 @@ impl Invocation {
                 Remedy::WithFlag(flag) => self.with_flag(flag),
                 Remedy::Corrected { typed, meant } => self.corrected(typed, meant),
             };
-            if command.is_none() || matches!(remedy, Remedy::Corrected { .. }) {
+            let is_hint = command.is_none() || matches!(remedy, Remedy::Corrected { .. });
+            if is_hint && !is_vague(&error.code, remedy) {
                 fixes.hints.push(remedy.to_string());
             }
             fixes.commands.extend(command);
         }
         if fixes.commands.is_empty() {
-            fixes.commands.push(self.general(&error.code));
+            fixes.commands.push(self.general(error));
         }
         fixes
     }
 
-    /// The next step after an error with this code, if the error names none.
-    fn general(&self, code: &str) -> String {
+    /// The next step after an error that names none.
+    fn general(&self, error: &CliError) -> String {
         let help = || format!("caxton {} --help", self.path).replace("  ", " ");
-        let command = match code {
+        let command = match &*error.code {
             "CX0401" | "CX1004" => return "caxton context list".to_owned(),
             "CX1005" => return "caxton context add --help".to_owned(),
             "CX1009" => return "caxton version".to_owned(),
-            "CX1011" => return "caxton config show --origin".to_owned(),
+            "CX1011" => return self.before_start(&error.why.join("\n")),
             "CX1016" => return "caxton config example".to_owned(),
             "CX0413" => return "caxton agent new my-agent".to_owned(),
             "CX0429" | "CX1013" => return self.repeated(self.words.clone()).unwrap_or_else(help),
@@ -80,13 +82,25 @@ impl Invocation {
             {
                 "caxton doctor"
             }
-            "CX0404" | "CX0409" | "CX0412" | "CX0414" | "CX1014" => match self.list() {
+            "CX0404" | "CX0409" | "CX1014" => match self.list() {
                 Some(list) => list,
                 None => return help(),
             },
             _ => return help(),
         };
         self.on_same_node(command)
+    }
+
+    /// The command that lets a node start.
+    fn before_start(&self, why: &str) -> String {
+        let mode = why
+            .lines()
+            .find_map(|line| line.get(line.rfind("chmod 600 ")?..));
+        let has_no_port = !self.words.iter().any(|word| word.contains("listen"));
+        let on_free_ports = (why.contains("Address already in use") && has_no_port)
+            .then(|| self.with_flag("--random-ports"));
+        let command = mode.map(str::to_owned).or(on_free_ports.flatten());
+        command.unwrap_or_else(|| "caxton config show --origin".to_owned())
     }
 
     /// The command that lists what the failed one is about.
@@ -144,13 +158,23 @@ impl Invocation {
     }
 
     fn corrected(&self, typed: &str, meant: &str) -> Option<String> {
+        let mut words = self.words.clone();
+        // SECURITY: a guess must not be carried out without its prompt.
+        words.retain(|word| word != "--yes" && word != "-y");
+        let several: Vec<&str> = typed.split(' ').collect();
+        if let Some(at) = words
+            .windows(several.len())
+            .position(|found| found == several)
+        {
+            words.splice(at..at + several.len(), meant.split(' ').map(str::to_owned));
+            return self.repeated(words);
+        }
         let correct = |word: &str| {
             let (before, after) = word.rsplit_once(typed)?;
             let is_whole = (before.is_empty() || before.ends_with('='))
                 && (after.is_empty() || after.starts_with(['@', '=']));
             is_whole.then(|| format!("{before}{meant}{after}"))
         };
-        let mut words = self.words.clone();
         let (word, corrected) = words
             .iter_mut()
             .find_map(|word| correct(word).map(|corrected| (word, corrected)))?;
@@ -172,12 +196,20 @@ impl Invocation {
     }
 }
 
+/// Whether advice is the general one of a code for many causes, which adds nothing to the reason.
+fn is_vague(code: &str, remedy: &Remedy) -> bool {
+    let codes = [
+        "CX0404", "CX0409", "CX0416", "CX0422", "CX1001", "CX1002", "CX1011",
+    ];
+    codes.contains(&code) && explain::find(code).is_some_and(|code| *remedy == code.remedy)
+}
+
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;
 
     use super::*;
-    use crate::{args, exit::Exit, explain};
+    use crate::{args, exit::Exit};
 
     fn failed(line: &str) -> Invocation {
         let words: Vec<OsString> = format!("caxton {line}")
@@ -271,5 +303,30 @@ mod tests {
                 "{line}"
             );
         }
+    }
+
+    #[test]
+    fn guessed_names_need_a_new_confirmation() {
+        let fixes = failed("agent delete bill --yes").fixes(&error().corrected("bill", "billing"));
+        assert_eq!(fixes.commands, ["caxton agent delete billing"]);
+        let fixes =
+            failed("apikey delete adm -y").fixes(&error().corrected("apikey delete", "revoke key"));
+        assert_eq!(fixes.commands, ["caxton revoke key adm"]);
+    }
+
+    #[test]
+    fn failed_start_suggests_the_command_for_its_cause() {
+        let fix = |why| {
+            let error = CliError::new(&explain::NODE_START, Exit::Failed, "").why(why);
+            failed("node start").fixes(&error).commands.remove(0)
+        };
+        assert_eq!(
+            fix("others can read it: chmod 600 'a b'"),
+            "chmod 600 'a b'"
+        );
+        assert_eq!(
+            fix("Address already in use (os error 98)"),
+            "caxton node start --random-ports"
+        );
     }
 }

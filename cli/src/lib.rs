@@ -89,16 +89,18 @@ pub fn run(args: &[OsString], environment: Environment) -> Exit {
     let global = cli.global;
     let invocation = args::invocation(args);
     let mut terminal = Terminal::new(global.output, global.color, global.no_input, global.quiet);
+    // Errors are documents only if `-o` asks for them, not with `--jq` alone.
+    let for_errors = terminal.clone();
     if let Err(error) = add_filter(&mut terminal, &global) {
-        show(&terminal, &error, &invocation);
+        show(&for_errors, &error, &invocation);
         return error.exit;
     }
     let starts_node = matches!(&cli.command, Some(Command::Node(NodeCommand::Start(_))));
-    if !(global.no_pager || global.no_input || starts_node) {
+    if terminal.format.is_human() && !(global.no_pager || global.no_input || starts_node) {
         terminal.pager = Pager::of(&environment);
     }
     let app = App {
-        terminal: terminal.clone(),
+        terminal,
         global,
         environment,
         invocation: invocation.clone(),
@@ -128,7 +130,7 @@ pub fn run(args: &[OsString], environment: Environment) -> Exit {
     match ended {
         Ok(exit) => exit,
         Err(error) => {
-            show(&terminal, &error, &invocation);
+            show(&for_errors, &error, &invocation);
             error.exit
         }
     }
@@ -203,8 +205,9 @@ fn usage(args: &[OsString], error: &clap::Error, environment: &Environment) -> E
     let what = lines.next().unwrap_or("the command does not parse");
     let mut shown = CliError::new(&explain::USAGE, Exit::Usage, what);
     shown.fix.clear();
-    let correction = correction(error);
-    let is_tip = |line: &&str| correction.is_some() && line.trim_start().starts_with("tip:");
+    let invocation = args::invocation(args);
+    let correction = correction(error, &invocation.path);
+    let is_tip = |line: &&str| line.contains("tip:") && line.contains("similar");
     shown.why = lines
         .filter(|line| !line.starts_with("For more information") && !is_tip(line))
         .map(|line| line.trim().to_owned())
@@ -220,19 +223,26 @@ fn usage(args: &[OsString], error: &clap::Error, environment: &Environment) -> E
     show(
         &Terminal::new(format, Color::Auto, true, false),
         &shown,
-        &args::invocation(args),
+        &invocation,
     );
     Exit::Usage
 }
 
-/// A misspelt command, flag or value, and the one that clap suggests for it.
-fn correction(error: &clap::Error) -> Option<(String, String)> {
+/// A misspelt command, flag or value, and the one that was probably meant. `path` is the valid part of the command.
+fn correction(error: &clap::Error, path: &str) -> Option<(String, String)> {
     let word = |kind| match error.get(kind)? {
         ContextValue::String(word) => Some(word.clone()),
         // The most similar comes last.
         ContextValue::Strings(words) => words.last().cloned(),
         _ => None,
     };
+    let command = word(ContextKind::InvalidSubcommand)
+        .map(|last| format!("{path} {last}").trim_start().to_owned());
+    if let Some(typed) = command.or_else(|| word(ContextKind::InvalidArg))
+        && let Some(meant) = suggest::elsewhere(&typed)
+    {
+        return Some((typed, meant.to_owned()));
+    }
     [
         (
             ContextKind::InvalidSubcommand,
@@ -243,6 +253,7 @@ fn correction(error: &clap::Error) -> Option<(String, String)> {
     ]
     .into_iter()
     .find_map(|(typed, meant)| word(typed).zip(word(meant)))
+    .filter(|(typed, meant)| suggest::is_misspelt(typed, meant))
 }
 
 /// Whether a command line that does not parse contains `-o json`.

@@ -17,7 +17,7 @@ use caxton_node::{
     config::{ConfigError, Loaded},
 };
 pub(crate) use caxton_node::{
-    config, damaged_files, demo_digest, demo_imports, released_demo_digest, store,
+    config, damaged_files, demo_digest, demo_imports, demo_names, released_demo_digest, store,
 };
 pub use caxton_node::{secret_file, security, text};
 use zeroize::Zeroizing;

@@ -131,7 +131,7 @@ impl Home {
     /// # Errors
     /// The command cannot be started.
     pub fn run<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Result<CommandOutput> {
-        Ok(outcome(self.command(args).stdin(Stdio::null()).output()?))
+        Ok(self.command(args).stdin(Stdio::null()).output()?.into())
     }
 
     /// Runs a command with `input` on its standard input.
@@ -154,7 +154,7 @@ impl Home {
             .take()
             .context("no standard input")?
             .write_all(input)?;
-        Ok(outcome(child.wait_with_output()?))
+        Ok(child.wait_with_output()?.into())
     }
 
     /// Starts a node on free ports and waits until it is ready.
@@ -242,11 +242,13 @@ impl Home {
     }
 }
 
-fn outcome(output: Output) -> CommandOutput {
-    CommandOutput {
-        stdout: output.stdout,
-        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        code: output.status.code().unwrap_or(-1),
+impl From<Output> for CommandOutput {
+    fn from(output: Output) -> Self {
+        Self {
+            stdout: output.stdout,
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+            code: output.status.code().unwrap_or(-1),
+        }
     }
 }
 

@@ -41,6 +41,11 @@ use std::{io, pin::pin, time::Duration};
 
 pub use caxton_files::{secret_file, text};
 pub use caxton_sandbox::{agents_by_map_count, compile_child};
+/// The names of the built-in demo programs.
+pub fn demo_names() -> impl Iterator<Item = &'static str> {
+    caxton_runtime::demos::Demo::names()
+}
+
 /// SHA-256 of a built-in demo program.
 #[must_use]
 pub fn demo_digest(name: &str) -> Option<[u8; 32]> {

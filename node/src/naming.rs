@@ -53,7 +53,10 @@ fn of_host(host: &str) -> Option<Name> {
         .next()?
         .to_lowercase()
         .replace('_', "-");
-    label.parse().ok().filter(|_| label != "localhost")
+    // A name has at least three characters.
+    let prefix = if label.len() < 3 { "node-" } else { "" };
+    let name = format!("{prefix}{label}").parse();
+    name.ok().filter(|_| label != "localhost")
 }
 
 /// Gives a development node that joins a cluster the first unused name, unless one is configured.
@@ -96,7 +99,8 @@ mod tests {
             ("Rack7_B.acme.example\n", Some("rack7-b")),
             ("caxton-0", Some("caxton-0")),
             ("localhost.localdomain", None),
-            ("a", None),
+            ("vm", Some("node-vm")),
+            ("", None),
         ] {
             assert_eq!(of_host(host).as_ref().map(Name::as_str), expected);
         }

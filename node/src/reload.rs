@@ -1,7 +1,7 @@
 //! SIGHUP and the API reload the configuration and the files of the API certificate. Live settings take effect; the log
 //! names the others, which need a restart. Invalid files change nothing.
 
-use std::fmt;
+use std::{error::Error as _, fmt};
 
 use caxton_api::types::Reloaded;
 use caxton_config::{ConfigError, Loaded, Setting, live::Changes};
@@ -78,8 +78,18 @@ impl Reloader {
     fn compare(&self, app: &App) -> Result<(Loaded, Reloaded), Vec<String>> {
         let read = (self.read)().map_err(|error| match error {
             ConfigError::Refused(problems) => problems.iter().map(ToString::to_string).collect(),
-            ConfigError::Read { .. } => vec![error.to_string()],
+            ConfigError::Read { .. } => {
+                let cause = error.source().map(|cause| format!(": {cause}"));
+                vec![format!("{error}{}", cause.unwrap_or_default())]
+            }
         })?;
+        // SECURITY: the defaults depend on the mode. A file that was emptied must not turn off the limits of a production node.
+        let (running, wanted) = (app.config.node.mode, read.config.node.mode);
+        if running != wanted {
+            return Err(vec![format!(
+                "`node.mode` is now {wanted}, but the node runs in {running}: only a restart changes the mode"
+            )]);
+        }
         let Changes { live, restart } = Changes::between(&self.in_effect, &read.origins);
         let changes = Reloaded {
             node: app.about.name.to_string(),

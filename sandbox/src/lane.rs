@@ -161,9 +161,10 @@ impl<T> Drop for Owned<T> {
     reason = "no safe crate sets a thread's scheduling policy"
 )]
 fn run_at_idle_priority() {
-    let parameters = libc::sched_param { sched_priority: 0 };
+    // The kernel's `sched_param` is one integer. musl's has more fields, and its `sched_setscheduler` always fails.
+    let (call, priority): (_, libc::c_int) = (libc::SYS_sched_setscheduler, 0);
     // SAFETY: 0 is the calling thread, the pointer is valid for the call, and the kernel only reads it.
-    let done = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
+    let done = unsafe { libc::syscall(call, 0, libc::SCHED_IDLE, &raw const priority) };
     if done != 0 {
         let error = std::io::Error::last_os_error();
         tracing::warn!(%error, "idle priority is not available: long reactions run at normal priority");

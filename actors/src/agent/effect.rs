@@ -191,6 +191,9 @@ impl AgentState {
         let gateway = self.arguments.gateway.clone();
         let status = &self.arguments.port.status;
         status.failed.fetch_add(1, Ordering::Relaxed);
+        status
+            .recent
+            .add_failure(gateway.now(), job.since.elapsed());
         status.set_error(&format!("{}: {}", fault.kind, fault.reason));
         let envelope = Arc::clone(&job.envelope);
         let after = self.core.failed(job, &fault);

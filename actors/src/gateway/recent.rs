@@ -22,6 +22,7 @@ const BUCKETS: usize = 104;
 struct Window {
     number: AtomicU64,
     cpu_us: AtomicU64,
+    failures: AtomicU32,
     counts: [AtomicU32; BUCKETS],
 }
 
@@ -30,6 +31,7 @@ impl Default for Window {
         Self {
             number: AtomicU64::new(0),
             cpu_us: AtomicU64::new(0),
+            failures: AtomicU32::new(0),
             counts: std::array::from_fn(|_| AtomicU32::new(0)),
         }
     }
@@ -46,13 +48,21 @@ pub struct RecentWork {
     pub period: Duration,
     /// Processor time.
     pub cpu: Duration,
+    /// Messages whose reaction failed; they are also in `latencies`.
+    pub failures: u32,
     /// Numbers of messages, by the microseconds within which they were handled.
     pub latencies: BTreeMap<u64, u64>,
 }
 
 impl RecentMessages {
-    /// Counts a handled message.
-    pub(crate) fn add(&self, now: SystemTime, latency: Duration, cpu: Duration) {
+    /// Counts a message whose reaction failed.
+    pub(crate) fn add_failure(&self, now: SystemTime, latency: Duration) {
+        self.add(now, latency, Duration::ZERO);
+        self.window(now).failures.fetch_add(1, Relaxed);
+    }
+
+    /// The window for this time, emptied if it has older messages.
+    fn window(&self, now: SystemTime) -> &Window {
         let number = since_epoch(now).as_secs() / WINDOW_S;
         let [even, odd] = &**self.0.get_or_init(Box::default);
         let window = if number.is_multiple_of(2) { even } else { odd };
@@ -61,8 +71,15 @@ impl RecentMessages {
                 count.store(0, Relaxed);
             }
             window.cpu_us.store(0, Relaxed);
+            window.failures.store(0, Relaxed);
             window.number.store(number, Relaxed);
         }
+        window
+    }
+
+    /// Counts a handled message.
+    pub(crate) fn add(&self, now: SystemTime, latency: Duration, cpu: Duration) {
+        let window = self.window(now);
         let cpu_us = window.cpu_us.load(Relaxed).saturating_add(micros(cpu));
         window.cpu_us.store(cpu_us, Relaxed);
         let count = window.counts.get(bucket(micros(latency)));
@@ -86,6 +103,7 @@ impl RecentMessages {
             |window: &&Window| (previous..=current).contains(&window.number.load(Relaxed));
         for window in windows.filter(is_recent) {
             work.cpu += Duration::from_micros(window.cpu_us.load(Relaxed));
+            work.failures = work.failures.saturating_add(window.failures.load(Relaxed));
             for (bucket, count) in (0..).zip(&window.counts) {
                 if let count @ 1.. = count.load(Relaxed) {
                     *work.latencies.entry(upper_bound(bucket)).or_default() += u64::from(count);
@@ -148,5 +166,15 @@ mod tests {
         assert!(recent.read(at(15)).latencies.is_empty());
         recent.add(at(21), latency, cpu);
         assert_eq!(recent.read(at(22)).latencies, [(7, 1)].into());
+    }
+
+    #[test]
+    fn failures_count_as_work_until_they_are_old() {
+        let recent = RecentMessages::default();
+        recent.add_failure(at(1), Duration::from_micros(7));
+        let work = recent.read(at(8));
+        assert_eq!((work.failures, work.latencies), (1, [(7, 1)].into()));
+        recent.add(at(11), Duration::ZERO, Duration::ZERO);
+        assert_eq!(recent.read(at(12)).failures, 0);
     }
 }

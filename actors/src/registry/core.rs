@@ -125,7 +125,10 @@ pub enum PlanError {
         wanted: u64,
     },
     /// The version does not exist or is no longer retained.
-    #[error("cannot roll back to version {0}: it does not exist or is no longer kept")]
+    #[error("{}", match .0 {
+        0 => "the agent has no earlier version".to_owned(),
+        number => format!("cannot roll back to version {number}: it does not exist or is no longer kept"),
+    })]
     NoSuchVersion(u64),
 }
 

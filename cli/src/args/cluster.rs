@@ -62,8 +62,11 @@ Certificates for the mesh use ML-DSA-87, those for browsers P-384."
         #[arg(short, long)]
         yes: bool,
     },
-    /// Stop accepting new agents on the context's node, also after a restart; its agents keep running
+    /// Stop accepting new agents on a node, also after a restart; its agents keep running
     Drain {
+        /// Name of the member; if absent, the context's node
+        #[arg(add = ArgValueCandidates::new(complete::members))]
+        member: Option<String>,
         /// Accept new agents again
         #[arg(long)]
         undo: bool,

@@ -37,7 +37,7 @@ pub struct Deploy {
     #[arg(long, value_name = "N", help_heading = "Safety")]
     pub if_version: Option<u64>,
     /// Node that runs the agent, if the agent is new; if absent, the node that receives the command
-    #[arg(long, value_name = "NODE")]
+    #[arg(long, value_name = "NODE", add = clap_complete::ArgValueCandidates::new(crate::complete::nodes))]
     pub node: Option<String>,
     /// Deploy the program of a project as it is, without its build command
     #[arg(long)]

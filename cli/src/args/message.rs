@@ -24,7 +24,7 @@ pub enum MessageCommand {
         #[command(flatten)]
         stream: Stream,
         /// Keep listing messages until Ctrl-C
-        #[arg(short, long, required = true)]
+        #[arg(short, long)]
         watch: bool,
     },
     /// Former name of `caxton message list --watch`

@@ -225,6 +225,7 @@ pub enum Command {
     /// Explain an error code
     Explain {
         /// Error code; all codes are listed if absent
+        #[arg(add = ArgValueCandidates::new(complete::codes))]
         code: Option<String>,
     },
     /// Generate a completion script for a shell

@@ -17,7 +17,7 @@ pub struct Top {
     /// Order of the agents
     #[arg(long, value_name = "FIGURE", default_value = "mailbox")]
     pub sort: SortBy,
-    /// Show only agents whose tenant/name contains this text
+    /// Show only agents whose tenant/name contains this text, or whose id begins with it
     #[arg(
         long,
         value_name = "TEXT",
@@ -70,8 +70,8 @@ pub enum DebugCommand {
 /// `caxton debug bundle`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The archive has names, addresses and figures. It never has keys, tokens, contents of messages, stored \
-values or variables of agents. Nothing is sent anywhere."
+    after_help = "The archive has names, addresses and figures. It never has credentials, contents of messages, or the \
+stored data and variables of agents. Nothing is sent anywhere."
 )]
 pub struct Bundle {
     /// The new file [default: caxton-debug-TIME.tar.gz]

@@ -1,3 +1,5 @@
+//! Rules that hold for every command: examples, verbs, dry runs and `--watch`.
+
 use super::*;
 
 /// Every command that help shows, with its path.
@@ -76,7 +78,8 @@ fn every_example_parses_and_fits_80_columns() {
 fn help_starts_with_examples_and_omits_the_common_options() {
     for (path, mut command) in commands() {
         let help = command.render_long_help().to_string();
-        assert_eq!(help.lines().nth(2), Some("Examples:"), "{path}: {help}");
+        let second = help.split("\n\n").nth(1).unwrap_or_default();
+        assert!(second.starts_with("Examples:"), "{path}: {help}");
         assert!(
             !help.contains("CAXTON_CA_FILE") && help.contains("caxton help options"),
             "{path}"

@@ -31,7 +31,7 @@ impl Client {
     ) -> Result<Vec<T>, CliError> {
         let mut items = self.list(request, limit.saturating_add(1)).await?;
         if let Some(terminal) = self.terminal.as_ref().filter(|_| items.len() > limit) {
-            terminal.hint(&format!("only the first {limit} are shown: raise --limit"));
+            terminal.truncated_list();
         }
         items.truncate(limit);
         Ok(items)

@@ -239,6 +239,19 @@ impl Client {
     /// # Errors
     /// As [`Self::send`], or the node reported a problem.
     pub async fn succeed(&self, request: Request) -> Result<Response, CliError> {
+        // A name that a script has left empty would select another route.
+        if request
+            .path
+            .split('?')
+            .next()
+            .is_some_and(|path| path.len() > 1 && (path.ends_with('/') || path.contains("//")))
+        {
+            return Err(CliError::new(
+                &explain::INPUT,
+                Exit::Usage,
+                "a name or id is empty",
+            ));
+        }
         let is_evaluated = self.is_dry_run && request.method != Method::GET;
         let answer = self.until_admitted(request).await?;
         if !is_evaluated {

@@ -77,8 +77,19 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
         let request = Request::get(paths::AGENTS).query_if("tenant", tenant.as_deref());
         let agents: Result<Vec<Agent>, CliError> =
             client.list_limited(request, args.paging.limit).await;
-        let agents = agents.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
+        let mut agents = agents.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
+        if app.terminal.format.is_human()
+            && app.terminal.out_is_terminal()
+            && freeze::frozen_check(&client).await.is_some()
+        {
+            for agent in agents.iter_mut().filter(|agent| agent.state == "running") {
+                "frozen".clone_into(&mut agent.state);
+            }
+        }
         app.terminal.list(&shapes::AGENT, &agents)?;
+        if let Some(tenant) = tenant.as_deref().filter(|_| agents.is_empty()) {
+            super::hint_unknown(app, &client, Request::get(paths::TENANTS), "tenant", tenant).await;
+        }
         freeze::hint(app, &client).await;
         Ok(())
     })
@@ -181,9 +192,11 @@ fn existing_versions(error: CliError, name: &str, agent: &Agent) -> CliError {
             let version = other.version;
             error.command(format!("caxton agent rollback {name} --to {version}"))
         }
-        None => error.fix(format!(
-            "deploy another program: caxton agent deploy FILE.wasm --name {name}"
-        )),
+        None => error
+            .fix(format!(
+                "deploy another program: caxton agent deploy FILE.wasm --name {name}"
+            ))
+            .command(format!("caxton agent show {name}")),
     }
 }
 

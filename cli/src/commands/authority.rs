@@ -78,7 +78,20 @@ async fn await_renewals(
     let (progress, all) = (app.terminal.progress(), now.waiting_for.len());
     while !is_done(&now) {
         let renewed = all.saturating_sub(now.waiting_for.len());
-        progress.step(&format!("  [{renewed}/{all}] certificates renewed"));
+        let next = now
+            .waiting_for
+            .iter()
+            .take(3)
+            .filter_map(|id| id.rsplit('/').next());
+        let next = crate::values::sanitize(&Vec::from_iter(next).join(", "), false);
+        let waiting = if next.is_empty() {
+            next
+        } else {
+            format!("; waiting for {next}")
+        };
+        progress.step(&format!(
+            "  [{renewed}/{all}] certificates renewed{waiting}"
+        ));
         if tokio::time::Instant::now() >= deadline {
             let what = format!("the rotation did not finish within {timeout:?}, and continues");
             return Err(CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)

@@ -64,7 +64,14 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
                 let members: Vec<Member> = client
                     .list_limited(Request::get(paths::MEMBERS), paging.limit)
                     .await?;
-                app.terminal.list(&shapes::MEMBER, &members)
+                app.terminal.list(&shapes::MEMBER, &members)?;
+                for member in members.iter().filter(|member| member.is_draining) {
+                    app.terminal.hint(&sanitize(
+                        &format!("{} is drained: it accepts no new agents", member.name),
+                        false,
+                    ));
+                }
+                Ok(())
             })
             .await
         }
@@ -95,18 +102,7 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
             }
             Ok(Exit::Ok)
         }
-        ClusterCommand::Drain { undo } => {
-            let (method, state) = if undo {
-                (Method::DELETE, "accepts new agents")
-            } else {
-                (Method::POST, "accepts no new agents")
-            };
-            let request = Request::new(method, paths::CLUSTER_DRAIN);
-            let answer = client.call_or_empty(request).await?;
-            let node = status(&client).await?.node;
-            outcome(app, &answer, &format!("{node} {state}"))?;
-            Ok(Exit::Ok)
-        }
+        ClusterCommand::Drain { member, undo } => drain(app, &client, member, undo).await,
         ClusterCommand::Leave { yes } => leave(app, &client, yes).await,
         ClusterCommand::Watch | ClusterCommand::Members { changes: true, .. } => {
             let events = client.stream(Request::get(paths::MEMBERS_STREAM)).await?;
@@ -115,6 +111,28 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
             logs::follow::<Member>(&app.terminal, events, &shapes::MEMBER, line).await
         }
     }
+}
+
+async fn drain(
+    app: &App,
+    client: &Client,
+    member: Option<String>,
+    undo: bool,
+) -> Result<Exit, CliError> {
+    let (method, state) = if undo {
+        (Method::DELETE, "accepts new agents")
+    } else {
+        (Method::POST, "accepts no new agents")
+    };
+    let (node, path) = match member {
+        Some(member) => (member.clone(), paths::fill(paths::NODE_DRAIN, &[&member])),
+        None => (status(client).await?.node, paths::CLUSTER_DRAIN.to_owned()),
+    };
+    match client.call_or_empty(Request::new(method, path)).await {
+        Ok(answer) => outcome(app, &answer, &format!("{node} {state}"))?,
+        Err(error) => return Err(suggest_named(client, paths::MEMBERS, &node, error, LIST).await),
+    }
+    Ok(Exit::Ok)
 }
 
 fn departure(member: &str) -> String {

@@ -1,11 +1,14 @@
 //! Asks before a severe action. The prompt states the consequence, which the node works out by a dry run.
 
+use unicode_width::UnicodeWidthStr as _;
+
 use super::App;
 use crate::{
     client::{Client, Request},
     error::CliError,
     exit::Exit,
     explain,
+    render::wrapped,
     values::sanitize,
 };
 
@@ -59,22 +62,30 @@ impl Question<'_> {
             return Ok(());
         }
         let (effect, answer) = (sanitize(self.effect, false), sanitize(self.answer, false));
-        let refused =
-            |what: &str| CliError::new(&explain::CONFIRM, Exit::Usage, what).repeat_with("--yes");
+        let refused = |what: &str| CliError::new(&explain::CONFIRM, Exit::Usage, what);
         if !app.terminal.can_ask() {
             return Err(refused("the command was not confirmed")
                 .why(format!("this {effect}"))
-                .why("there is no terminal to prompt on, or --no-input is set"));
+                .why("there is no terminal to prompt on, or --no-input is set")
+                .repeat_with("--yes"));
         }
-        let typed = app
-            .terminal
-            .ask(&format!("This {effect}. Type {answer} to confirm:"))?;
-        if typed == answer {
+        let room = app.terminal.err_width().unwrap_or(usize::MAX);
+        let mut prompt = format!("This {effect}. Type {answer} to confirm:");
+        if prompt.width() + answer.width() >= room {
+            prompt = format!(
+                "{}Type {answer} to confirm:",
+                wrapped("", &format!("This {effect}."), room)
+            );
+        }
+        let typed = app.terminal.ask(&prompt)?;
+        // The node names an agent with its tenant.
+        let is_in_full = typed.ends_with(&format!("/{answer}"))
+            && effect.split([' ', ':']).any(|word| word == typed);
+        if typed == answer || is_in_full {
             return Ok(());
         }
-        Err(refused(&format!(
-            "`{typed}` does not match `{answer}`; nothing was done"
-        )))
+        let what = format!("`{typed}` does not match `{answer}`; nothing was done");
+        Err(refused(&what).repeat_with("--dry-run"))
     }
 
     fn is_answered(self, app: &App) -> bool {

@@ -33,9 +33,10 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
         } => {
             let selection = selection(app, &client, &filter)?;
             let (tenant, has_fault) = (selection.tenant, selection.fault.is_some());
+            let agent = selection.agent;
             let request = Request::get(paths::DEAD_LETTERS)
                 .query_if("tenant", tenant.as_deref())
-                .query_if("agent", selection.agent)
+                .query_if("agent", agent.as_deref())
                 .query_if("fault", selection.fault)
                 .query_if("since", selection.since)
                 .query_if("until", selection.until);
@@ -44,6 +45,10 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
                     client.list_limited(request.clone(), paging.limit).await;
                 let letters = letters.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
                 app.terminal.list(&shapes::DEAD_LETTER, &letters)?;
+                if let Some(agent) = agent.as_deref().filter(|_| letters.is_empty()) {
+                    let agents = Request::get(paths::AGENTS).query_if("tenant", tenant.as_deref());
+                    super::hint_unknown(app, &client, agents, "agent", agent).await;
+                }
                 if letters.is_empty() && has_fault {
                     (app.terminal).hint(
                         "  none has this fault; the list without --fault shows those that exist",

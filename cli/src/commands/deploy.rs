@@ -8,7 +8,7 @@ mod settings;
 use std::{fs, path::Path};
 
 use caxton_api::{
-    paths,
+    codes, paths,
     types::{Deployed, Deployment, Program},
 };
 use caxton_capabilities::id::{Address, Name};
@@ -18,7 +18,7 @@ use self::{
     project::Project,
     settings::{Kept, Overrides},
 };
-use super::{App, address, ids};
+use super::{App, address, ids, suggest_named, suggested};
 use crate::{
     args::Deploy,
     client::{Client, Request, WASM},
@@ -27,6 +27,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     explain,
+    node::demo_names,
     render::{Format, Terminal, document, progress::Progress, shapes, table},
     values,
 };
@@ -209,7 +210,12 @@ impl Sender<'_> {
     ) -> Result<Deployed, CliError> {
         let (program, imports) = self.program(one).await?;
         let name = shown(&one.agent);
-        self.progress.step(&format!("  {name}  deploying …"));
+        let doing = if self.args.plan {
+            "comparing"
+        } else {
+            "deploying"
+        };
+        self.progress.step(&format!("  {name}  {doing} …"));
         let send = async |settings: Deployment| {
             let deployment = Deployment {
                 program: program.clone(),
@@ -221,7 +227,10 @@ impl Sender<'_> {
             };
             let imports = imports.clone();
             let sent = deployer::deploy(self.client, &one.agent, &deployment, imports, None).await;
-            sent.map_err(|error| about(error, &one.target))
+            match sent {
+                Err(error) => Err(self.advised(one, about(error, &one.target)).await),
+                deployed => deployed,
+            }
         };
         let deployed = if let Some(settings) = settings {
             let if_version = self.args.if_version;
@@ -244,6 +253,27 @@ impl Sender<'_> {
             ));
         }
         Ok(deployed)
+    }
+
+    /// Adds the command that helps after a refused deployment.
+    async fn advised(&self, one: &Planned, error: CliError) -> CliError {
+        let demos: Vec<String> = demo_names().map(|name| format!("demo:{name}")).collect();
+        if one.target.starts_with("demo:") && !demos.contains(&one.target) {
+            return suggested(error, &one.target, &demos, "caxton agent deploy --help");
+        }
+        let is_about = |node: &&String| {
+            error
+                .why
+                .iter()
+                .any(|why| why.contains(&format!("`{node}`")))
+        };
+        if let Some(node) = self.args.node.as_ref().filter(is_about) {
+            return suggest_named(self.client, paths::NODES, node, error, "caxton node list").await;
+        }
+        if error.code == codes::VERSION_MISMATCH.code {
+            return error.command(format!("caxton agent show {}", shown(&one.agent)));
+        }
+        error
     }
 
     /// Uploads a program unless the node has it. Returns its digest or name, and its imports if they are known.
@@ -377,12 +407,12 @@ fn human(done: &[Deployed]) -> String {
             (true, "updated") => "would be updated".to_owned(),
             (_, outcome) => table::state(outcome),
         };
-        text.push_str(&format!(
-            "{name}  {outcome}  version {}  {}  {}\n",
-            agent.version,
-            table::state(&agent.state),
-            agent.id,
-        ));
+        text.push_str(&format!("{name}  {outcome}  version {}", agent.version));
+        // An agent that does not exist has neither state nor id.
+        if !(deployed.dry_run && deployed.outcome == "created") {
+            text.push_str(&format!("  {}  {}", table::state(&agent.state), agent.id));
+        }
+        text.push('\n');
         // A new agent has no earlier version, so every setting would be a change.
         let has_changes = deployed.dry_run || deployed.outcome != "created";
         for change in deployed.changes.iter().filter(|_| has_changes) {

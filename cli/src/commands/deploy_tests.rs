@@ -99,12 +99,12 @@ fn folder_as_a_target_is_a_project() {
 
 #[test]
 fn deployment_errors_name_the_file() {
-    let refused = CliError::new(&caxton_api::codes::PROGRAM_REFUSED, Exit::Failed, "refused");
+    let refused = CliError::new(&codes::PROGRAM_REFUSED, Exit::Failed, "refused");
     assert_eq!(
         about(refused, "broken.wasm").what,
         "broken.wasm cannot run here"
     );
-    let denied = CliError::new(&caxton_api::codes::FORBIDDEN, Exit::Denied, "not permitted");
+    let denied = CliError::new(&codes::FORBIDDEN, Exit::Denied, "not permitted");
     assert_eq!(about(denied, "broken.wasm").what, "not permitted");
 }
 

@@ -107,7 +107,21 @@ impl Home {
         names
     }
 
+    /// The address at which a node is joined, once it is ready.
+    fn mesh_address(&self, node: &str) -> Option<String> {
+        let ready: Value =
+            serde_json::from_slice(&fs::read(self.file(node, "ready")).ok()?).ok()?;
+        Some(ready.get("mesh_address")?.as_str()?.to_owned())
+    }
+
     fn forget(&self, node: &str) {
+        // A node that was killed has left its join token, unless another one has taken its port.
+        if let Some(Ok(socket)) = self.mesh_address(node).map(std::net::UdpSocket::bind)
+            && let Ok(address) = socket.local_addr()
+        {
+            let _gone_already =
+                fs::remove_file(self.data.join(format!("doors/{}.token", address.port())));
+        }
         for kind in ["pid", "ready"] {
             let _gone_already = fs::remove_file(self.file(node, kind));
         }
@@ -134,7 +148,11 @@ fn began_at(pid: i32) -> Option<String> {
 }
 
 async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit, CliError> {
-    if home.nodes().iter().any(|(_, pid)| pid.is_some()) {
+    let running = home.nodes().into_iter().filter(|(_, pid)| pid.is_some());
+    let running: Vec<String> = running.map(|(name, _)| name).collect();
+    let mut names: Vec<String> = (1..=count).map(|number| format!("node-{number}")).collect();
+    names.retain(|name| !running.contains(name));
+    if names.is_empty() {
         let what = "a development cluster is already running";
         return Err(CliError::new(&explain::INPUT, Exit::Conflict, what)
             .command("caxton cluster members")
@@ -143,23 +161,17 @@ async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit,
     fs::create_dir_all(&home.up)
         .map_err(|error| failed("the folder for the nodes cannot be created", &error))?;
     let progress = app.terminal.progress();
-    let mut seed = None;
-    for number in 1..=count {
-        let name = format!("node-{number}");
+    let mut seed = running.iter().find_map(|name| home.mesh_address(name));
+    for name in names {
         progress.step(&format!("starting {name}"));
-        let ready = start(home, &name, seed.as_deref()).await;
-        let ready = match ready {
-            Ok(ready) => ready,
-            Err(error) => {
-                // A partial cluster is of no use.
-                stop_all(home).await?;
-                return Err(error);
-            }
-        };
-        if seed.is_none() {
-            let address = ready.get("mesh_address").and_then(Value::as_str);
-            seed = address.map(str::to_owned);
+        // The first node has founded the cluster, and remembers its members.
+        let started = start(home, &name, seed.as_deref().filter(|_| name != "node-1")).await;
+        if started.is_err() && running.is_empty() {
+            // A partial cluster is of no use.
+            stop_all(home).await?;
         }
+        started?;
+        seed = seed.or_else(|| home.mesh_address(&name));
     }
     progress.step("waiting until all nodes are connected");
     let client = client(app)?;
@@ -178,7 +190,7 @@ async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit,
 }
 
 /// Starts one node and waits until it reports that it is ready.
-async fn start(home: &Home, name: &str, seed: Option<&str>) -> Result<Value, CliError> {
+async fn start(home: &Home, name: &str, seed: Option<&str>) -> Result<(), CliError> {
     let wrong = |error: std::io::Error| failed(&format!("{name} cannot be started"), &error);
     let (out, log) = (home.file(name, "ready"), home.file(name, "log"));
     let file = |path: &Path| fs::File::create(path).map_err(wrong);
@@ -201,9 +213,8 @@ async fn start(home: &Home, name: &str, seed: Option<&str>) -> Result<Value, Cli
     }
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
-        let printed = fs::read_to_string(&out).unwrap_or_default();
-        if let Ok(ready) = serde_json::from_str(printed.trim()) {
-            return Ok(ready);
+        if home.mesh_address(name).is_some() {
+            return Ok(());
         }
         let ended = child.try_wait().map_err(wrong)?;
         if ended.is_some() || Instant::now() >= deadline {

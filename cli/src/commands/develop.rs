@@ -87,11 +87,7 @@ impl Work<'_> {
                 if error.quiet {
                     return Err(error);
                 }
-                crate::show(
-                    &self.app.terminal,
-                    &error,
-                    &crate::fixes::Invocation::default(),
-                );
+                crate::show(&self.app.terminal, &error, &self.app.invocation);
             }
             self.app
                 .terminal

@@ -96,7 +96,7 @@ pub(super) async fn hint(app: &App, client: &Client) {
 }
 
 /// The node's check of the freeze, if it does not pass.
-async fn frozen_check(client: &Client) -> Option<HealthCheck> {
+pub(super) async fn frozen_check(client: &Client) -> Option<HealthCheck> {
     let answer = client.send(Request::get(paths::READY)).await.ok()?;
     let body = client.bytes(answer).await.ok()?;
     let health: Health = serde_json::from_slice(&body).ok()?;
@@ -119,10 +119,10 @@ fn report(now: &Frozen) -> String {
     text
 }
 
-/// Suggests the command that works without the disk, if the disk was the reason.
+/// Suggests the command that works without the disk, and without a majority, if one of them was the reason.
 fn without_disk(error: CliError) -> CliError {
-    if error.code == codes::NOT_DURABLE.code {
-        let local = "run on each node, works without the disk: sudo caxton --local DATA agent freeze --all --yes";
+    if [codes::NOT_DURABLE.code, codes::NOT_READY.code].contains(&&*error.code) {
+        let local = "run on each node, works without the disk or a majority: sudo caxton --local DATA agent freeze --all --yes";
         return error.fix_first(local);
     }
     error

@@ -63,10 +63,11 @@ A production cluster. All nodes share one file, /etc/caxton/node.yaml:
 2. Create a join token. Copy it and the passphrase to the other machines, and
    start their nodes: each takes its host name. Three survive the loss of one.
 
-     caxton token create --join --uses 2 >join.token
+     (umask 077; caxton token create --join --uses 2 >join.token)
      caxton node start --config /etc/caxton/node.yaml --token-stdin <join.token
 
-3. Check the cluster, and give each person an operator and a key.
+3. Check the cluster. Give each person an operator and a key, also yourself:
+   unlike the key of the first context, these work through every node.
 
      caxton doctor
      caxton operator set ada --role administrator

@@ -139,7 +139,7 @@ pub(super) fn unique<'a>(
         _ => CliError::new(
             &explain::AMBIGUOUS,
             Exit::Usage,
-            format!("more than one {noun} can begin with `{typed}`"),
+            format!("`{typed}` is not enough to select one {noun}"),
         ),
     };
     let shown = fitting.iter().take(SHOWN_MAX);

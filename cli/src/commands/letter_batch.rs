@@ -42,7 +42,8 @@ impl Batch {
         if dry_run || count == 0 {
             let verb = if count == 1 { "matches" } else { "match" };
             let text = format!("{} {verb}; nothing was done", letters(count));
-            self.report(app, &counted, &text)?;
+            let effect = dry_run.then(|| format!("{} {}", self.verb, self.named(count)));
+            report(app, &counted, &text, effect)?;
             if count == 0 && self.selection.fault.is_some() {
                 app.terminal
                     .hint("  caxton message dead-letters list shows the faults that exist");
@@ -68,7 +69,7 @@ impl Batch {
             .await?;
         drop(progress);
         let text = format!("{} {}", letters(done.done), self.done);
-        self.report(app, &done, &text)?;
+        report(app, &done, &text, None)?;
         if done.done < count {
             let kept = letters(count - done.done);
             app.terminal.hint(&format!(
@@ -107,18 +108,34 @@ impl Batch {
             (Some(tenant), None) => format!("tenant {tenant}"),
             (None, _) => "all tenants".to_owned(),
         };
-        format!("{} to {receivers}", letters(count))
+        let condition = if self.path == caxton_api::paths::DEAD_LETTERS_REPLAY {
+            ", if their agents exist"
+        } else {
+            ""
+        };
+        format!("{} to {receivers}{condition}", letters(count))
     }
+}
 
-    fn report(&self, app: &App, totals: &Totals, text: &str) -> Result<Exit, CliError> {
-        let outcome = json!({ "outcome": text, "matched": totals.matched, "done": totals.done,
-            "missing_nodes": totals.missing_nodes });
-        app.terminal
-            .item_as(&shapes::OUTCOME, &outcome, |_| format!("✓ {text}\n"))?;
-        app.terminal
-            .incomplete("the selection", &totals.missing_nodes);
-        Ok(Exit::Ok)
+/// Writes the totals; `effect` is that of a dry run.
+fn report(app: &App, totals: &Totals, text: &str, effect: Option<String>) -> Result<(), CliError> {
+    let mut outcome = json!({ "outcome": text, "matched": totals.matched, "done": totals.done,
+        "missing_nodes": totals.missing_nodes });
+    let mut shown = format!("✓ {text}\n");
+    if let Some((effect, fields)) = effect.zip(outcome.as_object_mut()) {
+        shown = app.terminal.dry_run_text(&effect);
+        let plan = [
+            ("dry_run", true.into()),
+            ("changes", (totals.matched > 0).into()),
+            ("effect", effect.into()),
+        ];
+        fields.extend(plan.map(|(name, value)| (name.to_owned(), value)));
     }
+    app.terminal
+        .item_as(&shapes::OUTCOME, &outcome, |_| shown)?;
+    app.terminal
+        .incomplete("the selection", &totals.missing_nodes);
+    Ok(())
 }
 
 #[derive(Default)]

@@ -71,7 +71,9 @@ fn find<'a>(known: &'a [LimitInfo], written: &str, value: &str) -> Result<&'a Li
             fitting.join(", ")
         ));
     }
-    let names = known.iter().map(|limit| limit.name.as_str());
+    let names = known
+        .iter()
+        .map(|limit| limit.name.trim_end_matches("_bytes"));
     Err(match suggest::nearest(&name, names) {
         Some(near) => error.corrected(written, near),
         None => error,

@@ -11,13 +11,22 @@ use crate::{
     client::Request,
     error::CliError,
     exit::Exit,
+    explain,
     render::shapes,
-    values::{bytes, sanitize},
+    values::{bytes, sanitize, shell_word},
 };
 
 pub(super) async fn run(app: &App, command: MessageCommand) -> Result<Exit, CliError> {
     match command {
         MessageCommand::Send(args) => send::run(app, *args).await,
+        MessageCommand::List { watch: false, .. } => {
+            let error = CliError::new(
+                &explain::USAGE,
+                Exit::Usage,
+                "messages can only be listed while they are sent",
+            );
+            Err(error.repeat_with("--watch").command("caxton trace list"))
+        }
         MessageCommand::List { stream: args, .. } | MessageCommand::Stream(args) => {
             stream(app, args).await
         }
@@ -27,7 +36,16 @@ pub(super) async fn run(app: &App, command: MessageCommand) -> Result<Exit, CliE
             let path = paths::fill(paths::MESSAGE, &[&ids::message(&client, &message).await?]);
             watched(app, watching, async |app| {
                 let status: MessageStatus = client.call(Request::get(path.clone())).await?;
-                app.terminal.item(&shapes::STATUS, &status)
+                app.terminal.item(&shapes::STATUS, &status)?;
+                if status.state == "unknown" {
+                    let trace = app
+                        .invocation
+                        .on_same_node(&format!("caxton message trace {}", shell_word(&message)));
+                    app.terminal.hint(&format!(
+                        "  only durable messages have a state\n  next  {trace}"
+                    ));
+                }
+                Ok(())
             })
             .await
         }
@@ -43,6 +61,10 @@ async fn stream(app: &App, args: Stream) -> Result<Exit, CliError> {
         .iter()
         .map(|name| address(tenant, name).map(|address| address.to_string()))
         .collect::<Result<Vec<_>, _>>()?;
+    for (tenant, agent) in agents.iter().filter_map(|address| address.split_once('/')) {
+        let all = Request::get(paths::AGENTS).query("tenant", tenant);
+        super::hint_unknown(app, &client, all, "agent", agent).await;
+    }
     let agents = (!agents.is_empty()).then(|| agents.join(","));
     let events = client
         .stream(Request::get(paths::MESSAGES_STREAM).query_if("agents", agents))

@@ -65,6 +65,7 @@ use crate::{
     node::secret_file,
     render::{Format, Shape, Terminal, shapes},
     suggest,
+    values::{sanitize, shell_word},
 };
 
 /// Refresh interval of `--watch`.
@@ -194,6 +195,9 @@ fn address(tenant: &str, text: &str) -> Result<Address, CliError> {
 
 /// Adds the most similar agent name to an error if the agent was not found.
 async fn suggest_agent(client: &Client, name: &str, error: CliError) -> CliError {
+    if error.exit == Exit::Conflict && !error.has_command() {
+        return error.command(format!("caxton agent show {}", shell_word(name)));
+    }
     if error.exit != Exit::NotFound {
         return error;
     }
@@ -240,7 +244,8 @@ async fn watched(
         return Ok(Exit::Ok);
     }
     let mut app = app.clone();
-    if app.terminal.format == Format::Json {
+    // An expression gets the same document as without `--watch`.
+    if app.terminal.format == Format::Json && app.terminal.filter.is_none() {
         app.terminal.format = Format::Ndjson;
     }
     app.terminal.pager = None;
@@ -289,6 +294,27 @@ async fn suggest_named(
         .await
         .unwrap_or_default();
     suggested(error, name, &names(&all), list)
+}
+
+/// Explains an empty result whose filter names something that is not in a list of the API.
+async fn hint_unknown(app: &App, client: &Client, request: Request, noun: &str, name: &str) {
+    if app.terminal.quiet || app.terminal.format.is_json() {
+        return;
+    }
+    let Ok((all, missing)) = client.list_with_missing(request, SUGGEST_MAX).await else {
+        return;
+    };
+    let names = names(&all);
+    if all.len() < SUGGEST_MAX && missing.is_empty() && !names.iter().any(|known| known == name) {
+        let near = suggest::nearest(name, names.iter().map(String::as_str));
+        let near = near
+            .map(|near| format!("; did you mean `{near}`?"))
+            .unwrap_or_default();
+        app.terminal.hint(&sanitize(
+            &format!("there is no {noun} `{name}`{near}"),
+            false,
+        ));
+    }
 }
 
 fn names(all: &[Value]) -> Vec<String> {

@@ -103,8 +103,27 @@ async fn actors(app: &App, client: &Client, limit: usize) -> Result<(), CliError
     app.terminal.list(&shapes::ACTOR, &actors)
 }
 
+/// The only actor whose name ends like this, as the tree of actors shows it; otherwise the name itself.
+async fn full_name(client: &Client, typed: &str) -> String {
+    if typed == "node" || typed.starts_with("node/") {
+        return typed.to_owned();
+    }
+    let actors: Vec<Actor> = client
+        .list(Request::get(paths::ACTORS), ALL)
+        .await
+        .unwrap_or_default();
+    let mut fitting = actors
+        .into_iter()
+        .filter(|actor| actor.name.ends_with(&format!("/{typed}")));
+    match (fitting.next(), fitting.next()) {
+        (Some(only), None) => only.name,
+        _ => typed.to_owned(),
+    }
+}
+
 async fn restart(app: &App, actor: &str) -> Result<Exit, CliError> {
     let client = app.client()?;
+    let actor = &full_name(&client, actor).await;
     let path = paths::fill(paths::ACTOR_RESTART, &[actor]);
     let asked = client
         .call_or_empty(Request::new(reqwest::Method::POST, path))

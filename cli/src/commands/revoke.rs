@@ -1,8 +1,10 @@
 //! `caxton revoke …`: revokes tokens, API keys, operators, agents and deployments on all members.
 
+use std::time::Duration;
+
 use caxton_api::{
-    paths,
-    types::{AccessRevocation, NewAccessRevocation},
+    codes, paths,
+    types::{AccessRevocation, Agent, NewAccessRevocation},
 };
 use caxton_capabilities::TokenId;
 use reqwest::Method;
@@ -20,6 +22,9 @@ use crate::{
     render::shapes,
     values::sanitize,
 };
+
+/// A revocation does not wait longer for a node that may be down.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(app: &App, command: RevokeCommand) -> Result<Exit, CliError> {
     match command {
@@ -96,7 +101,7 @@ pub(super) async fn join_token(app: &App, id: &str) -> Result<Exit, CliError> {
 /// Revokes an API key.
 pub(super) async fn key(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
-    let name = &if name.contains(':') {
+    let name = &if name.contains('_') {
         ids::in_list(
             &client,
             "API key",
@@ -175,6 +180,7 @@ async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, Cl
 async fn deployment(app: &App, text: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
     let version = version(&client.target().tenant, text)?;
+    refuse_future_version(&client, &version).await?;
     let effect = format!("revokes deployment {version}: it never runs again");
     let question = Question {
         effect: &effect,
@@ -192,6 +198,31 @@ async fn deployment(app: &App, text: &str, options: RevokeOptions) -> Result<Exi
             Err(suggest_agent(&client, name, error).await)
         }
         done => done,
+    }
+}
+
+/// Refuses a mistyped number, whose revocation would leave the meant version running. The node cannot check that, because it
+/// also revokes while the agent's node is down.
+async fn refuse_future_version(client: &Client, version: &str) -> Result<(), CliError> {
+    let (name, number) = version.rsplit_once('@').unwrap_or_default();
+    let (tenant, agent) = name.split_once('/').unwrap_or_default();
+    let request = Request::get(paths::fill(paths::AGENT, &[tenant, agent])).timeout(LOOK_TIMEOUT);
+    let versions = client
+        .call::<Agent>(request)
+        .await
+        .map(|agent| agent.versions);
+    let newest = versions
+        .ok()
+        .and_then(|all| all.iter().map(|one| one.version).max());
+    match newest.filter(|newest| number.parse::<u64>().is_ok_and(|number| number > *newest)) {
+        Some(newest) => Err(CliError::new(
+            &codes::NOT_FOUND,
+            Exit::NotFound,
+            format!("{name} has no version {number}"),
+        )
+        .why(format!("its newest version is {newest}"))
+        .command(format!("caxton agent show {name}"))),
+        None => Ok(()),
     }
 }
 

@@ -31,6 +31,9 @@ use crate::{
 
 /// Time for the transfer, in addition to the time for the reply.
 const TRANSFER: Duration = Duration::from_secs(15);
+/// A text with more control characters is sent as base64.
+const CONTROLS_MAX: usize = 1_024;
+
 const WAIT_LONGER: &str = "wait longer with --timeout";
 
 pub(super) async fn run(app: &App, args: SendArgs) -> Result<Exit, CliError> {
@@ -135,6 +138,15 @@ fn message(args: &SendArgs, file: Option<Vec<u8>>, tenant: &str) -> Result<SendM
         .clone()
         .unwrap_or_else(|| guess(&bytes, of_flag).into());
     let (content, content_base64) = match String::from_utf8(bytes) {
+        // JSON needs six bytes for a control character.
+        Ok(text)
+            if text
+                .matches(|c: char| c < ' ' && !c.is_whitespace())
+                .count()
+                > CONTROLS_MAX =>
+        {
+            (None, Some(BASE64_STANDARD.encode(text)))
+        }
         Ok(text) => (Some(text), None),
         Err(error) => (None, Some(BASE64_STANDARD.encode(error.as_bytes()))),
     };
@@ -212,6 +224,15 @@ fn show(app: &App, args: &SendArgs, sent: &Sent, trace: Option<&Trace>) -> Resul
         // The user requested the trace, so --quiet does not hide it. JSON documents contain it.
         if !terminal.format.is_json() {
             writeln!(terminal.err(), "{}", drawn.trim_end())?;
+        }
+        let is_refused = |message: &caxton_api::types::TracedMessage| {
+            message
+                .reason
+                .as_ref()
+                .is_some_and(|why| why.contains("nobody-waits"))
+        };
+        if !args.wait && trace.messages.iter().any(is_refused) {
+            terminal.hint("  the reply was dropped: add --wait to receive it");
         }
     } else if sent.answer.is_none() {
         terminal.hint(&format!("  next  caxton message trace {}", sent.message));

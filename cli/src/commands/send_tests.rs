@@ -112,7 +112,7 @@ fn remedy_names_the_unanswered_message() {
         .why("message msg_1");
     assert_eq!(
         name_message(late).fix,
-        ["caxton message trace msg_1 · wait longer with --timeout"]
+        ["wait longer with --timeout", "caxton message trace msg_1"]
     );
 }
 
@@ -132,4 +132,13 @@ fn reply_determines_the_exit_code() {
     }
     let late = verdict(&wait, &sent(None)).unwrap_err();
     assert_eq!((late.exit.code(), late.trace.as_deref()), (7, Some("4bf9")));
+}
+
+#[test]
+fn content_with_many_control_characters_is_sent_as_base64() {
+    let sent = message(&args(&[]), Some(vec![0; 3_000]), "default").unwrap();
+    assert_eq!(
+        (sent.content, sent.content_base64),
+        (None, Some("A".repeat(4_000)))
+    );
 }

@@ -118,7 +118,10 @@ fn none_selected(contexts: &Contexts, has_server: bool) -> CliError {
             .fix("add --ca-file FILE, or use a context");
     }
     match contexts.names().as_slice() {
-        [] => error.why("there are no contexts on this machine"),
+        [] => error
+            .why("there are no contexts on this machine")
+            .command("caxton node start")
+            .command("caxton context add --help"),
         names => error
             .why(format!(
                 "no context is current; known contexts: {}",

@@ -24,6 +24,19 @@ pub fn render(first: &[Column], value: &Value, wide: bool, now: Timestamp) -> St
     text
 }
 
+/// Moves a value below its label if only then it fits, so that digests do not wrap.
+#[must_use]
+pub fn fitted(text: &str, room: usize) -> String {
+    let width = |text: &str| anstream::adapter::strip_str(text).to_string().width();
+    let fit = |line: &str| match line.rsplit_once("  ") {
+        Some((label, value)) if width(line) > room && width(value) + 2 <= room => {
+            format!("{}\n  {value}\n", label.trim_end())
+        }
+        _ => format!("{line}\n"),
+    };
+    text.lines().map(fit).collect()
+}
+
 fn object(
     text: &mut String,
     first: &[Column],
@@ -219,5 +232,13 @@ mod tests {
         }
         assert!(!drawn.contains("services"), "empty lists are omitted");
         assert!(drawn.contains("  version 2 · current · deployed 2m\n"));
+    }
+
+    #[test]
+    fn long_values_move_below_their_label() {
+        assert_eq!(
+            fitted("name    a\ndigest  0123456789\n", 12),
+            "name    a\ndigest\n  0123456789\n"
+        );
     }
 }

@@ -8,28 +8,33 @@ pub(super) const GAP: usize = 2;
 const TEXT_READABLE: usize = 20;
 /// Minimum width of truncated text.
 const TEXT_MIN: usize = 8;
-/// The longest id: a serial number. Only names and addresses are longer.
-const ID_MAX: usize = 40;
+/// Longer names are truncated before any column is dropped.
+const NAME_READABLE: usize = 40;
+/// Names are truncated to this width before a column without an order is dropped.
+const NAME_MIN: usize = 20;
 
 /// Narrows and drops columns until a line has at most `room` characters. A dropped column has no width.
 ///
-/// The steps, each only as far as needed: truncate long text; drop the columns that have an order; truncate text further, and
-/// long names; drop the other columns from the right, states last. Text gets the room that is left.
-pub(super) fn fit(columns: &[&Column], widths: &mut [Option<usize>], room: usize) {
+/// The steps, each only as far as needed: truncate long text and names; drop the columns that have an order; truncate text and
+/// names further; drop the other columns from the right, states last. Names and text get the room that is left. `ids` has the
+/// width of the longest id in each column.
+pub(super) fn fit(columns: &[&Column], widths: &mut [Option<usize>], ids: &[usize], room: usize) {
     let mut table = Table {
         columns,
         full: widths.to_vec(),
         widths,
+        ids,
         room,
     };
     table.narrow(Show::Text, TEXT_READABLE);
+    table.narrow(Show::Id, NAME_READABLE);
     let mut optional: Vec<(u8, usize)> = (columns.iter().enumerate())
         .filter_map(|(at, column)| Some((column.drop_order?, at)))
         .collect();
     optional.sort_unstable();
     table.drop(optional.into_iter().map(|(_, at)| at));
-    table.narrow(Show::Id, ID_MAX);
     table.narrow(Show::Text, TEXT_MIN);
+    table.narrow(Show::Id, NAME_MIN);
     // The first column with a heading names the row.
     let name = columns
         .iter()
@@ -39,6 +44,7 @@ pub(super) fn fit(columns: &[&Column], widths: &mut [Option<usize>], room: usize
         columns.iter().enumerate().skip(name + 1).rev().collect();
     others.sort_by_key(|(_, column)| column.show == Show::State);
     table.drop(others.into_iter().map(|(at, _)| at));
+    table.ids = &[];
     table.narrow(Show::Id, 1);
     table.widen(Show::Id);
     table.widen(Show::Text);
@@ -48,6 +54,7 @@ struct Table<'a> {
     columns: &'a [&'a Column],
     full: Vec<Option<usize>>,
     widths: &'a mut [Option<usize>],
+    ids: &'a [usize],
     room: usize,
 }
 
@@ -59,22 +66,31 @@ impl Table<'_> {
 
     /// Narrows the widest columns of a kind, down to `least`.
     fn narrow(&mut self, kind: Show, least: usize) {
-        let room = self.room;
-        for (column, width) in self.columns.iter().zip(self.widths.iter_mut()) {
+        let (room, ids) = (self.room, self.ids);
+        let least = |at: usize| ids.get(at).map_or(least, |id| least.max(*id));
+        let is_of_kind = |at: usize| {
+            self.columns
+                .get(at)
+                .is_some_and(|column| column.show == kind)
+        };
+        for (at, width) in self
+            .widths
+            .iter_mut()
+            .enumerate()
+            .filter(|(at, _)| is_of_kind(*at))
+        {
             // In one step, because a text can have megabytes.
-            *width = width.map(|width| {
-                if column.show == kind {
-                    width.min(room.max(least))
-                } else {
-                    width
-                }
-            });
+            *width = width.map(|width| width.min(room.max(least(at))));
         }
-        while self.used() > self.room {
-            let of_kind = self.columns.iter().zip(self.widths.iter_mut());
-            let of_kind = of_kind
-                .filter_map(|(column, width)| width.as_mut().filter(|_| column.show == kind));
-            match of_kind.filter(|width| **width > least).max() {
+        while self.used() > room {
+            let of_kind = self
+                .widths
+                .iter_mut()
+                .enumerate()
+                .filter(|(at, _)| is_of_kind(*at));
+            let can_shrink = of_kind
+                .filter_map(|(at, width)| width.as_mut().filter(|width| **width > least(at)));
+            match can_shrink.max() {
                 Some(widest) => *widest -= 1,
                 None => return,
             }
@@ -114,6 +130,9 @@ mod tests {
     use super::*;
     use crate::render::table::column;
 
+    /// The longest id: a serial number.
+    const ID_MAX: usize = 40;
+
     const COLUMNS: [Column; 5] = [
         column("NAME", "name", Show::Id),
         column("AGE", "age", Show::Time).dropped(2),
@@ -124,7 +143,7 @@ mod tests {
 
     fn fitted(name: usize, room: usize) -> [Option<usize>; 5] {
         let mut widths = [name, 3, 7, 8, 100].map(Some);
-        fit(&COLUMNS.each_ref(), &mut widths, room);
+        fit(&COLUMNS.each_ref(), &mut widths, &[name.min(ID_MAX)], room);
         widths
     }
 
@@ -150,5 +169,15 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn one_long_name_does_not_cost_the_other_columns() {
+        let mut widths = [63, 3, 7, 8, 5].map(Some);
+        fit(&COLUMNS.each_ref(), &mut widths, &[], 80);
+        assert_eq!(widths, [49, 3, 7, 8, 5].map(Some));
+        let mut widths = [63, 3, 7, 8, 5].map(Some);
+        fit(&COLUMNS.each_ref(), &mut widths, &[], 40);
+        assert_eq!(widths, [Some(24), None, Some(7), None, Some(5)]);
     }
 }

@@ -46,7 +46,12 @@ impl Filter {
         };
         let definitions = jaq_core::defs()
             .chain(jaq_std::defs())
-            .chain(jaq_json::defs());
+            .chain(jaq_json::defs())
+            .chain(
+                load::parse(include_str!("jq_definitions.jq"), |parser| parser.defs())
+                    .into_iter()
+                    .flatten(),
+            );
         let functions = jaq_core::funs()
             .chain(jaq_std::funs())
             .chain(jaq_json::funs());
@@ -86,6 +91,10 @@ impl Filter {
             for result in self.0.id.run((context, document)) {
                 let text = match result.map_err(jaq_core::Exn::get_err) {
                     Ok(Val::TStr(text)) => String::from_utf8_lossy(&text).into_owned(),
+                    // Shells calculate only with whole numbers.
+                    Ok(number @ Val::Num(_)) => {
+                        number.to_string().trim_end_matches(".0").to_owned()
+                    }
                     Ok(value) => value.to_string(),
                     Err(Ok(error)) => return Err(failed(error.to_string())),
                     Err(Err(halt)) if halt.clone().get_halt().is_ok_and(|code| code == 0) => {
@@ -160,11 +169,31 @@ mod tests {
 
     #[test]
     fn failures_say_that_the_command_has_run() {
-        for (code, json) in [(".[0]", "{}"), (".", "plain text")] {
+        for (code, json) in [(".a + 1", r#"{"a": "text"}"#), (".", "plain text")] {
             let error = filtered(code, json, false).unwrap_err();
             assert!(
                 error.exit == Exit::Failed && error.what.contains("has run"),
                 "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn everyday_filters_give_the_results_of_jq() {
+        let json = r#"["a\tb\\", "c\"d", null, 1, ""]"#;
+        for (code, expected) in [
+            ("@tsv", "a\\tb\\\\\tc\"d\t\t1\t"),
+            ("@csv", "\"a\tb\\\",\"c\"\"d\",,1,\"\""),
+            (".[2:] | join(\",\")", ",1,"),
+            (".[3] | IN(1, 2)", "true"),
+            ("[{n: 1}] | INDEX(.n)", r#"{"1":{"n":1}}"#),
+            ("{a: [1]} | leaf_paths", r#"["a",0]"#),
+            ("200 / 2, 1 / 2", "100\n0.5"),
+        ] {
+            assert_eq!(
+                filtered(code, json, false).unwrap(),
+                format!("{expected}\n"),
+                "{code}"
             );
         }
     }

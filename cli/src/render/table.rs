@@ -10,12 +10,15 @@ use crate::{
     values,
 };
 
+/// The longest id: an IPv6 address with its port.
+const ID_MAX: usize = 47;
+
 /// The format of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Show {
     /// Text that may be truncated on a narrow terminal.
     Text,
-    /// A name or id. An id is never truncated, and a name only if it is longer than any id.
+    /// A name or id. An id is never truncated, and a long name loses its middle.
     Id,
     /// The last of several ids, or all of them in wide tables.
     LastId,
@@ -112,7 +115,8 @@ impl Tone {
             | "not-ready" | "down" | "isolated" | "minority" | "blocked" | "revoked"
             | "expired" | "denied" | "failure" => Self::Bad,
             "starting" | "restarting" | "draining" | "warn" | "pending" | "accepted"
-            | "started" | "suspect" | "degraded" | "stopped" | "left" | "unknown" => Self::Notable,
+            | "started" | "suspect" | "degraded" | "stopped" | "left" | "unknown" | "frozen"
+            | "drained" => Self::Notable,
             _ => Self::Plain,
         }
     }
@@ -188,11 +192,32 @@ pub fn lines(
     };
     let mut widths: Vec<Option<usize>> = (0..columns.len()).map(widest).collect();
     if let Some(room) = width.filter(|_| !is_wide) {
-        fit(&columns, &mut widths, room);
+        let longest_id = |at: usize| {
+            let ids = cells
+                .iter()
+                .filter_map(|row| row.get(at))
+                .filter(|cell| is_id(cell));
+            ids.map(|id| id.width()).max().unwrap_or(0)
+        };
+        let of_ids = |(at, column): (usize, &&Column)| {
+            if column.show == Show::Id {
+                longest_id(at)
+            } else {
+                0
+            }
+        };
+        let ids: Vec<usize> = columns.iter().enumerate().map(of_ids).collect();
+        fit(&columns, &mut widths, &ids, room);
     }
     let rows = cells.iter().enumerate();
     rows.map(|(at, row)| line(&columns, &widths, row, at == 0))
         .collect()
+}
+
+/// Whether a cell is an id or a network address, and no name: those have neither underscores nor dots.
+fn is_id(cell: &str) -> bool {
+    cell.len() <= ID_MAX
+        && (cell.contains(['_', '.', '[']) || cell.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 fn line(columns: &[&Column], widths: &[Option<usize>], row: &[String], is_heading: bool) -> Line {
@@ -294,7 +319,7 @@ pub fn cut(text: &str, width: usize) -> String {
 }
 
 /// Truncates a name in its middle, because names often differ only at their ends.
-fn cut_middle(name: &str, width: usize) -> String {
+pub(super) fn cut_middle(name: &str, width: usize) -> String {
     if name.width() <= width {
         return name.to_owned();
     }

@@ -4,7 +4,10 @@
 use std::{
     collections::BTreeSet,
     io::{self, IsTerminal, Read, Write},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use anstream::{AutoStream, ColorChoice};
@@ -17,7 +20,7 @@ use crate::{
     error::CliError,
     render::{
         Shape, details, document, input, jq::Filter, pager::Pager, progress::Progress, shapes,
-        table,
+        table, wrapped,
     },
     values,
 };
@@ -82,6 +85,8 @@ pub struct Terminal {
     color: Color,
     /// Nodes whose items the next list lacks.
     missing_nodes: Arc<Mutex<BTreeSet<String>>>,
+    /// Whether `--limit` has cut the next list.
+    is_truncated: Arc<AtomicBool>,
 }
 
 impl Terminal {
@@ -96,6 +101,7 @@ impl Terminal {
             pager: None,
             color,
             missing_nodes: Arc::default(),
+            is_truncated: Arc::default(),
         }
     }
 
@@ -204,6 +210,12 @@ impl Terminal {
             .extend(missing_nodes);
     }
 
+    /// Notes that the next list has more items than `--limit` permits.
+    pub fn truncated_list(&self) {
+        self.hint("there are more: raise --limit");
+        self.is_truncated.store(true, Ordering::Relaxed);
+    }
+
     fn take_missing_nodes(&self) -> BTreeSet<String> {
         let noted = self.missing_nodes.lock();
         std::mem::take(&mut *noted.unwrap_or_else(PoisonError::into_inner))
@@ -270,9 +282,13 @@ impl Terminal {
             .map(document::value)
             .collect::<Result<Vec<_>, _>>()?;
         let missing_nodes = self.take_missing_nodes();
+        let is_truncated = self.is_truncated.swap(false, Ordering::Relaxed);
         let whole = |items| {
             let mut list = document::list(shape, items);
             document::add_missing_nodes(&mut list, &missing_nodes);
+            if let Some(fields) = list.as_object_mut().filter(|_| is_truncated) {
+                fields.insert("is_truncated".to_owned(), true.into());
+            }
             list
         };
         let text = match self.format {
@@ -308,12 +324,13 @@ impl Terminal {
     /// It cannot be written.
     pub fn item<T: Serialize>(&self, shape: &Shape, item: &T) -> Result<(), CliError> {
         self.item_as(shape, item, |value| {
-            details::render(
+            let text = details::render(
                 shape.columns,
                 value,
                 self.format == Format::Wide,
                 Timestamp::now(),
-            )
+            );
+            details::fitted(&text, self.width().unwrap_or(usize::MAX))
         })
     }
 
@@ -387,9 +404,16 @@ impl Terminal {
                     Timestamp::now(),
                 )
             });
-            let effect = values::sanitize(&plan.effect, false);
-            format!("{}Dry run: this {effect}.\n", path.unwrap_or_default())
+            path.unwrap_or_default() + &self.dry_run_text(&plan.effect)
         })
+    }
+
+    /// The effect of a dry run, for people.
+    #[must_use]
+    pub fn dry_run_text(&self, effect: &str) -> String {
+        let text = format!("The command {effect}.");
+        let text = wrapped("", &text, self.width().unwrap_or(usize::MAX));
+        format!("{text}This was a dry run: nothing was changed.\n")
     }
 
     /// Prompts for one line on the terminal.

@@ -7,7 +7,7 @@ use owo_colors::OwoColorize;
 use unicode_width::UnicodeWidthStr;
 
 use crate::{
-    render::table::{cut, state},
+    render::table::{cut, cut_middle, state},
     values::{bytes, micros, sanitize},
 };
 
@@ -44,7 +44,7 @@ pub fn render(trace: &Trace, width: Option<usize>, wide: bool) -> String {
         .filter(|&room| wide || room >= BAR_MIN)
         .map(|room| room.clamp(BAR_MIN, BAR_MAX));
 
-    let mut text = summary(trace, &lines);
+    let mut text = summary(trace, &lines, width.unwrap_or(usize::MAX));
     push(&mut text, &head.map(str::to_owned), &widths, true, "");
     for (line, row) in lines.iter().zip(&rows) {
         let drawn = bar.map(|width| draw_bar(line.message, trace.took_us, width));
@@ -86,18 +86,29 @@ fn shown_content(content: &TracedContent, bytes_all: u64) -> String {
     shown
 }
 
-/// Columns that are hidden on a narrow terminal, in this order: CPU, WAITED, RULE. `-o wide` and the documents always have
-/// them.
-const HIDDEN_FIRST: [usize; 3] = [6, 5, 4];
+/// The steps by which a line is fitted into a narrow terminal: a column, and its least width. CPU, WAITED and RULE are hidden,
+/// MESSAGE is truncated, then AT, ACT and NODE are hidden. `-o wide` and the documents have everything.
+const NARROWED: [(usize, usize); 8] = [
+    (6, 0),
+    (5, 0),
+    (4, 0),
+    (1, 28),
+    (7, 0),
+    (2, 0),
+    (0, 0),
+    (1, 7),
+];
 
-/// Hides columns by setting their width to zero, until a line fits.
+/// Narrows columns until a line fits. A hidden column has the width zero.
 fn hide(widths: &mut [usize; 9], room: usize) {
-    for at in HIDDEN_FIRST {
-        if used(widths) <= room {
-            return;
-        }
-        if let Some(width) = widths.get_mut(at) {
-            *width = 0;
+    for (at, least) in NARROWED {
+        let excess = used(widths).saturating_sub(room + 2);
+        if let Some(width) = widths.get_mut(at).filter(|_| excess > 0) {
+            *width = if least == 0 {
+                0
+            } else {
+                width.saturating_sub(excess).max(least).min(*width)
+            };
         }
     }
 }
@@ -196,7 +207,7 @@ fn short(principal: &str) -> &str {
     principal.strip_prefix("default/").unwrap_or(principal)
 }
 
-fn summary(trace: &Trace, lines: &[Line<'_>]) -> String {
+fn summary(trace: &Trace, lines: &[Line<'_>], room: usize) -> String {
     let mut nodes: Vec<&str> = lines
         .iter()
         .map(|line| line.message.node.as_str())
@@ -208,13 +219,23 @@ fn summary(trace: &Trace, lines: &[Line<'_>]) -> String {
         .map_or("", |line| line.message.conversation.as_str());
     let plural =
         |count: usize, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
-    format!(
-        "trace {}  {}  {}  {}  {}\n",
-        sanitize(&trace.trace, false).bold(),
-        sanitize(conversation, false),
+    let (id, conversation) = (sanitize(&trace.trace, false), sanitize(conversation, false));
+    let figures = [
         plural(nodes.len(), "node"),
         plural(lines.len(), "message"),
         micros(trace.took_us),
+    ]
+    .join("  ");
+    let fits = format!("trace {id}  {conversation}  {figures}").width() <= room;
+    let (first, second) = if fits {
+        (&conversation, &figures)
+    } else {
+        (&figures, &conversation)
+    };
+    format!(
+        "trace {}  {first}{}{second}\n",
+        id.bold(),
+        if fits { "  " } else { "\n" }
     )
 }
 
@@ -222,6 +243,7 @@ fn push(text: &mut String, row: &[String; 9], widths: &[usize; 9], head: bool, b
     let mut line = String::new();
     let cells = row.iter().zip(widths).enumerate();
     for (at, (cell, &width)) in cells.filter(|(_, (_, width))| **width > 0) {
+        let cell = &cut_middle(cell, width);
         let pad = " ".repeat(width.saturating_sub(cell.width()));
         let shown = match (head, at) {
             (true, _) => cell.bold().to_string(),

@@ -9,9 +9,10 @@ use crate::values::sanitize;
 pub fn wrapped(start: &str, text: &str, room: usize) -> String {
     let (mut lines, mut line) = (String::new(), start.to_owned());
     for word in sanitize(text, false).split(' ') {
-        if line.width() > start.width() && line.width() + word.width() > room {
+        if !line.trim().is_empty() && line != start && line.width() + word.width() > room {
             lines.push_str(&format!("{}\n", line.trim_end()));
-            line = " ".repeat(start.width());
+            // A long word, such as a path, begins further left.
+            line = " ".repeat(start.width().min(room.saturating_sub(word.width())));
         }
         line.push_str(&format!("{word} "));
     }

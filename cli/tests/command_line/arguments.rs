@@ -15,7 +15,7 @@ fn misspelt_commands_get_a_suggestion() {
     ] {
         let ran = Home::new().run(args);
         assert_eq!((ran.code, ran.out.as_str()), (2, ""), "{args:?}");
-        assert!(ran.err.contains("similar"), "{args:?}: {}", ran.err);
+        assert!(ran.err.contains("did you mean"), "{args:?}: {}", ran.err);
     }
 }
 

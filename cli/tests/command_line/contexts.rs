@@ -16,8 +16,7 @@ fn missing_context_error_suggests_starting_a_node() {
         ran.err
     );
     assert!(
-        ran.err
-            .contains("\n  fix   start a node here with caxton node start"),
+        ran.err.contains("\n  fix   caxton node start\n"),
         "{}",
         ran.err
     );

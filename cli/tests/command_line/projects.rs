@@ -81,7 +81,8 @@ fn problems_of_a_project_file_are_reported_with_their_lines_before_the_build() {
         let ran = run_in(&home, "my-agent", &["agent", "deploy", "-v"]);
         assert_eq!(ran.code, 2, "{ran:?}");
         assert!(
-            ran.err.contains("line 4: unknown field `servces`"),
+            ran.err.contains("line 4: unknown field `servces`")
+                && ran.err.contains("| servces = …\n          | ^\n"),
             "{ran:?}"
         );
         assert!(ran.err.contains("did you mean `services`?"), "{ran:?}");

@@ -33,12 +33,12 @@ fn revoke_and_block_commands_need_yes_without_a_terminal() {
     let home = Home::with_absent_node();
     for args in [
         &["revoke", "key", "laptop"][..],
-        &["revoke", "token", "tok_1"],
+        &["revoke", "token", "tok_00000000000000000000000001"],
         &["revoke", "operator", "ada"],
         &["revoke", "agent", "acme/billing"],
         &["revoke", "deployment", "acme/billing@3"],
         &["apikey", "revoke", "laptop"],
-        &["token", "revoke", "tok_1"],
+        &["token", "revoke", "tok_00000000000000000000000001"],
         &["tenant", "block", "acme"],
         &["policy", "remove", "messages"],
         &["agents", "freeze", "--all"],

@@ -103,7 +103,13 @@ async fn invalid_policies_and_self_lockouts_are_rejected() -> Result<()> {
     let misspelt = QUIET.replace("context.performative ==", "context.performtive ==");
     let broken = write_file(&home, "broken.cedar", &misspelt)?;
     let refused = home.run(["policy", "apply", &broken])?.expect(2)?;
-    for part in ["CX0422", "performtive", "line 4, column", "line 7, column"] {
+    for part in [
+        "CX0422",
+        "performtive",
+        "broken.cedar:4:36",
+        "broken.cedar:7:36",
+        "^",
+    ] {
         assert!(refused.stderr.contains(part), "{part}: {}", refused.stderr);
     }
     let replaced = write_file(&home, "quiet.cedar", &misspelt)?;

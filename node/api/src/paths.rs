@@ -19,6 +19,8 @@ pub const NODES: &str = "/api/v1/nodes";
 pub const NODE: &str = "/api/v1/nodes/{node}";
 /// `POST`: a node reads its configuration again.
 pub const NODE_RELOAD: &str = "/api/v1/nodes/{node}/reload";
+/// `POST` drains a node, `DELETE` ends that.
+pub const NODE_DRAIN: &str = "/api/v1/nodes/{node}/drain";
 /// `GET`: the checks of all nodes.
 pub const CHECKS: &str = "/api/v1/checks";
 /// `GET`: the recent work of all nodes and their busiest agents.

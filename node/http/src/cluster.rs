@@ -29,6 +29,8 @@ use super::{
     streams::{self, Next, Source},
 };
 use crate::dry_run::{self, DryRunQuery, Outcome, planned, unchanged};
+use crate::nodes::require_own;
+use caxton_api::types::counted;
 
 /// The cluster that this node is a member of.
 pub(super) fn part<'a>(node: &'a Permitted<'_>) -> Answer<&'a Cluster> {
@@ -162,7 +164,7 @@ pub(super) async fn remove_member(
             .is_member(&name)
             .then_some(())
             .ok_or_else(unknown)?;
-        return planned(departure(&node, &name));
+        return planned(departure(&node, part(&node)?, &name));
     }
     let removed = ca
         .remove(&name, Departure::Removed)
@@ -176,9 +178,22 @@ pub(super) async fn remove_member(
 }
 
 /// The effect of a member's removal.
-fn departure(node: &Permitted<'_>, name: &str) -> String {
+fn departure(node: &Permitted<'_>, cluster: &Cluster, name: &str) -> String {
     let agents = dry_run::agents(node, |_, member| member.as_str() == name);
-    format!("removes {name} from the cluster permanently, with its {agents}")
+    let group = cluster.control.control_nodes();
+    let view = cluster.mesh.view().borrow().clone();
+    let others = view
+        .of(MemberState::Alive)
+        .filter(|member| *member.name != *name);
+    let shrinks = if group.len() >= 3 && group.contains_key(name) && others.count() < group.len() {
+        format!(
+            "; the control group shrinks to {}",
+            counted(group.len() - 2, "node")
+        )
+    } else {
+        String::new()
+    };
+    format!("removes {name} from the cluster permanently, with its {agents}{shrinks}")
 }
 
 pub(super) fn is_the_ca() -> Failure {
@@ -248,7 +263,7 @@ pub(super) async fn leave_cluster(
     refuse_loss_of_majority(cluster, node.about.name.as_str())?;
     refuse_loss_of_messages(&node, cluster)?;
     if dry_run {
-        return planned(departure(&node, node.about.name.as_str()));
+        return planned(departure(&node, cluster, node.about.name.as_str()));
     }
     cluster
         .leave()
@@ -279,6 +294,36 @@ pub(super) async fn undrain_node(
     QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
 ) -> Answer<Outcome<StatusCode>> {
     drain(&plane.operate(&caller).await?, false, dry_run)
+}
+
+/// Drains a node: it accepts no new agents.
+#[utoipa::path(post, path = paths::NODE_DRAIN, tag = "cluster",
+    params(("node" = String, Path, description = "Name of the node"), DryRunQuery),
+    responses((status = 204, description = "The node accepts no new agents")))]
+pub(super) async fn drain_named_node(
+    State(plane): Shared,
+    caller: Caller,
+    PathParam(name): PathParam,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
+    let node = plane.operate(&caller).await?;
+    require_own(&node, &name)?;
+    drain(&node, true, dry_run)
+}
+
+/// Ends the drain of a node.
+#[utoipa::path(delete, path = paths::NODE_DRAIN, tag = "cluster",
+    params(("node" = String, Path, description = "Name of the node"), DryRunQuery),
+    responses((status = 204, description = "The node accepts new agents")))]
+pub(super) async fn undrain_named_node(
+    State(plane): Shared,
+    caller: Caller,
+    PathParam(name): PathParam,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
+    let node = plane.operate(&caller).await?;
+    require_own(&node, &name)?;
+    drain(&node, false, dry_run)
 }
 
 fn drain(node: &Permitted<'_>, on: bool, dry_run: bool) -> Answer<Outcome<StatusCode>> {

@@ -56,12 +56,15 @@ const SERVICES_MAX: usize = 64;
         (status = 422, description = "A value is out of bounds, the program is refused, or its trial failed", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn deploy_agent(
     State(plane): Shared,
-    caller: Caller,
+    mut caller: Caller,
     AgentPath(address): AgentPath,
     _none: NoQuery,
     headers: HeaderMap,
     JsonBody(body): JsonBody<Deployment>,
 ) -> Answer<Response> {
+    if body.dry_run {
+        caller.origin.operation.push_str(crate::dry_run::MARK);
+    }
     let chosen = body.node.as_deref().map(|text| name::<Name>("node", text));
     let chosen = chosen.transpose()?;
     if let Some(chosen) = &chosen
@@ -125,6 +128,13 @@ async fn deploy_here(
             .new_agent(&Budget::of(caller), plane.now_ns())?;
     }
     let plan = node.tree.registry.deploy(deployment, dry_run).await?;
+    // A new agent needs an entry in the directory. Without a leader, the deployment would wait for one in vain.
+    let leaderless =
+        (node.cluster.as_ref()).and_then(|cluster| cluster.control.time_without_leader());
+    if dry_run && plan.outcome == PlanResult::Created && leaderless.is_some() {
+        let detail = "no node leads the cluster now, so no agent can be created";
+        return Err(Failure::new(codes::NOT_READY, detail));
+    }
     if !dry_run {
         if plan.outcome == PlanResult::Updated {
             node.freed.notify_one(); // An old version may have been dropped.

@@ -31,6 +31,7 @@ use super::{
     problem::{Answer, Failure},
 };
 use crate::dry_run::{self, Outcome, planned};
+use caxton_api::types::counted;
 
 /// Filter for keys.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -189,7 +190,8 @@ pub(super) async fn set_key(
             |bytes| format!("it replaces {bytes} bytes"),
         );
         return planned(format!(
-            "stores {bytes} bytes in key `{}` of agent {address}: {before}",
+            "stores {} in key `{}` of agent {address}: {before}",
+            counted(bytes, "byte"),
             shown(&key)
         ));
     }
@@ -235,8 +237,9 @@ pub(super) async fn delete_key(
     if dry_run {
         let bytes = current(&node, agent, &key, expected)?.ok_or_else(|| unknown(&key))?;
         return planned(format!(
-            "deletes key `{}` of agent {address}: {bytes} bytes",
-            shown(&key)
+            "deletes key `{}` of agent {address}: {}",
+            shown(&key),
+            counted(bytes, "byte")
         ));
     }
     let written = node.store.kv_write(agent, key.clone(), None, expected);

@@ -36,7 +36,7 @@ const AGENTS_MAX: usize = 1_000;
 pub(super) struct LoadQuery {
     /// Only agents of this tenant.
     tenant: Option<String>,
-    /// Only agents whose `tenant/agent` contains this text.
+    /// List only agents whose `tenant/agent` contains this text, or whose id begins with it. The totals include the others.
     filter: Option<String>,
     /// The order of the agents; absent: `mailbox`.
     #[param(inline)]
@@ -82,19 +82,22 @@ pub(super) async fn list_load(
         tenant
             .as_ref()
             .is_none_or(|tenant| port.address.tenant == *tenant)
-            && port.address.to_string().contains(&filter)
     });
-    let (mut busiest, mut latencies) = (Vec::new(), BTreeMap::new());
+    let is_frozen = node.tree.trust.now().standing().is_frozen;
+    let is_wanted = |port: &AgentPort| {
+        port.address.to_string().contains(&filter)
+            || (filter.contains('_') && port.id.to_string().starts_with(&filter))
+    };
+    let (mut busiest, mut latencies, mut messages_per_s) = (Vec::new(), BTreeMap::new(), 0.0);
     for port in &ports {
         let work = port.status.recent.read(now);
-        busiest.push(agent(port, &work, &own));
+        let load = agent(port, &work, &own, is_frozen);
+        messages_per_s += load.messages_per_s;
+        busiest.extend(is_wanted(port).then_some(load));
         for (up_to_us, messages) in work.latencies {
             *latencies.entry(up_to_us).or_default() += messages;
         }
     }
-    let messages_per_s = busiest
-        .iter()
-        .fold(0.0, |sum, agent| sum + agent.messages_per_s);
     query.order.unwrap_or_default().sort(&mut busiest);
     busiest.truncate(agents_max);
     let problems = plane
@@ -119,9 +122,10 @@ fn buckets(latencies: &BTreeMap<u64, u64>) -> impl Iterator<Item = LatencyBucket
     (latencies.iter()).map(|(&up_to_us, &messages)| LatencyBucket { up_to_us, messages })
 }
 
-fn agent(port: &AgentPort, work: &RecentWork, node: &str) -> AgentLoad {
+fn agent(port: &AgentPort, work: &RecentWork, node: &str, is_frozen: bool) -> AgentLoad {
     let state = match port.desired() {
         Desired::Stopped => "stopped",
+        Desired::Running if is_frozen => "frozen",
         Desired::Running if port.is_up() => "running",
         Desired::Running => "down",
     };
@@ -138,6 +142,7 @@ fn agent(port: &AgentPort, work: &RecentWork, node: &str) -> AgentLoad {
         p99_us: LatencyBucket::p99_us(buckets(&work.latencies)),
         cpu_percent: 100.0 * work.cpu.as_secs_f64() / seconds,
         memory_bytes: port.status.memory_bytes.load(Ordering::Relaxed),
+        failures_per_s: f64::from(work.failures) / seconds,
         failed: port.status.failed.load(Ordering::Relaxed),
     }
 }

@@ -63,8 +63,30 @@ pub(super) async fn plan(
     // The right to send does not include the right to read the agent.
     let resource = plane.resource(ResourceId::Agent(receiver.clone()));
     let action = PolicyAction::Read;
-    let detail = if plane.may(caller, &RequestedAction { action, resource }) {
-        let (state, version) = (&agent.state, agent.version);
+    let may_read = plane.may(caller, &RequestedAction { action, resource });
+    let bytes = convert::count(message.content.len());
+    let max = agent
+        .limits
+        .get("message_bytes")
+        .filter(|max| may_read && bytes > **max);
+    if let Some(max) = max {
+        path.push(hop(
+            here,
+            "fail",
+            format!("{bytes} bytes exceed the agent's message_bytes of {max}"),
+        ));
+        let effect = format!("sends a message that {receiver} cannot receive");
+        return Ok(DryRun {
+            path,
+            ..DryRun::new(effect)
+        });
+    }
+    let detail = if may_read {
+        let is_frozen = node.tree.trust.now().standing().is_frozen;
+        let (state, version) = (
+            if is_frozen { "frozen" } else { &agent.state },
+            agent.version,
+        );
         format!(
             "{receiver}: {state}, version {version}, mailbox {} of {}",
             agent.mailbox, agent.mailbox_max

@@ -95,7 +95,7 @@ pub(super) async fn get_node(
 }
 
 /// Refuses the name of another node: the request would have been forwarded to a known one.
-fn require_own(node: &Permitted<'_>, name: &str) -> Answer<()> {
+pub(super) fn require_own(node: &Permitted<'_>, name: &str) -> Answer<()> {
     let (name, own) = (shown(name), &node.about.name);
     if name == own.as_str() {
         return Ok(());

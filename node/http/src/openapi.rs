@@ -125,6 +125,10 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(cluster::get_member, cluster::remove_member))
         .routes(routes!(cluster::leave_cluster))
         .routes(routes!(cluster::drain_node, cluster::undrain_node))
+        .routes(routes!(
+            cluster::drain_named_node,
+            cluster::undrain_named_node
+        ))
         .routes(routes!(audit::list_audit))
         .routes(routes!(audit::get_audit_head))
         .routes(routes!(authority::get_authority))

@@ -161,6 +161,11 @@ impl Demo {
         DEMOS.iter().find(|demo| demo.name == name)
     }
 
+    /// The names of all demos.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        DEMOS.iter().map(|demo| demo.name)
+    }
+
     /// Finds the sample agent of this program, which may be that of an earlier release.
     pub fn of(program: Digest) -> Option<&'static Self> {
         DEMOS

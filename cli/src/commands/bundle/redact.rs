@@ -22,6 +22,13 @@ pub(super) fn value(value: &mut Value, keeps_texts_of_programs: bool) {
         Value::Object(fields) => {
             // An error of a program can quote the message that it handled.
             let is_dead_letter = fields.contains_key("fault");
+            // The audit log has the names of an agent's stored keys.
+            if let Some(Value::String(action)) = fields.get_mut("action")
+                && let Some((operation, _key)) = action.split_once(" kv ")
+            {
+                *action = format!("{operation} kv {REDACTED}");
+                fields.remove("reason");
+            }
             fields.retain(|name, _| !PRIVATE.contains(&name.as_str()));
             for (name, field) in fields {
                 let is_of_program = name == "last_error" || (name == "reason" && is_dead_letter);

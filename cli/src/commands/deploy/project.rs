@@ -72,7 +72,14 @@ impl Project {
             let mut error = CliError::new(&explain::INPUT, Exit::Usage, what);
             let problems = problems.iter();
             error.why = problems
-                .map(|problem| format!("line {}: {}", problem.line, problem.text))
+                .map(|problem| {
+                    format!(
+                        "line {}: {}{}",
+                        problem.line,
+                        problem.text,
+                        excerpt(&text, problem)
+                    )
+                })
                 .collect();
             error
         })?;
@@ -196,6 +203,28 @@ fn end_of(output: &mut fs::File) -> io::Result<String> {
     }
     let whole = text.split_once('\n').map_or(&*text, |(_cut, rest)| rest);
     Ok(format!("…\n{whole}"))
+}
+
+/// The line of an unknown field, with a caret. Values are left out, because they may be secrets.
+fn excerpt(text: &str, problem: &super::project_file::Problem) -> String {
+    let field = problem
+        .text
+        .strip_prefix("unknown field `")
+        .and_then(|rest| rest.split('`').next());
+    let line = text
+        .lines()
+        .nth(problem.line.saturating_sub(1))
+        .unwrap_or_default();
+    let (start, value) = line
+        .split_once('=')
+        .map_or((line, ""), |(start, _)| (start, "= …"));
+    let Some(before) = field.and_then(|field| start.get(..start.find(field)?)) else {
+        return String::new();
+    };
+    format!(
+        "\n  | {start}{value}\n  | {}^",
+        " ".repeat(before.chars().count())
+    )
 }
 
 #[cfg(test)]

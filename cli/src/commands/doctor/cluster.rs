@@ -120,6 +120,10 @@ fn merged(nodes: Vec<NodeChecks>, own: &str, shown: &[Check]) -> Vec<Check> {
                 .command
                 .clone()
                 .filter(|_| is_own || check.is_of_cluster());
+            let is_drained = check.check == "drain" && check.result != CheckStatus::Pass;
+            let command = command.or_else(|| {
+                is_drained.then(|| format!("caxton cluster drain {} --undo", node.name))
+            });
             let command = command.or_else(|| {
                 (check.result != CheckStatus::Pass)
                     .then(|| format!("caxton cluster show {}", node.name))
@@ -206,7 +210,7 @@ mod tests {
         );
         assert_eq!(
             checks[3].command.as_deref(),
-            Some("caxton cluster show node-2")
+            Some("caxton cluster drain node-2 --undo")
         );
         assert!(checks[4].found.starts_with("node-3:"));
     }

@@ -258,9 +258,9 @@ fn human(checks: &[Check], width: Option<usize>) -> String {
     }
     let count = |result| checks.iter().filter(|check| check.result == result).count();
     text.push_str(&format!(
-        "{} passed, {} warnings, {} failed, {} skipped\n",
+        "{} passed, {}, {} failed, {} skipped\n",
         count(CheckStatus::Pass),
-        count(CheckStatus::Warn),
+        caxton_api::types::counted(count(CheckStatus::Warn), "warning"),
         count(CheckStatus::Fail),
         count(CheckStatus::Skip),
     ));
@@ -312,7 +312,7 @@ mod tests {
              [warn] limits  open files 1024\n\
              \x20              hint: raise it\n\
              \x20              fix:  ulimit -n 65536\n\
-             1 passed, 1 warnings, 0 failed, 0 skipped\n"
+             1 passed, 1 warning, 0 failed, 0 skipped\n"
         );
     }
 }

@@ -68,7 +68,7 @@ impl Runner {
             .any(|exit| code == Some(exit.code().into()));
         match serde_json::from_slice(&out) {
             Ok(document) if is_success => Ok(document),
-            _ => Err(String::from_utf8_lossy(&[err, out].concat()).into_owned()),
+            _ => Err(problem(&err) + &String::from_utf8_lossy(&out)),
         }
     }
 
@@ -93,6 +93,17 @@ impl Runner {
         let ((), out, err) = tokio::try_join!(write, bounded(stdout), bounded(stderr))?;
         Ok((child.wait().await?.code(), out, err))
     }
+}
+
+/// A problem document without its commands, which a client cannot run.
+fn problem(document: &[u8]) -> String {
+    let Ok(Value::Object(mut fields)) = serde_json::from_slice(document) else {
+        return String::from_utf8_lossy(document).into_owned();
+    };
+    fields.retain(|name, _| {
+        ["code", "title", "detail", "remedy", "trace_id"].contains(&name.as_str())
+    });
+    format!("{}\n", Value::Object(fields))
 }
 
 async fn bounded(stream: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {

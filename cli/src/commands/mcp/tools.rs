@@ -5,6 +5,9 @@ use std::path::Path;
 use rmcp::model::{JsonObject, ToolAnnotations};
 use serde_json::{Value, json};
 
+/// Items of a list by default: a model pays for each.
+const ITEMS: u32 = 25;
+
 /// How an argument reaches the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Passed {
@@ -15,6 +18,8 @@ enum Passed {
     Text(&'static str),
     Required(&'static str),
     Number(&'static str),
+    /// A number of items, which is [`ITEMS`] if absent.
+    Items(&'static str),
     Switch(&'static str),
     /// A list of texts, each with the flag.
     Each(&'static str),
@@ -50,8 +55,8 @@ const AGENT: Parameter = (
 );
 const LIMIT: Parameter = (
     "limit",
-    Passed::Number("--limit"),
-    "Maximum number of items",
+    Passed::Items("--limit"),
+    "Maximum number of items; absent: 25",
 );
 const DRY_RUN: Parameter = (
     "dry_run",
@@ -118,7 +123,11 @@ pub(super) const TOOLS: &[Tool] = &[
         "agent logs",
         &[
             AGENT,
-            ("tail", Passed::Number("--tail"), "Number of lines"),
+            (
+                "tail",
+                Passed::Items("--tail"),
+                "Number of lines; absent: 25",
+            ),
             (
                 "grep",
                 Passed::Text("--grep"),
@@ -262,7 +271,7 @@ impl Passed {
             Self::Position | Self::Program | Self::Text(_) | Self::Required(_) | Self::Input => {
                 "string"
             }
-            Self::Number(_) => "integer",
+            Self::Number(_) | Self::Items(_) => "integer",
             Self::Switch(_) => "boolean",
             Self::Each(_) => "array",
         }
@@ -320,6 +329,7 @@ impl Tool {
                 (_, Value::Null) if passed.is_required() => {
                     return Err(format!("`{name}` is required"));
                 }
+                (Passed::Items(flag), Value::Null) => words.push(format!("{flag}={ITEMS}")),
                 (_, Value::Null) | (Passed::Switch(_), Value::Bool(false)) => {}
                 (Passed::Program, Value::String(text)) if !is_program(text) => {
                     return Err(format!(
@@ -332,9 +342,9 @@ impl Tool {
                 (Passed::Text(flag) | Passed::Required(flag), Value::String(text)) => {
                     words.push(format!("{flag}={text}"))
                 }
-                (Passed::Number(flag), Value::Number(number)) => {
-                    words.push(format!("{flag}={number}"))
-                }
+                (Passed::Number(flag) | Passed::Items(flag), Value::Number(number)) => words.push(
+                    format!("{flag}={}", number.to_string().trim_end_matches(".0")),
+                ),
                 (Passed::Switch(flag), Value::Bool(true)) => words.push(flag.to_owned()),
                 (Passed::Input, Value::String(text)) => input.clone_from(text),
                 (Passed::Each(flag), Value::Array(items)) => {
@@ -384,7 +394,7 @@ mod tests {
             let value = |&(name, passed, _): &Parameter| {
                 let value = match passed {
                     Passed::Program => json!("demo:ping"),
-                    Passed::Number(_) => json!(3),
+                    Passed::Number(_) | Passed::Items(_) => json!(3.0),
                     Passed::Switch(_) => json!(true),
                     Passed::Each(_) => json!(["wall=2s"]),
                     _ if name == "performative" => json!("inform"),

@@ -135,7 +135,7 @@ impl Rotation<'_> {
         .ask(app)?;
         let mut ca = open(app, dir, passphrase)?;
         if app.global.is_dry_run {
-            return show_plan(app, ca.plan_rotation(kind, reason, now));
+            return show_plan(app, ca.plan_rotation(kind, reason, &[], now));
         }
         let report = match kind {
             RotationKind::Intermediate => ca.rotate_intermediate(now),

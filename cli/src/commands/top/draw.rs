@@ -71,7 +71,12 @@ fn rows<T: Serialize>(
     table::lines(shape.columns, &items, false, width, now)
 }
 
-fn header(overview: &Overview) -> Line {
+fn header(overview: &Overview, is_current: bool) -> Line {
+    let state = if is_current {
+        &overview.state
+    } else {
+        "unknown"
+    };
     let answering = overview
         .nodes
         .iter()
@@ -98,7 +103,7 @@ fn header(overview: &Overview) -> Line {
         .map(|name| text(&format!("{name}  "), Tone::Heading));
     [
         name.unwrap_or_default(),
-        text(&overview.state, Tone::of(&overview.state)),
+        text(state, Tone::of(state)),
         text(&figures, Tone::Plain),
     ]
     .concat()
@@ -113,7 +118,7 @@ fn problems(overview: &Overview) -> impl Iterator<Item = Line> {
 
 /// One view for a pipe or a log.
 pub(super) fn report(overview: &Overview, width: Option<usize>, now: Timestamp) -> Vec<Line> {
-    let mut lines = vec![header(overview)];
+    let mut lines = vec![header(overview, true)];
     lines.extend(problems(overview));
     lines.push(Line::new());
     lines.extend(rows(&shapes::OVERVIEW, &overview.nodes, width, now));
@@ -130,7 +135,7 @@ pub(super) fn screen(
     now: Timestamp,
 ) -> Screen {
     let overview = &data.overview;
-    let mut lines = vec![header(overview)];
+    let mut lines = vec![header(overview, data.error.is_none())];
     if let Some(error) = &data.error {
         let age = now.duration_since(overview.at).as_secs();
         lines.push(text(
@@ -168,6 +173,9 @@ pub(super) fn screen(
             &format!("filter: {typed}█  Enter applies, Esc cancels"),
             Tone::Heading,
         ),
+        None if view.page == Page::Cluster && width < KEYS.len() => {
+            text("? help  q quit  / filter  s sort", Tone::Plain)
+        }
         None if view.page == Page::Cluster => text(KEYS, Tone::Plain),
         None => text(
             "↑ ↓ scroll  Enter agent  l log  t traces  d dead letters  q back",
@@ -280,7 +288,7 @@ mod tests {
         let (lines, mark) = drawn(&mut View::default(), 1, (130, 10));
         assert_eq!(
             lines[0],
-            "degraded  2/3 nodes  2 agents  20 msg/s  p99 100 µs  2 dead"
+            "degraded  2/3 nodes  2 agents  20.0 msg/s  p99 100 µs  2 dead"
         );
         assert_eq!(lines[1], "! node-2 does not answer");
         assert!(

@@ -45,7 +45,7 @@ pub(super) struct Overview {
     pub(super) cluster: Option<String>,
     /// The state of the cluster; without one, `healthy` or `degraded` by the nodes.
     pub(super) state: String,
-    /// The selected agents on all nodes that answered.
+    /// The agents on all nodes that answered.
     pub(super) agents_total: u64,
     pub(super) messages_per_s: f64,
     pub(super) p99_us: Option<u64>,
@@ -60,7 +60,7 @@ pub(super) struct Overview {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct NodeRow {
     name: String,
-    /// `ready`, `not-ready` or `down`.
+    /// `ready`, `drained`, `not-ready` or `down`.
     pub(super) state: &'static str,
     agents: Option<u64>,
     messages_per_s: Option<f64>,
@@ -121,7 +121,9 @@ impl Overview {
             nodes.push(row(load));
         }
         nodes.sort_by(|one, other| one.name.cmp(&other.name));
-        let are_all_ready = nodes.iter().all(|node| node.state == "ready");
+        let are_all_ready = nodes
+            .iter()
+            .all(|node| matches!(node.state, "ready" | "drained"));
         let of_nodes = if are_all_ready { "healthy" } else { "degraded" };
         let mut overview = Self {
             at: Timestamp::now(),
@@ -156,7 +158,11 @@ fn row(load: &NodeLoad) -> NodeRow {
     let has_failed = load.problems.iter().any(|check| check.status == "fail");
     NodeRow {
         name: load.name.clone(),
-        state: if has_failed { "not-ready" } else { "ready" },
+        state: match load.problems.iter().any(|check| check.name == "drain") {
+            _ if has_failed => "not-ready",
+            true => "drained",
+            false => "ready",
+        },
         agents: Some(load.agents),
         messages_per_s: Some(load.messages_per_s),
         p99_us: LatencyBucket::p99_us(load.latencies.iter().copied()),
@@ -169,6 +175,12 @@ fn problem(load: &AgentLoad) -> Option<String> {
     let (agent, waiting) = (&load.agent, counted(load.mailbox, "message"));
     if load.state == "down" {
         return Some(format!("{agent} should run, but is down"));
+    }
+    if load.failures_per_s > 0.0 {
+        return Some(format!(
+            "{agent}: {} messages per second fail",
+            crate::values::number(load.failures_per_s)
+        ));
     }
     let is_half_full = load.mailbox > 0 && load.mailbox >= load.mailbox_max / 2;
     is_half_full.then(|| format!("{agent}: {waiting} in a mailbox for {}", load.mailbox_max))
@@ -186,7 +198,7 @@ pub(super) mod tests {
             let agent = |number: u64| {
                 json!({
                     "agent": format!("acme/{name}-{number}"), "node": name, "state": "running", "mailbox": number * messages / 10,
-                    "mailbox_max": 1_000, "messages_per_s": 2.5, "cpu_percent": 1.0, "memory_bytes": 1 << 20, "failed": 0,
+                    "mailbox_max": 1_000, "messages_per_s": 2.5, "cpu_percent": 1.0, "memory_bytes": 1 << 20, "failed": 0, "failures_per_s": 0.0,
                 })
             };
             let load = json!({

@@ -10,7 +10,7 @@ use ratatui::{
     backend::CrosstermBackend,
     crossterm::{
         cursor::Show,
-        event::{self, Event, KeyEventKind},
+        event::{self, Event, KeyCode, KeyEventKind, KeyModifiers},
         execute,
         terminal::{EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode},
     },
@@ -18,8 +18,12 @@ use ratatui::{
     style::Style,
     text::{Line, Span, Text},
 };
+use rustix::process::{Signal, kill_current_process_group};
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, sleep},
+};
 
 use super::{
     super::address,
@@ -70,7 +74,8 @@ pub(super) async fn run(
     interval: Duration,
     has_colours: bool,
 ) -> io::Result<()> {
-    let _full_screen = FullScreen::enter()?;
+    let (mut quit, mut hangup) = (signal(SignalKind::quit())?, signal(SignalKind::hangup())?);
+    let mut full_screen = Some(FullScreen::enter()?);
     let mut terminal = Terminal::new(CrosstermBackend::new(io::stdout()))?;
     let (mut view, mut data) = (
         View::new(selection),
@@ -82,11 +87,26 @@ pub(super) async fn run(
     let mut fetching: Option<LocalBoxFuture<'_, Fetched>> = None;
     let (mut due, mut is_drawn) = (Instant::now() + interval, false);
     loop {
+        if quit
+            .recv()
+            .now_or_never()
+            .or(hangup.recv().now_or_never())
+            .is_some()
+        {
+            return Ok(());
+        }
         while event::poll(Duration::ZERO)? {
             is_drawn = false;
             let Event::Key(key) = event::read()? else {
                 continue;
             };
+            if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
+                // The terminal sends no signal in this mode.
+                drop(full_screen.take());
+                kill_current_process_group(Signal::TSTP)?;
+                full_screen = Some(FullScreen::enter()?);
+                terminal = Terminal::new(CrosstermBackend::new(io::stdout()))?;
+            }
             match (key.kind == KeyEventKind::Press).then(|| view.handle(key, &data.overview)) {
                 Some(Effect::Quit) => return Ok(()),
                 Some(Effect::Fetch) => {

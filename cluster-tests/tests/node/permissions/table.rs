@@ -148,6 +148,14 @@ fn node() -> Vec<Row> {
         row("GET", paths::NODES, Whole, looks),
         row("GET", paths::NODE, Thing("@node", "none"), looks),
         row("GET", paths::LIMITS, Whole, looks),
+        row("GET", paths::CHECKS, Whole, looks),
+        row("GET", paths::LOAD, Whole, looks),
+        row(
+            "POST",
+            paths::NODE_RELOAD,
+            Thing("@node", "none"),
+            Allowed::Roles("a"),
+        ),
         row("GET", paths::ACTORS, Whole, Allowed::Roles("ao")),
         row(
             "POST",
@@ -320,6 +328,8 @@ fn cluster() -> Vec<Row> {
         row("POST", paths::CLUSTER_LEAVE, Whole, all).breaks(),
         row("POST", paths::CLUSTER_DRAIN, Whole, operates).breaks(),
         row("DELETE", paths::CLUSTER_DRAIN, Whole, operates),
+        row("POST", paths::NODE_DRAIN, member, operates).breaks(),
+        row("DELETE", paths::NODE_DRAIN, member, operates),
         row("GET", paths::AUTHORITY, Whole, looks),
         row("POST", paths::ROTATIONS, Whole, operates)
             .body(r#"{"kind":"intermediate"}"#)

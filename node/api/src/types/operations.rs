@@ -54,7 +54,7 @@ pub fn counted<N: std::fmt::Display>(number: N, noun: &str) -> String {
 pub struct PlannedHop {
     /// The node that would take the step.
     pub node: String,
-    /// `forward`, `authorize`, `store` or `deliver`.
+    /// `forward`, `authorize`, `store`, and `deliver` or `fail`.
     pub step: String,
     /// The next node, the rule that permits the message, or the state of the receiver.
     pub detail: String,
@@ -74,7 +74,7 @@ pub struct NodeChecks {
 pub struct NodeLoad {
     /// Name of the node.
     pub name: String,
-    /// Agents on the node that match the filters.
+    /// Agents on the node; with `tenant`, only those of that tenant.
     pub agents: u64,
     /// Messages that they handle per second.
     pub messages_per_s: f64,
@@ -125,7 +125,7 @@ pub struct AgentLoad {
     pub agent: String,
     /// The node on which the agent runs.
     pub node: String,
-    /// `running`, `stopped`, or `down` if it should run and does not.
+    /// `running`, `stopped`, `frozen`, or `down` if it should run and does not.
     pub state: String,
     /// Messages in the mailbox.
     pub mailbox: u64,
@@ -140,6 +140,8 @@ pub struct AgentLoad {
     pub cpu_percent: f64,
     /// Memory of the instance.
     pub memory_bytes: u64,
+    /// Messages per second whose reaction failed; they are part of `messages_per_s`.
+    pub failures_per_s: f64,
     /// Messages that failed since the agent started.
     pub failed: u64,
 }
@@ -148,7 +150,7 @@ pub struct AgentLoad {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LoadOrder {
-    /// Agents that are down, then by messages in the mailbox.
+    /// Agents that are down or failing, then by messages in the mailbox.
     #[default]
     Mailbox,
     /// Messages per second.
@@ -171,7 +173,13 @@ impl LoadOrder {
         agents.sort_unstable_by(|one, other| {
             let by_rate = other.messages_per_s.total_cmp(&one.messages_per_s);
             let by_name = one.agent.cmp(&other.agent);
-            let waiting = |load: &AgentLoad| (load.state == "down", load.mailbox);
+            let waiting = |load: &AgentLoad| {
+                (
+                    load.state == "down",
+                    load.failures_per_s > 0.0,
+                    load.mailbox,
+                )
+            };
             let first = match self {
                 Self::Mailbox => waiting(other).cmp(&waiting(one)),
                 Self::Rate => by_rate,

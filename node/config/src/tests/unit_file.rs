@@ -23,7 +23,7 @@ fn check(name: &str, expected: &str) {
 
 #[test]
 fn unit_starts_the_node_and_waits_until_it_is_ready() {
-    check("Type", "notify");
+    check("Type", "notify-reload");
     check("WatchdogSec", "30s");
     check(
         "ExecStart",
@@ -108,6 +108,8 @@ fn systemd_accepts_the_unit_file() {
     // Neither the binary nor its manual is installed where tests run, so use a shell and no manual.
     let unit = UNIT
         .replace("/usr/bin/caxton", "/bin/sh")
+        // As the drop-in for systemd before version 253 does.
+        .replace("Type=notify-reload", "Type=notify")
         .replace("Documentation=man:caxton(1)\n", "");
     fs::write(&path, unit).unwrap();
     let mut command = Command::new("systemd-analyze");

@@ -8,7 +8,7 @@ use caxton_pki::ClusterError;
 use super::{error::CaError, folder::CaFolder, rotate::emergency_reason, state::seconds};
 
 impl CaFolder {
-    /// The effect of a rotation.
+    /// The effect of a rotation; `removed` are the nodes that were members once.
     ///
     /// # Errors
     /// The rotation would be refused.
@@ -16,6 +16,7 @@ impl CaFolder {
         &self,
         kind: RotationKind,
         reason: &str,
+        removed: &[String],
         now: SystemTime,
     ) -> Result<DryRun, CaError> {
         let domain = self.trust_domain();
@@ -49,7 +50,7 @@ impl CaFolder {
                 return Ok(DryRun::unchanged("there is no older authority"));
             }
             RotationKind::Retire => {
-                let behind = Vec::from_iter(self.behind(now));
+                let behind = Vec::from_iter(self.behind(removed, now));
                 let locked_out = if behind.is_empty() {
                     "every certificate was renewed".to_owned()
                 } else {

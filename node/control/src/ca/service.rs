@@ -150,17 +150,22 @@ impl CaFolder {
     ///
     /// # Errors
     /// The revocation lists are too large for a trust bundle.
-    pub(crate) fn report_of_cluster(&self, now: SystemTime) -> Result<CaReport, CaError> {
+    pub(crate) fn report_of_cluster(
+        &self,
+        removed: &[String],
+        now: SystemTime,
+    ) -> Result<CaReport, CaError> {
         let mut report = self.report()?;
         if self.is_between() {
-            report.waiting_for = self.behind(now).into_iter().collect();
+            report.waiting_for = self.behind(removed, now).into_iter().collect();
         }
         Ok(report)
     }
 
     /// Identities with a valid certificate from an older intermediate and none from the newest. Members are
     /// included even if an emergency rotation revoked that intermediate: they have not received the newest root yet.
-    pub(crate) fn behind(&self, now: SystemTime) -> BTreeSet<String> {
+    /// Nodes that were `removed` are not: their certificates from retired authorities are on no revocation list.
+    pub(crate) fn behind(&self, removed: &[String], now: SystemTime) -> BTreeSet<String> {
         let newest = self.authority.mesh_intermediate().issuer_id().to_string();
         let web = self
             .authority
@@ -173,15 +178,16 @@ impl CaFolder {
             .collect();
         // Every authority that is still trusted has a list.
         let trusted: BTreeSet<String> = lists().map(|list| list.issuer().to_string()).collect();
-        let is_operator = |noted: &Noted| {
+        let cannot_renew = |noted: &Noted| {
+            let is_removed = |id: &SpiffeId| removed.iter().any(|name| name == id.name());
             let id = noted.id.parse::<SpiffeId>();
-            id.is_ok_and(|id| id.role() == Role::Operator)
+            id.is_ok_and(|id| id.role() == Role::Operator || is_removed(&id))
         };
         let now = seconds(now);
         let holds = |noted: &&Noted| {
             noted.not_after_s >= now
                 && !revoked.contains(&noted.serial)
-                && (trusted.contains(&noted.issuer) || !is_operator(noted))
+                && (trusted.contains(&noted.issuer) || !cannot_renew(noted))
         };
         let issued = self.state.issued.iter().filter(holds);
         let (new, old): (Vec<_>, Vec<_>) = issued

@@ -57,9 +57,11 @@ pub async fn check(cluster: &Cluster, environment: &Environment, seeds: &[String
         )
     }));
     let (clocks, resolved) = join(clocks, resolved).await;
+    // A node that reaches nobody does not know the addresses of the members.
     let members: Vec<SocketAddr> = view
         .members
         .iter()
+        .filter(|_| !paths.is_empty())
         .filter_map(|member| member.address)
         .collect();
     let mut checks = vec![ports(mesh.advertised(), &paths)];
@@ -144,11 +146,14 @@ fn seeds_check(seeds: &[(&str, Vec<SocketAddr>)], members: &[SocketAddr]) -> Che
             return Some(format!("`{seed}` cannot be resolved"));
         }
         let is_member = addresses.iter().any(|address| members.contains(address));
-        (!is_member).then(|| format!("`{seed}` is not the address of a member"))
+        (!is_member && !members.is_empty())
+            .then(|| format!("`{seed}` is not the address of a member"))
     };
     let findings: Vec<String> = seeds.iter().filter_map(finding).collect();
     if seeds.is_empty() {
         Check::pass("seeds", "none configured: the node remembers the members")
+    } else if findings.is_empty() && members.is_empty() {
+        Check::pass("seeds", "each address of mesh.join can be resolved")
     } else if findings.is_empty() {
         Check::pass("seeds", "each address of mesh.join leads to a member")
     } else {
@@ -216,6 +221,10 @@ mod tests {
         assert_eq!(
             seeds_check(&seeds, &[member]).text,
             "`gone:7946` cannot be resolved; `moved:7946` is not the address of a member"
+        );
+        assert_eq!(
+            seeds_check(&seeds, &[]).text,
+            "`gone:7946` cannot be resolved"
         );
     }
 }

@@ -316,7 +316,8 @@ impl Ca {
 
     /// A report of the authority's certificates, keys and lists.
     pub async fn report(&self) -> Result<CaReport, CaServiceError> {
-        self.work(|folder, now| Ok(folder.report_of_cluster(now)?))
+        let removed = self.roster.lock().await.names(true);
+        self.work(move |folder, now| Ok(folder.report_of_cluster(&removed, now)?))
             .await
     }
 

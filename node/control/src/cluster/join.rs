@@ -312,7 +312,8 @@ impl Applicant<'_> {
             refuse_exposed(path)?;
             return given(&read_text(path)?);
         }
-        let Some(folder) = &self.config.node.doors else {
+        let doors = self.config.node.doors.as_ref();
+        let Some(folder) = doors.filter(|_| self.config.node.mode == Mode::Development) else {
             return Ok(None);
         };
         let configured = self.socket.configured.iter();

@@ -115,9 +115,9 @@ impl From<SendError> for Failure {
             }
             SendError::NotTrusted(member) => {
                 let detail = format!(
-                    "node `{member}` must answer this, and accepts client certificates and service tokens only directly: send the request to that node, or use an API key"
+                    "node `{member}` must answer this, and accepts this credential only directly: send the request to that node, or use a key from caxton apikey create, which works through every node"
                 );
-                Self::new(codes::CONFLICT, detail)
+                Self::new(codes::CONFLICT, detail).command("caxton apikey create --help")
             }
             SendError::Refused(member, reason) => {
                 let detail =

@@ -48,6 +48,8 @@ const PLACES: &[(&str, Method, Responder)] = &[
     (paths::NODES, GET, NODES),
     (paths::NODE, GET, Responder::Node),
     (paths::NODE_RELOAD, POST, Responder::Node),
+    (paths::NODE_DRAIN, POST, Responder::Node),
+    (paths::NODE_DRAIN, DELETE, Responder::Node),
     (paths::CHECKS, GET, NODES),
     (paths::LOAD, GET, NODES),
     (paths::LIMITS, GET, Responder::Here),

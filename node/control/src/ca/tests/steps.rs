@@ -248,7 +248,7 @@ fn emergency_rotation_ends_by_revoking_the_older_authorities() {
     }
     ca.begin_emergency("a laptop is lost", now()).unwrap();
     assert!(ca.begin_emergency("again", now()).is_err());
-    let behind = |ca: &CaFolder| ca.behind(now()).into_iter().collect::<Vec<_>>();
+    let behind = |ca: &CaFolder| ca.behind(&[], now()).into_iter().collect::<Vec<_>>();
     assert_eq!(behind(&ca), ["spiffe://test.example/node/n1"]);
     assert_eq!(verdict(&folder, &old, now()), Vec::<String>::new());
     drop(ca);
@@ -282,9 +282,23 @@ fn rotation_does_not_wait_for_revoked_certificates() {
     let mut ca = create(&root.path().join("ca")).unwrap();
     issue(&mut ca, "n1", &root.path().join("n1"));
     ca.rotate_intermediate(now()).unwrap();
-    assert_eq!(ca.behind(now()).len(), 1);
+    assert_eq!(ca.behind(&[], now()).len(), 1);
     ca.revoke(Which::Node("n1"), "superseded", now()).unwrap();
-    assert_eq!(ca.behind(now()).len(), 0);
+    assert_eq!(ca.behind(&[], now()).len(), 0);
+}
+
+#[test]
+fn rotation_does_not_wait_for_removed_nodes_of_retired_authorities() {
+    let root = TempDir::new().unwrap();
+    let mut ca = create(&root.path().join("ca")).unwrap();
+    issue(&mut ca, "n1", &root.path().join("first"));
+    ca.rotate_intermediate(now()).unwrap();
+    issue(&mut ca, "n1", &root.path().join("second"));
+    ca.retire(now()).unwrap();
+    ca.rotate_intermediate(now()).unwrap();
+    ca.revoke_member("n1", now()).unwrap();
+    assert_eq!(ca.behind(&[], now()).len(), 1);
+    assert_eq!(ca.behind(&["n1".to_owned()], now()).len(), 0);
 }
 
 #[test]
@@ -294,10 +308,10 @@ fn rotation_does_not_wait_for_operators_of_revoked_authorities() {
     let request = CertificateRequest::of_own(&MlDsa87Key::generate().unwrap());
     ca.issue_operator(&request, "ada", 30 * DAY, now()).unwrap();
     ca.begin_emergency("a key is lost", now()).unwrap();
-    assert_eq!(ca.behind(now()).len(), 1);
+    assert_eq!(ca.behind(&[], now()).len(), 1);
     ca.disown_former(now()).unwrap();
     ca.rotate_intermediate(now()).unwrap();
-    assert_eq!(ca.behind(now()).len(), 0);
+    assert_eq!(ca.behind(&[], now()).len(), 0);
 }
 
 #[test]

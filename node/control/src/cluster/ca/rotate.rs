@@ -51,7 +51,7 @@ impl Ca {
     pub async fn rotate(&self, rotation: Rotation) -> Result<CaReport, CaServiceError> {
         self.check_clock()?;
         let roster = self.roster.lock().await;
-        let shown = format!("{rotation:?}");
+        let (shown, removed) = (format!("{rotation:?}"), roster.names(true));
         let kind = match &rotation {
             Rotation::Intermediate | Rotation::Root | Rotation::Emergency(_) => {
                 EventType::CertificateRotated
@@ -66,7 +66,7 @@ impl Ca {
                     Rotation::Emergency(reason) => folder.begin_emergency(&reason, now)?,
                     Rotation::Retire => drop(folder.retire(now)?),
                 }
-                Ok(folder.report_of_cluster(now)?)
+                Ok(folder.report_of_cluster(&removed, now)?)
             })
             .await?;
         *self.progress() = RotationProgress::default();
@@ -88,7 +88,8 @@ impl Ca {
             Rotation::Emergency(reason) => (RotationKind::Emergency, reason),
             Rotation::Retire => (RotationKind::Retire, String::new()),
         };
-        self.work(move |folder, now| Ok(folder.plan_rotation(kind, &reason, now)?))
+        let removed = self.roster.lock().await.names(true);
+        self.work(move |folder, now| Ok(folder.plan_rotation(kind, &reason, &removed, now)?))
             .await
     }
 
@@ -119,8 +120,9 @@ impl Ca {
         if has_new_lists || is_due() {
             self.publish_state(&roster).await?;
         }
+        let removed = roster.names(true);
         let status = self
-            .work(|folder, now| {
+            .work(move |folder, now| {
                 let rotated = folder.is_intermediate_due(now);
                 if rotated {
                     folder.rotate_intermediate(now)?;
@@ -131,7 +133,7 @@ impl Ca {
                 Ok(AuthorityStatus {
                     rotated,
                     is_emergency: folder.is_emergency(),
-                    behind: folder.is_between().then(|| folder.behind(now)),
+                    behind: folder.is_between().then(|| folder.behind(&removed, now)),
                 })
             })
             .await?;

@@ -1,0 +1,117 @@
+//! Runs lines as a user types them: in a shell that has `caxton` in its path, with or without a terminal.
+
+use std::{
+    io::{Read as _, Write as _},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+};
+
+use anyhow::{Context as _, Result, bail};
+use caxton_cluster_tests::{CommandOutput, Home, NodeProcess};
+
+use crate::BINARY;
+
+/// Seconds after which a line is ended, so that no test waits for ever.
+const TIMEOUT_S: &str = "120";
+
+/// Three nodes with the contexts `dev`, `node-2` and `node-3`, as a healthy cluster.
+pub(crate) fn three_nodes(home: &Home) -> Result<[NodeProcess; 3]> {
+    let first = home.start_node(&[])?;
+    let join = ["--join", &first.mesh_address()?];
+    let nodes = [first, home.start_node(&join)?, home.start_node(&join)?];
+    for context in ["node-3", "node-2", "dev"] {
+        succeed(home, &format!("caxton context select {context}"))?;
+        succeed(home, "caxton cluster status --wait healthy --timeout 60s")?;
+    }
+    Ok(nodes)
+}
+
+/// The folder with `caxton`.
+fn bin(home: &Home) -> Result<PathBuf> {
+    let bin = home.path().join("bin");
+    if !bin.exists() {
+        std::fs::create_dir(&bin)?;
+        std::os::unix::fs::symlink(BINARY, bin.join("caxton"))?;
+    }
+    Ok(bin)
+}
+
+fn program(home: &Home, words: &[&str]) -> Result<Command> {
+    let mut command = Command::new("/usr/bin/timeout");
+    command
+        .args(["--foreground", TIMEOUT_S])
+        .args(words)
+        .env_clear()
+        .env("HOME", home.path())
+        .env("PATH", format!("{}:/usr/bin:/bin", bin(home)?.display()))
+        .current_dir(home.path())
+        .stdin(Stdio::null());
+    Ok(command)
+}
+
+/// A line for bash, in the home folder.
+pub(crate) fn command(home: &Home, line: &str) -> Result<Command> {
+    program(home, &["bash", "-o", "pipefail", "-c", line])
+}
+
+/// Runs a line to its end.
+pub(crate) fn run(home: &Home, line: &str) -> Result<CommandOutput> {
+    Ok(command(home, line)?.output()?.into())
+}
+
+/// The standard output of a line that must succeed, without its last line break.
+pub(crate) fn succeed(home: &Home, line: &str) -> Result<String> {
+    let ran = run(home, line)?.expect(0).context(line.to_owned())?;
+    Ok(ran.text().trim_end().to_owned())
+}
+
+/// A line that runs on a terminal of 80 columns and 24 rows.
+pub(crate) struct Terminal(Child);
+
+impl Terminal {
+    pub(crate) fn start(home: &Home, line: &str) -> Result<Self> {
+        let line = format!("stty cols 80 rows 24; {line}");
+        let words = [
+            "script",
+            "--quiet",
+            "--return",
+            "--command",
+            &line,
+            "/dev/null",
+        ];
+        let mut command = program(home, &words)?;
+        command.env("SHELL", "/bin/sh").env("TERM", "xterm");
+        Ok(Self(
+            command
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()?,
+        ))
+    }
+
+    /// Reads the output up to `text`, and returns it.
+    pub(crate) fn until(&mut self, text: &str) -> Result<String> {
+        let (mut seen, mut byte) = (Vec::new(), [0]);
+        let output = self.0.stdout.as_mut().context("no output")?;
+        while output.read_exact(&mut byte).is_ok() {
+            seen.extend(byte);
+            if seen.ends_with(text.as_bytes()) {
+                return Ok(String::from_utf8_lossy(&seen).into_owned());
+            }
+        }
+        bail!("no `{text}` in {:?}", String::from_utf8_lossy(&seen))
+    }
+
+    pub(crate) fn press(&mut self, keys: &str) -> Result<()> {
+        let input = self.0.stdin.as_mut().context("no input")?;
+        Ok(input.write_all(keys.as_bytes())?)
+    }
+
+    /// The exit code and the rest of the output.
+    pub(crate) fn end(mut self) -> Result<(i32, String)> {
+        let mut rest = String::new();
+        let output = self.0.stdout.as_mut().context("no output")?;
+        output.read_to_string(&mut rest)?;
+        Ok((self.0.wait()?.code().unwrap_or(-1), rest.replace('\r', "")))
+    }
+}
