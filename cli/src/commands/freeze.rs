@@ -40,7 +40,11 @@ pub(super) async fn run(app: &App, args: Freeze) -> Result<Exit, CliError> {
         let request = Request::new(Method::POST, paths::FREEZE).json(&body)?;
         let is_local = app.global.local.is_some();
         let advised = |error| {
-            if is_local { error } else { without_disk(error) }
+            if is_local {
+                error
+            } else {
+                with_local_freeze(error)
+            }
         };
         question
             .about(app, &client, &request)
@@ -120,7 +124,7 @@ fn report(now: &Frozen) -> String {
 }
 
 /// Suggests the command that works without the disk, and without a majority, if one of them was the reason.
-fn without_disk(error: CliError) -> CliError {
+fn with_local_freeze(error: CliError) -> CliError {
     if [codes::NOT_DURABLE.code, codes::NOT_READY.code].contains(&&*error.code) {
         let local = "run on each node, works without the disk or a majority: sudo caxton --local DATA agent freeze --all --yes";
         return error.fix_first(local);
@@ -159,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_disk_suggests_the_local_freeze() {
+    fn full_disk_and_lost_majority_suggest_the_local_freeze() {
         let error = |code| CliError::new(code, Exit::Failed, "refused");
         let named = |error: CliError| {
             error
@@ -167,8 +171,9 @@ mod tests {
                 .iter()
                 .any(|fix| fix.to_string().contains("--local"))
         };
-        assert!(named(without_disk(error(&codes::NOT_DURABLE))));
-        assert!(!named(without_disk(error(&codes::NOT_READY))));
+        assert!(named(with_local_freeze(error(&codes::NOT_DURABLE))));
+        assert!(named(with_local_freeze(error(&codes::NOT_READY))));
+        assert!(!named(with_local_freeze(error(&codes::FORBIDDEN))));
     }
 
     #[test]

@@ -9,7 +9,7 @@ const TEXT_READABLE: usize = 20;
 /// Minimum width of truncated text.
 const TEXT_MIN: usize = 8;
 /// Longer names are truncated before any column is dropped.
-const NAME_READABLE: usize = 40;
+const NAME_READABLE: usize = 32;
 /// Names are truncated to this width before a column without an order is dropped.
 const NAME_MIN: usize = 20;
 
@@ -33,8 +33,8 @@ pub(super) fn fit(columns: &[&Column], widths: &mut [Option<usize>], ids: &[usiz
         .collect();
     optional.sort_unstable();
     table.drop(optional.into_iter().map(|(_, at)| at));
-    table.narrow(Show::Text, TEXT_MIN);
     table.narrow(Show::Id, NAME_MIN);
+    table.narrow(Show::Text, TEXT_MIN);
     // The first column with a heading names the row.
     let name = columns
         .iter()

@@ -40,7 +40,7 @@ fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
     let state = || succeed(&home, &format!("set -e; {STATE}"));
     let before = state()?;
     for (line, effect) in [
-        ("agent delete billing", "1 key"),
+        ("agent delete billing", "2 versions and 1 stored key"),
         ("agent stop echo", "stops agent default/echo"),
         ("agent rollback billing", "back to version 1"),
         ("agent freeze --all", "3 agents"),

@@ -193,7 +193,7 @@ fn departure(node: &Permitted<'_>, cluster: &Cluster, name: &str) -> String {
     } else {
         String::new()
     };
-    format!("removes {name} from the cluster permanently, with its {agents}{shrinks}")
+    format!("removes {name} from the cluster permanently, with {agents}{shrinks}")
 }
 
 pub(super) fn is_the_ca() -> Failure {

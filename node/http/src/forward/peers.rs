@@ -414,7 +414,11 @@ mod tests {
         check(of(CallError::Malformed), "CX0504", "may still take effect");
         let old = CallError::Refused("no such call".into());
         check(of(old), "CX0503", "no such call");
-        check(SendError::NotTrusted(member), "CX0409", "use an API key");
+        check(
+            SendError::NotTrusted(member),
+            "CX0409",
+            "caxton apikey create",
+        );
         check(
             SendError::NotLeader,
             "CX0503",
