@@ -172,3 +172,20 @@ fn top_follows_its_keys_and_restores_the_terminal() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn top_returns_the_terminal_while_it_is_suspended() -> Result<()> {
+    let (enter, leave) = ("\u{1b}[?1049h", "\u{1b}[?1049l");
+    let (home, _node, _operator) = node()?;
+    let mut terminal = Terminal::start(&home, "bash --norc -i")?;
+    terminal.press("caxton top\n")?;
+    terminal.until(enter)?;
+    terminal.press("\x1a")?;
+    terminal.until(leave)?;
+    assert!(!terminal.until("Stopped")?.contains(enter));
+    terminal.press("fg; exit\n")?;
+    terminal.until(enter)?;
+    terminal.press("q")?;
+    assert_eq!(terminal.end()?.0, 0);
+    Ok(())
+}

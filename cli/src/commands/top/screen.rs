@@ -103,7 +103,7 @@ pub(super) async fn run(
             if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
                 // The terminal sends no signal in this mode.
                 drop(full_screen.take());
-                kill_current_process_group(Signal::TSTP)?;
+                suspend().await?;
                 full_screen = Some(FullScreen::enter()?);
                 terminal = Terminal::new(CrosstermBackend::new(io::stdout()))?;
             }
@@ -144,6 +144,15 @@ pub(super) async fn run(
             data.items = Some(items);
         }
     }
+}
+
+/// Stops the process as Ctrl-Z does, and returns when it continues.
+async fn suspend() -> io::Result<()> {
+    let mut continued = signal(SignalKind::from_raw(Signal::CONT.as_raw()))?;
+    kill_current_process_group(Signal::TSTP)?;
+    // Another thread may receive the signal, so this one runs on for a moment. Without a shell, the signal is ignored.
+    let _ignored = tokio::time::timeout(Duration::from_secs(1), continued.recv()).await;
+    Ok(())
 }
 
 /// The figures, and the items of the view's page.
