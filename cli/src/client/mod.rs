@@ -239,19 +239,6 @@ impl Client {
     /// # Errors
     /// As [`Self::send`], or the node reported a problem.
     pub async fn succeed(&self, request: Request) -> Result<Response, CliError> {
-        // A name that a script has left empty would select another route.
-        if request
-            .path
-            .split('?')
-            .next()
-            .is_some_and(|path| path.len() > 1 && (path.ends_with('/') || path.contains("//")))
-        {
-            return Err(CliError::new(
-                &explain::INPUT,
-                Exit::Usage,
-                "a name or id is empty",
-            ));
-        }
         let is_evaluated = self.is_dry_run && request.method != Method::GET;
         let answer = self.until_admitted(request).await?;
         if !is_evaluated {
@@ -303,6 +290,14 @@ impl Client {
 
     /// [`Self::succeed`] for requests of this release, which a node of an earlier one may not know.
     async fn supported(&self, request: Request) -> Result<Response, CliError> {
+        // An empty name would select another route.
+        if request.path.ends_with('/') || request.path.contains("//") {
+            return Err(CliError::new(
+                &explain::INPUT,
+                Exit::Usage,
+                "a name or id is empty",
+            ));
+        }
         let answer = self.succeed(request).await;
         answer.map_err(fault::of_earlier_release)
     }

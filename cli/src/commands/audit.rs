@@ -186,7 +186,7 @@ fn of_export(path: &Path, head: &[u8], terms: &Terms<'_>) -> Result<Report, CliE
             let what = format!("`{}` is not an export of an audit log", path.display());
             CliError::new(&explain::INPUT, Exit::Usage, what)
                 .because(&error)
-                .command("caxton audit export --head head.txt >audit.ndjson")
+                .command("caxton audit export --help")
         }
     })
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use caxton_api::types::{DeadLetterBatch, DeadLetterSelection};
+use caxton_api::types::{DeadLetterBatch, DeadLetterSelection, counted};
 use reqwest::Method;
 use serde_json::json;
 
@@ -147,7 +147,7 @@ struct Totals {
 }
 
 fn letters(count: u64) -> String {
-    format!("{count} dead letter{}", if count == 1 { "" } else { "s" })
+    counted(count, "dead letter")
 }
 
 #[cfg(test)]

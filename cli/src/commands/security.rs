@@ -17,7 +17,7 @@ use jiff::Timestamp;
 
 use super::{App, authority};
 use crate::{
-    args::SecurityCommand,
+    args::{PassphraseFrom, SecurityCommand},
     error::CliError,
     exit::Exit,
     explain,
@@ -53,6 +53,9 @@ fn folder(command: &SecurityCommand) -> Option<&Path> {
 pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, CliError> {
     let now: SystemTime = Timestamp::now().into();
     let _handover = folder(&command).map(Handover::of);
+    let rotate = |kind, reason: &str, yes, dir: &Path, passphrase: &PassphraseFrom| {
+        Rotation { kind, reason, yes }.run(app, dir, passphrase, now)
+    };
     match command {
         SecurityCommand::InitCa(args) => offline::init(app, &args, now),
         SecurityCommand::GenCert(args) => certificates::generate(app, &args, now),
@@ -77,47 +80,31 @@ pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, Cli
             None => authority::set_list_lifetime(app, &args).await,
         },
         SecurityCommand::RotateIntermediate(args) => match &args.ca.dir {
-            Some(dir) => {
-                let rotation = Rotation {
-                    kind: RotationKind::Intermediate,
-                    reason: "",
-                    yes: true,
-                };
-                rotation.run(app, dir, &args.ca.passphrase, now)
-            }
+            Some(dir) => rotate(
+                RotationKind::Intermediate,
+                "",
+                true,
+                dir,
+                &args.ca.passphrase,
+            ),
             None => authority::rotate_intermediate(app, &args).await,
         },
         SecurityCommand::RotateRoot(args) => match &args.ca.dir {
-            Some(dir) => {
-                let rotation = Rotation {
-                    kind: RotationKind::Root,
-                    reason: "",
-                    yes: args.yes,
-                };
-                rotation.run(app, dir, &args.ca.passphrase, now)
-            }
+            Some(dir) => rotate(RotationKind::Root, "", args.yes, dir, &args.ca.passphrase),
             None => authority::rotate_root(app, &args).await,
         },
         SecurityCommand::Retire(args) => match &args.ca.dir {
-            Some(dir) => {
-                let rotation = Rotation {
-                    kind: RotationKind::Retire,
-                    reason: "",
-                    yes: args.yes,
-                };
-                rotation.run(app, dir, &args.ca.passphrase, now)
-            }
+            Some(dir) => rotate(RotationKind::Retire, "", args.yes, dir, &args.ca.passphrase),
             None => authority::retire(app, &args).await,
         },
         SecurityCommand::EmergencyRotate(args) => match &args.ca.dir {
-            Some(dir) => {
-                let rotation = Rotation {
-                    kind: RotationKind::Emergency,
-                    reason: &args.reason,
-                    yes: args.yes,
-                };
-                rotation.run(app, dir, &args.ca.passphrase, now)
-            }
+            Some(dir) => rotate(
+                RotationKind::Emergency,
+                &args.reason,
+                args.yes,
+                dir,
+                &args.ca.passphrase,
+            ),
             None => authority::emergency(app, &args).await,
         },
     }

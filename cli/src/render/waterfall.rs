@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, fmt::Write as _};
 
-use caxton_api::types::{Trace, TracedContent, TracedMessage};
+use caxton_api::types::{Trace, TracedContent, TracedMessage, counted};
 use owo_colors::OwoColorize;
 use unicode_width::UnicodeWidthStr;
 
@@ -217,12 +217,10 @@ fn summary(trace: &Trace, lines: &[Line<'_>], room: usize) -> String {
     let conversation = lines
         .first()
         .map_or("", |line| line.message.conversation.as_str());
-    let plural =
-        |count: usize, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
     let (id, conversation) = (sanitize(&trace.trace, false), sanitize(conversation, false));
     let figures = [
-        plural(nodes.len(), "node"),
-        plural(lines.len(), "message"),
+        counted(nodes.len(), "node"),
+        counted(lines.len(), "message"),
         micros(trace.took_us),
     ]
     .join("  ");

@@ -101,3 +101,21 @@ fn join_token_needs_the_address_of_a_member() {
         assert!(ran.err.contains(expected), "{file}: {}", ran.err);
     }
 }
+
+#[test]
+fn empty_names_are_refused_but_any_path_of_the_api_is_sent() {
+    let home = Home::with_absent_node();
+    let empty = home.run(&["trace", "show", ""]);
+    assert!(
+        empty.code == 2 && empty.err.contains("is empty"),
+        "{empty:?}"
+    );
+    assert_eq!(home.run(&["api", "GET", "/api/v1/agents/"]).code, 6);
+}
+
+#[test]
+fn failed_checks_have_advice_beside_their_command() {
+    let first = ".checks[0] | .result, .command, (.advice | length > 0)";
+    let ran = Home::new().run(&["doctor", "--jq", first]);
+    assert_eq!(ran.out, "fail\ncaxton node start\ntrue\n", "{ran:?}");
+}

@@ -4,6 +4,7 @@ use anyhow::Result;
 use caxton_cluster_tests::{
     Home,
     guest::{TRAP_ON_BANG, journal},
+    polls,
 };
 
 use crate::{
@@ -82,7 +83,7 @@ fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
     assert_eq!(state()?, before);
 
     // A dry run is refused like the command.
-    run(&home, "caxton agent delete nobody --dry-run")?.expect(3)?;
+    run(&home, "caxton agent delete absent --dry-run")?.expect(3)?;
     run(&home, "caxton revoke deployment billing@7 --dry-run")?.expect(3)?;
     let as_bob = "caxton apikey create other --operator bob --out bob.key && caxton tenant block default --dry-run --api-key-file bob.key";
     run(&home, as_bob)?.expect(4)?;
@@ -137,7 +138,23 @@ fn prompts_state_the_consequence_and_need_the_name() -> Result<()> {
     assert_eq!(answer("yes\n")?, (2, true));
     assert_eq!(answer("\x03")?, (130, true));
     assert_eq!(answer("default\n")?, (0, false));
-    let (code, shown) = Terminal::start(&home, "caxton agent delete nobody")?.end()?;
+    let (code, shown) = Terminal::start(&home, "caxton agent delete absent")?.end()?;
     assert!(code == 3 && !shown.contains("to confirm"), "{shown}");
     Ok(())
+}
+
+#[test]
+fn dry_run_of_a_new_agent_is_refused_without_a_majority() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let [first, _second, third] = three_nodes(&home)?;
+    let plan = "caxton --context node-2 agent deploy demo:echo --dry-run";
+    run(&home, plan)?.expect(8)?;
+    first.kill()?;
+    third.kill()?;
+    for () in polls() {
+        if run(&home, plan)?.stderr.contains("no agent can be created") {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("the dry run still succeeds")
 }

@@ -123,14 +123,20 @@ impl Check {
     fn of_error(check: &'static str, error: &CliError) -> Self {
         let mut found = vec![error.what.clone()];
         found.extend(error.why.iter().map(|why| why.trim().to_owned()));
-        let Fixes { hints, commands } = Invocation::default().fixes(error);
+        let Fixes {
+            mut hints,
+            commands,
+        } = Invocation::default().fixes(error);
+        // Scripts read `advice` of every failed check.
+        if hints.is_empty() {
+            hints.extend(error.fix.iter().map(ToString::to_string));
+        }
         let command = commands
             .into_iter()
             .find(|command| command != "caxton doctor");
         Self {
             command,
-            advice: (!hints.is_empty()).then(|| hints.join("; ")),
-            ..Self::fail(check, found.join(": "), "")
+            ..Self::fail(check, found.join(": "), hints.join("; "))
         }
     }
 }
@@ -236,10 +242,7 @@ fn human(checks: &[Check], width: Option<usize>) -> String {
         let name = sanitize(&check.check, false);
         text.push_str(&format!(
             "{word} {name:<widest$}  {}",
-            found.get(indent.len()..).unwrap_or(
-                "
-"
-            )
+            found.get(indent.len()..).unwrap_or("\n")
         ));
         if let Some(advice) = check
             .advice
@@ -249,11 +252,7 @@ fn human(checks: &[Check], width: Option<usize>) -> String {
             text.push_str(&wrapped(&format!("{indent}hint: "), advice, room));
         }
         if let Some(command) = &check.command {
-            text.push_str(&format!(
-                "{indent}fix:  {}
-",
-                sanitize(command, false)
-            ));
+            text.push_str(&format!("{indent}fix:  {}\n", sanitize(command, false)));
         }
     }
     let count = |result| checks.iter().filter(|check| check.result == result).count();

@@ -57,7 +57,7 @@ pub async fn check(cluster: &Cluster, environment: &Environment, seeds: &[String
         )
     }));
     let (clocks, resolved) = join(clocks, resolved).await;
-    // A node that reaches nobody does not know the addresses of the members.
+    // An isolated node does not know the addresses of the members.
     let members: Vec<SocketAddr> = view
         .members
         .iter()
