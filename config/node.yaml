@@ -26,6 +26,9 @@ node:
   # Deletes the data when the node stops. For experiments; not allowed in production.
   #ephemeral: false
 
+  # Labels of this node, such as `zone=a,disk=ssd`. `caxton agent deploy --label` selects nodes by them.
+  #labels:
+
   # PEM file: the node's own certificate, if you issue it with `caxton security gen-cert` (docs/settings.md explains
   # when it is used). Unset: the cluster issues the certificate.
   #certificate_path:

@@ -4,6 +4,7 @@
 
 mod agents;
 mod ledger;
+mod partitions;
 mod programs;
 pub mod remote;
 
@@ -21,6 +22,7 @@ pub use ledger::{
     Acceptance, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,
     has_idempotency_key,
 };
+pub use partitions::{COMMON_OUTBOX, Carried, CarriedMessage, Leaders, PartitionId, Submission};
 pub use programs::{
     Authorship, Delivered, Instance, ProgramFailure, Programs, Reaction, StartOrder, Usage,
 };

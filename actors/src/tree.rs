@@ -293,6 +293,7 @@ fn registry_child(
 ) -> (ChildSpec, Registry) {
     let mailbox: BoundedRef<RegistryMessage> = mailbox();
     let runner = Runner {
+        home: Arc::clone(gateway.node_home()),
         gateway,
         programs,
         agents,

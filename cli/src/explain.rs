@@ -75,6 +75,9 @@ own! {
     /// The build command of a project failed.
     BUILD = ("CX1021", "the build failed", "correct what the compiler reports above; the command is `build` in caxton.toml",
         "`caxton agent deploy` and `caxton agent dev` run the build command of a project before they deploy its program. It failed, so nothing was deployed and the current version keeps running.");
+    /// A backup cannot be written or read.
+    BACKUP = ("CX1022", "the backup cannot be used", "the reason names the cause; caxton restore FILE --verify checks a backup without a cluster",
+        "A backup could not be written, its passphrase is wrong, or the file is damaged. A backup that failed leaves no file. A restore that failed has started no agent, and can be repeated.");
     /// A bug in the command line.
     INTERNAL = ("CX1099", "internal error of the command", "report it with the command that you ran and the lines above",
         "This is a bug in the command line. It is unknown whether the request took effect: check before you repeat it.");

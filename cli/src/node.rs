@@ -9,8 +9,9 @@ use std::{
 };
 
 pub use caxton_node::{
-    Handover,
+    Handover, backup,
     bench::{Figure, Part, Target},
+    secret_file, security, text,
 };
 use caxton_node::{
     Ready, RunError,
@@ -19,7 +20,6 @@ use caxton_node::{
 pub(crate) use caxton_node::{
     config, damaged_files, demo_digest, demo_imports, demo_names, released_demo_digest, store,
 };
-pub use caxton_node::{secret_file, security, text};
 use zeroize::Zeroizing;
 
 use crate::{

@@ -3,6 +3,7 @@
 //!
 //! The layout of messages in memory is the canonical ABI's for `sandbox/wit/agent.wit`.
 
+pub mod recorder;
 pub mod scripted;
 
 use anyhow::{Context as _, Result};

@@ -2,9 +2,11 @@
 //!
 //! [`process`] starts and stops nodes, [`operator`] calls their API, [`guest`] writes programs for them. [`network`]
 //! makes machines of network namespaces and injects faults, with [`latency`]; [`scenario`] describes as data what
-//! happens to a cluster of them. [`load`] sends numbered messages and checks that none is missing.
+//! happens to a cluster of them. [`load`] sends numbered messages and checks that none is missing. [`chaos`] mixes
+//! all faults while clients record a history.
 #![forbid(unsafe_code)]
 
+pub mod chaos;
 pub mod clock;
 pub mod guest;
 pub mod latency;

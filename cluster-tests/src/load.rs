@@ -6,7 +6,8 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use caxton_api::{codes, types::SendMessage};
+use caxton_api::{codes, paths, types::SendMessage};
+use caxton_cli::client::Request;
 
 use crate::operator::{Operator, durable, message, until};
 
@@ -22,6 +23,8 @@ pub struct Acknowledged {
     pub count: u64,
     /// Whether the messages were durable.
     pub durable: bool,
+    /// The trace of each message.
+    pub traces: Vec<String>,
 }
 
 /// Sends 0, 1, 2, … to `agent` in one conversation until `enough` is set. A message that is answered with `busy` was
@@ -36,7 +39,7 @@ pub async fn send_numbers(
     enough: &AtomicBool,
 ) -> Result<Acknowledged> {
     let mut conversation: Option<String> = None;
-    let mut count = 0_u64;
+    let (mut count, mut traces) = (0_u64, Vec::new());
     while !enough.load(Ordering::Acquire) {
         let text = count.to_string();
         let one = if is_durable {
@@ -57,6 +60,7 @@ pub async fn send_numbers(
                     "the node changed the conversation"
                 );
                 count += 1;
+                traces.push(sent.trace);
             }
             Err(error) if error.code == codes::BUSY.code => {}
             Err(error) => bail!("number {count}: {error}"),
@@ -67,6 +71,7 @@ pub async fn send_numbers(
         conversation: conversation.unwrap_or_default(),
         count,
         durable: is_durable,
+        traces,
     })
 }
 
@@ -95,14 +100,23 @@ pub async fn check_numbers(
         .iter()
         .map(|line| line.trim_end_matches(is_tag))
         .collect();
-    ensure!(
-        numbers == expected,
-        "durable: {}; {} messages were acknowledged, the journal has {}: {}",
-        sent.durable,
-        expected.len(),
-        numbers.len(),
-        numbers.join(" ")
-    );
+    if numbers != expected {
+        let mut missing = expected.iter().zip(&sent.traces);
+        let trace = match missing.find(|(number, _)| !numbers.contains(&number.as_str())) {
+            Some((_, trace)) => {
+                let request = Request::get(paths::fill(paths::TRACE, &[trace]));
+                operator.client.call(request).await.unwrap_or_default()
+            }
+            None => serde_json::Value::Null,
+        };
+        bail!(
+            "durable: {}; {} messages were acknowledged, the journal has {}: {}\nthe first missing one: {trace}",
+            sent.durable,
+            expected.len(),
+            numbers.len(),
+            numbers.join(" ")
+        );
+    }
     Ok(lines
         .iter()
         .map(|line| {

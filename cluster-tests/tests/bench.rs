@@ -44,6 +44,9 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "durable messages on one node, 512 in flight",
         "a revocation on 5 nodes",
         "idle single node",
+        "durable requests, three copies",
+        "slowest durable request during a drain",
+        "idle node with 64 partitions",
     ] {
         let figure = named(paired)?;
         ensure!(

@@ -173,3 +173,14 @@ fn demos_of_the_first_release_run_unchanged() -> Result<()> {
     assert_eq!(answer.text(), "      1 one\n      2 two\n");
     Ok(())
 }
+
+#[test]
+fn demo_counts_correctly_while_a_node_is_killed() -> Result<()> {
+    let license = concat!(env!("CARGO_MANIFEST_DIR"), "/../LICENSE");
+    let demo = Home::new(BINARY)?
+        .run(["demo", "--nodes", "3", license])?
+        .expect(0)?;
+    assert!(demo.stderr.contains("kill -9 node-3"), "{}", demo.stderr);
+    assert_eq!(demo.stdout, shell_counts(Path::new(license))?);
+    Ok(())
+}

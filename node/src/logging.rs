@@ -49,9 +49,12 @@ pub(crate) fn set_level(level: LogLevel) {
 }
 
 /// Libraries log from WARN on: their INFO is about internals, not about the node. `caxton` is the prefix of all our
-/// crates. The consensus engine warns of each heartbeat that a member does not answer, so only its errors are logged.
+/// crates. The consensus engine warns of each heartbeat that a member does not answer, so only its errors are logged;
+/// its handle reports only that a group was stopped, which the caller learns too.
 fn filter(level: LogLevel) -> EnvFilter {
-    EnvFilter::new(format!("warn,openraft=error,caxton={level}"))
+    EnvFilter::new(format!(
+        "warn,openraft=error,openraft::raft::raft_inner=off,caxton={level}"
+    ))
 }
 
 /// Logs the location of a panic, which its supervisor handles. The text is omitted, because it may quote a tenant's

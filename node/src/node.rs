@@ -1,7 +1,11 @@
 //! The composition root: starts the parts of a node in order, and stops them in reverse.
 
 use std::{
-    collections::BTreeMap, path::PathBuf, sync::Arc, thread::available_parallelism, time::Duration,
+    collections::{BTreeMap, HashSet},
+    path::PathBuf,
+    sync::Arc,
+    thread::available_parallelism,
+    time::Duration,
 };
 
 use caxton_actors::{
@@ -35,6 +39,7 @@ use caxton_http::{
     app::{About, App, ReloadRequest},
     report,
 };
+use caxton_partitions::{Partitions, PartitionsParts};
 use caxton_runtime::{garbage, host::ProgramHost, programs::Wasm, refusals::RefusalLog};
 use caxton_store::history::{Queue, logs::Logs, traces::TraceRing};
 use tokio::sync::{mpsc, watch};
@@ -187,15 +192,17 @@ impl Node {
         let history = if config.node.ephemeral {
             None
         } else {
-            Some(history(&config, &folder, &store, &kept, &traces, &logs)?)
+            Some(history(
+                &config, &folder, &store, &control, &kept, &traces, &logs,
+            )?)
         };
         let remote = cluster
             .as_ref()
             .map(|cluster| Remote::new(&config.node.name, cluster, &control, &issuer));
         let parts = TreeParts {
             trust: access.trust(),
-            authority: issuer,
-            ledger: store.clone(),
+            authority: issuer.clone(),
+            ledger: store.ledger(),
             certificates: identity.clone(),
             ids: environment.clone(),
             clock: environment.clone(),
@@ -231,7 +238,6 @@ impl Node {
             Arc::new(ProgramHost {
                 wasm: wasm.clone(),
                 gateway: gateway.clone(),
-                store: store.clone(),
                 logs: logs.clone(),
                 environment: environment.clone(),
                 manifests: Arc::clone(&manifests),
@@ -242,6 +248,31 @@ impl Node {
         access.attach(&tree);
         // Clients are served only after this: agents that are not loaded yet do not exist for them.
         tree.loaded().await.map_err(StartNodeError::Load)?;
+
+        let partitions = cluster
+            .as_ref()
+            .zip(remote.as_ref())
+            .map(|(cluster, remote)| {
+                Partitions::start(PartitionsParts {
+                    own: config.node.name.clone(),
+                    labels: config.node.labels.0.clone(),
+                    data: folder.clone(),
+                    options: store_options(&config),
+                    program_bytes_max: config.api.program_bytes_max,
+                    cluster: Arc::clone(cluster),
+                    directory: Arc::clone(&remote.directory),
+                    drain: Arc::clone(&drain),
+                    environment: Arc::clone(&environment),
+                    issuer,
+                    store: Arc::clone(&store),
+                    wasm: Arc::clone(&wasm),
+                    gateway: tree.gateway.clone(),
+                    registry: tree.registry.clone(),
+                })
+            });
+        let partitions = partitions
+            .transpose()
+            .map_err(|error| StartNodeError::Load(error.to_string()))?;
 
         let (phase, phase_now) = watch::channel(Phase::Starting);
         let about = About {
@@ -273,6 +304,7 @@ impl Node {
             phase: phase_now,
             identity,
             cluster,
+            partitions,
             drain,
             about,
             freed: Arc::default(),
@@ -286,8 +318,14 @@ impl Node {
         }
         let serving = caxton_http::serve(Arc::clone(&app), listener);
         app.tasks.spawn(serving);
+        let partitions = app.partitions.clone();
         app.tasks.spawn(garbage::collect(
             Arc::clone(&app.wasm),
+            move || {
+                partitions
+                    .as_ref()
+                    .map_or_else(|| Some(HashSet::new()), |all| all.service.used_programs())
+            },
             Arc::clone(&app.freed),
             app.stop.clone(),
         ));
@@ -316,6 +354,10 @@ impl Node {
         let deadline = tokio::time::Instant::now() + grace;
         self.phase.send_replace(Phase::Draining);
         let app = &self.app;
+        if let Some(partitions) = &app.partitions {
+            // While the gateway still accepts messages: they follow their partitions to other nodes.
+            let _late = tokio::time::timeout(grace / 2, partitions.service.retire()).await;
+        }
         app.tree.gateway.drain();
         // Messages in progress are finished, until the deadline. Durable ones that wait are left to the next start.
         while app.tree.gateway.under_way() > 0 && tokio::time::Instant::now() < deadline {
@@ -324,6 +366,9 @@ impl Node {
         let left = app.tree.gateway.under_way();
         // Clients whose messages are left to the next start would otherwise wait until the deadline.
         let _late = tokio::time::timeout_at(deadline, app.tree.gateway.end_waits()).await;
+        if let Some(partitions) = &app.partitions {
+            let _late = tokio::time::timeout_at(deadline, partitions.service.stop()).await;
+        }
         app.stop.cancel();
         let _late = tokio::time::timeout_at(deadline, self.control.stop()).await;
         if let Some(cluster) = &app.cluster {

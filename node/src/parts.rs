@@ -26,6 +26,7 @@ use caxton_control::{
     },
     environment::Environment,
     identity::{Identity, IdentityError},
+    replicated::{AGENTS, AgentRow, ControlState},
 };
 use caxton_pki::{SpiffeId, TrustDomain};
 use caxton_sandbox::{
@@ -181,6 +182,7 @@ pub(crate) fn history(
     config: &Config,
     folder: &Path,
     store: &Store,
+    control: &ControlState,
     queue: &Arc<Queue>,
     traces: &Arc<TraceRing>,
     logs: &Logs,
@@ -193,7 +195,16 @@ pub(crate) fn history(
     let agents = store
         .agents()
         .map_err(|error| StartNodeError::History(error.into()))?;
-    let agents = agents.iter().map(|agent| agent.id).collect();
+    let entries = control
+        .list(AGENTS)
+        .into_iter()
+        .filter_map(|(_, row)| AgentRow::decode(&row.bytes).ok());
+    let in_partitions = entries.filter_map(|entry| entry.partition.map(|_| entry.id));
+    let agents = agents
+        .iter()
+        .map(|agent| agent.id)
+        .chain(in_partitions)
+        .collect();
     Ok(History::open(folder, bounds, queue, traces, logs, &agents)?)
 }
 

@@ -65,7 +65,7 @@ impl Remote {
             .spawn(Arc::clone(directory).follow(access, stop.clone()));
         app.tasks
             .spawn(Arc::clone(directory).publish_keys(stop.clone()));
-        let repairing = repair.run(gateway.clone(), app.store.clone(), stop.clone());
+        let repairing = repair.run(gateway.clone(), app.store.ledger(), stop.clone());
         app.tasks.spawn(repairing);
         app.tasks
             .spawn(Arc::clone(&self.lanes).follow(stop.clone()));

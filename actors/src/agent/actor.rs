@@ -7,7 +7,7 @@
 //! that were not written. That is not counted as a crash of the agent.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     fmt,
     sync::{Arc, atomic::Ordering},
 };
@@ -71,8 +71,12 @@ pub(crate) struct AgentState {
     pub(super) version: Arc<Version>,
     pub(super) instance: Option<Box<dyn Instance>>,
     pub(super) timers: JoinSet<()>,
-    /// Conversations with messages that were left because the node drains.
-    pub(super) left: HashSet<ConversationId>,
+    /// Conversations with messages that were left because the node drains, each with the sequence of the last durable one.
+    pub(super) left: HashMap<ConversationId, u64>,
+    /// Whether the ledger may have messages that have not passed this actor.
+    pub(super) has_unread: bool,
+    /// Conversations whose last durable message was checked against its protocol, and then left to the next leader.
+    pub(super) interrupted: HashSet<ConversationId>,
     alarm: Alarm,
 }
 
@@ -107,7 +111,9 @@ impl Actor for AgentActor {
             version,
             instance: None,
             timers: JoinSet::new(),
-            left: HashSet::new(),
+            left: HashMap::new(),
+            has_unread: false,
+            interrupted: HashSet::new(),
             alarm: Alarm::default(),
         };
         Ok(OwnedState::new(state, myself.get_id()))
@@ -149,7 +155,9 @@ impl Actor for AgentActor {
         owned: &mut OwnedState,
     ) -> Result<(), ActorProcessingErr> {
         // From here on no sender gets the state.
-        owned.take().await.map(drop).map_err(outage)
+        let (mut state, _handling) = owned.take().await.map_err(outage)?;
+        state.hand_over().await;
+        Ok(())
     }
 }
 
@@ -160,7 +168,7 @@ fn restored(arguments: &AgentArguments, version: &Version) -> Result<Core, Ledge
         version.protocols.clone(),
         arguments.conversations_max,
     );
-    let ledger = &arguments.gateway.parts().ledger;
+    let ledger = arguments.port.home.ledger();
     let id = arguments.port.id;
     for key in ledger.kv_keys(id, KEPT_UNDER, None, arguments.conversations_max)? {
         if let Some(value) = ledger.kv_get(id, &key)? {
@@ -177,6 +185,10 @@ impl AgentState {
     ) -> Result<(), ActorProcessingErr> {
         let (message, place) = message.into_parts();
         self.adopt();
+        if self.is_handed_over() {
+            // They are older than this message.
+            self.leave_parked();
+        }
         // Messages that did not reach the actor were accepted before this one.
         let behind = &self.arguments.port.behind;
         if behind.load(Ordering::Acquire) && behind.swap(false, Ordering::AcqRel) {
@@ -250,6 +262,7 @@ impl AgentState {
             agent: self.arguments.port.id,
             address: self.arguments.port.address.clone(),
             version: Arc::clone(&self.version),
+            home: Arc::clone(&self.arguments.port.home),
         };
         self.instance = Some(self.arguments.programs.start(order).await?);
         self.arguments
@@ -265,7 +278,7 @@ impl AgentState {
         let Some(before) = job.sequence.and_then(|sequence| sequence.checked_sub(1)) else {
             return Ok(ArrivalDecision::Seen);
         };
-        let ledger = &self.arguments.gateway.parts().ledger;
+        let ledger = self.arguments.port.home.ledger();
         let next = ledger.pending(self.arguments.port.id, before, 1)?;
         let is_unsettled = next.iter().any(|row| Some(row.sequence) == job.sequence);
         Ok(if is_unsettled {
@@ -278,8 +291,9 @@ impl AgentState {
     /// Runs the pending messages of the ledger, in order. Those that also arrive in the mailbox are then duplicates.
     async fn catch_up(&mut self) -> Result<(), ActorProcessingErr> {
         let mut read = 0;
-        loop {
-            let ledger = &self.arguments.gateway.parts().ledger;
+        self.has_unread = true;
+        while !self.is_handed_over() {
+            let ledger = self.arguments.port.home.ledger();
             let page = ledger.pending(self.arguments.port.id, read, PAGE)?;
             let last = page.len() < PAGE;
             for pending in page {
@@ -291,20 +305,26 @@ impl AgentState {
                     Instant::now(),
                 );
                 job.attempts = pending.attempts;
+                let conversation = job.envelope.conversation;
+                self.run_carried(|carried| {
+                    carried.envelope.conversation == conversation && carried.follows < Some(read)
+                })
+                .await?;
                 if self.is_left(&job) {
                     continue;
                 }
-                let conversation = job.envelope.conversation;
                 let decision = self.core.recovered(job, self.now_ms());
                 self.act(decision).await?;
                 self.unpark(conversation).await?;
             }
             if last {
-                return Ok(());
+                self.has_unread = false;
+                return self.run_carried(|_| true).await;
             }
             // Messages that are parked already are only read.
             tokio::task::yield_now().await;
         }
+        Ok(())
     }
 
     fn set_alarm(&mut self) {
@@ -316,7 +336,9 @@ impl AgentState {
     /// Reports each missing answer to the program, as a `failure` of the node.
     async fn report_overdue(&mut self) -> Result<(), ActorProcessingErr> {
         let now_ms = self.now_ms();
-        while let Some(overdue) = self.core.overdue(now_ms) {
+        while !self.is_handed_over()
+            && let Some(overdue) = self.core.overdue(now_ms)
+        {
             let port = &self.arguments.port;
             let Some(word) = self.arguments.gateway.no_reply(port, &overdue) else {
                 continue;
@@ -341,7 +363,10 @@ impl AgentState {
         Ok(())
     }
 
-    async fn act(&mut self, decision: ArrivalDecision) -> Result<(), ActorProcessingErr> {
+    pub(super) async fn act(
+        &mut self,
+        decision: ArrivalDecision,
+    ) -> Result<(), ActorProcessingErr> {
         match decision {
             ArrivalDecision::Run(job) => self.run(job).await,
             ArrivalDecision::Parked | ArrivalDecision::Seen => Ok(()),
@@ -368,13 +393,18 @@ impl AgentState {
         }
     }
 
-    async fn run(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
+    async fn run(&mut self, mut job: Job) -> Result<(), ActorProcessingErr> {
         let Delivered {
             instance,
             result,
             usage,
         } = loop {
             if !self.may_run() && !Box::pin(self.released(&job)).await {
+                if job.sequence.is_some() || job.overdue.is_some() {
+                    self.interrupted.insert(job.envelope.conversation);
+                }
+                // Its conversation is stored as it is after the message, which is not checked again.
+                job.attempts += 1;
                 self.leave(&job);
                 return Ok(());
             }

@@ -4,7 +4,7 @@
 //! wait behind it, which preserves their order; other conversations continue.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     fmt,
     sync::Arc,
     time::Duration,
@@ -48,6 +48,8 @@ pub(crate) struct Job {
     /// Its sequence in the ledger; `None` if it is not durable.
     pub(crate) sequence: Option<u64>,
     pub(crate) attempts: u32,
+    /// Set if another leader has left it: the last durable message before it in its conversation.
+    pub(crate) follows: Option<u64>,
     /// The epoch of the trust it was accepted under; 0 if unknown.
     pub(crate) epoch: u64,
     pub(crate) since: Instant,
@@ -68,6 +70,7 @@ impl Job {
             envelope,
             sequence,
             attempts: 0,
+            follows: None,
             epoch: 0,
             since,
             bytes,
@@ -163,6 +166,11 @@ impl Core {
     /// Restores a conversation from the store.
     pub(crate) fn restore(&mut self, key: &str, value: &[u8]) {
         self.conversations.restore(key, value);
+    }
+
+    /// Makes all open conversations part of the next changes to write, except these.
+    pub(crate) fn store_conversations(&mut self, except: &HashSet<ConversationId>) {
+        self.conversations.store_all(except);
     }
 
     /// Changes of conversations that must be written to the store.
@@ -274,6 +282,11 @@ impl Core {
             Err(illegal) if is_free && illegal.state == State::Start => Ok(()),
             sent => sent,
         }
+    }
+
+    /// The open conversations.
+    pub(crate) fn open_conversations(&self) -> HashSet<ConversationId> {
+        self.conversations.ids().collect()
     }
 
     /// Whether conversations are open.

@@ -1,12 +1,49 @@
 //! An agent of a draining node finishes the message in progress. Durable messages that wait stay in the ledger for the next
 //! start: handling them could take longer than the node may take to stop.
+//!
+//! An agent whose partition is handed over leaves all messages to the next leader.
 
-use super::{actor::AgentState, core::Job};
+use std::collections::BTreeMap;
+
+use ractor::ActorProcessingErr;
+
+use super::{
+    actor::{AgentArguments, AgentState},
+    core::Job,
+};
+use crate::ports::Mark;
 
 impl AgentState {
-    /// Whether the node drains. It then stops in any case.
+    /// Whether the node drains, or hands the partition over. The agent then stops in any case.
     pub(super) fn is_draining(&self) -> bool {
-        self.arguments.gateway.is_draining()
+        self.arguments.gateway.is_draining() || self.is_handed_over()
+    }
+
+    /// Whether this node no longer leads the agent's partition, or is about to cease.
+    pub(super) fn is_handed_over(&self) -> bool {
+        self.arguments.port.home.is_closed()
+    }
+
+    /// Leaves what is only in memory to the next leader, if there is one: waiting messages, and open conversations.
+    pub(super) async fn hand_over(&mut self) {
+        if !self.is_handed_over() {
+            return;
+        }
+        self.leave_parked();
+        if !self.core.has_conversations() {
+            return;
+        }
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        for conversation in self.core.open_conversations() {
+            gateway.carry_waiting(&port.home, conversation);
+        }
+        self.core.store_conversations(&self.interrupted);
+        if let Some(settlement) =
+            self.settlement(Mark::None, BTreeMap::new(), Vec::new(), Vec::new())
+        {
+            // If the leadership is lost already, they end as after a crash.
+            let _deposed = self.write(settlement).await;
+        }
     }
 
     /// Whether a message that waits is left because the node drains: a durable one, or one that follows it in its
@@ -15,21 +52,51 @@ impl AgentState {
         if !self.is_draining() {
             return false;
         }
-        let conversation = job.envelope.conversation;
-        if job.sequence.is_some() {
-            self.left.insert(conversation);
-        }
-        self.left.contains(&conversation)
+        self.note_left(job);
+        self.left.contains_key(&job.envelope.conversation) || self.is_handed_over()
     }
 
-    /// Leaves the messages that wait for a retry, and those behind them, if the node drains.
+    pub(super) fn note_left(&mut self, job: &Job) {
+        if let Some(sequence) = job.sequence.filter(|_| self.is_draining()) {
+            let last = self.left.entry(job.envelope.conversation).or_default();
+            *last = sequence.max(*last);
+        }
+    }
+
+    /// The sequence of the last durable message that was left before this one in its conversation.
+    pub(super) fn last_before(&self, job: &Job) -> u64 {
+        let left = self.left.get(&job.envelope.conversation).copied();
+        let unread = self.has_unread.then_some(u64::MAX);
+        job.follows.or(unread).or(left).unwrap_or_default()
+    }
+
+    /// Leaves the messages that wait for a retry, those behind them and those of a former leader, if the node drains.
     pub(super) fn leave_parked(&mut self) {
         if !self.is_draining() {
             return;
         }
-        for job in self.core.take_parked() {
-            self.left.insert(job.envelope.conversation);
+        let carried = std::mem::take(&mut *self.arguments.port.carried());
+        for job in self.core.take_parked().into_iter().chain(carried) {
+            self.left.entry(job.envelope.conversation).or_default();
             self.leave(&job);
         }
+    }
+
+    /// Runs those messages of the former leader that are due, in their order.
+    pub(super) async fn run_carried(
+        &mut self,
+        is_due: impl Fn(&Job) -> bool,
+    ) -> Result<(), ActorProcessingErr> {
+        while !self.is_draining() {
+            let next = {
+                let mut carried = self.arguments.port.carried();
+                let first = carried.iter().position(&is_due);
+                first.and_then(|at| carried.remove(at))
+            };
+            let Some(job) = next else { break };
+            let decision = self.core.recovered(job, self.now_ms());
+            self.act(decision).await?;
+        }
+        Ok(())
     }
 }

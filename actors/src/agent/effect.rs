@@ -139,7 +139,7 @@ impl AgentState {
 
     /// Keeps the durable messages that a limit of their receiver has refused: the reaction that sent them stands.
     async fn bury_unsent(&mut self, messages: Vec<RefusedMessage>, cause: MessageId) {
-        let (ledger, at_ms) = (&self.arguments.gateway.parts().ledger, self.now_ms());
+        let (ledger, at_ms) = (self.arguments.port.home.ledger(), self.now_ms());
         let is_kept = |message: &RefusedMessage| {
             message.envelope.delivery == Delivery::AtLeastOnce && message.kind == Refusal::BUSY
         };
@@ -160,6 +160,7 @@ impl AgentState {
     fn refusal_of(&self, message: &RefusedMessage) -> Option<FinalAnswer> {
         let (gateway, kind) = (&self.arguments.gateway, message.kind);
         gateway.final_answer(
+            &self.arguments.port.home,
             &message.envelope,
             Performative::Refuse,
             kind,
@@ -218,11 +219,15 @@ impl AgentState {
                 Ok(())
             }
             AfterFault::Answer { job, performative } => {
-                let answer =
-                    gateway.final_answer(&envelope, performative, fault.kind, &fault.reason);
+                let answer = gateway.final_answer(
+                    &self.arguments.port.home,
+                    &envelope,
+                    performative,
+                    fault.kind,
+                    &fault.reason,
+                );
                 let is_unheard = job.sequence.is_some()
-                    && (envelope.sender.as_agent())
-                        .is_some_and(|sender| gateway.stored_under(sender).is_none());
+                    && (envelope.sender.as_agent()).is_some_and(|sender| !gateway.exists(sender));
                 if is_unheard {
                     // The sender was removed. Its message would vanish without effect, answer or dead letter.
                     return self.bury(&job, &fault, None).await;
@@ -238,7 +243,13 @@ impl AgentState {
                 let performative = Performative::Failure;
                 let port = &self.arguments.port;
                 let reason = gateway.reason_for_sender(port, &envelope.sender, &fault);
-                let answer = gateway.final_answer(&envelope, performative, fault.kind, &reason);
+                let answer = gateway.final_answer(
+                    &self.arguments.port.home,
+                    &envelope,
+                    performative,
+                    fault.kind,
+                    &reason,
+                );
                 self.bury(&job, &fault, answer.as_ref()).await?;
                 if let Some(answer) = answer {
                     gateway.deliver_final(&answer);
@@ -263,7 +274,13 @@ impl AgentState {
                 reason: reason.to_owned(),
             },
         );
-        let answer = gateway.final_answer(&job.envelope, performative, kind, reason);
+        let answer = gateway.final_answer(
+            &self.arguments.port.home,
+            &job.envelope,
+            performative,
+            kind,
+            reason,
+        );
         // INVARIANT: a durable message was acknowledged, so it is handled or becomes a dead letter.
         let mark = Mark::Dead(self.dead_letter(&job, kind, reason));
         let ended = self.end(&job, mark, answer.as_ref()).await;
@@ -286,16 +303,22 @@ impl AgentState {
     }
 
     /// Abandons a message that a stopping agent has not started. Nothing is written: the next incarnation finds durable
-    /// messages and pending timeout reports in the ledger. The senders of other messages get an answer.
-    pub(super) fn leave(&self, job: &Job) {
+    /// messages and pending timeout reports in the ledger. Other messages go to the next leader of a
+    /// partition, or their senders get an answer.
+    pub(super) fn leave(&mut self, job: &Job) {
+        self.note_left(job);
         if job.sequence.is_some() || job.overdue.is_some() {
             return;
+        }
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        if self.is_handed_over() {
+            return gateway.carry(&port.home, job, self.last_before(job));
         }
         let (kind, reason) = (
             "stopped",
             "the agent was stopped before it handled the message",
         );
-        let gateway = &self.arguments.gateway;
+
         let step = Step::Refused {
             kind,
             reason: reason.to_owned(),
@@ -322,7 +345,7 @@ impl AgentState {
     ) -> Result<(), ActorProcessingErr> {
         let letter = self.dead_letter(job, fault.kind, &fault.reason);
         if job.sequence.is_none() {
-            let buried = self.arguments.gateway.parts().ledger.bury(letter.clone());
+            let buried = self.arguments.port.home.ledger().bury(letter.clone());
             if let Err(error) = buried.await {
                 tracing::warn!(message = %job.envelope.id, %error, "dead letter not stored");
             }
@@ -368,7 +391,7 @@ impl AgentState {
     }
 
     /// The durable effects of a message, with changes of conversations; `None` if there are none.
-    fn settlement(
+    pub(super) fn settlement(
         &mut self,
         mark: Mark,
         mut writes: BTreeMap<String, Option<Vec<u8>>>,
@@ -377,7 +400,8 @@ impl AgentState {
     ) -> Option<Settlement> {
         writes.extend(self.core.conversation_writes());
         let is_empty = writes.is_empty() && outgoing.is_empty() && replies.is_empty();
-        if mark == Mark::None && is_empty {
+        // Without a lease the reaction may have read old keys, and only a commit shows that it has not.
+        if mark == Mark::None && is_empty && self.arguments.port.home.ledger().is_leased() {
             return None;
         }
         Some(Settlement {
@@ -389,8 +413,11 @@ impl AgentState {
         })
     }
 
-    async fn write(&mut self, settlement: Settlement) -> Result<Vec<Acceptance>, LedgerError> {
-        let ledger = &self.arguments.gateway.parts().ledger;
+    pub(super) async fn write(
+        &mut self,
+        settlement: Settlement,
+    ) -> Result<Vec<Acceptance>, LedgerError> {
+        let ledger = self.arguments.port.home.ledger();
         let settled = ledger.settle(settlement).await;
         let status = &self.arguments.port.status;
         status.note_outage(settled.as_ref().err());

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use caxton_capabilities::{Quota, Trust};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     actor::{AgentArguments, AgentState},
@@ -12,8 +12,11 @@ use super::{
 };
 use crate::{
     envelope::Step,
-    ports::{Desired, ProgramFailure},
+    ports::{Desired, LedgerError, ProgramFailure},
 };
+
+/// How long a reaction may delay the handover of its partition. Then it is discarded, and the next leader repeats it.
+const HANDOVER_GRACE: Duration = Duration::from_millis(10);
 
 impl AgentState {
     /// Why the program must not run now; `None` if it may.
@@ -27,7 +30,7 @@ impl AgentState {
     /// Whether the program may run now, with the version in use.
     pub(super) fn may_run(&mut self) -> bool {
         self.adopt();
-        self.is_held().is_none() && self.owes().is_none()
+        self.is_held().is_none() && self.owes().is_none() && !self.is_handed_over()
     }
 
     /// Waits until the program may run. Returns `false` if the agent is to stop before that.
@@ -36,11 +39,12 @@ impl AgentState {
     /// Safe: the function only waits.
     pub(super) async fn released(&mut self, job: &Job) -> bool {
         let (mut trust, mut recorded) = (None, false);
-        loop {
+        let port = Arc::clone(&self.arguments.port);
+        while !self.is_handed_over() {
             self.adopt();
             let Some(reason) = self.is_held() else {
                 match self.owes() {
-                    Some(wait) => tokio::time::sleep(wait).await,
+                    Some(wait) => drop(timeout(wait, port.home.closed()).await),
                     None => return true,
                 }
                 continue;
@@ -56,7 +60,6 @@ impl AgentState {
                 };
                 self.arguments.gateway.record(&job.envelope, step);
             }
-            let port = Arc::clone(&self.arguments.port);
             // A stop does not wait for a suspended agent. Durable messages stay in the ledger for the next incarnation.
             if port.desired() == Desired::Stopped || self.arguments.gateway.is_draining() {
                 return false;
@@ -68,8 +71,10 @@ impl AgentState {
                 _ = trust.changed() => {}
                 () = port.changed.notified() => {}
                 () = self.arguments.gateway.drained() => {}
+                () = port.home.closed() => {}
             }
         }
+        false
     }
 
     fn quota(&self) -> Quota {
@@ -112,12 +117,9 @@ impl AgentState {
         let tenant = &self.arguments.port.address.tenant;
         let ports = gateway.routes().all();
         let own = ports.iter().filter(|port| port.address.tenant == *tenant);
-        let kept = own.map(|port| {
-            gateway
-                .parts()
-                .ledger
-                .kept_bytes(port.id)
-                .unwrap_or(u64::MAX)
+        let kept = own.map(|port| match port.home.ledger().kept_bytes(port.id) {
+            Err(LedgerError::Deposed) => 0,
+            kept => kept.unwrap_or(u64::MAX),
         });
         let kept = kept.fold(more, u64::saturating_add);
         if kept <= most {
@@ -145,7 +147,7 @@ impl AgentState {
     }
 }
 
-/// Waits until version `number` of the program must no longer run.
+/// Waits until version `number` of the program must no longer run on this node.
 ///
 /// # Cancel safety
 /// Safe: the function only waits.
@@ -154,7 +156,17 @@ pub(super) async fn held(arguments: &AgentArguments, number: u64) {
     let address = &arguments.port.address;
     let stops = |trust: &Trust| trust.standing().stops(address, number).is_some();
     // The publisher ends only with the node; then nothing changes any more.
-    if trust.wait_for(stops).await.is_err() {
-        std::future::pending::<()>().await;
+    let stopped = async {
+        if trust.wait_for(stops).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    };
+    let handed_over = async {
+        arguments.port.home.closed().await;
+        sleep(HANDOVER_GRACE).await;
+    };
+    tokio::select! {
+        () = stopped => {}
+        () = handed_over => {}
     }
 }

@@ -1,7 +1,7 @@
 //! The open conversations of one agent. Enforces their protocols. Bounded: the oldest conversation is evicted.
 
 use std::{
-    collections::{BTreeSet, HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, HashSet, VecDeque},
     sync::Arc,
 };
 
@@ -110,6 +110,19 @@ impl Conversations {
             (kept::key_of(&key), value)
         };
         changed.into_iter().map(write).collect()
+    }
+
+    /// Makes all open conversations part of the next [`take_writes`](Self::take_writes), except these.
+    pub(crate) fn store_all(&mut self, except: &HashSet<ConversationId>) {
+        let unstored = self.open.iter().filter(|(_, open)| !open.kept);
+        self.changed.extend(unstored.map(|(key, _)| key.clone()));
+        self.changed
+            .retain(|(conversation, _)| !except.contains(conversation));
+    }
+
+    /// The id of each open conversation, once for each peer in it.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = ConversationId> {
+        self.open.keys().map(|(conversation, _)| *conversation)
     }
 
     /// Restores an entry written by [`take_writes`](Self::take_writes). An entry that does not parse is skipped.

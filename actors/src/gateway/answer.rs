@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::{
     core::{Passage, Route},
     handle::Gateway,
+    remote::Target,
     routes::AgentPort,
 };
 use crate::{
@@ -142,7 +143,7 @@ impl Gateway {
         let Ok((permit, to)) = authorized else { return };
         self.record_accepted(envelope, &permit, Some(asked), now);
         match to {
-            Route::Runtime => {}
+            Route::Runtime | Route::Outbox => {}
             Route::Edge(name) => {
                 let is_answered = self.0.waiting.answer(&name, envelope);
                 if is_answered {
@@ -150,7 +151,10 @@ impl Gateway {
                 }
                 self.answer_remotely(&name, envelope, Some(asked), is_answered);
             }
-            Route::Remote(node) => self.answer_agent(node, envelope, asked),
+            Route::Remote(node) => self.answer_agent(&Target::Node(node), envelope, asked),
+            Route::Partition(partition) => {
+                self.answer_agent(&Target::Partition(partition), envelope, asked)
+            }
             Route::Local(port) => {
                 let job = Job::new(Arc::clone(envelope), None, None, Instant::now());
                 if port

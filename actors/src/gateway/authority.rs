@@ -4,11 +4,12 @@
 use std::sync::{Arc, PoisonError};
 
 use caxton_capabilities::{
-    Address, HolderPublic, Moment, Narrowing, Next, Principal, Refusal, Trust, Verified,
+    Address, HolderKey, HolderPublic, KeyId, Moment, Narrowing, Next, Principal, Refusal, Token,
+    TokenRefused, Trust, Verified,
 };
 
-use super::{handle::Gateway, remote::issued_by_its_node};
-use crate::ports::remote::delegates;
+use super::{Home, handle::Gateway, remote::issued_by_its_node};
+use crate::ports::{AgentRecord, remote::delegates};
 
 /// Cached delegated tokens: 5 MiB of the longest, 1 MiB of ordinary ones.
 pub(super) const HANDED_ON_MAX: usize = 256;
@@ -21,7 +22,7 @@ impl Gateway {
     pub fn own(&self, agent: &Address) -> Result<Verified, Refusal> {
         let port = self.0.routes.get(agent).ok_or(Refusal::NoToken)?;
         let trust = self.0.parts.trust.now();
-        let own = port.tokens(trust.standing(), &*self.0.parts.authority, self.now())?;
+        let own = port.tokens(trust.standing(), self.now())?;
         Ok(own.held.clone())
     }
 
@@ -55,7 +56,7 @@ impl Gateway {
         held: &Verified,
         less: Narrowing,
     ) -> Result<Verified, Refusal> {
-        let holder = self.0.parts.authority.key(agent).public();
+        let holder = self.key_of(agent).public();
         self.extend(agent, held, agent, Some(holder), less)
     }
 
@@ -84,7 +85,7 @@ impl Gateway {
             Some(_) | None => None,
         };
         let is_here = elsewhere.is_none();
-        let holder = elsewhere.unwrap_or_else(|| self.0.parts.authority.key(to).public());
+        let holder = elsewhere.unwrap_or_else(|| self.key_of(to).public());
         let part = self.extend(agent, held, to, Some(holder), less)?;
         if is_here {
             self.seal(to, &part)?;
@@ -109,13 +110,12 @@ impl Gateway {
         holder: Option<HolderPublic>,
         less: Narrowing,
     ) -> Result<Verified, Refusal> {
-        let authority = &self.0.parts.authority;
-        let mut key = authority.key(agent);
+        let mut key = self.key_of(agent);
         // Another node delegated the token.
         if held.token().holder() != Some(&key.public())
             && let Some(delegates) = delegates()
         {
-            key = authority.key(&delegates);
+            key = self.0.parts.authority.key(&delegates);
         }
         let next = Next {
             subject: Principal::Agent(to.clone()),
@@ -126,6 +126,64 @@ impl Gateway {
         Ok(held.extended(&key, next, &trust.standing().revoked, self.moment()?)?)
     }
 
+    /// The key with which this node holds the tokens of `agent`. In a partition it is the same on each leader.
+    fn key_of(&self, agent: &Address) -> HolderKey {
+        match self.0.routes.get(agent) {
+            Some(port) => port.home.authority.key(agent),
+            None => self.0.parts.authority.key(agent),
+        }
+    }
+
+    /// Whether an agent in a partition needs a new token, because its own was issued for another home, or by a node that no
+    /// longer has a copy.
+    ///
+    /// SECURITY: a revoked token is not replaced.
+    pub(crate) fn is_foreign(&self, home: &Home, agent: &Address, token: &[u8]) -> bool {
+        let (Some(_), Some(others)) = (home.partition(), self.others()) else {
+            return false;
+        };
+        let Ok(token) = Token::from_bytes(token) else {
+            return false;
+        };
+        let is_held = token.holder() == Some(&home.authority.key(agent).public());
+        let is_issued_by_copy =
+            issuer_of(&token).is_some_and(|issuer| others.agents.is_issuer_of(agent, &issuer));
+        let is_revoked = || self.trust().standing().revoked.any_token(token.ids());
+        let is_usable = is_held && is_issued_by_copy;
+        !is_usable && !is_revoked()
+    }
+
+    /// Gives an agent that arrives in a partition a token of this node, unless its own was revoked.
+    ///
+    /// # Errors
+    /// No token could be issued; as a text for an operator.
+    pub fn adopt_token(&self, home: &Home, record: &mut AgentRecord) -> Result<(), String> {
+        let (agent, current) = (&record.address, record.current);
+        let mut versions = record.versions.iter_mut();
+        if let Some(version) = versions.find(|version| version.number == current)
+            && self.is_foreign(home, agent, &version.token)
+        {
+            version.token = home.authority.issue(agent, version)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a message was denied only because this node has not replaced the token of its sender yet, or does not trust
+    /// the issuers of the other members yet.
+    pub(super) fn awaits_token(&self, sender: &Principal, why: &Refusal) -> bool {
+        let port = sender.as_agent().and_then(|agent| self.0.routes.get(agent));
+        let Some(port) = port.filter(|port| port.home.partition().is_some()) else {
+            return false;
+        };
+        let version = port.version();
+        let is_own = |issuer: &KeyId| {
+            let token = Token::from_bytes(&version.token);
+            let revoked = |token: &Token| self.trust().standing().revoked.any_token(token.ids());
+            token.is_ok_and(|token| issuer_of(&token) == Some(*issuer) && !revoked(&token))
+        };
+        matches!(why, Refusal::TokenRefused(TokenRefused::UnknownIssuer(issuer)) if is_own(issuer))
+    }
+
     fn trust(&self) -> Arc<Trust> {
         self.0.parts.trust.latest()
     }
@@ -133,4 +191,8 @@ impl Gateway {
     fn moment(&self) -> Result<Moment, Refusal> {
         Moment::of(self.now()).ok_or(Refusal::NoToken)
     }
+}
+
+fn issuer_of(token: &Token) -> Option<KeyId> {
+    Some(token.blocks().next()?.origin()?.issuer)
 }

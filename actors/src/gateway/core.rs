@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::SystemTime};
 
 use caxton_capabilities::{
-    ConversationId, Denied, Moment, Name, Permit, Principal, Refusal, Right, Said, Speech, Trust,
-    Verified, verify::verify,
+    Address, ConversationId, Denied, Moment, Name, Permit, Principal, Refusal, Right, Said, Speech,
+    Trust, Verified, verify::verify,
 };
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     envelope::{Delivery, Envelope, Performative},
-    ports::{Desired, TokenAuthority, remote::RemoteAgents},
+    ports::{Desired, PartitionId, remote::RemoteAgents},
 };
 
 /// Where a permitted message goes.
@@ -24,6 +24,10 @@ pub(super) enum Route {
     Local(Arc<AgentPort>),
     /// To an agent of another node.
     Remote(Name),
+    /// To the leader of a partition.
+    Partition(PartitionId),
+    /// To an agent of this node in another ledger than the sender's, through the common outbox.
+    Outbox,
     /// To a waiting request of the API.
     Edge(Name),
     /// To the runtime, which ignores it: a late answer to a health message.
@@ -64,7 +68,6 @@ pub struct Passage<'a> {
 /// What a decision depends on besides the message.
 pub(super) struct By<'a> {
     pub(super) trust: &'a Trust,
-    pub(super) authority: &'a dyn TokenAuthority,
     /// The agents of other nodes; `None` outside a cluster.
     pub(super) agents: Option<&'a dyn RemoteAgents>,
     pub(super) now: SystemTime,
@@ -104,11 +107,11 @@ pub(super) fn route(
     let permit = authorize(by, passage, token).map_err(NoRoute::Denied)?;
     let route = match passage.receiver {
         Principal::Agent(address) => match routes.get(address) {
-            Some(port) => accepted_by(port, &permit, passage)?,
-            None => {
-                let node = by.agents.and_then(|agents| agents.node_of(address));
-                Route::Remote(node.ok_or(NoRoute::UnknownReceiver)?)
+            Some(port) if port.home.is_open() || shares_home(routes, passage.sender, &port) => {
+                accepted_by(port, &permit, passage)?
             }
+            Some(port) => Route::Partition(port.home.partition().ok_or(NoRoute::UnknownReceiver)?),
+            None => elsewhere(by, address).ok_or(NoRoute::UnknownReceiver)?,
         },
         Principal::Operator(name) => Route::Edge(name.clone()),
         Principal::Node => Route::Runtime,
@@ -116,7 +119,20 @@ pub(super) fn route(
     Ok((permit, route))
 }
 
-/// The same for a message that another node sent to an agent or a waiting request of this one. It is never forwarded again.
+/// Whether the sender is in the receiver's ledger. Then its messages stay there, also while the partition is handed over.
+fn shares_home(routes: &Routes, sender: &Principal, receiver: &AgentPort) -> bool {
+    let sender = sender.as_agent().and_then(|sender| routes.get(sender));
+    sender.is_some_and(|sender| Arc::ptr_eq(&sender.home, &receiver.home))
+}
+
+/// The route to an agent that does not run on this node.
+fn elsewhere(by: &By<'_>, agent: &Address) -> Option<Route> {
+    let agents = by.agents?;
+    let partition = agents.partition_of(agent).map(Route::Partition);
+    partition.or_else(|| agents.node_of(agent).map(Route::Remote))
+}
+
+/// [`route`] for a message that another node sent to an agent or a waiting request of this one. It is never forwarded again.
 ///
 /// SECURITY: nothing that the other node decided is taken over. Its word is needed only for who an operator is.
 pub(super) fn route_arrived(
@@ -129,7 +145,8 @@ pub(super) fn route_arrived(
     let permit = authorize(by, passage, token).map_err(NoRoute::Denied)?;
     let route = match passage.receiver {
         Principal::Agent(address) => {
-            let port = routes.get(address).ok_or(NoRoute::UnknownReceiver)?;
+            let port = routes.get(address).filter(|port| port.home.is_open());
+            let port = port.ok_or(NoRoute::UnknownReceiver)?;
             accepted_by(port, &permit, passage)?
         }
         Principal::Operator(name) => Route::Edge(name.clone()),
@@ -152,7 +169,9 @@ fn accepted_by(
         return Err(NoRoute::NotAccepted(UNSIGNED));
     }
     // Durable messages wait until the agent is started; others would be lost.
-    if port.desired() == Desired::Stopped && passage.delivery == Delivery::AtMostOnce {
+    // The agents of a closed home are stopped only because the next leader runs them.
+    let is_stopped = port.desired() == Desired::Stopped && !port.home.is_closed();
+    if is_stopped && passage.delivery == Delivery::AtMostOnce {
         return Err(NoRoute::Stopped);
     }
     Ok(Route::Local(port))
@@ -184,7 +203,7 @@ fn sent_with(by: &By<'_>, routes: &Routes, passage: &Passage<'_>) -> Result<Veri
     let port = routes.get(address).ok_or(Refusal::NoToken)?;
     let standing = by.trust.standing();
     // SECURITY: an agent that acts on behalf of another also needs a valid token of its own.
-    let own = port.tokens(standing, by.authority, by.now)?;
+    let own = port.tokens(standing, by.now)?;
     match passage.token {
         Some(chosen) => current(by, chosen),
         None => Ok(own.sealed.clone()),

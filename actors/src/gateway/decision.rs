@@ -17,6 +17,15 @@ use crate::{
     new_message::NewMessage,
 };
 
+/// Whether a token was refused because it is not valid yet: the clock of this node or of its issuer is wrong.
+pub(super) fn is_early(why: &WhyDenied) -> bool {
+    match why {
+        WhyDenied::TokenRefused(TokenRefused::NotYet { .. }) => true,
+        WhyDenied::Token(denied) => denied.reason == DeniedReason::NotYet,
+        _ => false,
+    }
+}
+
 impl Gateway {
     /// Checks whether such a message may be sent now.
     ///
@@ -61,13 +70,9 @@ impl Gateway {
         let Refusal::Denied(denied) = refusal else {
             return matches!(refusal, Refusal::NotKnownYet(_));
         };
-        let is_early = match &denied.refusal {
-            WhyDenied::TokenRefused(TokenRefused::NotYet { .. }) => true,
-            WhyDenied::Token(denied) => denied.reason == DeniedReason::NotYet,
-            _ => false,
-        };
         // The sender's own token was issued by this node's clock.
-        (is_early && passage.token.is_none())
+        (is_early(&denied.refusal) && passage.token.is_none())
+            || self.awaits_token(passage.sender, &denied.refusal)
             || self.0.parts.trust.now().is_stale(self.now()).is_some()
     }
 
@@ -84,7 +89,6 @@ impl Gateway {
     pub(super) fn by<'a>(&'a self, trust: &'a Trust, now: SystemTime) -> By<'a> {
         By {
             trust,
-            authority: &*self.0.parts.authority,
             agents: self.others().map(|others| &*others.agents),
             now,
         }
@@ -131,8 +135,8 @@ impl Gateway {
     ) -> Refusal {
         // In this order: the node may have caught up since it looked for the route.
         let may_exist = |receiver: &Principal| {
-            let known = |agent| self.others()?.agents.node_of(agent);
-            self.is_behind() || receiver.as_agent().and_then(known).is_some()
+            let is_known = |agent| self.is_elsewhere(agent);
+            self.is_behind() || receiver.as_agent().is_some_and(is_known)
         };
         match self.refused(passage, trace, reason) {
             Refusal::UnknownReceiver(receiver) if may_exist(&receiver) => {

@@ -11,11 +11,13 @@ use caxton_capabilities::{
 use tokio::time::Instant;
 
 use super::{
+    Home,
     admission::BusyWith,
     answer::span_of,
     core::{Passage, Route},
     handle::Gateway,
     order::{Accepted, Refusal},
+    remote::Target,
     reservation::Destination,
     routes::AgentPort,
     waiting::not_awaited,
@@ -24,7 +26,7 @@ use crate::{
     agent::{AgentMessage, Job},
     envelope::{Delivery, Envelope, Step, TraceParent},
     new_message::NewMessage,
-    ports::{Acceptance, LedgerError, remote::outbox_of},
+    ports::{Acceptance, COMMON_OUTBOX, LedgerError},
 };
 
 /// A message that was accepted and has its capacity reserved, but is not delivered yet.
@@ -46,12 +48,27 @@ impl Prepared {
         }
         match &self.to {
             Destination::Agent { port, .. } | Destination::Backlog(port) => Some(port.id),
-            Destination::Remote(path) => Some(outbox_of(&path.node)),
+            Destination::Remote(path) => Some(path.outbox()),
             Destination::Edge(_) | Destination::Runtime => None,
         }
     }
 
-    /// The same with the message as it is stored.
+    /// The home whose ledger stores the message, if it is durable.
+    pub(super) fn home(&self) -> Option<&Arc<Home>> {
+        match &self.to {
+            Destination::Agent { port, .. } | Destination::Backlog(port) => Some(&port.home),
+            Destination::Remote(path) => Some(&path.home),
+            Destination::Edge(_) | Destination::Runtime => None,
+        }
+    }
+
+    /// Whether the receiver is an agent in this home.
+    pub(super) fn is_for_agent_in(&self, home: &Arc<Home>) -> bool {
+        !matches!(self.to, Destination::Remote(_))
+            && self.home().is_some_and(|own| Arc::ptr_eq(own, home))
+    }
+
+    /// The agent or the outbox, with the message as it is stored.
     pub(crate) fn stored(&self) -> Option<(AgentId, Arc<Envelope>)> {
         let agent = self.durable_for()?;
         let stored = match &self.to {
@@ -71,8 +88,18 @@ impl Gateway {
         &self,
         message: NewMessage,
     ) -> Result<Prepared, (Arc<Envelope>, Refusal)> {
-        let (ids, now) = (&self.0.parts.ids, self.now());
-        let envelope = Envelope {
+        let (now, is_signed) = (self.now(), message.is_signed);
+        let envelope = self.stamped(message, now);
+        if self.is_draining() {
+            return Err((Arc::new(envelope), Refusal::Draining));
+        }
+        self.prepare(&self.0.home, envelope, None, is_signed, now)
+    }
+
+    /// The message of an operator with its ids.
+    pub(super) fn stamped(&self, message: NewMessage, now: SystemTime) -> Envelope {
+        let ids = &self.0.parts.ids;
+        Envelope {
             id: message.id.unwrap_or_else(|| ids.message_at(now)),
             performative: message.performative,
             sender: message.sender,
@@ -94,16 +121,13 @@ impl Gateway {
                 trace: message.trace.unwrap_or_else(|| ids.trace()),
                 span: 0,
             },
-        };
-        if self.is_draining() {
-            return Err((Arc::new(envelope), Refusal::Draining));
         }
-        self.prepare(envelope, None, message.is_signed, now)
     }
 
-    /// Authorizes, routes and admits a message, without delivering it.
-    fn prepare(
+    /// Authorizes, routes and admits a message, without delivering it. `from` is the home whose ledger can store it.
+    pub(super) fn prepare(
         &self,
+        from: &Arc<Home>,
         mut envelope: Envelope,
         token: Option<&Verified>,
         is_signed: bool,
@@ -120,11 +144,9 @@ impl Gateway {
             }
             envelope.tokens = self.stands_on(&envelope, allowed);
         }
-        if let Route::Remote(node) = &route {
-            self.keep_order(node, &mut envelope);
-        }
+        let route = self.in_order(from, &mut envelope, route);
         let envelope = Arc::new(envelope);
-        match self.placed(&envelope, &permit, route) {
+        match self.placed(from, &envelope, &permit, route) {
             Ok(to) => Ok(Prepared {
                 envelope,
                 permit,
@@ -144,7 +166,7 @@ impl Gateway {
         route: Route,
         is_awaited: bool,
     ) -> Result<Prepared, Refusal> {
-        let to = self.placed(&envelope, &permit, route)?;
+        let to = self.placed(&self.0.home, &envelope, &permit, route)?;
         Ok(Prepared {
             envelope,
             permit,
@@ -201,8 +223,13 @@ impl Gateway {
             return self.move_on(prepared, None);
         };
         let gateway = self.clone();
+        let accepted = prepared
+            .home()
+            .unwrap_or(&self.0.home)
+            .ledger()
+            .accept(agent, envelope);
         let moved = self.0.tasks.spawn(async move {
-            let accepted = gateway.0.parts.ledger.accept(agent, envelope).await;
+            let accepted = accepted.await;
             let acceptance = accepted.map_err(|error| match error {
                 // The agent was removed between routing and storing.
                 LedgerError::AgentRemoved => {
@@ -221,11 +248,11 @@ impl Gateway {
         prepared: Prepared,
         acceptance: Option<Acceptance>,
     ) -> Result<Accepted, Refusal> {
-        let envelope = &prepared.envelope;
+        let (envelope, home) = (&prepared.envelope, prepared.home().unwrap_or(&self.0.home));
         let duplicate = acceptance.is_some_and(|acceptance| acceptance.duplicate);
         let (mut conversation, mut trace) = (envelope.conversation, envelope.trace.trace);
         if duplicate {
-            let first = self.0.parts.ledger.keyed_request(envelope.id);
+            let first = home.ledger().keyed_request(envelope.id);
             if let Some(first) = first.map_err(Refusal::NotDurable)? {
                 (conversation, trace) = (first.conversation, first.trace);
             }
@@ -235,6 +262,7 @@ impl Gateway {
             conversation,
             trace,
             sequence: acceptance.map(|acceptance| acceptance.sequence),
+            partition: acceptance.and(home.partition()),
             duplicate,
         };
         // A durable message has been stored since.
@@ -276,12 +304,12 @@ impl Gateway {
                 Ok(())
             }
             Destination::Backlog(port) => {
-                self.nudge(&port.address);
+                port.nudge();
                 Ok(())
             }
             Destination::Remote(path) => {
                 if acceptance.is_some() {
-                    self.wake_outbox(&path.node);
+                    self.wake_outbox(&path.home, &path.to);
                 } else {
                     self.send_remote(&envelope, *path, cause);
                 }
@@ -323,6 +351,13 @@ impl Gateway {
                 if job.sequence.is_some() {
                     // The next incarnation reads it from the ledger.
                     port.behind.store(true, Ordering::Release);
+                    return Ok(());
+                }
+                if let Some(partition) = port.home.partition().filter(|_| port.home.is_closed()) {
+                    // The partition was handed over since the message was admitted.
+                    let to = Target::Partition(partition);
+                    let path = self.path_to(&port.home, to, &job.envelope, &permit)?;
+                    self.send_remote(&job.envelope, path, cause);
                     return Ok(());
                 }
                 let refusal = match port.status.outage() {
@@ -373,31 +408,36 @@ impl Gateway {
                 span: span_of(cause.id),
             },
         };
-        self.prepare(envelope, message.authority.token.as_ref(), false, now)
+        self.prepare(
+            &from.home,
+            envelope,
+            message.authority.token.as_ref(),
+            false,
+            now,
+        )
     }
 
-    /// The id under which the ledger of this node stores durable messages for `agent`: that of the outbox if another node
-    /// runs it. `None` if no node does.
+    /// The id under which the ledger of `home` stores durable messages for `agent`: that of an outbox if the agent is in
+    /// another ledger. `None` if the agent does not exist.
     #[must_use]
-    pub fn stored_under(&self, agent: &Address) -> Option<AgentId> {
-        if let Some(port) = self.0.routes.get(agent) {
-            return Some(port.id);
+    pub fn stored_under(&self, home: &Arc<Home>, agent: &Address) -> Option<AgentId> {
+        match self.0.routes.get(agent) {
+            Some(port) if Arc::ptr_eq(&port.home, home) => Some(port.id),
+            Some(_) => Some(COMMON_OUTBOX),
+            None => Some(self.target_of(agent)?.outbox(home)),
         }
-        let node = self.others()?.agents.node_of(agent)?;
-        Some(outbox_of(&node))
     }
 
-    /// Delivers the messages that were stored for `agent` without passing the gateway.
-    pub fn nudge(&self, agent: &Address) {
-        if let Some(port) = self.0.routes.get(agent) {
-            port.behind.store(true, Ordering::Release);
-            // A full mailbox is harmless: the agent checks `behind` before each message.
-            let _full = port.mailbox.try_send_control(AgentMessage::CatchUp);
-        } else if let Some(node) = self
-            .others()
-            .and_then(|others| others.agents.node_of(agent))
-        {
-            self.wake_outbox(&node);
+    /// Delivers the messages that were stored for `agent` in the ledger of `home` without passing the gateway.
+    pub fn nudge(&self, home: &Arc<Home>, agent: &Address) {
+        match self.0.routes.get(agent) {
+            Some(port) if Arc::ptr_eq(&port.home, home) => port.nudge(),
+            Some(_) | None => {
+                self.wake_outbox(home, &Target::Outbox);
+                if let Some(target) = self.target_of(agent) {
+                    self.wake_outbox(home, &target);
+                }
+            }
         }
     }
 }

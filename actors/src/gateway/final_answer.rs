@@ -6,10 +6,10 @@ use std::sync::Arc;
 use caxton_capabilities::{Address, AgentId, MessageId};
 use futures_util::future::join_all;
 
-use super::{core::Passage, handle::Gateway, repeated::replied};
+use super::{Home, core::Passage, handle::Gateway, repeated::replied};
 use crate::{
     envelope::{Delivery, Envelope, Performative},
-    ports::Desired,
+    ports::{COMMON_OUTBOX, Desired},
 };
 
 /// Answers that share a flush.
@@ -19,6 +19,8 @@ const STORED_AT_ONCE: usize = 256;
 pub(crate) struct FinalAnswer {
     envelope: Arc<Envelope>,
     asked: MessageId,
+    /// The home whose ledger stores it.
+    home: Arc<Home>,
     /// The agent or the outbox for which the ledger stores it; `None` if it is not durable.
     stored_under: Option<AgentId>,
     /// The request with an idempotency key that it replies to.
@@ -38,9 +40,10 @@ impl FinalAnswer {
 }
 
 impl Gateway {
-    /// The answer that ends `asked`; `None` if its sender waits for none.
+    /// The answer that ends `asked` in the ledger of `home`; `None` if its sender waits for none.
     pub(crate) fn final_answer(
         &self,
+        home: &Arc<Home>,
         asked: &Envelope,
         performative: Performative,
         kind: &'static str,
@@ -49,7 +52,7 @@ impl Gateway {
         let mut envelope = self.runtime_answer(asked, performative, kind, reason)?;
         let stored_under = (asked.sender.as_agent())
             .filter(|_| asked.delivery == Delivery::AtLeastOnce)
-            .and_then(|sender| self.reserve_answer(sender, &envelope));
+            .and_then(|sender| self.reserve_answer(home, sender, &envelope));
         if stored_under.is_some() {
             Arc::make_mut(&mut envelope).delivery = Delivery::AtLeastOnce;
         }
@@ -57,6 +60,7 @@ impl Gateway {
             request: replied(asked, &envelope),
             envelope,
             asked: asked.id,
+            home: Arc::clone(home),
             stored_under,
         })
     }
@@ -64,12 +68,20 @@ impl Gateway {
     /// The agent or the outbox for which the ledger stores `answer`; `None` if the backlog of the agent is full.
     ///
     /// SECURITY: without that limit, an agent that reacts to each refusal with more refused messages would fill the disk.
-    fn reserve_answer(&self, agent: &Address, answer: &Envelope) -> Option<AgentId> {
+    fn reserve_answer(
+        &self,
+        home: &Arc<Home>,
+        agent: &Address,
+        answer: &Envelope,
+    ) -> Option<AgentId> {
         let port = self.0.routes.get(agent);
         // A stopped agent causes no further answers.
         let Some(port) = port.filter(|port| port.desired() == Desired::Running) else {
-            return self.stored_under(agent);
+            return self.stored_under(home, agent);
         };
+        if !Arc::ptr_eq(&port.home, home) {
+            return Some(COMMON_OUTBOX);
+        }
         port.backlog.has_room().then(|| {
             port.backlog.add(answer);
             port.id
@@ -81,7 +93,7 @@ impl Gateway {
         for answers in answers.chunks(STORED_AT_ONCE) {
             let stored = answers.iter().map(async |answer| {
                 if let Some((agent, envelope)) = answer.outgoing() {
-                    self.parts().ledger.accept(agent, envelope).await.ok()?;
+                    answer.home.ledger().accept(agent, envelope).await.ok()?;
                 }
                 Some(answer)
             });
@@ -101,6 +113,6 @@ impl Gateway {
         if let Ok((permit, _)) = self.route(&Passage::of(envelope), now) {
             self.record_accepted(envelope, &permit, Some(answer.asked), now);
         }
-        self.nudge(receiver);
+        self.nudge(&answer.home, receiver);
     }
 }

@@ -14,10 +14,12 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::task::TaskTracker;
 
 use super::{
+    Home,
     admission::{AdmissionLimits, TenantBudgets},
     authority::HANDED_ON_MAX,
     observers::{Observer, Observers},
     order::{Accepted, Refusal, RequestError},
+    partitions::Partitions,
     rates::{Counted, KEYS_MAX},
     remote::Remote,
     repeated::Labelled,
@@ -70,12 +72,15 @@ impl fmt::Debug for GatewayParts {
 pub(super) struct Inner {
     pub(super) parts: GatewayParts,
     pub(super) routes: Arc<Routes>,
+    /// The home of the agents that are pinned to this node.
+    pub(super) home: Arc<Home>,
+    pub(super) partitions: Partitions,
     budgets: TenantBudgets,
     pub(super) rates: Rates<Counted>,
     pub(super) begun: Instant,
     pub(super) handed_on: Mutex<TokenCache>,
     pub(super) waiting: Waiting,
-    timers: Timers,
+    pub(super) timers: Timers,
     observers: Observers,
     draining: watch::Sender<bool>,
     /// The value of `draining`, which is read for each message, without the lock of its channel.
@@ -101,7 +106,10 @@ impl Gateway {
     /// A gateway without routes.
     #[must_use]
     pub fn new(parts: GatewayParts, routes: Arc<Routes>) -> Self {
+        let home = Home::of_node(Arc::clone(&parts.ledger), Arc::clone(&parts.authority));
         Self(Arc::new(Inner {
+            home: Arc::new(home),
+            partitions: Partitions::default(),
             parts,
             routes,
             budgets: TenantBudgets::default(),
@@ -223,6 +231,18 @@ impl Gateway {
     /// If the future is dropped, the message may or may not be accepted. With an id chosen by the sender it is safe to
     /// send it again.
     pub async fn send(&self, message: NewMessage) -> Result<Accepted, Refusal> {
+        match self.committing(&message) {
+            Some(partition) => Box::pin(self.send_to_partition(partition, message)).await,
+            None => self.queue(message).await,
+        }
+    }
+
+    /// [`Self::send`] without waiting for a partition: a durable message for one is stored only on this node, until the
+    /// partition can be reached.
+    ///
+    /// # Errors
+    /// The message was refused and has no effect.
+    pub async fn queue(&self, message: NewMessage) -> Result<Accepted, Refusal> {
         match self.prepare_new(message) {
             Ok(prepared) => self.commit(prepared).await,
             Err((unsent, refusal)) => self.accepted_before(&unsent, refusal),
@@ -242,6 +262,9 @@ impl Gateway {
             Duration::from_millis(by_ms.saturating_sub(crate::ports::unix_ms(self.now())))
         });
         let timeout = by.map_or(timeout, |by| timeout.min(by));
+        if let Some(partition) = self.committing(&message) {
+            return Box::pin(self.request_from_partition(partition, message, timeout)).await;
+        }
         let begun = Instant::now();
         let deadline = begun + timeout;
         let (asked, accepted, answer) = match self.prepare_new(message) {
@@ -288,7 +311,7 @@ impl Gateway {
     }
 
     /// The outage of the ledger that affects an agent, if any.
-    fn outage(&self, receiver: &Principal) -> Option<LedgerError> {
+    pub(super) fn outage(&self, receiver: &Principal) -> Option<LedgerError> {
         let port = self.routes().get(receiver.as_agent()?)?;
         port.status.outage()
     }

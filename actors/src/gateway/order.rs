@@ -3,12 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use caxton_capabilities::{ConversationId, Denied, MessageId, Name, Principal, TraceId};
+use serde::{Deserialize, Serialize};
 
 use super::{admission::BusyWith, core::NoRoute};
-use crate::ports::LedgerError;
+use crate::ports::{LedgerError, PartitionId};
 
 /// An accepted message.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Accepted {
     /// Its id.
     pub id: MessageId,
@@ -16,8 +17,10 @@ pub struct Accepted {
     pub conversation: ConversationId,
     /// Its trace.
     pub trace: TraceId,
-    /// Its sequence in the ledger of this node, if it is durable.
+    /// Its sequence in the ledger that stores it, if it is durable.
     pub sequence: Option<u64>,
+    /// The partition of that ledger; `None` for the one of this node.
+    pub partition: Option<PartitionId>,
     /// Whether its id was accepted before; then nothing was sent.
     pub duplicate: bool,
 }
@@ -72,6 +75,25 @@ pub enum Refusal {
     /// The node that runs the receiver denied the message.
     #[error("{0}")]
     DeniedRemotely(Arc<str>),
+    /// This node does not lead the receiver's partition. The sender's node tries the next leader.
+    #[error("the node does not lead the partition of the receiver")]
+    Moved(Principal),
+    /// No node has committed the message in time. Unlike other refusals, this one may have had an effect.
+    #[error("`{receiver}` cannot be reached: no node leads its partition {partition} now{}", if *may_be_stored { "; the message may have been stored" } else { "" })]
+    NoLeader {
+        /// The receiver.
+        receiver: Principal,
+        /// Its partition.
+        partition: PartitionId,
+        /// Whether a leader may have stored the message before it was lost.
+        may_be_stored: bool,
+    },
+    /// The first request with this idempotency key was another message.
+    #[error("the idempotency key was used for a message with another receiver or content")]
+    KeyReused,
+    /// A repeated request is no longer remembered.
+    #[error("the request is no longer remembered")]
+    Forgotten,
     /// The node that runs the receiver cannot be reached, and the message is not durable.
     #[error("`{receiver}` cannot be reached: node `{node}`: {reason}")]
     Unreachable {
@@ -88,11 +110,16 @@ impl Refusal {
     /// The kind of [`Self::Busy`].
     pub(crate) const BUSY: &'static str = "busy";
 
+    /// The refusal of a message that another node must not have sent.
+    pub(super) fn malformed() -> Self {
+        Self::DeniedRemotely("the message is malformed".into())
+    }
+
     /// A stable word for traces and metrics.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Denied(_) | Self::DeniedRemotely(_) => "denied",
+            Self::Denied(_) | Self::DeniedRemotely(_) | Self::KeyReused => "denied",
             Self::NotAccepted { .. } => "not-accepted",
             Self::UnknownReceiver(_) => "unknown-receiver",
             Self::Stopped(_) => "stopped",
@@ -100,7 +127,11 @@ impl Refusal {
             Self::TooLarge { .. } => "too-large",
             Self::NotDurable(_) => "not-durable",
             Self::Draining => "draining",
-            Self::Unreachable { .. } | Self::NotKnownYet(_) => "unreachable",
+            Self::Unreachable { .. }
+            | Self::NotKnownYet(_)
+            | Self::Moved(_)
+            | Self::NoLeader { .. }
+            | Self::Forgotten => "unreachable",
         }
     }
 }

@@ -6,13 +6,16 @@
 //! - this file: sends messages to agents on other nodes, and replies to operators who wait there
 //! - `arrival`: admits messages of other nodes
 //! - `origins`: remembers where operators wait
-//! - `outbox`: delivers durable messages
+//! - `outbox`: reads durable messages; `page`: delivers them
+//! - `path`: the way of a message to another node or ledger
 //! - `refusal`: refusals as gateways send them to each other
 //! - `sequence`: keeps messages from overtaking durable ones
 
 mod arrival;
 mod origins;
 mod outbox;
+mod page;
+mod path;
 mod refusal;
 mod sequence;
 
@@ -23,33 +26,32 @@ use std::{
 };
 
 use caxton_capabilities::{
-    Address, ConversationId, Denied, MessageId, Name, Permit, Principal, Refusal as WhyDenied,
-    Right, TenantId, Verified,
+    Address, ConversationId, Denied, MessageId, Name, Principal, Refusal as WhyDenied, Right,
+    TenantId,
 };
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep},
 };
 
-pub(super) use arrival::{ArrivedTokens, issued_by_its_node};
+pub(super) use arrival::{ArrivedTokens, is_well_formed, issued_by_its_node};
 pub use arrival::{Stored, Storing};
 use origins::{Origin, Origins};
-use outbox::{Outboxes, with_token};
+use outbox::Outboxes;
+pub use outbox::{OutboxPause, from_outbox};
+pub(super) use path::{Posted, RemotePath, Target};
 use sequence::Unsent;
 
 use super::{
-    admission::BusyWith,
     handle::Gateway,
     order::{Accepted, Refusal},
     routes::FOUND_MAX,
 };
 use crate::{
-    envelope::{Delivery, Envelope, Performative, Step},
+    envelope::{Envelope, Performative, Step},
     ports::{
         Directory as _, has_idempotency_key,
-        remote::{
-            NotDelivered, OtherNodes, PostResult, RemoteMessage, RepeatedRequest, WaitingOperator,
-        },
+        remote::{NotDelivered, OtherNodes, RepeatedRequest, WaitingOperator},
         unix_ms,
     },
 };
@@ -98,35 +100,6 @@ fn keyed_request_of(reply: &Envelope, cause: Option<MessageId>) -> Option<Messag
     named.or(cause).filter(|id| has_idempotency_key(*id))
 }
 
-/// The way to an agent on another node.
-pub(super) struct RemotePath {
-    pub(super) node: Name,
-    token: Option<Verified>,
-    own: Option<Verified>,
-    /// The form in which the outbox stores a durable message that is sent with another token than the sender's own.
-    stored: Option<Arc<Envelope>>,
-    /// Whether the sender waits until the other node has accepted the message.
-    is_hurried: bool,
-}
-
-impl RemotePath {
-    /// The way for a message that needs no token.
-    fn plain(node: Name) -> Self {
-        Self {
-            node,
-            token: None,
-            own: None,
-            stored: None,
-            is_hurried: false,
-        }
-    }
-
-    /// The message as the outbox stores it.
-    pub(super) fn stored(&self, envelope: &Arc<Envelope>) -> Arc<Envelope> {
-        Arc::clone(self.stored.as_ref().unwrap_or(envelope))
-    }
-}
-
 impl Gateway {
     /// Connects the gateway to those of other nodes. A second call changes nothing.
     pub fn connect(&self, others: OtherNodes) {
@@ -154,10 +127,25 @@ impl Gateway {
 
     /// Whether `agent` runs on another node that is not down.
     pub(super) fn is_on_running_node(&self, agent: &Address) -> bool {
-        self.others().is_some_and(|others| {
-            let node = others.agents.node_of(agent);
-            node.is_some_and(|node| !others.gateways.is_down(&node))
-        })
+        match self.target_of(agent) {
+            Some(Target::Node(node)) => self
+                .others()
+                .is_some_and(|all| !all.gateways.is_down(&node)),
+            // Another copy takes over within seconds, and messages wait for it.
+            Some(Target::Partition(_)) => true,
+            Some(Target::Outbox) | None => false,
+        }
+    }
+
+    /// Whether the directory has `agent` in a partition, or on another node.
+    pub(super) fn is_elsewhere(&self, agent: &Address) -> bool {
+        self.target_of(agent).is_some()
+    }
+
+    /// Whether `agent` exists, as far as this node knows.
+    #[must_use]
+    pub fn exists(&self, agent: &Address) -> bool {
+        self.0.routes.get(agent).is_some() || self.is_elsewhere(agent)
     }
 
     /// Whether this node has not caught up with its cluster since its start.
@@ -179,58 +167,28 @@ impl Gateway {
 
     async fn look_for(&self, agent: &Address, within: Duration, may_exist: impl Fn() -> bool) {
         let deadline = Instant::now() + within;
-        while may_exist() && self.stored_under(agent).is_none() && Instant::now() < deadline {
+        while may_exist() && !self.exists(agent) && Instant::now() < deadline {
             sleep(LOOK_EVERY).await;
         }
     }
 
-    /// Makes a message for `node` durable if it would otherwise overtake a durable one of its conversation.
-    pub(super) fn keep_order(&self, node: &Name, envelope: &mut Envelope) {
-        let unsent = &self.0.remote.unsent;
-        let is_up = || self.others().is_some_and(|all| !all.gateways.is_down(node));
-        if envelope.delivery == Delivery::AtMostOnce && unsent.precedes(envelope) && is_up() {
-            envelope.delivery = Delivery::AtLeastOnce;
+    /// The operator who waits in a conversation, and at which node.
+    pub(super) fn waiting_in(&self, conversation: ConversationId) -> Option<(Name, Name)> {
+        match self.0.waiting.operator_in(conversation) {
+            Some(operator) => Some((operator, self.own_name()?.clone())),
+            None => self.0.remote.origins.last_in(conversation),
         }
-        unsent.add(envelope);
     }
 
-    /// Prepares the way of an authorized message to an agent on another node.
-    pub(super) fn path_to(
+    /// Remembers that `operator` waits at `node` in the conversation of `message`.
+    pub(super) fn remember_waiting(
         &self,
-        node: Name,
-        envelope: &Arc<Envelope>,
-        permit: &Permit,
-    ) -> Result<RemotePath, Refusal> {
-        if !self.is_in_token_rate(permit) {
-            return Err(Refusal::Busy {
-                receiver: envelope.receiver.clone(),
-                with: BusyWith::Rate,
-            });
-        }
-        let token = permit.allowed().map(|allowed| allowed.token().clone());
-        let (Principal::Agent(sender), Some(token)) = (&envelope.sender, token) else {
-            return Ok(RemotePath::plain(node));
-        };
-        let own = self
-            .own_sealed(sender)
-            .map_err(|why| denied(envelope, why))?;
-        let is_own = own.ids() == token.ids();
-        let is_durable = envelope.delivery == Delivery::AtLeastOnce;
-        Ok(RemotePath {
-            node,
-            stored: (is_durable && !is_own).then(|| with_token(envelope, &token)),
-            own: (!is_own).then_some(own),
-            token: Some(token),
-            is_hurried: false,
-        })
-    }
-
-    /// The token of an agent of this node, sealed to send messages with.
-    fn own_sealed(&self, agent: &Address) -> Result<Verified, WhyDenied> {
-        let port = self.0.routes.get(agent).ok_or(WhyDenied::NoToken)?;
-        let trust = self.0.parts.trust.now();
-        let own = port.tokens(trust.standing(), &*self.0.parts.authority, self.now())?;
-        Ok(own.sealed.clone())
+        conversation: ConversationId,
+        message: MessageId,
+        operator: &Name,
+        node: &Name,
+    ) {
+        (self.0.remote.origins).remember(conversation, message, operator, node);
     }
 
     /// The operator who waits in the conversation of a message between two agents, unless that is on the node `to`.
@@ -249,28 +207,6 @@ impl Gateway {
         })
     }
 
-    /// Sends a message to another node.
-    fn post(
-        &self,
-        envelope: &Arc<Envelope>,
-        path: RemotePath,
-        cause: Option<MessageId>,
-        done: PostResult,
-    ) {
-        let Some(others) = self.others() else {
-            return done(Err(NotDelivered::Unreachable("no cluster".to_owned())));
-        };
-        let message = RemoteMessage {
-            envelope: in_transit(envelope, || self.now()),
-            token: path.token,
-            own: path.own,
-            cause,
-            is_hurried: path.is_hurried,
-            waiting: self.waiting_operator(envelope, &path.node),
-        };
-        others.gateways.post(&path.node, message, done);
-    }
-
     /// Sends the message of an operator, which is not durable, to another node. Returns when that node has accepted it; or
     /// at once if the operator waits for the reply, because the reply proves that, and a refusal ends the wait.
     pub(super) async fn commit_remote(
@@ -284,35 +220,34 @@ impl Gateway {
             conversation: envelope.conversation,
             trace: envelope.trace.trace,
             sequence: None,
+            partition: None,
             duplicate: false,
         };
-        let node = path.node.clone();
+        let (to, mut posted) = (path.to.clone(), path.posted(&envelope, None));
+        let node = to.clone();
         if is_awaited {
             let (gateway, asked) = (self.clone(), Arc::clone(&envelope));
             let done = move |result: Result<(), NotDelivered>| {
                 let Err(error) = result else { return };
                 let is_unknown = matches!(error, NotDelivered::Unknown(_));
-                let refusal = Refusal::of_remote(error, &asked.receiver, &node);
+                let refusal = node.refusal(error, &asked.receiver);
                 gateway.record_refused(&asked, &refusal);
                 let refusal = (!is_unknown).then_some(refusal);
                 gateway.0.waiting.refuse(&asked, refusal);
             };
-            self.post(&envelope, path, None, Box::new(done));
+            self.post(&to, posted, Box::new(done));
             return Ok(accepted);
         }
         let (done, result) = oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
-        let path = RemotePath {
-            is_hurried: true,
-            ..path
-        };
-        self.post(&envelope, path, None, done);
+        posted.is_hurried = true;
+        self.post(&to, posted, done);
         // The channel is closed only if the node stops.
         let result = result.await.unwrap_or_else(|_stopping| {
             Err(NotDelivered::Unknown("this node is stopping".to_owned()))
         });
         result.map_err(|error| {
-            let refusal = Refusal::of_remote(error, &envelope.receiver, &node);
+            let refusal = node.refusal(error, &envelope.receiver);
             self.record_refused(&envelope, &refusal);
             refusal
         })?;
@@ -326,7 +261,7 @@ impl Gateway {
         path: RemotePath,
         cause: Option<MessageId>,
     ) {
-        let (gateway, sent, node) = (self.clone(), Arc::clone(envelope), path.node.clone());
+        let (gateway, sent, node) = (self.clone(), Arc::clone(envelope), path.to.clone());
         let done = move |result: Result<(), NotDelivered>| {
             if let Err(error) = result {
                 // Without an answer of the other node the message may have been handled.
@@ -335,11 +270,15 @@ impl Gateway {
                 } else {
                     Performative::Refuse
                 };
-                let refusal = Refusal::of_remote(error, &sent.receiver, &node);
+                let refusal = node.refusal(error, &sent.receiver);
                 gateway.report_undelivered(&sent, &refusal, performative);
             }
         };
-        self.post(envelope, path, cause, Box::new(done));
+        self.post(
+            &path.to.clone(),
+            path.posted(envelope, cause),
+            Box::new(done),
+        );
     }
 
     /// Reports a message that another node did not accept in the same way as one that this node refuses.
@@ -364,7 +303,11 @@ impl Gateway {
         cause: Option<MessageId>,
         is_answered: bool,
     ) -> bool {
-        let origins = (self.0.remote.origins).of(operator, answer, cause, is_answered);
+        let mut origins = (self.0.remote.origins).of(operator, answer, cause, is_answered);
+        // The requests of this node in the same conversation have had their turn.
+        origins.retain(|origin| {
+            !self.is_own(&origin.node) || origin.conversation != answer.conversation
+        });
         let is_known = !origins.is_empty();
         for origin in origins {
             self.answer_at(origin, answer, cause);
@@ -383,6 +326,12 @@ impl Gateway {
                 ..Envelope::clone(answer)
             })
         };
+        if self.is_own(&node) {
+            if let Principal::Operator(operator) = &answer.receiver {
+                self.0.waiting.answer(operator, &answer);
+            }
+            return;
+        }
         let (gateway, sent, to) = (self.clone(), Arc::clone(&answer), node.clone());
         let done = move |result: Result<(), NotDelivered>| {
             if let Err(error) = result {
@@ -390,11 +339,11 @@ impl Gateway {
                 gateway.record_refused(&sent, &refusal);
             }
         };
-        self.post(&answer, RemotePath::plain(node), cause, Box::new(done));
+        self.post_to_node(&node, Posted::plain(answer, cause), Box::new(done));
     }
 
     /// Sends an answer of the runtime to an agent on another node.
-    pub(super) fn answer_agent(&self, node: Name, answer: &Arc<Envelope>, asked: MessageId) {
+    pub(super) fn answer_agent(&self, to: &Target, answer: &Arc<Envelope>, asked: MessageId) {
         let (gateway, sent) = (self.clone(), Arc::clone(answer));
         let done = move |result: Result<(), NotDelivered>| {
             if let Err(error) = result {
@@ -402,7 +351,11 @@ impl Gateway {
                 gateway.record(&sent, Step::Refused { kind, reason });
             }
         };
-        self.post(answer, RemotePath::plain(node), Some(asked), Box::new(done));
+        self.post(
+            to,
+            Posted::plain(Arc::clone(answer), Some(asked)),
+            Box::new(done),
+        );
     }
 
     /// Asks the receiver's node for the reply to a repeated request, if the receiver is on another node.
@@ -421,7 +374,7 @@ impl Gateway {
     }
 
     /// The time, unless this node may decide nothing now.
-    fn decides_now(&self) -> Result<SystemTime, &'static str> {
+    pub(super) fn decides_now(&self) -> Result<SystemTime, &'static str> {
         let now = self.now();
         match self.0.parts.trust.now().is_stale(now) {
             Some(reason) => Err(reason),
@@ -432,7 +385,7 @@ impl Gateway {
 
 /// The message as another node receives it, with the time that is left until `reply_by` instead of that time: the clocks of
 /// nodes differ.
-fn in_transit(envelope: &Arc<Envelope>, now: impl Fn() -> SystemTime) -> Arc<Envelope> {
+pub(super) fn in_transit(envelope: &Arc<Envelope>, now: impl Fn() -> SystemTime) -> Arc<Envelope> {
     let Some(by_ms) = envelope.reply_by else {
         return Arc::clone(envelope);
     };
@@ -440,6 +393,12 @@ fn in_transit(envelope: &Arc<Envelope>, now: impl Fn() -> SystemTime) -> Arc<Env
         reply_by: Some(by_ms.saturating_sub(unix_ms(now()))),
         ..Envelope::clone(envelope)
     })
+}
+
+/// Undoes [`in_transit`].
+pub(super) fn on_arrival(envelope: &mut Envelope, now: SystemTime) {
+    let by_ms = |left_ms: u64| unix_ms(now).saturating_add(left_ms);
+    envelope.reply_by = envelope.reply_by.map(by_ms);
 }
 
 /// The refusal of a message whose token is not valid.

@@ -109,6 +109,7 @@ impl Gateway {
             conversation: first.conversation,
             trace: first.trace,
             sequence: None,
+            partition: None,
             duplicate: true,
         })
     }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use caxton_capabilities::{Allowed, Name, Permit};
 
 use super::{
+    Home,
     admission::{BusyWith, ReservedBytes},
     core::Route,
     handle::Gateway,
     order::Refusal,
     rates::Counted,
-    remote::RemotePath,
+    remote::{RemotePath, Target},
     routes::AgentPort,
 };
 use crate::{
@@ -29,7 +30,7 @@ pub(super) enum Destination {
     },
     /// An agent that reads the message from the ledger, because its mailbox is full.
     Backlog(Arc<AgentPort>),
-    /// An agent on another node.
+    /// An agent on another node, or in another ledger.
     Remote(Box<RemotePath>),
     Edge(Name),
     Runtime,
@@ -40,15 +41,19 @@ impl Gateway {
     /// up.
     pub(super) fn placed(
         &self,
+        from: &Arc<Home>,
         envelope: &Arc<Envelope>,
         permit: &Permit,
         route: Route,
     ) -> Result<Destination, Refusal> {
+        let remote = |to| {
+            let path = self.path_to(from, to, envelope, permit)?;
+            Ok(Destination::Remote(Box::new(path)))
+        };
         let port = match route {
-            Route::Remote(node) => {
-                let path = self.path_to(node, envelope, permit)?;
-                return Ok(Destination::Remote(Box::new(path)));
-            }
+            Route::Remote(node) => return remote(Target::Node(node)),
+            Route::Partition(partition) => return remote(Target::Partition(partition)),
+            Route::Outbox => return remote(Target::Outbox),
             Route::Edge(name) => return Ok(Destination::Edge(name)),
             Route::Runtime => return Ok(Destination::Runtime),
             Route::Local(port) => port,
@@ -105,7 +110,9 @@ impl Gateway {
     fn may_wait(&self, port: &AgentPort, envelope: &Envelope) -> bool {
         let sender = envelope.sender.as_agent();
         envelope.delivery == Delivery::AtLeastOnce
-            && sender.is_some_and(|sender| self.0.routes.get(sender).is_some())
+            && sender
+                .and_then(|sender| self.0.routes.get(sender))
+                .is_some_and(|sender| Arc::ptr_eq(&sender.home, &port.home))
             && port.backlog.has_room()
     }
 

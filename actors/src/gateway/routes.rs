@@ -1,10 +1,10 @@
 //! The routing table: one [`AgentPort`] for each agent, which outlives restarts of its actor.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, VecDeque},
     fmt,
     sync::{
-        Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
@@ -17,11 +17,13 @@ use caxton_capabilities::{
 };
 use tokio::sync::Notify;
 
-use super::{accepts::Terms, admission::TenantBudget, backlog::Backlog, recent::RecentMessages};
+use super::{
+    Home, accepts::Terms, admission::TenantBudget, backlog::Backlog, recent::RecentMessages,
+};
 use crate::{
-    agent::{AgentMessage, SharedState, Turn},
+    agent::{AgentMessage, Job, SharedState, Turn},
     envelope::Envelope,
-    ports::{Desired, Directory, Instance, LedgerError, TokenAuthority, Version},
+    ports::{AgentRecord, Desired, Directory, Instance, LedgerError, Version},
     supervision::BoundedRef,
 };
 
@@ -124,6 +126,8 @@ pub struct AgentPort {
     pub owner: Principal,
     /// Its counters.
     pub status: PortStatus,
+    /// Its ledger on this node.
+    pub home: Arc<Home>,
     pub(crate) mailbox: BoundedRef<AgentMessage>,
     pub(crate) budget: TenantBudget,
     /// Set if durable messages did not reach the actor, which must then read them from the ledger.
@@ -132,6 +136,8 @@ pub struct AgentPort {
     pub(crate) backlog: Backlog,
     /// Notified if a new version is deployed or the agent is to stop.
     pub(crate) changed: Notify,
+    /// Messages that the former leader of its partition has left. The actor merges them with those in the ledger.
+    carried: Mutex<VecDeque<Job>>,
     desired: AtomicBool,
     version: ArcSwap<Version>,
     accepts: ArcSwap<Terms>,
@@ -157,23 +163,24 @@ pub(super) struct Tokens {
 
 impl AgentPort {
     pub(crate) fn new(
-        id: AgentId,
-        address: Address,
-        owner: Principal,
+        record: &AgentRecord,
+        home: Arc<Home>,
         version: Arc<Version>,
         mailbox: BoundedRef<AgentMessage>,
         budget: TenantBudget,
     ) -> Self {
         Self {
-            id,
-            address,
-            owner,
+            id: record.id,
+            address: record.address.clone(),
+            owner: record.owner.clone(),
+            home,
             status: PortStatus::default(),
             mailbox,
             budget,
             behind: AtomicBool::new(false),
             backlog: Backlog::default(),
             changed: Notify::new(),
+            carried: Mutex::default(),
             desired: AtomicBool::new(false),
             accepts: ArcSwap::from_pointee(Terms::of(&version.accepts)),
             tokens: ArcSwapOption::empty(),
@@ -210,7 +217,6 @@ impl AgentPort {
     pub(super) fn tokens(
         &self,
         standing: &Standing,
-        authority: &dyn TokenAuthority,
         now: SystemTime,
     ) -> Result<Arc<Tokens>, Refusal> {
         let version = self.version.load();
@@ -232,7 +238,7 @@ impl AgentPort {
             holder: None,
             less: Narrowing::default(),
         };
-        let key = authority.key(&self.address);
+        let key = self.home.authority.key(&self.address);
         let tokens = Arc::new(Tokens {
             version: Arc::clone(&version),
             sealed: held.extended(&key, seal, revoked, now)?,
@@ -250,6 +256,17 @@ impl AgentPort {
     /// Takes the agent's state, to handle a message on the task of its sender. `None` if the actor must handle it.
     pub(super) fn begin(&self) -> Option<Turn> {
         Turn::begin(self.state.load_full()?, &self.mailbox)
+    }
+
+    /// Makes the agent read the messages that were stored for it without passing its mailbox.
+    pub(crate) fn nudge(&self) {
+        self.behind.store(true, Ordering::Release);
+        // A full mailbox is harmless: the agent checks `behind` before each message.
+        let _full = self.mailbox.try_send_control(AgentMessage::CatchUp);
+    }
+
+    pub(crate) fn carried(&self) -> MutexGuard<'_, VecDeque<Job>> {
+        self.carried.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Messages queued or being handled, and their limit.
@@ -335,6 +352,18 @@ impl Routes {
             all.extend(part.read().values().cloned());
         }
         all
+    }
+
+    /// The ports of the agents in one home, in no particular order.
+    #[must_use]
+    pub fn in_home(&self, home: &Arc<Home>) -> Vec<Arc<AgentPort>> {
+        let mut found = Vec::new();
+        for part in self.parts() {
+            let ports = part.read();
+            let own = ports.values().filter(|port| Arc::ptr_eq(&port.home, home));
+            found.extend(own.cloned());
+        }
+        found
     }
 
     /// The number of agents.

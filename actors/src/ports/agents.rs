@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use caxton_capabilities::{Address, AgentId, Digest, HolderKey, Name, Principal};
 use serde::{Deserialize, Serialize};
 
+use super::PartitionId;
 use crate::envelope::{Performative, Protocol};
 
 /// The desired state of an agent.
@@ -36,6 +37,9 @@ pub struct AgentRecord {
     /// The ledger's sequence of its last change; 0 before the first.
     #[serde(skip)]
     pub sequence: u64,
+    /// The partition whose ledger contains it; `None` for an agent that is pinned to this node.
+    #[serde(skip)]
+    pub partition: Option<PartitionId>,
 }
 
 /// One version of an agent: program, limits and terms.

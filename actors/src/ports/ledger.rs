@@ -38,6 +38,9 @@ pub enum LedgerError {
     /// The store was closed.
     #[error("the store is closed")]
     Closed,
+    /// This node has lost the leadership of the partition. A change may have been committed all the same.
+    #[error("this node no longer leads the agent's partition; a change may have taken effect")]
+    Deposed,
 }
 
 impl LedgerError {
@@ -49,7 +52,8 @@ impl LedgerError {
             | Self::DiskFull
             | Self::Unreadable(_)
             | Self::Busy
-            | Self::Closed => true,
+            | Self::Closed
+            | Self::Deposed => true,
             Self::Quota { .. } | Self::AgentRemoved => false,
         }
     }
@@ -159,6 +163,11 @@ pub struct DeadLetter {
 /// If the future of a write is dropped, the write is still applied completely or not at all; the caller does not learn
 /// which.
 pub trait Ledger: Send + Sync + 'static {
+    /// Whether reads are known to be current: no other node can lead the partition now. If not, an empty settlement finds out.
+    fn is_leased(&self) -> bool {
+        true
+    }
+
     /// Stores a message for `agent`, once for each id. Fails if `agent` was removed.
     fn accept(
         &self,

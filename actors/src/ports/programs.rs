@@ -6,7 +6,7 @@ use caxton_capabilities::{Address, AgentId, Verified};
 use futures_util::future::BoxFuture;
 
 use super::agents::Version;
-use crate::{envelope::Envelope, new_message::NewMessage};
+use crate::{envelope::Envelope, gateway::Home, new_message::NewMessage};
 
 /// How a program failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -115,6 +115,8 @@ pub struct StartOrder {
     pub address: Address,
     /// The version to run.
     pub version: Arc<Version>,
+    /// Where the agent's keys are.
+    pub home: Arc<Home>,
 }
 
 /// Runs the programs of this node.

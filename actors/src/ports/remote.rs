@@ -9,15 +9,26 @@ use caxton_capabilities::{
     TenantId, Verified,
 };
 use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 use uuid::Builder;
 
-use super::{AgentRecord, has_idempotency_key};
+use super::{AgentRecord, PartitionId, has_idempotency_key};
 use crate::envelope::Envelope;
 
 /// Finds the agents of the whole cluster. Reads are local, and take no lock that all threads share.
 pub trait RemoteAgents: Send + Sync + 'static {
-    /// The other node that runs `agent`; `None` if no other node does.
+    /// The other node to which `agent` is pinned, if there is one.
     fn node_of(&self, agent: &Address) -> Option<Name>;
+
+    /// The partition of `agent`, if it has one.
+    fn partition_of(&self, _agent: &Address) -> Option<PartitionId> {
+        None
+    }
+
+    /// Whether `node` has a copy of the partition, and so can lead it.
+    fn has_copy(&self, _node: &Name, _partition: PartitionId) -> bool {
+        false
+    }
 
     /// Whether agents may be missing, because this node has not caught up with the cluster since its start.
     fn is_behind(&self) -> bool;
@@ -28,7 +39,7 @@ pub trait RemoteAgents: Send + Sync + 'static {
     /// The key with which the runtime of another node holds tokens that are delegated to `agent`.
     fn holder_of(&self, agent: &Address) -> Option<HolderPublic>;
 
-    /// Whether the node that runs `agent`, this one included, issues tokens with this key.
+    /// Whether a node that can run `agent`, this one included, issues tokens with this key.
     fn is_issuer_of(&self, agent: &Address, issuer: &KeyId) -> bool;
 }
 
@@ -45,6 +56,9 @@ pub enum DirectoryError {
         /// The node.
         node: Name,
     },
+    /// A partition contains an agent with this name.
+    #[error("agent `{0}` already exists in the cluster: repeat the deployment to update it")]
+    Exists(Address),
     /// The cluster cannot agree on a change now.
     #[error("the cluster's directory of agents cannot be changed now: {0}")]
     Unavailable(String),
@@ -60,6 +74,11 @@ pub trait AgentDirectory: Send + Sync + 'static {
 
     /// Removes the entry of an agent that was removed. An entry of another node stays.
     fn leave(&self, agent: &AgentRecord) -> BoxFuture<'static, Result<(), DirectoryError>>;
+
+    /// Each agent of `tenant` in the whole cluster with its memory limit in bytes, if quotas count them all.
+    fn memory_limits(&self, _tenant: &TenantId) -> Vec<(Address, u64)> {
+        Vec::new()
+    }
 
     /// The agents that were removed from this node, as far as the cluster has recorded it. A restored disk can contain them.
     fn removed(&self) -> Arc<HashSet<AgentId>> {
@@ -94,7 +113,7 @@ pub struct WaitingOperator {
 }
 
 /// A request with an idempotency key that a client repeated: its reply is wanted again.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RepeatedRequest {
     /// The request.
     pub request: MessageId,
@@ -124,7 +143,7 @@ impl RepeatedRequest {
 }
 
 /// The other gateway did not accept a message.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum NotDelivered {
     /// It refused the message, which had no effect.
     #[error("{text}")]

@@ -7,12 +7,13 @@ use caxton_capabilities::Address;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::{
     sync::oneshot,
-    task::{self, JoinSet},
+    task::{AbortHandle, JoinSet},
 };
 
 use super::{
     core::{Deployment, Plan, PlanResult, plan_rollback},
     handle::{RegistryError, Reply},
+    moving::HasSent,
     operation::{After, Answer, Finished, Runner},
     page::PageOf,
     revived::STOP_REVIVED_EVERY,
@@ -20,8 +21,9 @@ use super::{
     token::{needs_renewal, refused},
 };
 use crate::{
+    gateway::Home,
     outage::outage,
-    ports::{AgentRecord, Desired, unix_ms},
+    ports::{AgentRecord, Desired, PartitionId, unix_ms},
     supervision::{Admitted, BoundedRef},
     ticker::Ticker,
 };
@@ -31,8 +33,19 @@ const RENEW_EVERY: Duration = Duration::from_secs(3_600);
 
 /// A message to the registry.
 pub(crate) enum RegistryMessage {
-    /// Deploy an agent, or only plan it (`true`).
-    Deploy(Box<Deployment>, bool, Reply<Plan>),
+    /// Deploy an agent, or only plan it. A new one is created in `partition`.
+    Deploy {
+        deployment: Box<Deployment>,
+        partition: Option<PartitionId>,
+        dry_run: bool,
+        reply: Reply<Plan>,
+    },
+    /// Start agents that the ledger of a home contains.
+    Load(Arc<Home>, Vec<AgentRecord>, Reply<()>),
+    /// Stop the agents of a partition.
+    Release(Arc<Home>, Reply<()>),
+    /// Stop a pinned agent, and forget it.
+    Withdraw(Address, HasSent, Reply<AgentRecord>),
     /// Roll an agent back to a version.
     Rollback {
         address: Address,
@@ -79,18 +92,20 @@ pub(crate) struct RegistryActor;
 
 /// The registry's state: a copy of the ledger's records, and the running operations.
 pub(crate) struct RegistryState {
-    arguments: RegistryArguments,
-    records: BTreeMap<Address, AgentRecord>,
+    pub(super) arguments: RegistryArguments,
+    pub(super) records: BTreeMap<Address, AgentRecord>,
     /// The running operation of each agent.
-    under_way: BTreeMap<Address, UnderWay>,
+    pub(super) under_way: BTreeMap<Address, UnderWay>,
     operations: JoinSet<()>,
     _renewals: Ticker,
     _revivals: Ticker,
 }
 
 /// A running operation.
-struct UnderWay {
-    task: task::Id,
+pub(super) struct UnderWay {
+    pub(super) task: AbortHandle,
+    /// The partition of the agent.
+    pub(super) partition: Option<PartitionId>,
     /// The memory limit of the version that it deploys.
     memory: Option<u64>,
 }
@@ -113,8 +128,13 @@ impl Actor for RegistryActor {
         _myself: ActorRef<Self::Msg>,
         arguments: RegistryArguments,
     ) -> Result<RegistryState, ActorProcessingErr> {
-        let records = arguments.runner.gateway.parts().ledger.agents();
-        let records = records.map_err(|error| outage(error.into()))?;
+        let gateway = &arguments.runner.gateway;
+        let records = gateway.node_home().ledger().agents();
+        let mut records = records.map_err(|error| outage(error.into()))?;
+        for home in gateway.partition_homes() {
+            // A home whose ledger fails is released.
+            records.extend(home.ledger().agents().unwrap_or_default());
+        }
         let records = records
             .into_iter()
             .map(|record| (record.address.clone(), record))
@@ -141,7 +161,9 @@ impl Actor for RegistryActor {
         state: &mut RegistryState,
     ) -> Result<(), ActorProcessingErr> {
         for record in state.records.values() {
-            state.arguments.runner.bring_up(record).await?;
+            if let Ok(runner) = state.runner(record.partition) {
+                runner.bring_up(record).await?;
+            }
         }
         Ok(())
     }
@@ -155,8 +177,24 @@ impl Actor for RegistryActor {
         let (message, _place) = message.into_parts();
         state.reap();
         match message {
-            RegistryMessage::Deploy(deployment, dry_run, reply) => {
-                let plan = state.plan(&deployment);
+            RegistryMessage::Load(home, records, reply) => {
+                let _gone = reply.send(state.load(home, records).await);
+            }
+            RegistryMessage::Release(home, reply) => {
+                let _gone = reply.send(state.release(&home).await);
+            }
+            RegistryMessage::Withdraw(address, has_sent, reply) => {
+                state.change(&address, reply, |runner, record| {
+                    runner.withdraw(record, has_sent)
+                });
+            }
+            RegistryMessage::Deploy {
+                deployment,
+                partition,
+                dry_run,
+                reply,
+            } => {
+                let plan = state.plan(&deployment, partition);
                 state.carry_out(plan, dry_run, reply);
             }
             RegistryMessage::Rollback {
@@ -207,12 +245,19 @@ impl RegistryState {
         Ok(())
     }
 
-    fn plan(&self, deployment: &Deployment) -> Result<Plan, RegistryError> {
+    fn plan(
+        &self,
+        deployment: &Deployment,
+        partition: Option<PartitionId>,
+    ) -> Result<Plan, RegistryError> {
         let record = self.records.get(&deployment.address);
         let gateway = &self.arguments.runner.gateway;
         let (now, kept) = (gateway.now(), self.arguments.versions_kept);
         let now_ms = unix_ms(now);
         let mut plan = deployment.plan(record, now_ms, kept, || gateway.parts().ids.agent())?;
+        if record.is_none() {
+            plan.record.partition = partition;
+        }
         let trust = gateway.parts().trust.now();
         let standing = trust.standing();
         if plan.outcome != PlanResult::Unchanged {
@@ -226,8 +271,9 @@ impl RegistryState {
     }
 
     /// Checks that the planned agent fits into the tenant's quota, with its other agents and running deployments.
-    fn has_room(&self, wanted: &AgentRecord) -> Result<(), RegistryError> {
-        let (runner, tenant) = (&self.arguments.runner, &wanted.address.tenant);
+    fn has_room(&self, runner: &Runner, wanted: &AgentRecord) -> Result<(), RegistryError> {
+        runner.check_cluster_quota(wanted)?;
+        let tenant = &wanted.address.tenant;
         let quota = runner.gateway.parts().trust.now().standing().quota(tenant);
         if quota.agents.or(quota.memory_bytes).is_none() {
             return Ok(());
@@ -257,23 +303,26 @@ impl RegistryState {
             if plan.outcome == PlanResult::Unchanged {
                 return Ok((plan, None));
             }
-            self.has_room(&plan.record)?;
+            // A dry run plans a new agent on any node.
+            let runner = self.runner(plan.record.partition.filter(|_| !dry_run))?;
+            self.has_room(&runner, &plan.record)?;
             if dry_run {
                 return Ok((plan, None));
             }
             self.idle(&plan.record.address)?;
             let version = plan.record.current_version().cloned().map(Arc::new);
-            Ok((plan, version))
+            Ok((plan, version.map(|version| (version, runner))))
         });
-        let (plan, version) = match begun {
+        let (plan, (version, runner)) = match begun {
             Ok((plan, Some(version))) => (plan, version),
             Ok((plan, None)) => return Answer::Plan(reply, Ok(plan)).give(),
             Err(error) => return Answer::Plan(reply, Err(error)).give(),
         };
         let address = plan.record.address.clone();
         let memory = Some(self.arguments.runner.programs.memory_limit(&version));
-        let switching = self.arguments.runner.clone().switch(plan, version);
-        self.begin(address, memory, async move {
+        let partition = plan.record.partition;
+        let switching = runner.switch(plan, version);
+        self.begin(address, partition, memory, async move {
             let (after, result) = switching.await;
             (after, Answer::Plan(reply, result))
         });
@@ -289,12 +338,14 @@ impl RegistryState {
         F: Future<Output = (After, Result<AgentRecord, RegistryError>)> + Send + 'static,
     {
         let known = self.idle(address).and_then(|()| self.known(address));
-        let record = match known {
-            Ok(record) => record.clone(),
+        let known = known.and_then(|record| Ok((self.runner(record.partition)?, record.clone())));
+        let (runner, record) = match known {
+            Ok(known) => known,
             Err(error) => return Answer::Record(reply, Err(error)).give(),
         };
-        let working = work(self.arguments.runner.clone(), record);
-        self.begin(address.clone(), None, async move {
+        let partition = record.partition;
+        let working = work(runner, record);
+        self.begin(address.clone(), partition, None, async move {
             let (after, result) = working.await;
             (after, Answer::Record(reply, result))
         });
@@ -323,9 +374,16 @@ impl RegistryState {
         let standing = trust.standing();
         let is_due = |record: &AgentRecord| {
             let version = record.current_version();
-            record.desired == Desired::Running
-                && standing.stops(&record.address, record.current).is_none()
-                && version.is_some_and(|version| needs_renewal(&version.token, standing, now))
+            let home = record
+                .partition
+                .and_then(|partition| gateway.home_of(partition));
+            let is_foreign =
+                |token| home.is_some_and(|home| gateway.is_foreign(&home, &record.address, token));
+            let expires =
+                |token| record.desired == Desired::Running && needs_renewal(token, standing, now);
+            standing.stops(&record.address, record.current).is_none()
+                && version
+                    .is_some_and(|version| expires(&version.token) || is_foreign(&version.token))
         };
         let due = self.records.values().filter(|record| is_due(record));
         let due: Vec<Address> = due.map(|record| record.address.clone()).collect();
@@ -341,6 +399,7 @@ impl RegistryState {
     fn begin(
         &mut self,
         address: Address,
+        partition: Option<PartitionId>,
         memory: Option<u64>,
         operation: impl Future<Output = (After, Answer)> + Send + 'static,
     ) {
@@ -360,8 +419,15 @@ impl RegistryState {
                 .await
                 .send(RegistryMessage::Finished(Box::new(finished)));
         });
-        let task = task.id();
-        self.under_way.insert(address, UnderWay { task, memory });
+
+        self.under_way.insert(
+            address,
+            UnderWay {
+                task,
+                partition,
+                memory,
+            },
+        );
     }
 
     fn finish(&mut self, finished: Finished) {
@@ -370,9 +436,11 @@ impl RegistryState {
             after,
             answer,
         } = finished;
+        let is_released = matches!(&after, After::Is(record) if self.is_released(&address, record));
         self.under_way.remove(&address);
         match after {
             After::Unchanged => {}
+            After::Is(_) if is_released => {}
             After::Is(record) => drop(self.records.insert(address, *record)),
             After::Gone => drop(self.records.remove(&address)),
         }
@@ -382,9 +450,11 @@ impl RegistryState {
     /// Removes operations that have ended. Those that panicked have sent no result.
     fn reap(&mut self) {
         while let Some(over) = self.operations.try_join_next_with_id() {
-            if let Err(error) = over {
+            if let Err(error) = over
+                && error.is_panic()
+            {
                 tracing::error!(%error, "operation on an agent panicked");
-                self.under_way.retain(|_, one| one.task != error.id());
+                self.under_way.retain(|_, one| one.task.id() != error.id());
             }
         }
     }

@@ -162,6 +162,7 @@ impl Deployment {
                     current: 1,
                     versions: vec![version],
                     sequence: 0,
+                    partition: None,
                 },
             });
         };

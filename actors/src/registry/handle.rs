@@ -1,6 +1,6 @@
 //! The handle to the registry, and its errors.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use caxton_capabilities::Address;
 use tokio::sync::oneshot;
@@ -12,7 +12,10 @@ use super::{
     room::OverQuota,
 };
 use crate::{
-    ports::{AgentRecord, Desired, LedgerError, ProgramFailure, remote::DirectoryError},
+    gateway::Home,
+    ports::{
+        AgentRecord, Desired, LedgerError, PartitionId, ProgramFailure, remote::DirectoryError,
+    },
     supervision::BoundedRef,
 };
 
@@ -52,6 +55,14 @@ pub enum RegistryError {
     /// The agent's record is stored, but its actor did not start.
     #[error("the agent is deployed but did not start: {0}")]
     NotStarted(String),
+    /// Another node leads the partition, or none.
+    #[error("partition {0} is changing its leader: try again")]
+    NotLeader(PartitionId),
+    /// The agent cannot move while its messages wait in an outbox of this node.
+    #[error(
+        "durable messages of agent `{0}` still wait for their receivers: start those, and try again"
+    )]
+    Unsent(Address),
     /// The registry is restarting.
     #[error("the registry is not running")]
     NotRunning,
@@ -84,8 +95,79 @@ impl Registry {
         deployment: Deployment,
         dry_run: bool,
     ) -> Result<Plan, RegistryError> {
-        self.ask(|reply| RegistryMessage::Deploy(Box::new(deployment), dry_run, reply))
+        self.deploy_in(None, deployment, dry_run).await
+    }
+
+    /// [`Self::deploy`], which creates a new agent in a partition that this node leads.
+    ///
+    /// # Errors
+    /// See [`RegistryError`].
+    pub async fn deploy_in(
+        &self,
+        partition: Option<PartitionId>,
+        deployment: Deployment,
+        dry_run: bool,
+    ) -> Result<Plan, RegistryError> {
+        let deployment = Box::new(deployment);
+        self.ask(|reply| RegistryMessage::Deploy {
+            deployment,
+            partition,
+            dry_run,
+            reply,
+        })
+        .await
+    }
+
+    /// [`Self::ask`] for the node itself, which waits for a place in the mailbox.
+    async fn order(
+        &self,
+        message: impl FnOnce(Reply<()>) -> RegistryMessage,
+    ) -> Result<(), RegistryError> {
+        let (reply, answer) = oneshot::channel();
+        let sent = self.0.admit().await.send(message(reply));
+        sent.map_err(|_restarting| RegistryError::NotRunning)?;
+        answer.await.unwrap_or(Err(RegistryError::NotRunning))
+    }
+
+    /// Starts agents that are stored in the ledger of `home`, and not known to this node yet.
+    ///
+    /// # Errors
+    /// Some of them may be loaded. The call can be repeated.
+    pub async fn load(
+        &self,
+        home: &Arc<Home>,
+        records: Vec<AgentRecord>,
+    ) -> Result<(), RegistryError> {
+        self.order(|reply| RegistryMessage::Load(Arc::clone(home), records, reply))
             .await
+    }
+
+    /// Closes the home of a partition, and stops its agents.
+    ///
+    /// # Errors
+    /// [`RegistryError::UnderWay`]: the home is still open, because one of its agents is being changed. That operation is
+    /// aborted if the home was closed before the call. After other errors the call must be repeated.
+    pub async fn release(&self, home: &Arc<Home>) -> Result<(), RegistryError> {
+        self.order(|reply| RegistryMessage::Release(Arc::clone(home), reply))
+            .await
+    }
+
+    /// Stops a pinned agent and forgets it, once `has_sent` finds none of its messages in an outbox. The ledger is unchanged.
+    ///
+    /// # Errors
+    /// The agent runs as before.
+    pub async fn withdraw(
+        &self,
+        address: Address,
+        has_sent: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Result<AgentRecord, RegistryError> {
+        self.ask(|reply| RegistryMessage::Withdraw(address, Box::new(has_sent), reply))
+            .await
+    }
+
+    /// Replaces the tokens that expire soon, or whose issuers have lost their copy of the partition.
+    pub fn renew_tokens(&self) {
+        let _busy = self.0.try_send(RegistryMessage::RenewTokens);
     }
 
     /// Rolls an agent back to `version`, or to the one before the current.

@@ -5,6 +5,7 @@
 //! - `core`: plans deployments and rollbacks; pure.
 //! - `actor`: keeps the records, runs one operation at a time for each agent.
 //! - `operation`: the operations on one agent.
+//! - `moving`: loads and releases the agents of partitions, and withdraws an agent that moves into one.
 //! - `page`: selects records for a list; pure.
 //! - `revived`: stops removed agents that a restored disk contains.
 //! - `room`: checks the tenant's quota; pure.
@@ -14,6 +15,7 @@
 mod actor;
 mod core;
 mod handle;
+mod moving;
 mod operation;
 mod page;
 mod revived;

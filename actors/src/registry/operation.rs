@@ -10,15 +10,17 @@ use caxton_capabilities::{Address, AgentId};
 use super::{
     core::Plan,
     handle::{RegistryError, Reply},
+    room::room,
     token::refused,
 };
 use crate::{
     agent::{AgentActor, AgentArguments, AgentMessage, RetryPolicy, trial},
     envelope::Performative,
-    gateway::{AgentPort, FinalAnswer, Gateway, Handover},
+    gateway::{AgentPort, FinalAnswer, Gateway, Handover, Home},
     ports::{
         Accepts, AgentRecord, Desired, Digest, Ledger, Programs, StartOrder, Version,
-        remote::DirectoryError, unix_ms,
+        remote::{AgentDirectory, DirectoryError},
+        unix_ms,
     },
     supervision::{AddChildError, BoundedRef, ChildError, ChildSpec, Shutdown, SupervisorHandle},
 };
@@ -70,6 +72,8 @@ pub(crate) struct Finished {
 pub(crate) struct Runner {
     /// The data path.
     pub(crate) gateway: Gateway,
+    /// The home of the agent that it works on.
+    pub(crate) home: Arc<Home>,
     /// Runs programs.
     pub(crate) programs: Arc<dyn Programs>,
     /// The supervisor of agents.
@@ -88,7 +92,7 @@ impl fmt::Debug for Runner {
 
 impl Runner {
     fn ledger(&self) -> &Arc<dyn Ledger> {
-        &self.gateway.parts().ledger
+        self.home.ledger()
     }
 
     /// Tests the planned version, stores it and switches to it.
@@ -118,6 +122,7 @@ impl Runner {
             agent: record.id,
             address: record.address.clone(),
             version: Arc::clone(&version),
+            home: Arc::clone(&self.home),
         };
         let trial = trial(&*self.programs, order, &*self.gateway.parts().ids);
         let tested = if is_new {
@@ -129,6 +134,9 @@ impl Runner {
         } else {
             trial.await.map_err(RegistryError::Trial)
         };
+        // Agents of the tenant may have been entered elsewhere meanwhile.
+        let tested =
+            tested.and_then(|instance| self.check_cluster_quota(record).map(|()| instance));
         let saved = match tested {
             Ok(instance) => {
                 let sequence = self.ledger().save_agent(record.clone()).await;
@@ -156,12 +164,36 @@ impl Runner {
         }
     }
 
+    /// Checks the tenant's quota with its agents in the whole cluster, if the directory of this home counts them.
+    pub(super) fn check_cluster_quota(&self, wanted: &AgentRecord) -> Result<(), RegistryError> {
+        let tenant = &wanted.address.tenant;
+        let quota = self.gateway.parts().trust.now().standing().quota(tenant);
+        let Some(directory) = self
+            .directory()
+            .filter(|_| quota.agents.or(quota.memory_bytes).is_some())
+        else {
+            return Ok(());
+        };
+        let mut limits = directory.memory_limits(tenant);
+        limits.retain(|(agent, _)| *agent != wanted.address);
+        let own = wanted.current_version();
+        let own = own.map_or(0, |version| self.programs.memory_limit(version));
+        let all = limits.into_iter().map(|(_, bytes)| bytes).chain([own]);
+        Ok(room(tenant, quota, all)?)
+    }
+
     /// Enters an agent in the cluster's directory, or updates its services.
     async fn enter(&self, record: &AgentRecord) -> Result<(), DirectoryError> {
-        match self.gateway.others() {
-            Some(others) => others.directory.enter(record).await,
+        match self.directory() {
+            Some(directory) => directory.enter(record).await,
             None => Ok(()),
         }
+    }
+
+    /// The directory of the cluster, as it is written for the agents of this home.
+    fn directory(&self) -> Option<&Arc<dyn AgentDirectory>> {
+        let of_node = || self.gateway.others().map(|others| &others.directory);
+        self.home.directory.as_ref().or_else(of_node)
     }
 
     /// Updates the services of an agent in the cluster's directory. If that fails, the directory tries again later.
@@ -173,8 +205,8 @@ impl Runner {
 
     /// Removes an agent from the cluster's directory. If that fails, the directory tries again later.
     async fn leave(&self, record: &AgentRecord) {
-        if let Some(others) = self.gateway.others()
-            && let Err(error) = others.directory.leave(record).await
+        if let Some(directory) = self.directory()
+            && let Err(error) = directory.leave(record).await
         {
             tracing::warn!(agent = %record.address, %error, "agent not removed from the cluster's directory");
         }
@@ -192,11 +224,11 @@ impl Runner {
             return Err(RegistryError::Stopped(reason));
         }
         let refused = refused(&version.token, trust.standing(), self.gateway.now());
-        if !version.token.is_empty() && refused != Some("expired") {
+        let is_foreign = (self.gateway).is_foreign(&self.home, &record.address, &version.token);
+        if !version.token.is_empty() && refused != Some("expired") && !is_foreign {
             return Ok(version);
         }
-        let authority = &self.gateway.parts().authority;
-        let token = authority.issue(&record.address, &version);
+        let token = self.home.authority.issue(&record.address, &version);
         let token = token.map_err(RegistryError::NotIssued)?;
         let version = Arc::new(Version {
             token,
@@ -331,7 +363,13 @@ impl Runner {
             after = last.sequence;
             let (act, kind) = (Performative::Failure, "agent-removed");
             answers.extend(page.iter().filter_map(|asked| {
-                (self.gateway).final_answer(&asked.envelope, act, kind, "the agent was removed")
+                (self.gateway).final_answer(
+                    &self.home,
+                    &asked.envelope,
+                    act,
+                    kind,
+                    "the agent was removed",
+                )
             }));
             // More than 65,536 messages can wait, and other tasks need this thread.
             tokio::task::yield_now().await;
@@ -367,7 +405,7 @@ impl Runner {
     }
 
     /// Creates the port of an agent.
-    fn open(&self, record: &AgentRecord) -> Arc<AgentPort> {
+    pub(super) fn open(&self, record: &AgentRecord) -> Arc<AgentPort> {
         let gateway = &self.gateway;
         let mailbox = BoundedRef::new(gateway.limits().mailbox_max, RESERVED);
         let budget = gateway.budget(&record.address.tenant);
@@ -389,11 +427,9 @@ impl Runner {
                 token: Vec::new(),
                 manifest: Vec::new(),
             });
-        let address = record.address.clone();
         let port = Arc::new(AgentPort::new(
-            record.id,
-            address,
-            record.owner.clone(),
+            record,
+            Arc::clone(&self.home),
             Arc::new(version),
             mailbox,
             budget,

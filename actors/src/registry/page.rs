@@ -57,6 +57,7 @@ mod tests {
                 current: 1,
                 versions: Vec::new(),
                 sequence: 0,
+                partition: None,
             };
             (address, record)
         };

@@ -41,6 +41,15 @@ pub enum AgentCommand {
     Delete(Delete),
     /// Roll back to an earlier version
     Rollback(Rollback),
+    /// Move a pinned agent into a partition, so that it survives the loss of its node
+    Unpin {
+        /// The agent.
+        #[command(flatten)]
+        agent: AgentRef,
+        /// Where it may run.
+        #[command(flatten)]
+        placement: super::PlacementFlags,
+    },
     /// Reinstate a revoked agent, so that it sends and receives again
     Reinstate(AgentRef),
     /// Stop the programs of all tenants at once

@@ -50,6 +50,25 @@ Certificates for the mesh use ML-DSA-87, those for browsers P-384."
         #[command(flatten)]
         watching: Watching,
     },
+    /// List partitions: state, leader, agents, copies
+    Partitions {
+        /// The flag `--limit`.
+        #[command(flatten)]
+        paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
+    },
+    /// Let partitions continue that have lost most of their copies for good
+    #[command(
+        after_help = "First remove the lost nodes with caxton cluster delete. Each partition continues from its newest remaining copy: \
+messages that only the lost copies had are lost, although they were acknowledged."
+    )]
+    Recover {
+        /// Skip the confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Former name of `caxton cluster members --watch --changes`
     #[command(hide = true)]
     Watch,
@@ -62,12 +81,12 @@ Certificates for the mesh use ML-DSA-87, those for browsers P-384."
         #[arg(short, long)]
         yes: bool,
     },
-    /// Stop accepting new agents on a node, also after a restart; its agents keep running
+    /// Hand a node's partitions over to others, also after a restart; its pinned agents keep running
     Drain {
         /// Name of the member; if absent, the context's node
         #[arg(add = ArgValueCandidates::new(complete::members))]
         member: Option<String>,
-        /// Accept new agents again
+        /// Let the node lead partitions and accept new agents again
         #[arg(long)]
         undo: bool,
     },
@@ -105,7 +124,7 @@ pub struct InitCluster {
 /// A state of the cluster to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Wait {
-    /// All members are alive
+    /// All members are alive, and all copies of partitions are current
     Healthy,
 }
 

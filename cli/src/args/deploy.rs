@@ -36,9 +36,12 @@ pub struct Deploy {
     /// Deploy only if this is the current version; 0 means "does not exist yet"
     #[arg(long, value_name = "N", help_heading = "Safety")]
     pub if_version: Option<u64>,
-    /// Node that runs the agent, if the agent is new; if absent, the node that receives the command
-    #[arg(long, value_name = "NODE", add = clap_complete::ArgValueCandidates::new(crate::complete::nodes))]
-    pub node: Option<String>,
+    /// Where a new agent may run.
+    #[command(flatten)]
+    pub placement: PlacementFlags,
+    /// Keep a new agent on one node, without copies: that of --node, or the node that receives the command
+    #[arg(long, conflicts_with_all = ["labels", "spread"], help_heading = "Placement")]
+    pub pinned: bool,
     /// Deploy the program of a project as it is, without its build command
     #[arg(long)]
     pub no_build: bool,
@@ -124,6 +127,27 @@ pub struct Develop {
     /// Allow new versions rights that the previous one did not have
     #[arg(long, help_heading = "Access")]
     pub grant: bool,
+}
+
+/// Where an agent may run.
+#[derive(Args, Clone, Debug, Default)]
+pub struct PlacementFlags {
+    /// Use only these nodes; repeatable. With a single one, a new agent is pinned to it
+    #[arg(long = "node", value_name = "NODE", value_delimiter = ',', help_heading = "Placement", add = clap_complete::ArgValueCandidates::new(crate::complete::nodes))]
+    pub nodes: Vec<String>,
+    /// Use only nodes with this label in their node.labels; repeatable
+    #[arg(long = "label", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = parse_label, help_heading = "Placement")]
+    pub labels: Vec<(String, String)>,
+    /// Run agents whose names differ only by a number on different nodes
+    #[arg(long, help_heading = "Placement")]
+    pub spread: bool,
+}
+
+fn parse_label(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text
+        .split_once('=')
+        .ok_or("expected KEY=VALUE, such as zone=a")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 #[cfg(test)]

@@ -153,6 +153,9 @@ pub struct Demo {
     /// Text file to count, or - for standard input; a built-in text if absent
     #[arg(value_hint = clap::ValueHint::FilePath)]
     pub file: Option<PathBuf>,
+    /// With 3: start a cluster, and kill one of its nodes while the agents count
+    #[arg(long, value_name = "N", default_value = "1", value_parser = ["1", "3"], conflicts_with = "keep")]
+    pub nodes: String,
     /// Leave the node running
     #[arg(long)]
     pub keep: bool,
@@ -200,6 +203,8 @@ pub enum BenchPart {
     Neighbour,
     /// Durable messages, messages between two nodes, revocations on five, and an idle node
     Cluster,
+    /// Durable requests with three copies, a drain, and an idle node with 64 partitions
+    Partitions,
 }
 
 /// `caxton doctor`.

@@ -205,6 +205,9 @@ pub struct SendArgs {
     /// Delivery guarantee; at-least-once survives a crash
     #[arg(long, value_name = "MODE", value_parser = ["at-most-once", "at-least-once"])]
     pub delivery: Option<String>,
+    /// Store a durable message on the context's node until its partition can be reached; it is lost with that node
+    #[arg(long, conflicts_with_all = ["wait", "sign"])]
+    pub queue: bool,
     /// Sign the message with your key, for agents that accept only signed messages
     #[arg(long)]
     pub sign: bool,

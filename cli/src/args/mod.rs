@@ -3,6 +3,7 @@
 mod access;
 mod agent;
 mod audit;
+mod backup;
 mod cluster;
 mod deploy;
 pub mod examples;
@@ -31,8 +32,9 @@ pub use agent::{
     SetKey,
 };
 pub use audit::{AuditCommand, VerifyAudit};
+pub use backup::{Backup, Restore};
 pub use cluster::{ClusterCommand, DevCommand, InitCluster, Wait};
-pub use deploy::{Deploy, Develop, SettingFlags, TypedVariable};
+pub use deploy::{Deploy, Develop, PlacementFlags, SettingFlags, TypedVariable};
 pub use machine::{
     Api, Bench, BenchPart, Completion, ConfigCommand, ContextAdd, ContextCommand, Demo, Doctor,
     Method, Shell, StoreCommand,
@@ -195,6 +197,10 @@ pub enum Command {
     /// Lint, test, apply and explain access policies
     #[command(subcommand)]
     Policy(PolicyCommand),
+    /// Write an encrypted backup of all agents and their data
+    Backup(Backup),
+    /// Restore agents from a backup
+    Restore(Restore),
     /// Check or export the store of a stopped node
     #[command(subcommand)]
     Store(StoreCommand),
@@ -206,7 +212,7 @@ pub enum Command {
     Config(ConfigCommand),
     /// Call the REST API with the context's credentials
     Api(Api),
-    /// Run a demo: a node, five agents, one message and its trace
+    /// Run a demo: agents count the words of a text, on one node or while a node is killed
     Demo(Demo),
     /// Benchmark a node, next to the limits of this machine
     Bench(Bench),

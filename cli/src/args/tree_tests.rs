@@ -116,6 +116,7 @@ fn help_shows_one_verb_for_each_meaning() {
 fn every_command_that_changes_the_cluster_has_a_dry_run() {
     let reading = [
         "list",
+        "partitions",
         "show",
         "members",
         "status",
@@ -144,6 +145,7 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
     // They create files or processes on this machine, or pass requests on.
     let others = [
         "node start",
+        "backup",
         "cluster init",
         "dev up",
         "agent new",

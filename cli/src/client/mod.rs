@@ -229,7 +229,7 @@ impl Client {
         Ok(answer)
     }
 
-    fn fault(&self, error: &reqwest::Error) -> CliError {
+    pub(crate) fn fault(&self, error: &reqwest::Error) -> CliError {
         fault::of_transport(error, &self.server(), &self.target)
     }
 

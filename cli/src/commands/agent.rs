@@ -2,7 +2,7 @@
 
 use caxton_api::{
     codes, paths,
-    types::{Agent, AgentVersion, Rollback as RollbackTo},
+    types::{Agent, AgentVersion, Rollback as RollbackTo, Unpin},
 };
 use reqwest::Method;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use super::{
     suggest_agent, watched,
 };
 use crate::{
-    args::{AgentCommand, AgentRef, Delete, ListAgents, Rollback},
+    args::{AgentCommand, AgentRef, Delete, ListAgents, PlacementFlags, Rollback},
     client::{Client, Request},
     error::CliError,
     exit::Exit,
@@ -45,6 +45,7 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         }
         AgentCommand::Delete(args) => delete(app, &args).await,
         AgentCommand::Rollback(args) => rollback(app, args).await,
+        AgentCommand::Unpin { agent, placement } => unpin(app, &agent, placement).await,
         AgentCommand::Reinstate(agent) => {
             let (path, done) = (paths::AGENT_REINSTATE, "reinstated");
             act(app, &agent, Method::POST, path, done).await
@@ -215,6 +216,31 @@ async fn rollback(app: &App, args: Rollback) -> Result<Exit, CliError> {
         None => format!("{} rolled back", args.agent.name),
     };
     outcome(app, &answer, &done)?;
+    Ok(Exit::Ok)
+}
+
+async fn unpin(app: &App, agent: &AgentRef, placement: PlacementFlags) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    let body = Unpin {
+        nodes: placement.nodes,
+        labels: placement.labels.into_iter().collect(),
+        spread: placement.spread,
+    };
+    let request =
+        Request::new(Method::POST, path_of(&client, agent, paths::AGENT_UNPIN)?).json(&body)?;
+    let answer = match client.call_or_empty(request.endless()).await {
+        Err(error) => return Err(suggest_agent(&client, &agent.name, error).await),
+        Ok(answer) => answer,
+    };
+    let partition = answer
+        .get("partition")
+        .and_then(Value::as_u64)
+        .unwrap_or_default();
+    outcome(
+        app,
+        &answer,
+        &format!("{} is in partition {partition}", agent.name),
+    )?;
     Ok(Exit::Ok)
 }
 

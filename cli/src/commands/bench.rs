@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 9] = [
+const ALL: [BenchPart; 10] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -44,6 +44,7 @@ const ALL: [BenchPart; 9] = [
     BenchPart::Agents,
     BenchPart::Neighbour,
     BenchPart::Cluster,
+    BenchPart::Partitions,
 ];
 /// Number of node starts measured.
 const STARTS: usize = 7;
@@ -115,6 +116,11 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
                 figures.extend(inside(&args, &progress, Part::Neighbour).await?);
             }
             BenchPart::Cluster => figures.extend(cluster(&args, &progress).await?),
+            BenchPart::Partitions => {
+                figures.extend(inside(&args, &progress, Part::Partitions).await?);
+                progress.step("  watching an idle node with partitions …");
+                figures.extend(idle::with_partitions(PROCESS_TIMES * args.time).await?);
+            }
             BenchPart::Agents => {
                 for count in &args.agents {
                     figures.extend(inside(&args, &progress, Part::Agents(*count)).await?);
@@ -163,6 +169,7 @@ fn word(part: Part) -> String {
         Part::Durable => "durable messages".to_owned(),
         Part::Neighbour => "neighbours".to_owned(),
         Part::Cluster => "cluster".to_owned(),
+        Part::Partitions => "partitions".to_owned(),
         Part::Agents(count) => format!("{count} agents"),
     }
 }

@@ -227,6 +227,15 @@ impl Node {
         }
     }
 
+    /// Ends the process at once, as a power failure would.
+    pub(super) async fn kill(mut self) -> Result<(), CliError> {
+        self.ended = true;
+        self.child
+            .kill()
+            .await
+            .map_err(|error| cannot("the temporary node cannot be killed", &error))
+    }
+
     /// Leaves the node running. Returns its process id and home folder.
     pub(super) fn keep(mut self) -> (u32, PathBuf) {
         self.ended = true;

@@ -9,6 +9,7 @@ use caxton_api::{
     types::{ClusterStatus, Member},
 };
 
+use caxton_api::types::{Agent, Partition, PartitionCopy, counted};
 use reqwest::Method;
 
 use super::{App, agent::outcome, confirm::Question, logs, suggest_named, watched};
@@ -50,6 +51,12 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
                     let (why, fix) = cause(&status);
                     let fix = app.invocation.on_same_node(&fix);
                     app.terminal.hint(&format!("  why  {why}\n  fix  {fix}"));
+                }
+                if status.agreed >= 3 && status.pinned_agents > 0 {
+                    let pinned = counted(status.pinned_agents, "pinned agent");
+                    let hint =
+                        format!("  {pinned} without copies: caxton agent unpin NAME adds them");
+                    app.terminal.hint(&hint);
                 }
                 Ok(())
             })
@@ -102,6 +109,23 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
             }
             Ok(Exit::Ok)
         }
+        ClusterCommand::Partitions { paging, watching } => {
+            watched(app, watching, async |app| {
+                let partitions: Vec<Partition> = client
+                    .list_limited(Request::get(paths::PARTITIONS), paging.limit)
+                    .await?;
+                if !app.terminal.format.is_human() {
+                    return app.terminal.list(&shapes::PARTITION, &partitions);
+                }
+                let rows = partitions
+                    .iter()
+                    .map(partition_row)
+                    .collect::<Result<Vec<_>, _>>()?;
+                app.terminal.list(&shapes::PARTITION, &rows)
+            })
+            .await
+        }
+        ClusterCommand::Recover { yes } => recover(app, &client, yes).await,
         ClusterCommand::Drain { member, undo } => drain(app, &client, member, undo).await,
         ClusterCommand::Leave { yes } => leave(app, &client, yes).await,
         ClusterCommand::Watch | ClusterCommand::Members { changes: true, .. } => {
@@ -132,6 +156,90 @@ async fn drain(
         Ok(answer) => outcome(app, &answer, &format!("{node} {state}"))?,
         Err(error) => return Err(suggest_named(client, paths::MEMBERS, &node, error, LIST).await),
     }
+    if !undo {
+        remaining(app, client, &node).await;
+    }
+    Ok(Exit::Ok)
+}
+
+/// Names what still runs on a drained node, and so would be interrupted if it stopped.
+async fn remaining(app: &App, client: &Client, node: &str) {
+    let agents: Vec<Agent> = client
+        .list(Request::get(paths::AGENTS), 1_000)
+        .await
+        .unwrap_or_default();
+    let (placed, pinned): (Vec<_>, Vec<_>) = agents
+        .iter()
+        .filter(|agent| agent.node == node)
+        .partition(|agent| agent.partition.is_some());
+    if let Some(first) = pinned.first() {
+        let (agents, first) = (
+            counted(pinned.len(), "pinned agent"),
+            format!("{}/{}", first.tenant, first.name),
+        );
+        app.terminal.hint(&sanitize(
+            &format!(
+                "  ! {agents} will stop with the node; to move one: caxton agent unpin {first}"
+            ),
+            false,
+        ));
+    }
+    if !placed.is_empty() {
+        let agents = counted(placed.len(), "agent");
+        app.terminal.hint(&format!(
+            "  ! no other node can take over {agents} now: caxton cluster partitions"
+        ));
+    }
+}
+
+/// A partition with its copies in words.
+fn partition_row(partition: &Partition) -> Result<serde_json::Value, CliError> {
+    let copy = |copy: &PartitionCopy| match copy.state.as_str() {
+        "leader" | "current" => copy.node.clone(),
+        state => format!("{} ({state})", copy.node),
+    };
+    let mut row = crate::render::document::value(partition)?;
+    if let Some(fields) = row.as_object_mut() {
+        fields.insert(
+            "copies".to_owned(),
+            partition
+                .copies
+                .iter()
+                .map(copy)
+                .collect::<Vec<_>>()
+                .join(", ")
+                .into(),
+        );
+    }
+    Ok(row)
+}
+
+async fn recover(app: &App, client: &Client, yes: bool) -> Result<Exit, CliError> {
+    let name = status(client).await?.name;
+    let effect =
+        "continues partitions from one copy, without the messages that only lost copies had";
+    let answer = Question {
+        effect,
+        answer: &name,
+        yes,
+    }
+    .send(app, client, Request::new(Method::POST, paths::RECOVERY))
+    .await?;
+    let count = |field: &str| {
+        answer
+            .get(field)
+            .and_then(|ids| ids.as_array())
+            .map_or(0, Vec::len)
+    };
+    let done = match (count("continued"), count("emptied")) {
+        (0, 0) => "no partition has lost its majority for good".to_owned(),
+        (continued, 0) => format!("{} recovered", counted(continued, "partition")),
+        (continued, emptied) => format!(
+            "{} recovered; {emptied} had no copy: restore their agents with caxton restore",
+            counted(continued, "partition")
+        ),
+    };
+    outcome(app, &answer, &done)?;
     Ok(Exit::Ok)
 }
 
@@ -151,7 +259,7 @@ async fn leave(app: &App, client: &Client, yes: bool) -> Result<Exit, CliError> 
         .send(
             app,
             client,
-            Request::new(Method::POST, paths::CLUSTER_LEAVE),
+            Request::new(Method::POST, paths::CLUSTER_LEAVE).endless(),
         )
         .await?;
     let progress = app.terminal.progress();
@@ -210,6 +318,19 @@ async fn wait(app: &App, client: &Client, timeout: Duration) -> Result<Exit, Cli
 /// Why a cluster is not healthy, and where to look.
 pub(super) fn cause(status: &ClusterStatus) -> (String, String) {
     let state = &status.state;
+    if !status.partitions_without_leader.is_empty() {
+        let stopped = status.partitions_without_leader.len();
+        let why = format!(
+            "the cluster is {state}: {stopped} of {} partitions have no leader, and their agents do not run",
+            status.partitions
+        );
+        let fix = if status.needs_recovery {
+            "caxton cluster recover --dry-run"
+        } else {
+            "caxton cluster partitions"
+        };
+        return (why, fix.to_owned());
+    }
     if status.suspect + status.down > 0 || status.alive < status.agreed {
         let why = format!(
             "the cluster is {state}: {} of {} members are alive, {} suspected, {} down",
@@ -221,6 +342,13 @@ pub(super) fn cause(status: &ClusterStatus) -> (String, String) {
         let members = sanitize(&status.not_ready.join(", "), false);
         let why = format!("the cluster is {state}: a health check fails on {members}");
         return (why, "caxton doctor".to_owned());
+    }
+    if status.partitions_degraded > 0 {
+        let why = format!(
+            "the cluster is {state}: copies of {} are behind or moving",
+            counted(status.partitions_degraded, "partition")
+        );
+        return (why, "caxton cluster partitions".to_owned());
     }
     let group = if status.leader.is_some() {
         "the control group lacks a member, or one has not caught up"

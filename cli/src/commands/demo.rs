@@ -1,6 +1,8 @@
 //! `caxton demo`: an end-to-end run on a temporary node. A dispatcher sends a text to word counters in four languages; the
 //! counts go to standard output and the trace to standard error.
 
+mod failover;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -46,6 +48,9 @@ const CONTEXT: &str = "demo";
 
 pub(super) async fn run(app: &App, args: Demo) -> Result<Exit, CliError> {
     let text = read(app, args.file.as_deref())?;
+    if args.nodes != "1" {
+        return failover::run(app, &text).await;
+    }
     let progress = app.terminal.progress();
     progress.step("  starting a temporary node …");
     let node = child::Node::start(CONTEXT, args.keep).await?;
@@ -137,7 +142,7 @@ async fn count(
 ) -> Result<(Sent, Trace), CliError> {
     for agent in AGENTS {
         progress.step(&format!("  deploying {agent} …"));
-        let deployed = deploy(client, agent).await.map_err(|error| {
+        let deployed = deploy(client, agent, agent, false).await.map_err(|error| {
             let what = format!("demo:{agent}: {}", error.what);
             error.about(what)
         })?;
@@ -161,11 +166,17 @@ async fn count(
     Ok((sent, trace))
 }
 
-async fn deploy(client: &Client, agent: &str) -> Result<Deployed, CliError> {
-    let program = format!("demo:{agent}");
+async fn deploy(
+    client: &Client,
+    demo: &str,
+    agent: &str,
+    spread: bool,
+) -> Result<Deployed, CliError> {
+    let program = format!("demo:{demo}");
     let deployment = Deployment {
         source: Some(program.clone()),
         program,
+        spread,
         ..Deployment::default()
     };
     let address = address(DEFAULT_TENANT, agent)?;

@@ -216,13 +216,27 @@ impl Sender<'_> {
             "deploying"
         };
         self.progress.step(&format!("  {name}  {doing} …"));
+        let placement = &self.args.placement;
+        let pinned_to = placement
+            .nodes
+            .first()
+            .cloned()
+            .filter(|_| placement.nodes.len() == 1);
         let send = async |settings: Deployment| {
             let deployment = Deployment {
                 program: program.clone(),
                 source: Some(source(&one.target)),
                 grant: self.args.grant,
                 dry_run: self.args.plan,
-                node: self.args.node.clone(),
+                node: pinned_to.clone(),
+                pinned: self.args.pinned,
+                nodes: if pinned_to.is_some() {
+                    Vec::new()
+                } else {
+                    placement.nodes.clone()
+                },
+                labels: placement.labels.iter().cloned().collect(),
+                spread: placement.spread,
                 ..settings
             };
             let imports = imports.clone();
@@ -267,7 +281,7 @@ impl Sender<'_> {
                 .iter()
                 .any(|why| why.contains(&format!("`{node}`")))
         };
-        if let Some(node) = self.args.node.as_ref().filter(is_about) {
+        if let Some(node) = self.args.placement.nodes.iter().find(is_about) {
             return suggest_named(self.client, paths::NODES, node, error, "caxton node list").await;
         }
         if error.code == codes::VERSION_MISMATCH.code {

@@ -117,6 +117,7 @@ fn program_source_does_not_reveal_folders() {
 #[test]
 fn plan_lists_the_changes() {
     let agent = Agent {
+        partition: None,
         sequence: 0,
         outcome: None,
         id: "agt_1".into(),

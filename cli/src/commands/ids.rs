@@ -79,6 +79,7 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
     match command {
         Command::Agent(command) => match &mut **command {
             AgentCommand::Show { agent, .. }
+            | AgentCommand::Unpin { agent, .. }
             | AgentCommand::Start(agent)
             | AgentCommand::Stop(agent)
             | AgentCommand::Reinstate(agent)

@@ -1,6 +1,9 @@
 //! `caxton agent logs`: shows the log of an agent, or searches those of several; `-f` follows.
 
-use caxton_api::{paths, types::LogLine};
+use caxton_api::{
+    paths,
+    types::{Agent, LogLine},
+};
 use jiff::Timestamp;
 
 use super::{App, address, suggest_agent};
@@ -23,7 +26,8 @@ const SHORT_ID_CHARS: usize = 18;
 
 pub(super) async fn run(app: &App, args: Logs) -> Result<Exit, CliError> {
     let client = app.client()?;
-    let request = request(&client, &args, Timestamp::now())?;
+    let is_search = is_search(&args) || can_move(&client, &args).await;
+    let request = request(&client, &args, is_search, Timestamp::now())?;
     let is_named = args.agents.len() != 1;
     if args.follow {
         let events = match client.stream(request).await {
@@ -35,7 +39,7 @@ pub(super) async fn run(app: &App, args: Logs) -> Result<Exit, CliError> {
     }
     let limit = args
         .tail
-        .filter(|tail| *tail <= TAIL_MAX || !is_search(&args))
+        .filter(|tail| *tail <= TAIL_MAX || !is_search)
         .and_then(|tail| usize::try_from(tail).ok())
         .unwrap_or(LINES_MAX);
     let mut lines: Vec<LogLine> = match client.list(request, limit).await {
@@ -67,11 +71,27 @@ fn is_search(args: &Logs) -> bool {
             .any(|filter| filter.is_some())
 }
 
-fn request(client: &Client, args: &Logs, now: Timestamp) -> Result<Request, CliError> {
+/// Whether the named agent is in a partition. Its lines are then on each node that has run it.
+async fn can_move(client: &Client, args: &Logs) -> bool {
+    let named = args.agents.first();
+    let Some(Ok(agent)) = named.map(|name| address(&client.target().tenant, name)) else {
+        return false;
+    };
+    let path = paths::fill(paths::AGENT, &[agent.tenant.as_str(), agent.agent.as_str()]);
+    let agent = client.call::<Agent>(Request::get(path)).await;
+    agent.is_ok_and(|agent| agent.partition.is_some())
+}
+
+fn request(
+    client: &Client,
+    args: &Logs,
+    is_search: bool,
+    now: Timestamp,
+) -> Result<Request, CliError> {
     let home = &client.target().tenant;
     let addresses = args.agents.iter().map(|name| address(home, name));
     let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
-    if let ([only], false) = (addresses.as_slice(), is_search(args)) {
+    if let ([only], false) = (addresses.as_slice(), is_search) {
         let path = if args.follow {
             paths::AGENT_LOGS_STREAM
         } else {

@@ -5,6 +5,7 @@ mod api;
 mod apikey;
 mod audit;
 mod authority;
+mod backup;
 mod bench;
 mod bundle;
 mod certificate;
@@ -155,6 +156,8 @@ pub async fn run(app: &App, command: Option<Command>) -> Result<Exit, CliError> 
         Command::Revoke(command) => revoke::run(app, command).await,
         Command::Policy(command) => policy::run(app, command).await,
         Command::Audit(command) => audit::run(app, command).await,
+        Command::Backup(args) => backup::backup(app, args).await,
+        Command::Restore(args) => backup::restore(app, args).await,
         Command::Store(command) => store::run(app, &command),
         Command::Context(command) => context::run(app, command),
         Command::Config(command) => config::run(app, command).await,

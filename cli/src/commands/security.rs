@@ -3,7 +3,7 @@
 
 mod certificates;
 mod offline;
-mod passphrase;
+pub(super) mod passphrase;
 mod passphrase_file;
 mod revocation_lists;
 

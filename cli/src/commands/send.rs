@@ -156,7 +156,11 @@ fn message(args: &SendArgs, file: Option<Vec<u8>>, tenant: &str) -> Result<SendM
         content,
         content_base64,
         content_type: Some(content_type),
-        delivery: args.delivery.clone(),
+        delivery: args
+            .delivery
+            .clone()
+            .or_else(|| args.queue.then(|| "at-least-once".to_owned())),
+        queue: args.queue,
         conversation: args.conversation.clone(),
         protocol: args.protocol.clone(),
         wait_ms: args.wait.then(|| millis(args.timeout)),
@@ -234,6 +238,11 @@ fn show(app: &App, args: &SendArgs, sent: &Sent, trace: Option<&Trace>) -> Resul
         if !args.wait && trace.messages.iter().any(is_refused) {
             terminal.hint("  the reply was dropped: add --wait to receive it");
         }
+    } else if sent.state.is_some() {
+        terminal.hint(&format!(
+            "  queued on this node only  caxton message show {}",
+            sent.message
+        ));
     } else if sent.answer.is_none() {
         terminal.hint(&format!("  next  caxton message trace {}", sent.message));
     }

@@ -17,6 +17,8 @@ fn args(words: &[&str]) -> SendArgs {
 
 fn sent(answer: Option<(&str, &str)>) -> Sent {
     Sent {
+        partition: None,
+        state: None,
         sequence: None,
         message: "msg_1".into(),
         conversation: "cnv_1".into(),

@@ -53,10 +53,22 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
             return Err(CliError::new(&explain::STORE, Exit::Failed, what).because(&error));
         }
     };
-    for finding in node::damaged_files(&folder) {
+    let copies = node::backup::check_copies(&folder);
+    for finding in node::damaged_files(&folder)
+        .into_iter()
+        .chain(copies.clone().err())
+    {
         report.findings.push(finding);
         report.wrong += 1;
     }
+    let copies = copies.unwrap_or_default();
+    let of_partitions = match copies.copies {
+        0 => String::new(),
+        count => format!(
+            "; copies of {count} partitions with {} agents",
+            copies.agents
+        ),
+    };
     let verdict = json!({
         "verdict": if report.is_sound() { "ok" } else { "damaged" },
         "folder": shown,
@@ -67,6 +79,8 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
         "dead_letters": report.dead_letters,
         "keys": report.keys,
         "programs": report.programs,
+        "partition_copies": copies.copies,
+        "agents_in_partitions": copies.agents,
         "wrong": report.wrong,
         "findings": report.findings,
     });
@@ -74,7 +88,7 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     app.terminal.item_as(&shapes::VERDICT, &verdict, |_| {
         if sound {
             return format!(
-                "✓ {shown} is sound: {} agents, {} messages waiting, {} dead letters, {} keys\n",
+                "✓ {shown} is sound: {} agents, {} messages waiting, {} dead letters, {} keys{of_partitions}\n",
                 report.agents, report.pending, report.dead_letters, report.keys
             );
         }
@@ -82,7 +96,7 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
             .findings
             .iter()
             .map(|finding| format!("  {finding}\n"));
-        let mut text = format!("✗ {shown} is damaged: {} findings\n", report.wrong);
+        let mut text = format!("✗ {shown} is damaged: {}\n", caxton_api::types::counted(report.wrong, "finding"));
         text.extend(findings);
         text
     })?;

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Everything that the commands below could change.
-const STATE: &str = "caxton agent list --jq '.items[] | [.name, .state, .version, .handled]'
+const STATE: &str = "caxton agent list --jq '.items[] | [.name, .state, .version, .handled, .partition]'
     caxton agent kv list billing -o json; caxton message dead-letters list -o name
     caxton tenant list --jq '.items[] | del(.usage)'; caxton operator list -o json; caxton apikey list -o name
     caxton policy list -o name; caxton revoke list -o json; caxton token list --join -o json
@@ -43,6 +43,7 @@ fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
     for (line, effect) in [
         ("agent delete billing", "2 versions and 1 stored key"),
         ("agent stop echo", "stops agent default/echo"),
+        ("agent unpin echo", "from node node-2 into a partition"),
         ("agent rollback billing", "back to version 1"),
         ("agent freeze --all", "3 agents"),
         ("agent kv set billing rate 1", "stores 1 byte"),

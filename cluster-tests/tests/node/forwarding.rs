@@ -79,7 +79,12 @@ async fn every_node_serves_agents_of_the_whole_cluster() -> Result<()> {
     let file = file.to_str().context("a path that is not UTF-8")?;
     let deploy = ["agent", "deploy", file, "--name", "far", "--node", "node-2"];
     home.run(deploy)?.expect(0)?;
-    three.run("near", "demo:echo").await?;
+    let near = Deployment {
+        program: "demo:echo".to_owned(),
+        pinned: true,
+        ..Deployment::default()
+    };
+    three.deploy("near", &near).await?;
     let unknown = ["agent", "deploy", "demo:echo", "--name", "lost", "--node"];
     let refused = home.run([&unknown[..], &["node-9"]].concat())?.expect(3)?;
     ensure!(refused.stderr.contains("node-9"), "{}", refused.stderr);
@@ -365,7 +370,8 @@ async fn name_of_an_agent_that_was_removed_without_a_majority_is_free_later() ->
         operators,
     } = cluster()?;
     let one = operators.first().context("an operator")?;
-    one.run("near", "demo:echo").await?;
+    let pinned = ["agent", "deploy", "demo:echo", "--name", "near", "--pinned"];
+    home.run(pinned)?.expect(0)?;
     for node in nodes.drain(1..) {
         node.kill()?;
     }

@@ -66,6 +66,19 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node/partitions",
+        &[
+            "caxton-actors",
+            "caxton-capabilities",
+            "caxton-consensus",
+            "caxton-control",
+            "caxton-files",
+            "caxton-mesh",
+            "caxton-runtime",
+            "caxton-store",
+        ],
+    ),
+    (
         "node/http",
         &[
             "caxton-actors",
@@ -77,6 +90,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-files",
             "caxton-jwt",
             "caxton-mesh",
+            "caxton-partitions",
             "caxton-pki",
             "caxton-policy",
             "caxton-runtime",
@@ -95,6 +109,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-control",
             "caxton-files",
             "caxton-http",
+            "caxton-partitions",
             "caxton-pki",
             "caxton-runtime",
             "caxton-sandbox",
@@ -114,8 +129,9 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "cluster-tests",
-        &["caxton-api", "caxton-cli", "caxton-node"],
+        &["caxton-api", "caxton-cli", "caxton-history", "caxton-node"],
     ),
+    ("cluster-tests/history", &[]),
 ];
 
 /// Crates, modules and functions that the sources of a folder must not use.

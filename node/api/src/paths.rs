@@ -86,7 +86,17 @@ pub const MEMBERS: &str = "/api/v1/cluster/members";
 pub const MEMBERS_STREAM: &str = "/api/v1/cluster/members/stream";
 /// `GET`: one member. `DELETE`: removes it from the cluster.
 pub const MEMBER: &str = "/api/v1/cluster/members/{member}";
-/// `POST`: drains the node, which then accepts no new agents. `DELETE`: ends the drain.
+/// `POST`: moves a pinned agent into a partition.
+pub const AGENT_UNPIN: &str = "/api/v1/tenants/{tenant}/agents/{agent}/unpin";
+/// `GET`: the partitions with their copies.
+pub const PARTITIONS: &str = "/api/v1/cluster/partitions";
+/// `POST`: lets partitions begin again that have lost their majority.
+pub const RECOVERY: &str = "/api/v1/cluster/recovery";
+/// `GET`: a new backup, not encrypted.
+pub const BACKUP: &str = "/api/v1/cluster/backup";
+/// `POST`: one step of a restore.
+pub const RESTORE: &str = "/api/v1/cluster/restore";
+/// `POST`: drains the node, which hands over its partitions. `DELETE`: ends the drain.
 pub const CLUSTER_DRAIN: &str = "/api/v1/cluster/drain";
 /// `POST`: the node leaves its cluster permanently, and stops.
 pub const CLUSTER_LEAVE: &str = "/api/v1/cluster/leave";

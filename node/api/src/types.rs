@@ -23,13 +23,16 @@ pub use access::{
 };
 pub use agents::{
     Accepts, Agent, AgentSettings, AgentVersion, Change, Deployed, Deployment, Program, Rollback,
+    Unpin,
 };
 pub use audit::{AuditCosignature, AuditHead, AuditLine};
 pub use authority::{
     Authority, AuthorityCertificate, NewRevocation, NewRotation, RevocationList,
     RevocationListTerms, RevocationReason, RevokedCertificate, RotationKind, TrustedRoots,
 };
-pub use cluster::{ClusterStatus, JoinToken, Member, NewJoinToken};
+pub use cluster::{
+    ClusterStatus, JoinToken, Member, NewJoinToken, Partition, PartitionCopy, Recovery,
+};
 pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{
     DeadLetter, DeadLetterBatch, DeadLetterSelection, Message, MessageStatus, Passing, SendMessage,

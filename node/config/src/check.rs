@@ -106,6 +106,8 @@ pub struct Node {
     pub data: PathBuf,
     /// Whether the data is deleted when the node stops.
     pub ephemeral: bool,
+    /// The labels by which agents are placed.
+    pub labels: crate::Labels,
     /// The node's own certificate, if an operator issued it.
     pub certificate: Option<Tls>,
 }
@@ -375,6 +377,7 @@ fn check_node(from: &mut Resolver<'_>, node: NodeSettings) -> Option<Node> {
         name,
         data,
         ephemeral,
+        labels,
         certificate_path: certificate,
         private_key_path: key,
         ca_certificate_path: ca,
@@ -430,6 +433,7 @@ fn check_node(from: &mut Resolver<'_>, node: NodeSettings) -> Option<Node> {
         mode,
         data,
         ephemeral,
+        labels,
         certificate,
     })
 }

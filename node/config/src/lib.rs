@@ -68,8 +68,9 @@ pub use problem::{Position, Problem};
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Cluster, Compile, ExportForm, Log, LogFormat, LogLevel, MessageAudit,
-    Messages, Metrics, Mode, ParseSeedsError, Security, Seeds, Store, Trace,
+    Agents, AgentsMax, Cluster, Compile, ExportForm, Labels, Log, LogFormat, LogLevel,
+    MessageAudit, Messages, Metrics, Mode, ParseLabelsError, ParseSeedsError, Security, Seeds,
+    Store, Trace,
 };
 
 pub use units::show_bytes;

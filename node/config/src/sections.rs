@@ -223,6 +223,50 @@ section! {
     }
 }
 
+/// Labels of a node, by which agents are placed: `zone=a,disk=ssd`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Labels(pub std::collections::BTreeMap<String, String>);
+
+/// A text is no list of labels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "expected up to 16 different labels such as `zone=a,disk=ssd`, of letters, digits, `.`, `_` and `-`"
+)]
+pub struct ParseLabelsError;
+
+impl std::str::FromStr for Labels {
+    type Err = ParseLabelsError;
+
+    fn from_str(text: &str) -> Result<Self, ParseLabelsError> {
+        let is_word = |word: &str| {
+            (1..=63).contains(&word.len())
+                && word
+                    .bytes()
+                    .all(|one| one.is_ascii_alphanumeric() || b"._-".contains(&one))
+        };
+        let mut labels = std::collections::BTreeMap::new();
+        for label in text
+            .split(',')
+            .map(str::trim)
+            .filter(|label| !label.is_empty())
+        {
+            let (key, value) = label.split_once('=').ok_or(ParseLabelsError)?;
+            let (key, value) = (
+                key.trim().to_ascii_lowercase(),
+                value.trim().to_ascii_lowercase(),
+            );
+            if !is_word(&key)
+                || !is_word(&value)
+                || labels.len() == 16
+                || labels.insert(key, value).is_some()
+            {
+                return Err(ParseLabelsError);
+            }
+        }
+        Ok(Self(labels))
+    }
+}
+
 section! {
     /// The settings outside any section.
     pub(super) struct Top in "" {
@@ -237,6 +281,7 @@ section! {
         name: Name = "node-1", parsed;
         data: Option<PathBuf> = "", path;
         ephemeral: bool = "false", word;
+        labels: Labels = "", parsed;
         certificate_path: Option<PathBuf> = "", path;
         private_key_path: Option<PathBuf> = "", path;
         ca_certificate_path: Option<PathBuf> = "", path;

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, fs, io, path::Path};
 
 use caxton_files::{FileError, durable};
-use caxton_store::log::{GroupId, Log, LogError, Record};
+use caxton_store::log::{GroupId, Log, LogError};
 
 use crate::{
-    entries::{FoundLog, first_record},
+    entries::{FoundLog, replacement},
     instance::OpenGroupError,
     ports::VoterId,
     snapshot,
@@ -59,17 +59,7 @@ pub fn is_only_voter(log: &Log, folder: &Path, id: VoterId) -> Result<bool, Open
 /// # Errors
 /// Log or snapshot may still be there.
 pub fn erase(log: &Log, folder: &Path, next: VoterId) -> Result<(), EraseError> {
-    let group = GroupId::CONTROL;
-    let records = vec![
-        Record::Truncate { group, from: 1 },
-        // No entry was purged: the next one is the first.
-        Record::Purge {
-            group,
-            upto: 0,
-            purged: Vec::new(),
-        },
-        first_record(next).map_err(EraseError::Encode)?,
-    ];
+    let records = replacement(GroupId::CONTROL, next, None).map_err(EraseError::Encode)?;
     log.commit(records).map_err(EraseError::Log)?;
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -82,6 +72,7 @@ pub fn erase(log: &Log, folder: &Path, next: VoterId) -> Result<(), EraseError> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use caxton_store::log::Record;
 
     #[test]
     fn erased_disk_belongs_to_a_new_member() {

@@ -1,15 +1,28 @@
 //! The engine's types and settings. Its defaults lose data or stall in several places; each change has its reason.
 
-use std::{fmt, ops::Range, time::Duration};
+use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
 use openraft::{Config, ConfigError, SnapshotPolicy, type_config::alias};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::state::ReplicatedState;
 
 /// An entry of the owner. Its content can be secret, so that only its length is printed.
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Proposal(pub(crate) Vec<u8>);
+#[derive(Clone)]
+pub(crate) struct Proposal(pub(crate) Arc<[u8]>);
+
+// As a sequence of numbers it has the same encoding, but is copied byte by byte.
+impl Serialize for Proposal {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Proposal {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(|bytes| Self(bytes.into()))
+    }
+}
 
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -88,7 +101,7 @@ mod tests {
 
     #[test]
     fn entry_contents_are_not_printed() {
-        let entry = Proposal(b"secret".to_vec());
+        let entry = Proposal(b"secret".as_slice().into());
         assert_eq!(format!("{entry:?} {entry}"), "Proposal(6 bytes) 6 bytes");
     }
 

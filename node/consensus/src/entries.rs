@@ -22,9 +22,6 @@ use crate::{
     writer::Writer,
 };
 
-/// The group that this crate keeps in the node's log.
-const GROUP: GroupId = GroupId::CONTROL;
-
 /// Bytes of entries in one request to a follower, unless a single one is larger.
 const READ_BYTES_MAX: usize = 1 << 20;
 
@@ -68,11 +65,14 @@ pub(crate) struct FoundLog {
 impl FoundLog {
     /// Reads and verifies the log. Blocks.
     pub(crate) fn read(log: &Log) -> Result<Self, OpenEntriesError> {
-        let found = log.group(GROUP, 0).map_err(OpenEntriesError::Log)?;
+        let found = log
+            .group(GroupId::CONTROL, 0)
+            .map_err(OpenEntriesError::Log)?;
         Self::decode(found)
     }
 
-    fn decode(found: GroupLog) -> Result<Self, OpenEntriesError> {
+    /// Verifies what was read of a log.
+    pub(crate) fn decode(found: GroupLog) -> Result<Self, OpenEntriesError> {
         let promise: Option<Promise> = match &found.vote {
             Some(bytes) => Some(decode(bytes, "the vote")?),
             None => None,
@@ -120,6 +120,17 @@ impl FoundLog {
         })
     }
 
+    /// The entries behind `index`, in their order.
+    pub(crate) fn entries_after(&self, index: Option<u64>) -> impl Iterator<Item = &Entry> {
+        let first = index.map_or(0, |index| index.saturating_add(1));
+        self.memory.entries.range(first..).map(|(_, entry)| entry)
+    }
+
+    /// The highest term that this member has seen.
+    pub(crate) fn term(&self) -> u64 {
+        self.memory.vote.map_or(0, |vote| vote.leader_id().term)
+    }
+
     /// The last entry that is no longer in the log.
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.memory.purged
@@ -141,13 +152,38 @@ fn position(index: u64) -> u64 {
 }
 
 /// The record with which the log of the member `voter` begins.
-pub(crate) fn first_record(voter: VoterId) -> io::Result<Record> {
-    vote_record(voter, None)
+pub(crate) fn first_record(group: GroupId, voter: VoterId) -> io::Result<Record> {
+    vote_record(group, voter, None)
 }
 
-fn vote_record(voter: VoterId, vote: Option<Vote>) -> io::Result<Record> {
+/// The records that replace the log of a group by that of the new member `voter`, which begins behind `applied`.
+pub(crate) fn replacement(
+    group: GroupId,
+    voter: VoterId,
+    applied: Option<LogId>,
+) -> io::Result<Vec<Record>> {
+    let (upto, purged, vote) = match applied {
+        Some(last) => {
+            let vote = Vote::new(last.committed_leader_id().term, voter.0);
+            (position(last.index()), encode(&last)?, Some(vote))
+        }
+        // No entry was purged: the next one is the first.
+        None => (0, Vec::new(), None),
+    };
+    Ok(vec![
+        Record::Truncate { group, from: 1 },
+        Record::Purge {
+            group,
+            upto,
+            purged,
+        },
+        vote_record(group, voter, vote)?,
+    ])
+}
+
+fn vote_record(group: GroupId, voter: VoterId, vote: Option<Vote>) -> io::Result<Record> {
     Ok(Record::Vote {
-        group: GROUP,
+        group,
         bytes: encode(&Promise { voter, vote })?,
     })
 }
@@ -155,6 +191,7 @@ fn vote_record(voter: VoterId, vote: Option<Vote>) -> io::Result<Record> {
 /// The engine's log. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Entries {
+    group: GroupId,
     voter: VoterId,
     writer: Writer,
     memory: Arc<Mutex<Memory>>,
@@ -169,12 +206,25 @@ impl fmt::Debug for Entries {
 }
 
 impl Entries {
-    pub(crate) fn new(voter: VoterId, found: FoundLog, writer: Writer) -> Self {
+    pub(crate) fn new(group: GroupId, voter: VoterId, found: FoundLog, writer: Writer) -> Self {
         Self {
+            group,
             voter,
             writer,
             memory: Arc::new(Mutex::new(found.memory)),
         }
+    }
+
+    /// The last entry.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        let memory = self.memory();
+        let last = memory.entries.values().next_back();
+        last.map(|entry| entry.log_id).or(memory.purged)
+    }
+
+    /// Waits until all changes so far are written, or have failed.
+    pub(crate) async fn flushed(&self) {
+        let _failed = self.writer.commit(Vec::new()).await;
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
@@ -237,15 +287,10 @@ impl RaftLogStorage<Engine> for Entries {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Engine>> {
-        let memory = self.memory();
-        let last = memory
-            .entries
-            .values()
-            .next_back()
-            .map(|entry| entry.log_id);
+        let last_log_id = self.last();
         Ok(LogState {
-            last_purged_log_id: memory.purged,
-            last_log_id: last.or(memory.purged),
+            last_purged_log_id: self.memory().purged,
+            last_log_id,
         })
     }
 
@@ -256,7 +301,7 @@ impl RaftLogStorage<Engine> for Entries {
     /// On the disk before it returns: after a crash, this member would vote twice in a term, and elect two leaders.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.writer
-            .commit(vec![vote_record(self.voter, Some(*vote))?])
+            .commit(vec![vote_record(self.group, self.voter, Some(*vote))?])
             .await?;
         self.memory().vote = Some(*vote);
         Ok(())
@@ -274,7 +319,7 @@ impl RaftLogStorage<Engine> for Entries {
             for entry in entries {
                 let index = entry.log_id.index();
                 records.push(Record::Entry {
-                    group: GROUP,
+                    group: self.group,
                     index: position(index),
                     bytes: encode(&entry)?,
                 });
@@ -290,7 +335,7 @@ impl RaftLogStorage<Engine> for Entries {
         let from = last.map_or(0, |id| id.index().saturating_add(1));
         let _removed = self.memory().entries.split_off(&from);
         let record = Record::Truncate {
-            group: GROUP,
+            group: self.group,
             from: position(from),
         };
         self.writer.commit(vec![record]).await
@@ -304,7 +349,7 @@ impl RaftLogStorage<Engine> for Entries {
             memory.purged = Some(upto);
         }
         let record = Record::Purge {
-            group: GROUP,
+            group: self.group,
             upto: position(upto.index()),
             purged: encode(&upto)?,
         };

@@ -207,12 +207,12 @@ impl Group {
         if entry.len() > ENTRY_BYTES_MAX {
             return Err(ProposeError::TooLarge);
         }
-        let settings = &self.0.parts.settings;
+        let (settings, entry) = (&self.0.parts.settings, Proposal(entry.into()));
         let lease_deadline = Instant::now() + settings.election.end;
         let deadline = Instant::now() + settings.commit_timeout;
         loop {
             let instance = self.leading_instance()?;
-            let written = instance.raft.client_write(Proposal(entry.clone()));
+            let written = instance.raft.client_write(entry.clone());
             let Ok(written) = timeout_at(deadline, written).await else {
                 return Err(ProposeError::Unavailable);
             };

@@ -3,7 +3,7 @@
 //! A removed member is refused: it does not know that it was removed, and would ask for elections forever. A member that
 //! this one does not know is answered: it may have been added, and elected, while this one was away.
 
-use openraft::{raft::AppendEntriesResponse, type_config::alias::SnapshotOf};
+use openraft::type_config::alias::SnapshotOf;
 
 use crate::{
     engine::Engine,
@@ -11,7 +11,7 @@ use crate::{
     ports::VoterId,
     snapshot::SNAPSHOT_BYTES_MAX,
     state::Contents,
-    wire::{Answer, Appended, PART_BYTES_MAX, Refusal, Request, SnapshotPart},
+    wire::{Answer, PART_BYTES_MAX, Refusal, Request, SnapshotPart},
 };
 
 /// The parts of a snapshot that have arrived. Only one snapshot is received at a time, which bounds the memory.
@@ -38,12 +38,7 @@ impl Instance {
         Ok(match request {
             Request::Append(request) => {
                 let answer = self.raft.append_entries(request).await.map_err(stopped)?;
-                Answer::Append(match answer {
-                    AppendEntriesResponse::Success => Appended::All,
-                    AppendEntriesResponse::PartialSuccess(last) => Appended::Upto(last),
-                    AppendEntriesResponse::Conflict => Appended::Conflict,
-                    AppendEntriesResponse::HigherVote(vote) => Appended::HigherVote(vote),
-                })
+                Answer::Append(answer.into())
             }
             // SECURITY: a member without entries is new, or has lost its disk. With its vote, a member that lacks
             // acknowledged entries could lead.
@@ -63,6 +58,7 @@ impl Instance {
                 self.receive_part(from, *part, &mut incoming).await?
             }
             Request::Applied => Answer::Applied(self.state.applied()),
+            Request::Rows(_) => return Err(Refusal::Malformed),
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
-use caxton_store::log::Log;
+use caxton_store::log::{GroupId, Log};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -15,6 +15,7 @@ use crate::{
     ports::{StateMachine, Transport, VoterId},
     snapshot::{self, Saved, SnapshotError},
     state::{self, ReplicatedState},
+    wire::MESSAGE_BYTES_MAX,
     writer::Writer,
 };
 
@@ -68,6 +69,7 @@ impl Parts {
             transport: Arc::clone(&self.transport),
             timeout: self.settings.request_timeout,
             floor: self.settings.floor,
+            bytes_max: MESSAGE_BYTES_MAX,
         }
     }
 
@@ -91,7 +93,8 @@ impl Parts {
             // New, or killed between these two writes. The log comes first: without promises it is worth nothing.
             (voter, None) => {
                 if voter.is_none() {
-                    let record = entries::first_record(*id).map_err(engine_error)?;
+                    let record =
+                        entries::first_record(GroupId::CONTROL, *id).map_err(engine_error)?;
                     self.log
                         .commit(vec![record])
                         .map_err(OpenEntriesError::Log)?;
@@ -185,7 +188,7 @@ impl Instance {
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let (log, is_scattered) = (parts.log.clone(), state.is_scattered());
         let writer = Writer::start(log, is_scattered, &tasks, stop.clone());
-        let entries = Entries::new(settings.id, found, writer);
+        let entries = Entries::new(GroupId::CONTROL, settings.id, found, writer);
         let (id, peers) = (settings.id.0, parts.peers());
         let raft = Raft::new(id, Arc::new(config), peers, entries, state.clone()).await;
         let raft = raft.map_err(engine_error)?;

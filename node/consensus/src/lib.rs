@@ -1,7 +1,7 @@
 //! A replicated state on several nodes: one state machine, the same entries in the same order on each member.
 //!
 //! This crate is the only one that knows the consensus engine (openraft). Nothing of the engine's is public, so that
-//! it can be replaced. The state lives in memory; its entries are in the node's log, and a snapshot is one file.
+//! it can be replaced. The state of a [`Group`] lives in memory; its entries are in the node's log, and a snapshot is one file.
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -12,6 +12,7 @@
 //! | `floor` | the oldest log that a member may vote for |
 //! | `status` | what a member publishes about its group |
 //! | `instance` | one run of the engine, and starting it again after a failed write |
+//! | [`replica`] | a member of a partition's group, whose state is in the store and whose clock is the node's |
 //! | `engine` | the engine's types and settings |
 //! | `entries` | the engine's log in the node's log |
 //! | `writer` | the order in which changes of the log reach the disk |
@@ -35,6 +36,7 @@ mod instance;
 mod membership;
 mod peer;
 mod ports;
+pub mod replica;
 mod snapshot;
 mod state;
 mod status;
@@ -50,6 +52,6 @@ pub use group::{
     ENTRY_BYTES_MAX, FoundError, Group, OpenGroupError, ProposeError, Proposed, Settings,
 };
 pub use membership::MembershipError;
-pub use ports::{StateMachine, Transport, VoterId};
+pub use ports::{Journal, StateMachine, Transport, VoterId};
 pub use snapshot::{SnapshotError, verify_snapshot};
 pub use status::Status;

@@ -26,7 +26,10 @@ use crate::{
     wire::{self, Answer, Appended, PART_BYTES_MAX, Request, SnapshotPart},
 };
 
-type Failure = RPCError<Engine>;
+pub(crate) type Failure = RPCError<Engine>;
+
+/// A large request has as much more time as it needs at this rate.
+const BYTES_PER_S_MIN: usize = 1 << 20;
 
 /// Makes a [`Peer`] for each member.
 #[derive(Clone)]
@@ -35,6 +38,8 @@ pub(crate) struct Peers {
     /// The time after which a request is given up.
     pub(crate) timeout: Duration,
     pub(crate) floor: Option<Floor>,
+    /// The largest request.
+    pub(crate) bytes_max: usize,
 }
 
 impl RaftNetworkFactory<Engine> for Peers {
@@ -54,7 +59,7 @@ pub(crate) struct Peer {
     peers: Peers,
 }
 
-fn failure(reason: impl ToString) -> Failure {
+pub(crate) fn failure(reason: impl ToString) -> Failure {
     RPCError::Unreachable(Unreachable::from_string(reason))
 }
 
@@ -70,7 +75,8 @@ impl Peers {
         if request.is_below(self.floor) {
             return Err("this member stands for election only after it has caught up".to_owned());
         }
-        let request = wire::encode(request).ok_or("request is too large")?;
+        let request = wire::encode_within(request, self.bytes_max).ok_or("request is too large")?;
+        let bound = bound + Duration::from_secs((request.len() / BYTES_PER_S_MIN) as u64);
         let call: BoxFuture<'static, _> = self.transport.call(to, request);
         // Without this bound, one lost answer stops replication to the member forever.
         let Ok(answer) = timeout(bound, call).await else {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use caxton_store::log::{Log, LogError, Record};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -35,4 +36,16 @@ pub trait StateMachine: Send + Sync + 'static {
 pub trait Transport: Send + Sync + 'static {
     /// Delivers `request` to [`Group::receive`](crate::Group::receive) of the member `to`, authenticated as this one.
     fn call(&self, to: VoterId, request: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>>;
+}
+
+/// The log of the node, as the replicas of partitions write it.
+pub trait Journal: Send + Sync + 'static {
+    /// As [`Log::submit`].
+    fn submit(&self, records: Vec<Record>, done: Box<dyn FnOnce(Result<(), LogError>) + Send>);
+}
+
+impl Journal for Log {
+    fn submit(&self, records: Vec<Record>, done: Box<dyn FnOnce(Result<(), LogError>) + Send>) {
+        Self::submit(self, records, done);
+    }
 }

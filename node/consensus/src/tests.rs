@@ -247,6 +247,7 @@ impl StoreBuilder<Engine, Entries, ReplicatedState, (TempDir, TaskTracker)> for 
         let log = Log::open(&folder.path().join("log")).unwrap();
         let found = FoundLog::read(&log).unwrap();
         let entries = Entries::new(
+            GroupId::CONTROL,
             voter,
             found,
             Writer::start(log, Arc::default(), &tasks, CancellationToken::new()),

@@ -1,11 +1,12 @@
 //! Requests and answers between members: a version byte, then postcard.
 
 use openraft::raft::{
-    AppendEntriesRequest, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::engine::{Engine, LogId, SnapshotMeta, Vote};
+use crate::engine::{Engine, LogId, Proposal, SnapshotMeta, Vote};
 
 /// Raised with each change of these types, the engine's included. Members of different versions refuse each other.
 const VERSION: u8 = 1;
@@ -25,6 +26,20 @@ pub(crate) enum Request {
     Snapshot(Box<SnapshotPart>),
     /// Asks for the last entry that the member has applied.
     Applied,
+    /// A part of the rows of a partition.
+    Rows(Box<RowsPart>),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RowsPart {
+    pub(crate) vote: Vote,
+    pub(crate) meta: SnapshotMeta,
+    /// The same for all parts of one view.
+    pub(crate) view: u64,
+    /// From 0, which starts again.
+    pub(crate) number: u64,
+    /// Empty in the first and in the last part.
+    pub(crate) rows: Proposal,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,19 +92,40 @@ pub(crate) enum Refusal {
 
 /// Encodes a request or an answer. `None` if it is too large.
 pub(crate) fn encode(message: &impl Serialize) -> Option<Vec<u8>> {
+    encode_within(message, MESSAGE_BYTES_MAX)
+}
+
+/// [`encode`] with another limit.
+pub(crate) fn encode_within(message: &impl Serialize, bytes_max: usize) -> Option<Vec<u8>> {
     let bytes = postcard::to_extend(message, vec![VERSION]).ok()?;
-    (bytes.len() <= MESSAGE_BYTES_MAX).then_some(bytes)
+    (bytes.len() <= bytes_max).then_some(bytes)
 }
 
 /// Decodes a request or an answer. `None` if it is too large or malformed.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    decode_within(bytes, MESSAGE_BYTES_MAX)
+}
+
+/// [`decode`] with another limit.
+pub(crate) fn decode_within<T: DeserializeOwned>(bytes: &[u8], bytes_max: usize) -> Option<T> {
     let (version, message) = bytes.split_first()?;
-    if *version != VERSION || bytes.len() > MESSAGE_BYTES_MAX {
+    if *version != VERSION || bytes.len() > bytes_max {
         return None;
     }
     match postcard::take_from_bytes(message) {
         Ok((message, [])) => Some(message),
         _ => None,
+    }
+}
+
+impl From<AppendEntriesResponse<Engine>> for Appended {
+    fn from(answer: AppendEntriesResponse<Engine>) -> Self {
+        match answer {
+            AppendEntriesResponse::Success => Self::All,
+            AppendEntriesResponse::PartialSuccess(last) => Self::Upto(last),
+            AppendEntriesResponse::Conflict => Self::Conflict,
+            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote),
+        }
     }
 }
 

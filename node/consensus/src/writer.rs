@@ -15,6 +15,8 @@ use caxton_store::log::{GroupId, Log, LogError, Record};
 use tokio::{sync::mpsc, task::spawn_blocking};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use crate::ports::Journal;
+
 /// Changes that may wait for the disk. The engine bounds the bytes: it proposes no more before these are flushed.
 const WAITING_MAX: usize = 1_024;
 
@@ -25,14 +27,19 @@ const FILES_MAX: usize = 2;
 /// Called after the flush.
 pub(crate) type Flushed = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-struct Change {
+pub(crate) struct Change {
     records: Vec<Record>,
     flushed: Flushed,
 }
 
 /// Writes changes in the order in which they are handed in. Cheap to clone.
-#[derive(Clone, Debug)]
-pub(crate) struct Writer(mpsc::Sender<Change>);
+#[derive(Clone)]
+pub(crate) enum Writer {
+    /// Through a task of its own.
+    Queued(mpsc::Sender<Change>),
+    /// Without waiting for earlier changes, so that many groups share a flush. The log refuses an entry behind a failed one.
+    Direct(Arc<dyn Journal>),
+}
 
 impl Writer {
     /// Starts the task that writes, until `stop` is cancelled. Changes that are waiting then fail. `is_scattered`
@@ -45,12 +52,20 @@ impl Writer {
     ) -> Self {
         let (changes, waiting) = mpsc::channel(WAITING_MAX);
         tasks.spawn(write_all(log, is_scattered, waiting, stop));
-        Self(changes)
+        Self::Queued(changes)
     }
 
     /// Writes a change. `flushed` is called once it is on the disk, or cannot be.
     pub(crate) async fn submit(&self, records: Vec<Record>, flushed: Flushed) {
-        if let Err(refused) = self.0.send(Change { records, flushed }).await {
+        let changes = match self {
+            Self::Queued(changes) => changes,
+            Self::Direct(journal) => {
+                let done =
+                    move |result: Result<(), LogError>| flushed(result.map_err(io::Error::other));
+                return journal.submit(records, Box::new(done));
+            }
+        };
+        if let Err(refused) = changes.send(Change { records, flushed }).await {
             (refused.0.flushed)(Err(stopped()));
         }
     }

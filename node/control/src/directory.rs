@@ -6,6 +6,7 @@
 //!
 //! - this file: reads entries
 //! - `own_entries`: writes the entries of this node
+//! - `partitions`: the agents in partitions, and the nodes with their copies
 //! - `removals`: records removed agents, so that a restored disk does not revive them
 //! - `index`: the entries as the data path reads them
 //! - `repair`: compares the entries with the agents of this node
@@ -14,6 +15,7 @@
 mod index;
 mod node_keys;
 mod own_entries;
+mod partitions;
 mod removals;
 mod repair;
 
@@ -41,6 +43,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+use caxton_actors::ports::PartitionId;
 use index::Index;
 use node_keys::ISSUERS;
 pub use node_keys::NodeKeys;
@@ -48,6 +51,7 @@ pub use own_entries::OwnEntries;
 use removals::Removals;
 pub use repair::Repair;
 
+use self::{index::Place, partitions::Partitions};
 use crate::{
     access::service::AccessService,
     cluster::state::{SignedState, has_control_group},
@@ -81,6 +85,7 @@ pub struct Directory {
     parts: DirectoryParts,
     index: Index,
     removals: Removals,
+    partitions: Partitions,
     /// New agents that are entered, and that no comparison has found in the ledger yet.
     deploying: Mutex<HashSet<AgentId>>,
     /// The keys of all members, each with its row.
@@ -111,6 +116,7 @@ impl Directory {
             index: Index::new(parts.own.clone()),
             parts,
             removals: Removals::default(),
+            partitions: Partitions::default(),
             deploying: Mutex::default(),
             keys: ArcSwap::default(),
             trusted: watch::Sender::default(),
@@ -120,6 +126,7 @@ impl Directory {
         };
         directory.index.update(directory.parts.control.list(AGENTS));
         directory.read_removals();
+        directory.read_partitions();
         directory.read_keys();
         Arc::new(directory)
     }
@@ -137,6 +144,7 @@ impl Directory {
                 state.mark_unchanged();
                 self.index.update(self.parts.control.list(AGENTS));
                 self.read_removals();
+                self.read_partitions();
                 self.updated.send_replace(());
                 is_due |= self.read_keys();
                 let took = begun.elapsed();
@@ -248,13 +256,35 @@ impl Directory {
         true
     }
 
-    /// The member that runs an agent, as the data path finds it.
+    /// The member to which an agent is pinned, as the data path finds it.
     fn member(&self, agent: &Address) -> Option<Name> {
+        match self.place(agent)? {
+            Place::Node(node) => Some(node),
+            Place::Partition(_) => None,
+        }
+    }
+
+    /// Where an agent is, as the data path finds it.
+    fn place(&self, agent: &Address) -> Option<Place> {
         // The entries of a removed member stay until their names are used again.
-        let indexed = self.index.node_of(agent);
-        let indexed = indexed.filter(|node| self.keys.load().contains_key(node));
+        let is_valid = |place: &Place| match place {
+            Place::Node(node) => self.keys.load().contains_key(node),
+            Place::Partition(_) => true,
+        };
         // The index and the keys can be a moment behind the entries, and behind each other.
-        indexed.or_else(|| member_of(&self.parts.control, &self.parts.state.borrow(), agent))
+        self.index.place_of(agent).filter(is_valid).or_else(|| {
+            let entry = AgentRow::decode(&self.parts.control.get(&row_name(agent))?.bytes).ok()?;
+            is_listed(&entry, &self.parts.state.borrow()).then(|| Place::of(&entry))?
+        })
+    }
+
+    /// Whether `node` can run `agent`.
+    fn can_run(&self, node: &Name, agent: &Address) -> bool {
+        match self.place(agent) {
+            Some(Place::Node(own)) => own == *node,
+            Some(Place::Partition(partition)) => self.has_copy(node, partition.id),
+            None => false,
+        }
     }
 
     /// Whether the tokens of a member are valid on this node.
@@ -271,12 +301,12 @@ impl Directory {
 
     /// Whether `node` runs `agent`. This node may learn of a new agent a moment after its first message arrives.
     pub(crate) async fn runs(&self, node: &Name, agent: &Address) -> bool {
-        if self.member(agent).as_ref() == Some(node) {
+        if self.can_run(node, agent) {
             return true;
         }
         let mut updated = self.updated.subscribe();
         let known = async {
-            while self.member(agent).as_ref() != Some(node) {
+            while !self.can_run(node, agent) {
                 if updated.changed().await.is_err() {
                     return;
                 }
@@ -328,6 +358,7 @@ impl Directory {
             node: self.parts.own.to_string(),
             services: services.iter().map(ToString::to_string).collect(),
             created_ms: agent.created_ms,
+            partition: None,
         }
     }
 }
@@ -347,7 +378,7 @@ pub fn tenants(control: &ControlState, state: &SignedState) -> BTreeMap<TenantId
     for (name, row) in control.list(AGENTS) {
         if let Some(Ok(address)) = name.strip_prefix(AGENTS).map(str::parse::<Address>)
             && let Ok(entry) = AgentRow::decode(&row.bytes)
-            && state.state.members.contains(&entry.node)
+            && is_listed(&entry, state)
         {
             let oldest = tenants.entry(address.tenant).or_insert(u64::MAX);
             *oldest = entry.created_ms.min(*oldest);
@@ -356,7 +387,7 @@ pub fn tenants(control: &ControlState, state: &SignedState) -> BTreeMap<TenantId
     tenants
 }
 
-/// The agents of all members, each with its member.
+/// The pinned agents of all members, each with its member.
 pub fn placements(control: &ControlState, state: &SignedState) -> Vec<(Address, Name)> {
     let rows = control.list(AGENTS).into_iter();
     rows.filter_map(|(name, row)| {
@@ -364,6 +395,11 @@ pub fn placements(control: &ControlState, state: &SignedState) -> Vec<(Address, 
         Some((address, running_member(&row.bytes, &state.state.members)?))
     })
     .collect()
+}
+
+/// Whether the agent of an entry exists: it is in a partition, or pinned to a member.
+fn is_listed(entry: &AgentRow, state: &SignedState) -> bool {
+    entry.partition.is_some() || state.state.members.contains(&entry.node)
 }
 
 fn running_member(entry: &[u8], members: &[String]) -> Option<Name> {
@@ -378,6 +414,17 @@ fn row_name(agent: &Address) -> String {
 impl RemoteAgents for Directory {
     fn node_of(&self, agent: &Address) -> Option<Name> {
         self.member(agent).filter(|node| *node != self.parts.own)
+    }
+
+    fn partition_of(&self, agent: &Address) -> Option<PartitionId> {
+        match self.place(agent)? {
+            Place::Partition(partition) => Some(partition.id),
+            Place::Node(_) => self.moving_to(agent),
+        }
+    }
+
+    fn has_copy(&self, node: &Name, partition: PartitionId) -> bool {
+        self.holders(partition, |holder| holder == node)
     }
 
     fn is_behind(&self) -> bool {
@@ -398,11 +445,14 @@ impl RemoteAgents for Directory {
         let offering = self.index.offering(tenant, &service);
         let others = offering
             .iter()
-            .filter(|agent| self.node_of(agent).is_some());
+            .filter(|agent| self.node_of(agent).is_some() || self.partition_of(agent).is_some());
         others.take(FOUND_MAX).cloned().collect()
     }
 
     fn holder_of(&self, agent: &Address) -> Option<HolderPublic> {
+        if let Place::Partition(partition) = self.place(agent)? {
+            return HolderPublic::from_bytes(&partition.holder).ok();
+        }
         let node = self.node_of(agent)?;
         self.keys.load().get(&node)?.1.holder
     }
@@ -412,12 +462,16 @@ impl RemoteAgents for Directory {
         if *issuer == self.parts.keys.issuer.id() {
             return true;
         }
-        let Some(node) = self.member(agent) else {
-            return false;
-        };
         let keys = self.keys.load();
-        keys.get(&node)
-            .is_some_and(|(_, keys)| keys.issuer.id() == *issuer)
+        let issues = |node: &Name| {
+            keys.get(node)
+                .is_some_and(|(_, keys)| keys.issuer.id() == *issuer)
+        };
+        match self.place(agent) {
+            Some(Place::Node(node)) => issues(&node),
+            Some(Place::Partition(partition)) => self.holders(partition.id, issues),
+            None => false,
+        }
     }
 }
 
@@ -430,6 +484,7 @@ mod tests {
     #[test]
     fn agents_of_removed_members_are_unknown() {
         let agent = AgentRow {
+            partition: None,
             id: AgentId::from_uuid(Uuid::from_u128(1)),
             node: "node-2".to_owned(),
             services: Vec::new(),

@@ -267,8 +267,9 @@ pub(super) async fn remove_agent(
 /// The effect of removing an agent.
 fn removal(node: &Permitted<'_>, record: &AgentRecord) -> Answer<String> {
     let versions = counted(record.versions.len(), "version");
-    let keys = counted(node.store.usage(record.id)?.keys, "stored key");
-    let waiting = match node.store.pending(record.id, 0, COUNTED_MAX)?.len() {
+    let ledger = node.ledger(record.partition)?;
+    let keys = counted(ledger.usage(record.id)?.keys, "stored key");
+    let waiting = match ledger.pending(record.id, 0, COUNTED_MAX)?.len() {
         0 => "no durable message waits".to_owned(),
         COUNTED_MAX => format!("{COUNTED_MAX} or more durable messages become dead letters"),
         1 => "1 durable message becomes a dead letter".to_owned(),
@@ -291,6 +292,19 @@ fn unknown(node: &Permitted<'_>, error: RegistryError) -> Failure {
     let RegistryError::Unknown(address) = &error else {
         return error.into();
     };
+    let is_led = |partition| {
+        node.partitions
+            .as_ref()
+            .is_some_and(|all| all.leads(partition))
+    };
+    if let Some(partition) = node
+        .tree
+        .gateway
+        .partition_of(address)
+        .filter(|partition| !is_led(*partition))
+    {
+        return RegistryError::NotLeader(partition).into();
+    }
     match suggestion(node, address) {
         Some(close) => Failure::not_found(format!("{error}; did you mean `{close}`?")),
         None => error.into(),
@@ -300,10 +314,13 @@ fn unknown(node: &Permitted<'_>, error: RegistryError) -> Failure {
 /// The agent of the same tenant with the most similar name, if the caller may see it.
 pub(super) fn suggestion(node: &Permitted<'_>, address: &Address) -> Option<Address> {
     let ports = node.tree.gateway.routes().all();
-    let same = ports
-        .iter()
-        .map(|port| &port.address)
-        .filter(|at| at.tenant == address.tenant);
+    let placed = node
+        .partitions
+        .as_ref()
+        .map(|all| all.agents_of(Some(&address.tenant)))
+        .unwrap_or_default();
+    let all = ports.iter().map(|port| &port.address).chain(&placed);
+    let same = all.filter(|at| at.tenant == address.tenant && *at != address);
     let names: Vec<&str> = same.map(|at| at.agent.as_str()).collect();
     let close = nearest(address.agent.as_str(), names.into_iter())?;
     let close = Address::new(address.tenant.clone(), close.parse().ok()?);

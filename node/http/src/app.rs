@@ -14,6 +14,7 @@ use caxton_control::{
     environment::Environment,
     identity::Identity,
 };
+use caxton_partitions::Partitions;
 use caxton_runtime::programs::Wasm;
 use caxton_store::{
     Store,
@@ -71,6 +72,8 @@ pub struct App {
     pub identity: Arc<Identity>,
     /// Membership in a cluster; none on a standalone node.
     pub cluster: Option<Arc<Cluster>>,
+    /// The partitions of that cluster.
+    pub partitions: Option<Arc<Partitions>>,
     /// Whether the node is drained: it accepts no new agents.
     pub drain: Arc<Drain>,
     pub about: About,

@@ -28,9 +28,15 @@ use super::{
     problem::{Answer, Failure},
     streams::{self, Next, Source},
 };
-use crate::dry_run::{self, DryRunQuery, Outcome, planned, unchanged};
-use crate::nodes::require_own;
+use crate::{
+    dry_run::{self, DryRunQuery, Outcome, planned, unchanged},
+    nodes::require_own,
+    partitions::partitions,
+};
+use caxton_actors::ports::COMMON_OUTBOX;
 use caxton_api::types::counted;
+use caxton_control::directory;
+use caxton_partitions::health::Health;
 
 /// The cluster that this node is a member of.
 pub(super) fn part<'a>(node: &'a Permitted<'_>) -> Answer<&'a Cluster> {
@@ -42,6 +48,23 @@ pub(super) fn part<'a>(node: &'a Permitted<'_>) -> Answer<&'a Cluster> {
 /// Whether the control group allows stopping a node. A cluster has no group until its node with the CA is upgraded.
 async fn is_group_complete(cluster: &Cluster) -> bool {
     cluster.has_former_ca() || cluster.control.is_complete().await
+}
+
+/// How many more control nodes can fail; `None` without a leader.
+fn control_survives(cluster: &Cluster, view: &SharedView) -> Option<usize> {
+    cluster.leader()?;
+    let group = cluster.control.control_nodes();
+    let is_alive = |name: &&String| {
+        view.member(name)
+            .is_some_and(|member| member.state == MemberState::Alive)
+    };
+    Some(
+        group
+            .keys()
+            .filter(is_alive)
+            .count()
+            .saturating_sub(group.len() / 2 + 1),
+    )
 }
 
 /// Shows the cluster, as this node sees it.
@@ -67,7 +90,17 @@ pub(super) async fn get_cluster(
         .filter(|member| !failing_checks(&member.facts).is_empty())
         .map(|member| member.name.to_string())
         .collect();
-    let are_all_ready = are_all_alive && not_ready.is_empty();
+    let mut health = partitions(&node)?.health().await;
+    health.retain(Health::is_in_use);
+    let are_all_ready =
+        are_all_alive && not_ready.is_empty() && health.iter().all(Health::is_complete);
+    let (leaderless, led): (Vec<_>, Vec<_>) = health
+        .iter()
+        .partition(|partition| partition.leader.is_none());
+    let survives = health
+        .iter()
+        .map(|partition| partition.survives)
+        .chain([control_survives(cluster, &view)]);
     let state = match view.side {
         Side::Majority if are_all_ready && is_group_complete(cluster).await => "healthy",
         Side::Majority => "degraded",
@@ -91,6 +124,21 @@ pub(super) async fn get_cluster(
         is_draining: node.drain.is_on(),
         local_health: view.local_health,
         gossip_restarts: view.gossip_restarts,
+        survives: survives.min().flatten().map(count),
+        partitions: count(health.len()),
+        partitions_without_leader: leaderless
+            .iter()
+            .map(|partition| partition.id.0.into())
+            .collect(),
+        partitions_degraded: count(
+            led.iter()
+                .filter(|partition| !partition.is_complete())
+                .count(),
+        ),
+        needs_recovery: leaderless.iter().any(|partition| partition.needs_recovery),
+        pinned_agents: count(
+            directory::placements(&cluster.control, &cluster.state().borrow()).len(),
+        ),
         refused: cluster.mesh.watch().refusals().values().sum(),
     }))
 }
@@ -158,13 +206,44 @@ pub(super) async fn remove_member(
         return Err(is_the_ca());
     }
     refuse_loss_of_majority(part(&node)?, &name)?;
+    let health = partitions(&node)?.health().await;
+    if let needed @ 1.. = health
+        .iter()
+        .filter(|partition| partition.depends_on(&name))
+        .count()
+    {
+        let detail = format!(
+            "without `{}`, {} would have no majority: run caxton cluster leave on that node, which moves its copies first",
+            shown(&name),
+            counted(needed, "partition")
+        );
+        return Err(Failure::new(caxton_api::codes::CONFLICT, detail));
+    }
     let unknown = || Failure::not_found(format!("unknown member `{}`", shown(&name)));
     if dry_run {
         ca.roster()
             .is_member(&name)
             .then_some(())
             .ok_or_else(unknown)?;
-        return planned(departure(&node, part(&node)?, &name));
+        let has_copy = |partition: &&Health| {
+            partition
+                .copies
+                .iter()
+                .any(|(node, _)| node.as_str() == name)
+        };
+        let stopped = match health
+            .iter()
+            .filter(has_copy)
+            .filter(|partition| partition.leader.is_none())
+            .count()
+        {
+            0 => String::new(),
+            stopped => format!(
+                "; {} without a leader may then need caxton cluster recover",
+                counted(stopped, "partition")
+            ),
+        };
+        return planned(departure(&node, part(&node)?, &name) + &stopped);
     }
     let removed = ca
         .remove(&name, Departure::Removed)
@@ -179,7 +258,9 @@ pub(super) async fn remove_member(
 
 /// The effect of a member's removal.
 fn departure(node: &Permitted<'_>, cluster: &Cluster, name: &str) -> String {
-    let agents = dry_run::agents(node, |_, member| member.as_str() == name);
+    let agents = dry_run::agents(node, |_, member| {
+        member.is_some_and(|member| member.as_str() == name)
+    });
     let group = cluster.control.control_nodes();
     let view = cluster.mesh.view().borrow().clone();
     let others = view
@@ -193,7 +274,19 @@ fn departure(node: &Permitted<'_>, cluster: &Cluster, name: &str) -> String {
     } else {
         String::new()
     };
-    format!("removes {name} from the cluster permanently, with {agents}{shrinks}")
+    let copies = name
+        .parse()
+        .ok()
+        .zip(node.partitions.as_ref())
+        .map_or(0, |(name, all)| all.service.layout().copies_on(&name));
+    let others = match copies {
+        0 => String::new(),
+        copies => format!(
+            "; the agents of its {} go on elsewhere",
+            counted(copies, "partition")
+        ),
+    };
+    format!("removes {name} from the cluster permanently, with {agents}{shrinks}{others}")
 }
 
 pub(super) fn is_the_ca() -> Failure {
@@ -230,6 +323,10 @@ fn refuse_loss_of_majority(cluster: &Cluster, leaving: &str) -> Answer<()> {
 /// Refuses to leave with durable messages that this node has accepted for the agents of another one.
 fn refuse_loss_of_messages(node: &Permitted<'_>, cluster: &Cluster) -> Answer<()> {
     let view = cluster.mesh.view().borrow().clone();
+    if !node.store.pending(COMMON_OUTBOX, 0, 1)?.is_empty() {
+        let detail = "durable messages wait on this node for agents in partitions: try again when those have a leader. To give them up, remove this node through another one";
+        return Err(Failure::new(caxton_api::codes::CONFLICT, detail));
+    }
     let members = view.members.iter();
     for member in members.filter_map(|member| member.name.parse::<Name>().ok()) {
         if !node.store.pending(outbox_of(&member), 0, 1)?.is_empty() {
@@ -244,7 +341,7 @@ fn refuse_loss_of_messages(node: &Permitted<'_>, cluster: &Cluster) -> Answer<()
 
 /// Removes this node from its cluster permanently.
 ///
-/// The CA revokes the node's certificates and frees its name; the node drains and stops.
+/// Its copies of partitions move to other nodes first. The CA revokes the node's certificates and frees its name; the node drains and stops.
 #[utoipa::path(post, path = paths::CLUSTER_LEAVE, tag = "cluster", params(DryRunQuery),
     responses((status = 202, description = "The node is leaving"),
         (status = 409, description = "The node is the CA, the CA does not respond, the cluster would lose its majority, or durable messages wait for another node", body = Problem, content_type = "application/problem+json")))]
@@ -262,19 +359,22 @@ pub(super) async fn leave_cluster(
     }
     refuse_loss_of_majority(cluster, node.about.name.as_str())?;
     refuse_loss_of_messages(&node, cluster)?;
+    let partitions = partitions(&node)?;
+    partitions.check_evacuation()?;
     if dry_run {
         return planned(departure(&node, cluster, node.about.name.as_str()));
     }
-    cluster
-        .leave()
-        .await
-        .map_err(|reason| Failure::new(caxton_api::codes::CONFLICT, reason))?;
+    partitions.evacuate().await?;
+    if let Err(reason) = cluster.leave().await {
+        partitions.service.set_leaving(false);
+        return Err(Failure::new(caxton_api::codes::CONFLICT, reason));
+    }
     Ok(Outcome::Done(StatusCode::ACCEPTED))
 }
 
-/// Drains this node: it accepts no new agents, also after a restart.
+/// Drains this node: it hands over its partitions and accepts no new agents, also after a restart.
 ///
-/// Agents on the node keep running.
+/// Pinned agents keep running, and so do those of partitions that no other node can lead.
 #[utoipa::path(post, path = paths::CLUSTER_DRAIN, tag = "cluster", params(DryRunQuery),
     responses((status = 204, description = "The node accepts no new agents")))]
 pub(super) async fn drain_node(
@@ -282,7 +382,7 @@ pub(super) async fn drain_node(
     caller: Caller,
     QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
 ) -> Answer<Outcome<StatusCode>> {
-    drain(&plane.operate(&caller).await?, true, dry_run)
+    drain(&plane.operate(&caller).await?, true, dry_run).await
 }
 
 /// Ends the drain: this node accepts new agents again.
@@ -293,7 +393,7 @@ pub(super) async fn undrain_node(
     caller: Caller,
     QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
 ) -> Answer<Outcome<StatusCode>> {
-    drain(&plane.operate(&caller).await?, false, dry_run)
+    drain(&plane.operate(&caller).await?, false, dry_run).await
 }
 
 /// Drains a node: it accepts no new agents.
@@ -308,7 +408,7 @@ pub(super) async fn drain_named_node(
 ) -> Answer<Outcome<StatusCode>> {
     let node = plane.operate(&caller).await?;
     require_own(&node, &name)?;
-    drain(&node, true, dry_run)
+    drain(&node, true, dry_run).await
 }
 
 /// Ends the drain of a node.
@@ -323,16 +423,20 @@ pub(super) async fn undrain_named_node(
 ) -> Answer<Outcome<StatusCode>> {
     let node = plane.operate(&caller).await?;
     require_own(&node, &name)?;
-    drain(&node, false, dry_run)
+    drain(&node, false, dry_run).await
 }
 
-fn drain(node: &Permitted<'_>, on: bool, dry_run: bool) -> Answer<Outcome<StatusCode>> {
+async fn drain(node: &Permitted<'_>, on: bool, dry_run: bool) -> Answer<Outcome<StatusCode>> {
     if dry_run {
         let name = &node.about.name;
-        let agents = dry_run::agents(node, |_, member| member == name);
+        let agents = dry_run::agents(node, |_, member| member == Some(name));
+        let led = match node.ledgers().len() - 1 {
+            0 => String::new(),
+            led => format!("hands over {}, ", counted(led, "partition")),
+        };
         return match (node.drain.is_on(), on) {
             (false, true) => planned(format!(
-                "closes {name} to new agents, and keeps its {agents}"
+                "{led}closes {name} to new agents, and keeps its {agents}"
             )),
             (true, false) => planned(format!("opens {name} to new agents")),
             (true, true) => unchanged(&format!("{name} is drained already")),
@@ -343,7 +447,14 @@ fn drain(node: &Permitted<'_>, on: bool, dry_run: bool) -> Answer<Outcome<Status
         .set(on)
         .map_err(|error| Failure::internal("the drain could not be saved", &error))?;
     if on {
-        tracing::info!("node drained: it accepts no new agents");
+        let remaining = match &node.partitions {
+            Some(partitions) => partitions.service.hand_over().await,
+            None => 0,
+        };
+        tracing::info!(
+            remaining_partitions = remaining,
+            "node drained: it accepts no new agents"
+        );
     } else {
         tracing::info!("drain ended: the node accepts new agents");
     }

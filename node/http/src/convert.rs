@@ -97,6 +97,7 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         state: state.to_owned(),
         version: record.current,
         sequence: record.sequence,
+        partition: crate::ledgers::number(record.partition),
         program: version
             .map(|version| version.program.to_string())
             .unwrap_or_default(),

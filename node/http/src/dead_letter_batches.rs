@@ -3,17 +3,23 @@
 //! Each request does a part of bounded size, from the oldest to the newest, so that other work of the node does not wait
 //! and replayed messages keep their order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use axum::{Json, extract::State};
-use caxton_actors::ports::{LedgerError, unix_ms};
+use caxton_actors::{
+    gateway::Home,
+    ports::{LedgerError, unix_ms},
+};
 use caxton_api::{
     paths,
     types::{DeadLetterBatch, DeadLetterSelection, Problem},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, AgentId, MessageId, PolicyAction};
-use caxton_store::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter};
+use caxton_store::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, StoredLedger};
 
 use super::{
     convert,
@@ -43,7 +49,7 @@ pub(super) async fn purge_dead_letters(
     let (mut done, mut result) = (0, Ok(()));
     for letters in part.to_change().chunks(AT_ONCE) {
         let ids: Vec<MessageId> = letters.iter().map(|letter| letter.message).collect();
-        match part.node.store.purge_dead_letters(&ids).await {
+        match part.ledger.purge_dead_letters(&ids).await {
             Ok(purged) => done += purged,
             Err(error) => {
                 result = Err(error);
@@ -69,14 +75,15 @@ pub(super) async fn replay_dead_letters(
     JsonBody(body): JsonBody<DeadLetterSelection>,
 ) -> Answer<Json<DeadLetterBatch>> {
     let part = Part::find(&plane, &caller, body, REPLAYING).await?;
-    let agents = part.receivers();
+    let home = part.node.home(&part.ledger)?;
+    let agents = part.receivers(&home);
     let (mut done, mut result) = (0, Ok(()));
     for letters in part.to_change().chunks(AT_ONCE) {
         // The store receives the messages in this order when it is called, before the first is awaited.
         let replayed: Vec<_> = letters
             .iter()
             .filter_map(|letter| Some((letter.message, *agents.get(letter.receiver.as_ref()?)?)))
-            .map(|(message, agent)| part.node.store.replay(message, agent))
+            .map(|(message, agent)| part.ledger.replay(message, agent))
             .collect();
         for one in replayed {
             match one.await {
@@ -90,7 +97,7 @@ pub(super) async fn replay_dead_letters(
         }
     }
     for agent in agents.keys() {
-        part.node.tree.gateway.nudge(agent);
+        part.node.tree.gateway.nudge(&home, agent);
     }
     let kind = EventType::ResourceUpdated;
     part.record(&caller, kind, "delivered again", done).await;
@@ -98,12 +105,60 @@ pub(super) async fn replay_dead_letters(
     Ok(Json(part.batch(done)))
 }
 
+/// A position among the dead letters of all ledgers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Position {
+    /// The number of a partition; 0 for the ledger of the node.
+    ledger: u64,
+    after: Option<DeadLetterCursor>,
+}
+
+/// Finds up to `most` dead letters in the first ledger that has any; in a dry run, which has no limit, in all. Blocks.
+fn scan(
+    ledgers: Vec<StoredLedger>,
+    filter: &DeadLetterFilter,
+    from: Position,
+    most: usize,
+) -> Result<(Option<StoredLedger>, DeadLetterScan, Option<Position>), LedgerError> {
+    let number = |ledger: &StoredLedger| crate::ledgers::number(ledger.partition()).unwrap_or(0);
+    let mut ledgers = ledgers
+        .into_iter()
+        .filter(|ledger| number(ledger) >= from.ledger)
+        .peekable();
+    let mut all = DeadLetterScan {
+        found: Vec::new(),
+        next: None,
+    };
+    while let Some(ledger) = ledgers.next() {
+        let after = from.after.filter(|_| number(&ledger) == from.ledger);
+        let part = ledger.scan_dead_letters(filter, after, most)?;
+        all.found.extend(part.found);
+        let next = match part.next {
+            Some(after) => Some(Position {
+                ledger: number(&ledger),
+                after: Some(after),
+            }),
+            None if all.found.is_empty() || most == usize::MAX => continue,
+            None => ledgers.peek().map(|next| Position {
+                ledger: number(next),
+                after: None,
+            }),
+        };
+        return Ok((Some(ledger), all, next));
+    }
+    Ok((None, all, None))
+}
+
 /// A part of the selected dead letters.
 struct Part<'a> {
     node: Permitted<'a>,
     filter: DeadLetterFilter,
     until_ms: u64,
+    /// The ledger that contains this part.
+    ledger: StoredLedger,
     scan: DeadLetterScan,
+    /// Where the next part begins.
+    next: Option<Position>,
     is_dry_run: bool,
 }
 
@@ -132,10 +187,10 @@ impl<'a> Part<'a> {
         filter.until_ms = Some(until_ms);
         let node = access(plane, caller, &filter, actions).await?;
         let most = if body.dry_run { usize::MAX } else { BATCH_MAX };
-        let (store, wanted) = (node.store.clone(), filter.clone());
-        let after = place.map(|(_, after)| after);
-        let scan = move || store.scan_dead_letters(&wanted, after, most);
-        let mut scan = tokio::task::spawn_blocking(scan)
+        let (ledgers, wanted) = (node.ledgers(), filter.clone());
+        let from = place.map(|(_, from)| from).unwrap_or_default();
+        let scan = move || scan(ledgers, &wanted, from, most);
+        let (ledger, mut scan, next) = tokio::task::spawn_blocking(scan)
             .await
             .map_err(|error| Failure::internal("reading the store was interrupted", &error))??;
         let receivers = scan.found.iter();
@@ -149,7 +204,9 @@ impl<'a> Part<'a> {
             node,
             filter,
             until_ms,
+            ledger: ledger.unwrap_or_else(|| StoredLedger::clone(&plane.seen(caller).store)),
             scan,
+            next,
             is_dry_run: body.dry_run,
         })
     }
@@ -164,13 +221,13 @@ impl<'a> Part<'a> {
     }
 
     /// The existing agents among the receivers, with the ids under which their messages are stored.
-    fn receivers(&self) -> BTreeMap<Address, AgentId> {
+    fn receivers(&self, home: &Arc<Home>) -> BTreeMap<Address, AgentId> {
         let letters = self.to_change().iter();
         let addresses: BTreeSet<&Address> = letters
             .filter_map(|letter| letter.receiver.as_ref())
             .collect();
         let gateway = &self.node.tree.gateway;
-        let stored = |agent: &Address| Some((agent.clone(), gateway.stored_under(agent)?));
+        let stored = |agent: &Address| Some((agent.clone(), gateway.stored_under(home, agent)?));
         addresses.into_iter().filter_map(stored).collect()
     }
 
@@ -189,10 +246,16 @@ impl<'a> Part<'a> {
             matched: convert::count(self.scan.found.len()),
             done,
             until: convert::rfc3339_ms(until_ms),
-            next: self
-                .scan
-                .next
-                .map(|DeadLetterCursor { at_ms, message }| format!("{until_ms}-{at_ms}-{message}")),
+            next: self.next.map(|Position { ledger, after }| {
+                let after =
+                    after.map(|DeadLetterCursor { at_ms, message }| format!("{at_ms}-{message}"));
+                let ledger = if ledger == 0 {
+                    String::new()
+                } else {
+                    format!(".{ledger}")
+                };
+                format!("{until_ms}{ledger}-{}", after.unwrap_or_default())
+            }),
             missing_nodes: Vec::new(),
         }
     }
@@ -217,9 +280,17 @@ fn selection(filter: &DeadLetterFilter) -> String {
 }
 
 /// Parses the upper bound and the position in a cursor of a [`DeadLetterBatch`].
-fn batch_cursor(text: &str) -> Answer<(u64, DeadLetterCursor)> {
-    let (until_ms, place) = text.split_once('-').ok_or_else(bad_cursor)?;
-    Ok((number(until_ms)?, cursor(place)?))
+fn batch_cursor(text: &str) -> Answer<(u64, Position)> {
+    let (head, after) = text.split_once('-').ok_or_else(bad_cursor)?;
+    let (until_ms, ledger) = head.split_once('.').unwrap_or((head, "0"));
+    let after = (!after.is_empty()).then(|| cursor(after)).transpose()?;
+    Ok((
+        number(until_ms)?,
+        Position {
+            ledger: number(ledger)?,
+            after,
+        },
+    ))
 }
 
 #[cfg(test)]
@@ -243,7 +314,18 @@ mod tests {
     fn batch_cursors_contain_the_upper_bound_and_the_position() {
         let message = MessageId::from_uuid(Uuid::from_u128(5));
         let parsed = batch_cursor(&format!("20-17-{message}")).unwrap();
-        assert_eq!(parsed, (20, DeadLetterCursor { at_ms: 17, message }));
+        let after = Some(DeadLetterCursor { at_ms: 17, message });
+        assert_eq!(parsed, (20, Position { ledger: 0, after }));
+        assert_eq!(
+            batch_cursor("20.7-").unwrap(),
+            (
+                20,
+                Position {
+                    ledger: 7,
+                    after: None
+                }
+            )
+        );
         assert!(batch_cursor(&format!("17-{message}")).is_err());
     }
 }

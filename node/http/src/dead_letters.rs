@@ -11,7 +11,7 @@ use caxton_api::{
     types::{DeadLetter, MessageStatus, Page, Problem},
 };
 use caxton_capabilities::{Address, MessageId, PolicyAction, ResourceId};
-use caxton_store::{DeadLetterCursor, DeadLetterFilter};
+use caxton_store::{DeadLetterCursor, DeadLetterFilter, StoredLedger};
 use serde::Deserialize;
 
 use super::{
@@ -23,7 +23,10 @@ use super::{
     permit::{HandlerContext, Permitted, RequestedAction, Shared},
     problem::{Answer, Failure},
 };
-use crate::dry_run::{DryRunQuery, Outcome, planned};
+use crate::{
+    dry_run::{DryRunQuery, Outcome, planned},
+    ledgers::unless_deposed,
+};
 
 /// Filters for dead letters.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -127,7 +130,7 @@ async fn access_to<'a>(
     let id: Answer<MessageId> = name("message", text);
     if let Ok(id) = &id
         && !may_operate_node(plane, caller)
-        && let Some(letter) = plane.seen(caller).store.dead_letter(*id)?
+        && let Some((_, letter)) = plane.seen(caller).dead_letter(*id)?
         && let Some(agent) = letter.envelope.receiver.as_agent()
     {
         let may = |action: &PolicyAction| {
@@ -161,9 +164,21 @@ pub(super) async fn list_dead_letters(
     )?;
     let after = query.cursor.as_deref().map(cursor).transpose()?;
     let node = access(&plane, &caller, &filter, REPLAYING).await?;
-    let store = node.store.clone();
+    let ledgers = node.ledgers();
     // A narrow filter can read much of the store, so this runs on a thread for blocking work.
-    let read = move || store.dead_letters(&filter, after, limit + 1);
+    let read = move || {
+        let mut letters = Vec::new();
+        for ledger in ledgers {
+            letters.extend(unless_deposed(ledger.dead_letters(
+                &filter,
+                after,
+                limit + 1,
+            ))?);
+            letters.sort_by_key(|letter| std::cmp::Reverse((letter.at_ms, letter.envelope.id)));
+            letters.truncate(limit + 1);
+        }
+        Ok::<_, caxton_actors::ports::LedgerError>(letters)
+    };
     let letters = tokio::task::spawn_blocking(read)
         .await
         .map_err(|error| Failure::internal("reading the store was interrupted", &error))??;
@@ -206,7 +221,7 @@ pub(super) async fn get_dead_letter(
     _none: NoQuery,
 ) -> Answer<Json<DeadLetter>> {
     let (node, id) = access_to(&plane, &caller, &text, &[PolicyAction::Operate]).await?;
-    let letter = letter(&node, id)?;
+    let (_, letter) = letter(&node, id)?;
     let content = Some(convert::message(&letter.envelope));
     Ok(Json(DeadLetter {
         content,
@@ -226,36 +241,40 @@ pub(super) async fn replay_dead_letter(
     QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
 ) -> Answer<Outcome<(StatusCode, Json<MessageStatus>)>> {
     let (node, id) = access_to(&plane, &caller, &text, REPLAYING).await?;
-    let letter = letter(&node, id)?;
+    let (ledger, letter) = letter(&node, id)?;
+    let home = node.home(&ledger)?;
     let Some(address) = letter.envelope.receiver.as_agent() else {
         return Err(Failure::invalid(
             "the receiver of the dead letter is not an agent",
         ));
     };
     // The current agent of that name, which may be another one than at the time of the failure, and on another node.
-    let agent = match node.tree.gateway.stored_under(address) {
+    let agent = match node.tree.gateway.stored_under(&home, address) {
         Some(agent) => agent,
         None => agent_record(&node, address).await?.id,
     };
     if dry_run {
         return planned(format!("delivers message {id} to {address} again"));
     }
-    let replayed = node.store.replay(id, agent).await?;
+    let replayed = ledger.replay(id, agent).await?;
     let replayed = replayed.ok_or_else(|| missing(&text))?;
     // A stopped agent reads its messages from the ledger when it starts.
-    node.tree.gateway.nudge(address);
+    node.tree.gateway.nudge(&home, address);
     let status = MessageStatus {
         message: text,
         state: "pending".to_owned(),
         attempts: 1,
         sequence: Some(replayed.acceptance.sequence),
+        partition: crate::ledgers::number(ledger.partition()),
     };
     Ok(Outcome::Done((StatusCode::ACCEPTED, Json(status))))
 }
 
-fn letter(node: &Permitted<'_>, id: MessageId) -> Answer<caxton_actors::ports::DeadLetter> {
-    node.store
-        .dead_letter(id)?
+fn letter(
+    node: &Permitted<'_>,
+    id: MessageId,
+) -> Answer<(StoredLedger, caxton_actors::ports::DeadLetter)> {
+    node.dead_letter(id)?
         .ok_or_else(|| missing(&id.to_string()))
 }
 

@@ -1,6 +1,9 @@
 //! Deployments: checks every field before the registry runs the trial.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use axum::{
     Json,
@@ -10,8 +13,8 @@ use axum::{
 };
 use caxton_actors::{
     envelope::Protocol,
-    ports::{AgentRecord, Digest},
-    registry::{self, Plan, PlanResult},
+    ports::{AgentRecord, Digest, PartitionId},
+    registry::{self, Plan, PlanResult, RegistryError},
 };
 use caxton_api::{
     codes, paths,
@@ -19,9 +22,12 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{
-    Address, Environment, Grant, Name, PolicyAction, Refusal, SignedManifest, environment::digests,
+    Address, Environment, Grant, Name, PolicyAction, Refusal, ResourceId, SignedManifest,
+    environment::digests,
 };
 use caxton_control::access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
+use caxton_mesh::PeerName;
+use caxton_partitions::Placement;
 use caxton_runtime::programs::{ResolveError, Resolved};
 use futures_util::future::join;
 use tokio::time::Instant;
@@ -29,15 +35,20 @@ use tokio::time::Instant;
 use super::{
     convert,
     extract::{AgentPath, Caller, JsonBody, NoQuery, name, shown},
-    forward::Resend,
+    forward::{Resend, at_leader},
+    ledgers::number,
     limits::Budget,
-    permit::{HandlerContext, Permitted, Shared},
+    partitions::partitions,
+    permit::{HandlerContext, Permitted, RequestedAction, Shared},
+    placement::Wanted,
     problem::{Answer, Failure},
     token_rights::{Needs, accepts, rights, widened},
 };
 
 /// Longest `source`, in characters.
 const SOURCE_CHARS_MAX: usize = 200;
+/// How long a deployment waits until the leader of a new partition has loaded it.
+const OPENED_WITHIN: Duration = Duration::from_secs(1);
 /// Most services of an agent; each is an entry in the node's directory.
 const SERVICES_MAX: usize = 64;
 
@@ -65,40 +76,162 @@ pub(super) async fn deploy_agent(
     if body.dry_run {
         caller.origin.operation.push_str(crate::dry_run::MARK);
     }
-    let chosen = body.node.as_deref().map(|text| name::<Name>("node", text));
-    let chosen = chosen.transpose()?;
-    if let Some(chosen) = &chosen
-        && let Some(forwarding) = &plane.forwarding
-        && let Some(to) = forwarding.member(chosen)
-        // A forwarded request is not forwarded again, and an existing agent stays here.
-        && caller.origin.forwarded_by.is_none()
-        && plane.routes().get(&address).is_none()
-    {
-        let parts = [address.tenant.as_str(), address.agent.as_str()];
+    let mut wanted = Wanted::of(&body)?;
+    let seen = plane.seen(&caller);
+    // A forwarded request is not forwarded again, and an existing agent stays where it is.
+    let is_new = caller.origin.forwarded_by.is_none() && plane.routes().get(&address).is_none();
+    let forwarding = plane.forwarding.as_ref().filter(|_| is_new);
+    let Some((forwarding, partitions)) = forwarding.zip(seen.partitions.as_ref()) else {
+        return Ok(deploy_here(&plane, &caller, address, wanted, body)
+            .await?
+            .into_response());
+    };
+    let resend = async |to: PeerName, body: &Deployment| {
+        let path = paths::fill(
+            paths::AGENT,
+            &[address.tenant.as_str(), address.agent.as_str()],
+        );
         let request = Resend {
             to,
             method: Method::PUT,
-            path: paths::fill(paths::AGENT, &parts),
+            path,
             headers: &headers,
-            body: &body,
+            body,
         };
         let response = Box::pin(forwarding.resend(&caller, request)).await?;
         if response.status() == StatusCode::CREATED {
             // The client may send to the agent next.
-            plane.seen(&caller).tree.gateway.until_found(&address).await;
+            seen.tree.gateway.until_found(&address).await;
         }
-        return Ok(response);
+        Ok::<_, Failure>(response)
+    };
+    // SECURITY: placing an agent can create a partition. Other callers are refused, with an audit event, by `deploy_here`.
+    let may_deploy = plane.may(
+        &caller,
+        &RequestedAction {
+            action: PolicyAction::Deploy,
+            resource: plane.resource(ResourceId::Agent(address.clone())),
+        },
+    );
+    if matches!(wanted, Wanted::Default) {
+        let is_placed = may_deploy && partitions.is_default().await;
+        wanted = if is_placed {
+            Wanted::Placed(Placement::default())
+        } else {
+            Wanted::Pinned(None)
+        };
     }
-    let deployed = deploy_here(&plane, &caller, address, chosen, body).await;
-    Ok(deployed?.into_response())
+    let partition = match &wanted {
+        Wanted::Pinned(Some(node)) if let Some(to) = forwarding.member(node) => {
+            return resend(to, &body).await;
+        }
+        Wanted::Placed(placement) if may_deploy && !body.dry_run => {
+            Some(Box::pin(partitions.place(&address, placement)).await?)
+        }
+        Wanted::Partition(id)
+            if may_deploy
+                && !body.dry_run
+                && partitions.service.layout().partitions.contains_key(id) =>
+        {
+            Some(*id)
+        }
+        _ => None,
+    };
+    let Some(partition) = partition else {
+        return Ok(deploy_here(&plane, &caller, address.clone(), wanted, body)
+            .await?
+            .into_response());
+    };
+    let body = Deployment {
+        partition: number(Some(partition)),
+        nodes: Vec::new(),
+        labels: BTreeMap::new(),
+        spread: false,
+        ..body
+    };
+    let attempt = async |leader: Option<PeerName>| match leader {
+        Some(leader) => resend(leader, &body).await,
+        None => Ok(deploy_here(
+            &plane,
+            &caller,
+            address.clone(),
+            Wanted::Partition(partition),
+            body.clone(),
+        )
+        .await?
+        .into_response()),
+    };
+    Box::pin(at_leader(partitions, partition, attempt)).await
 }
 
-/// Deploys an agent on this node, which must be the `chosen` one.
+/// The partition of the agent; `None` if it is pinned to this node, or only planned.
+async fn home_for(
+    node: &Permitted<'_>,
+    address: &Address,
+    wanted: &Wanted,
+    dry_run: bool,
+) -> Answer<Option<PartitionId>> {
+    if let Some(port) = node.tree.gateway.routes().get(address) {
+        let partition = port.home.partition();
+        return wanted
+            .refuse_move(node, address, partition)
+            .map(|()| partition);
+    }
+    if let Some(partition) = node
+        .tree
+        .gateway
+        .partition_of(address)
+        .filter(|_| !matches!(wanted, Wanted::Partition(_)))
+    {
+        // The entry of a deployment that was interrupted, or of an agent that runs on another node by now.
+        return Ok(Some(partition));
+    }
+    match wanted {
+        Wanted::Default | Wanted::Pinned(None) => Ok(None),
+        Wanted::Pinned(Some(other)) if *other == node.about.name => Ok(None),
+        Wanted::Pinned(Some(other)) => Err(Failure::not_found(format!(
+            "unknown node `{other}`: caxton cluster members lists the nodes"
+        ))),
+        Wanted::Placed(placement) if dry_run => Ok(partitions(node)?
+            .check(&placement.constraint)
+            .await
+            .map(|()| None)?),
+        Wanted::Placed(_) => Err(Failure::new(
+            codes::NOT_READY,
+            "the agent was removed meanwhile: repeat the deployment",
+        )),
+        Wanted::Partition(partition) => {
+            let partitions = partitions(node)?;
+            // This node can learn of a new partition later than the one that has forwarded the request.
+            let is_led = dry_run
+                || partitions
+                    .leader(*partition, Instant::now() + OPENED_WITHIN)
+                    .await
+                    .is_some();
+            if !partitions
+                .service
+                .layout()
+                .partitions
+                .contains_key(partition)
+            {
+                return Err(Failure::not_found(format!(
+                    "unknown partition {partition}: caxton cluster partitions lists them"
+                )));
+            }
+            if !is_led {
+                return Err(RegistryError::NotLeader(*partition).into());
+            }
+            Ok((!dry_run).then_some(*partition))
+        }
+    }
+}
+
+/// Deploys an agent on this node: pinned, or in a partition that it leads.
 async fn deploy_here(
     plane: &HandlerContext,
     caller: &Caller,
     address: Address,
-    chosen: Option<Name>,
+    wanted: Wanted,
     body: Deployment,
 ) -> Answer<(StatusCode, Json<Deployed>)> {
     let begun = Instant::now();
@@ -107,14 +240,17 @@ async fn deploy_here(
     let verify = async { plane.verify_signatures(body.manifest.as_deref()) };
     let (node, manifest) = join(permit, verify).await;
     let node = node?;
-    refuse_other_node(&node, &address, chosen)?;
     let (dry_run, grant) = (body.dry_run, body.grant);
+    let partition = home_for(&node, &address, &wanted, dry_run).await?;
     let (deployment, imports) =
         checked(plane, caller, &node, address.clone(), body, manifest).await?;
     if !grant {
         refuse_widened(&node, &deployment, imports).await?;
     }
-    if node.drain.is_on() {
+    if node.drain.is_on()
+        && partition.is_none()
+        && matches!(wanted, Wanted::Default | Wanted::Pinned(_))
+    {
         let plan = node.tree.registry.deploy(deployment.clone(), true).await?;
         if plan.outcome == PlanResult::Created {
             let detail = "this node is drained and accepts no new agents: deploy to another node, or end the drain with caxton cluster drain --undo";
@@ -127,7 +263,14 @@ async fn deploy_here(
             .limits()
             .new_agent(&Budget::of(caller), plane.now_ns())?;
     }
-    let plan = node.tree.registry.deploy(deployment, dry_run).await?;
+    if let Some(partition) = partition.filter(|_| !dry_run) {
+        Box::pin(partitions(&node)?.distribute(partition, deployment.program)).await?;
+    }
+    let plan = node
+        .tree
+        .registry
+        .deploy_in(partition, deployment, dry_run)
+        .await?;
     // A new agent needs an entry in the directory. Without a leader, the deployment would wait for one in vain.
     let leaderless =
         (node.cluster.as_ref()).and_then(|cluster| cluster.control.time_without_leader());
@@ -148,22 +291,6 @@ async fn deploy_here(
         StatusCode::OK
     };
     Ok((status, Json(deployed(&node, plan, dry_run, begun))))
-}
-
-/// Refuses a deployment for another node than this one, which runs the agent or was asked for an unknown one.
-fn refuse_other_node(node: &Permitted<'_>, address: &Address, chosen: Option<Name>) -> Answer<()> {
-    let own = &node.about.name;
-    let Some(other) = chosen.filter(|chosen| chosen != own) else {
-        return Ok(());
-    };
-    if node.tree.gateway.routes().get(address).is_some() {
-        let detail = format!(
-            "agent `{address}` runs on node `{own}`: remove it there before you deploy it to `{other}`"
-        );
-        return Err(Failure::new(codes::CONFLICT, detail));
-    }
-    let detail = format!("unknown node `{other}`: caxton cluster members lists the nodes");
-    Err(Failure::not_found(detail))
 }
 
 /// Records a deployment in the audit log, unless nothing changed. Meanwhile the agent's token is verified, because its

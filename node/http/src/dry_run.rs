@@ -93,17 +93,24 @@ impl Permitted<'_> {
     }
 }
 
-/// The number of selected agents in the whole cluster, in words. `is_selected` also receives the agent's node.
-pub(super) fn agents(node: &App, is_selected: impl Fn(&Address, &Name) -> bool) -> String {
+/// The number of selected agents in the whole cluster, in words. `is_selected` also receives the node to which the agent
+/// is pinned.
+pub(super) fn agents(node: &App, is_selected: impl Fn(&Address, Option<&Name>) -> bool) -> String {
     let own = &node.about.name;
-    let mut placed = (node.cluster.as_ref()).map_or_else(Vec::new, |cluster| {
+    let mut pinned = (node.cluster.as_ref()).map_or_else(Vec::new, |cluster| {
         directory::placements(&cluster.control, &cluster.state().borrow())
     });
-    placed.retain(|(_, member)| member != own);
+    pinned.retain(|(_, member)| member != own);
     let ports = node.tree.gateway.routes().all();
-    let here = ports.iter().filter(|port| is_selected(&port.address, own));
-    let elsewhere = placed
+    let here = ports
         .iter()
-        .filter(|(agent, member)| is_selected(agent, member));
-    counted(here.count() + elsewhere.count(), "agent")
+        .filter(|port| port.home.partition().is_none() && is_selected(&port.address, Some(own)));
+    let elsewhere = pinned
+        .iter()
+        .filter(|(agent, member)| is_selected(agent, Some(member)));
+    let placed = node.partitions.iter().flat_map(|all| all.agents_of(None));
+    counted(
+        here.count() + elsewhere.count() + placed.filter(|agent| is_selected(agent, None)).count(),
+        "agent",
+    )
 }

@@ -17,6 +17,7 @@ use caxton_control::{
     replicated::CommitError,
 };
 use caxton_files::full_disk::NO_SPACE;
+use caxton_partitions::PartitionError;
 use caxton_runtime::programs::{ResolveError, RunError, UploadError};
 use caxton_sandbox::{CompileError, LIMITS, LimitError, LoadError};
 use caxton_store::ProgramError;
@@ -114,6 +115,10 @@ impl From<LedgerError> for Failure {
             LedgerError::Unreadable(_) => Self::internal("the store cannot be read", &error),
             LedgerError::Quota { .. } => Self::invalid(error.to_string()),
             LedgerError::AgentRemoved => Self::new(codes::NOT_FOUND, "the agent was removed"),
+            LedgerError::Deposed => Self::new(
+                codes::NO_ANSWER,
+                "the partition has lost its leader; the request may still take effect",
+            ),
             LedgerError::Closed => Self::new(codes::NOT_READY, "the node is stopping"),
         }
     }
@@ -135,7 +140,17 @@ impl From<Refusal> for Failure {
             Refusal::TooLarge { .. } => Self::new(codes::TOO_LARGE, text),
             Refusal::NotDurable(error) => error.into(),
             Refusal::Draining => Self::new(codes::NOT_READY, text),
-            Refusal::Unreachable { .. } | Refusal::NotKnownYet(_) => {
+            Refusal::KeyReused => Self::invalid(text),
+            Refusal::Forgotten => Self::new(codes::NO_ANSWER, text),
+            Refusal::NoLeader {
+                may_be_stored: true,
+                ..
+            } => Self::new(codes::NO_ANSWER, text)
+                .remedy("repeat the request; with an idempotency key it is handled only once"),
+            Refusal::NoLeader { .. } => Self::new(codes::NOT_READY, text)
+                .retry_after(RETRY_AFTER_S)
+                .command("caxton cluster status"),
+            Refusal::Unreachable { .. } | Refusal::NotKnownYet(_) | Refusal::Moved(_) => {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
         }
@@ -167,7 +182,9 @@ impl From<RegistryError> for Failure {
             RegistryError::Plan(PlanError::VersionMismatch { .. }) => {
                 Self::new(codes::VERSION_MISMATCH, text)
             }
-            RegistryError::UnderWay(_) | RegistryError::Directory(DirectoryError::Taken { .. }) => {
+            RegistryError::UnderWay(_)
+            | RegistryError::Unsent(_)
+            | RegistryError::Directory(DirectoryError::Taken { .. } | DirectoryError::Exists(_)) => {
                 Self::new(codes::CONFLICT, text)
             }
             RegistryError::Directory(DirectoryError::Unavailable(_)) => {
@@ -189,9 +206,23 @@ impl From<RegistryError> for Failure {
             }
             RegistryError::Ledger(error) => error.into(),
             RegistryError::NotStarted(_) => Self::new(codes::INTERNAL, text),
-            RegistryError::NotRunning => {
+            RegistryError::NotRunning | RegistryError::NotLeader(_) => {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
+        }
+    }
+}
+
+impl From<PartitionError> for Failure {
+    fn from(error: PartitionError) -> Self {
+        match error {
+            PartitionError::Unavailable(text) => {
+                Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
+            }
+            PartitionError::Conflict(text) => Self::new(codes::CONFLICT, text),
+            PartitionError::Invalid(text) => Self::invalid(text),
+            PartitionError::Registry(error) => error.into(),
+            PartitionError::Ledger(error) => error.into(),
         }
     }
 }

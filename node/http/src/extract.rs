@@ -301,6 +301,31 @@ pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
         .map_err(|error| Failure::bad_request(format!("invalid body: {error}")))
 }
 
+/// The media type of any bytes.
+pub(super) const OCTETS: &str = "application/octet-stream";
+
+/// Reads a body of that type.
+pub(super) async fn octets(
+    request: Request,
+    plane: &HandlerContext,
+    bytes_max: usize,
+) -> Answer<Bytes> {
+    if is_type(request.headers(), OCTETS) != Some(true) {
+        return Err(wrong_type(OCTETS));
+    }
+    let (head, body) = request.into_parts();
+    read(
+        &head.headers,
+        body,
+        &Bounds {
+            bytes_max,
+            time: UPLOAD_TIME,
+            pause: plane.body_pause(),
+        },
+    )
+    .await
+}
+
 impl FromRequest<Arc<HandlerContext>> for Wasm {
     type Rejection = Failure;
 

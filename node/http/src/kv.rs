@@ -17,7 +17,7 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{AgentId, Digest, PolicyAction, TenantId};
-use caxton_store::{KvEntry, KvExpected, KvWritten, Store};
+use caxton_store::{KvEntry, KvExpected, KvWritten};
 use serde::Deserialize;
 
 use super::{
@@ -85,8 +85,8 @@ pub(super) async fn list_keys(
     refuse_reserved(&prefix)?;
     let caller = with_key(caller, &format!("{prefix}*"));
     let node = plane.agent(&caller, PolicyAction::KvRead, &address).await?;
-    let agent = agent_record(&node, &address).await?.id;
-    let store = node.store.clone();
+    let record = agent_record(&node, &address).await?;
+    let (agent, store) = (record.id, node.ledger(record.partition)?);
     let read = move || entries(&store, agent, &prefix, query.cursor.as_deref(), limit + 1);
     // The sizes are stored with the values, so a page can read many megabytes.
     let found = tokio::task::spawn_blocking(read)
@@ -106,7 +106,7 @@ pub(super) async fn list_keys(
 
 /// Keys of an agent without those of the runtime.
 fn entries(
-    store: &Store,
+    store: &caxton_store::StoredLedger,
     agent: AgentId,
     prefix: &str,
     after: Option<&str>,
@@ -137,8 +137,8 @@ pub(super) async fn get_key(
     check_key(&key)?;
     let caller = with_key(caller, &key);
     let node = plane.agent(&caller, PolicyAction::KvRead, &address).await?;
-    let agent = agent_record(&node, &address).await?.id;
-    let value = node.store.kv_get(agent, &key)?;
+    let record = agent_record(&node, &address).await?;
+    let value = node.ledger(record.partition)?.kv_get(record.id, &key)?;
     let value = value.ok_or_else(|| unknown(&key))?;
     let (bytes, digest) = (count(value.len()), Digest::of(&value).to_string());
     let (content, content_base64) = match String::from_utf8(value) {
@@ -184,7 +184,7 @@ pub(super) async fn set_key(
     check_quota(&node, &address.tenant, more)?;
     let (bytes, digest) = (count(value.len()), Digest::of(&value).to_string());
     if dry_run {
-        let before = current(&node, record.id, &key, expected)?;
+        let before = current(&node, &record, &key, expected)?;
         let before = before.map_or_else(
             || "it is new".to_owned(),
             |bytes| format!("it replaces {bytes} bytes"),
@@ -195,9 +195,9 @@ pub(super) async fn set_key(
             shown(&key)
         ));
     }
-    let written = node
-        .store
-        .kv_write(record.id, key.clone(), Some(value), expected);
+    let written =
+        node.ledger(record.partition)?
+            .kv_write(record.id, key.clone(), Some(value), expected);
     check_written(written.await?, &key)?;
     let words = format!("{bytes} bytes in key {key}");
     node.record_event(&caller, EventType::ResourceUpdated, &words)
@@ -233,16 +233,18 @@ pub(super) async fn delete_key(
     let node = plane
         .agent(&caller, PolicyAction::KvWrite, &address)
         .await?;
-    let agent = agent_record(&node, &address).await?.id;
+    let record = agent_record(&node, &address).await?;
     if dry_run {
-        let bytes = current(&node, agent, &key, expected)?.ok_or_else(|| unknown(&key))?;
+        let bytes = current(&node, &record, &key, expected)?.ok_or_else(|| unknown(&key))?;
         return planned(format!(
             "deletes key `{}` of agent {address}: {}",
             shown(&key),
             counted(bytes, "byte")
         ));
     }
-    let written = node.store.kv_write(agent, key.clone(), None, expected);
+    let written = node
+        .ledger(record.partition)?
+        .kv_write(record.id, key.clone(), None, expected);
     check_written(written.await?, &key)?;
     let words = format!("key {key}");
     node.record_event(&caller, EventType::ResourceDeleted, &words)
@@ -253,11 +255,11 @@ pub(super) async fn delete_key(
 /// The size of a key's value, if the value is the expected one; none if the key does not exist.
 fn current(
     node: &Permitted<'_>,
-    agent: AgentId,
+    agent: &AgentRecord,
     key: &str,
     expected: KvExpected,
 ) -> Answer<Option<usize>> {
-    let value = node.store.kv_get(agent, key)?;
+    let value = node.ledger(agent.partition)?.kv_get(agent.id, key)?;
     let digest = value.as_deref().map(Digest::of);
     let is_expected = match expected {
         KvExpected::Anything => true,
@@ -341,7 +343,7 @@ fn check_quota(node: &Permitted<'_>, tenant: &TenantId, more: u64) -> Answer<()>
     let ports = node.tree.gateway.routes().all();
     let mut kept = more;
     for port in ports.iter().filter(|port| port.address.tenant == *tenant) {
-        kept = kept.saturating_add(node.store.usage(port.id)?.bytes);
+        kept = kept.saturating_add(node.stored_bytes(port)?);
     }
     if kept <= most {
         return Ok(());
@@ -396,7 +398,8 @@ mod tests {
             }
         }
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::open(folder.path(), Options::default(), Arc::new(Epoch)).unwrap();
+        let store =
+            caxton_store::Store::open(folder.path(), Options::default(), Arc::new(Epoch)).unwrap();
         let agent = AgentId::from_uuid(uuid::Uuid::from_u128(1));
         for key in ["\u{0}", "\u{1}cnv/1", "\u{1}cnv/2", "\u{1}cnv/3", "a", "b"] {
             let written = store.kv_write(agent, key.into(), Some(vec![1]), KvExpected::Anything);

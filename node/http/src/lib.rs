@@ -41,6 +41,11 @@
 //!   error_codes ........... which error has which code
 //!   request_events ........ audit events for decisions
 //!   action_events ......... audit events for completed actions
+//! Partitions
+//!   partitions ............ their state, and their recovery
+//!   placement ............. where a new or unpinned agent runs
+//!   ledgers ............... the ledgers that this node writes
+//!   backup ................ backup and restore
 //! Others
 //!   openapi, schemas ...... the OpenAPI document, made from the handlers
 //!   local_socket .......... a part of the API on a Unix socket, for the user that runs the node
@@ -64,6 +69,7 @@ pub mod app;
 mod audit;
 mod authenticate;
 mod authority;
+mod backup;
 mod cluster;
 mod connection;
 mod connection_limit;
@@ -83,6 +89,7 @@ pub mod fuzz;
 mod health;
 mod join_tokens;
 mod kv;
+mod ledgers;
 mod limits;
 mod load;
 mod local_socket;
@@ -98,7 +105,9 @@ mod openapi;
 mod own_wakes;
 mod owners;
 mod page;
+mod partitions;
 mod permit;
+mod placement;
 mod problem;
 mod programs;
 pub mod report;

@@ -13,6 +13,7 @@ use caxton_api::{
 };
 use caxton_capabilities::TenantId;
 use caxton_control::checks::CheckStatus;
+use caxton_store::StoredLedger;
 use serde::Deserialize;
 
 use super::{
@@ -112,7 +113,10 @@ pub(super) async fn list_load(
         messages_per_s,
         latencies: buckets(&latencies).collect(),
         memory_bytes: is_of_node.then(resident_bytes),
-        dead_letters: node.store.dead_letter_count().ok().filter(|_| is_of_node),
+        dead_letters: node
+            .total(StoredLedger::dead_letter_count)
+            .ok()
+            .filter(|_| is_of_node),
         problems: problems.map(health::shape).collect(),
         busiest,
     }])))

@@ -52,8 +52,10 @@ use super::{
     permit::{HandlerContext, Shared},
     problem::{Answer, Failure},
 };
-use crate::app::App;
-use crate::dry_run::{self, DryRunQuery, Outcome};
+use crate::{
+    app::App,
+    dry_run::{self, DryRunQuery, Outcome},
+};
 
 /// Most connections at the same time: people and scripts on this machine.
 const CONNECTIONS_MAX: usize = 16;
@@ -183,6 +185,7 @@ fn router(plane: &Arc<HandlerContext>, uid: u32) -> Router {
         .route(paths::LOAD, get(load::list_load))
         .route(paths::ACTORS, get(actors::list_actors))
         .route(paths::CLUSTER, get(cluster::get_cluster))
+        .route(paths::PARTITIONS, get(crate::partitions::list_partitions))
         .route(paths::MEMBERS, get(cluster::list_members))
         .route(paths::MEMBER, get(cluster::get_member))
         .route(paths::AUTHORITY, get(authority::get_authority))

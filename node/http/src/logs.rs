@@ -8,6 +8,7 @@ use axum::{
     http::{HeaderMap, HeaderName},
     response::Response,
 };
+use caxton_actors::gateway::Home;
 use caxton_api::{
     paths,
     types::{LogLine, Page},
@@ -110,6 +111,7 @@ pub(super) async fn stream_log(
         kept: kept.into(),
         coming,
         last: behind.unwrap_or(0),
+        home: (node.tree.gateway.routes().get(&address)).map(|port| Arc::clone(&port.home)),
     };
     let rights = StreamRights {
         plane: Arc::clone(&plane),
@@ -129,6 +131,8 @@ struct Lines {
     kept: VecDeque<LogLine>,
     coming: Receiver<LogLine>,
     last: u64,
+    /// When it ends, another node runs the agent and has its next lines.
+    home: Option<Arc<Home>>,
 }
 
 impl Source for Lines {
@@ -145,7 +149,18 @@ impl Source for Lines {
             return Next::Item(line.sequence, line);
         }
         loop {
-            match self.coming.recv().await {
+            let moved = async {
+                match &self.home {
+                    Some(home) => home.closed().await,
+                    None => std::future::pending().await,
+                }
+            };
+            let received = tokio::select! {
+                biased;
+                received = self.coming.recv() => received,
+                () = moved => return Next::End,
+            };
+            match received {
                 Ok(line) if line.sequence > self.last => {
                     self.last = line.sequence;
                     return Next::Item(line.sequence, line);
@@ -172,6 +187,7 @@ mod tests {
             kept: logs.tail(agent, None, 10).into(),
             coming,
             last: 0,
+            home: None,
         }
     }
 
@@ -199,6 +215,7 @@ mod tests {
             kept: VecDeque::new(),
             coming: logs.follow(agent),
             last: 0,
+            home: None,
         };
         for _ in 0..1_000 {
             logs.write(agent, None, String::new(), "info", "x");
@@ -208,6 +225,7 @@ mod tests {
             kept: VecDeque::new(),
             coming: logs.follow(agent),
             last: 0,
+            home: None,
         };
         logs.forget(agent);
         assert!(matches!(lines.next().await, Next::End));

@@ -23,7 +23,7 @@ use caxton_capabilities::{
     Address, Digest, MessageId, Moment, PolicyAction, Principal, ResourceId, TraceId,
 };
 use caxton_files::full_disk;
-use caxton_store::MessageState;
+use caxton_store::{MessageState, StoredLedger};
 use serde::Deserialize;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 
@@ -38,7 +38,10 @@ use super::{
     problem::{Answer, Failure},
     streams::{self, Next, Source, StreamRights},
 };
-use crate::dry_run::DryRunQuery;
+use crate::{
+    dry_run::DryRunQuery,
+    ledgers::{number, unless_deposed},
+};
 
 /// Most agents that one stream can be filtered by.
 const AGENTS_MAX: usize = 64;
@@ -132,11 +135,16 @@ async fn send_here(
     mut body: SendMessage,
 ) -> Answer<(StatusCode, Sent)> {
     let mut wait = wait(body.wait_ms)?;
-    let signature = body.signature.take();
+    let (signature, is_queued) = (body.signature.take(), body.queue);
     let key = idempotency_key(headers)?;
     let now_ms = unix_ms(plane.now());
     let sender = &caller.principal;
     let mut outgoing = new_message(body, sender, receiver.clone(), key, trace, now_ms)?;
+    if is_queued && (wait.is_some() || outgoing.delivery != Some(Delivery::AtLeastOnce)) {
+        return Err(Failure::invalid(
+            "only a message with at-least-once delivery can be queued, and its reply cannot be awaited",
+        ));
+    }
     refuse_on_full_disk(plane)?;
     refuse_on_excluded_node(plane, &outgoing)?;
     let node = plane
@@ -172,10 +180,19 @@ async fn send_here(
         }
     }
     let Some(wait) = wait else {
-        let accepted = node.tree.gateway.send(outgoing).await;
+        let gateway = &node.tree.gateway;
+        let accepted = if is_queued {
+            gateway.queue(outgoing).await
+        } else {
+            gateway.send(outgoing).await
+        };
         let accepted = accepted.map_err(|refusal| refused(&node, &receiver, refusal))?;
         refuse_other(&node, &accepted, keyed.as_ref())?;
-        return Ok((StatusCode::ACCEPTED, sent(&accepted)));
+        let mut sent = sent(&accepted);
+        if is_queued && accepted.partition.is_none() && gateway.partition_of(&receiver).is_some() {
+            (sent.state, sent.durable) = (Some("queued".to_owned()), false);
+        }
+        return Ok((StatusCode::ACCEPTED, sent));
     };
     match node.tree.gateway.request(outgoing, wait).await {
         Ok((accepted, answer)) => {
@@ -192,6 +209,12 @@ async fn send_here(
             ))
         }
         Err(RequestError::Refused(refusal)) => Err(refused(&node, &receiver, refusal)),
+        // The partition has handled the first request, and no longer stores its reply.
+        Err(RequestError::NoAnswer {
+            accepted, waited, ..
+        }) if accepted.duplicate && accepted.partition.is_some() && waited < wait => {
+            Ok((StatusCode::ACCEPTED, sent(&accepted)))
+        }
         Err(error @ (RequestError::NoAnswer { .. } | RequestError::NodeStopped { .. })) => {
             let failure = Failure::from(error);
             let is_frozen = node.tree.trust.now().standing().is_frozen;
@@ -279,6 +302,8 @@ fn earlier(node: &Permitted<'_>, id: MessageId, keyed: &KeyedMessage) -> Answer<
         trace: request.trace.to_string(),
         durable: true,
         sequence: None,
+        partition: None,
+        state: None,
         duplicate: true,
         answer: Some(message(&reply)),
         took_us: None,
@@ -302,6 +327,8 @@ fn sent(accepted: &Accepted) -> Sent {
         // Only durable messages are recognized as duplicates.
         durable: accepted.duplicate || accepted.sequence.is_some(),
         sequence: accepted.sequence,
+        partition: number(accepted.partition),
+        state: None,
         duplicate: accepted.duplicate,
         answer: None,
         took_us: None,
@@ -321,14 +348,27 @@ pub(super) async fn get_message(
 ) -> Answer<Json<MessageStatus>> {
     let node = plane.read_node(&caller).await?;
     let id: MessageId = name("message", &text)?;
-    let (state, attempts) = match node.store.message_state(id)? {
+    let mut found = (MessageState::Unknown, StoredLedger::clone(&node.store));
+    for ledger in node.ledgers() {
+        let state =
+            unless_deposed(ledger.message_state(id).map(Some))?.unwrap_or(MessageState::Unknown);
+        // An outbox has finished with a message when its receiver's ledger has stored it.
+        let rank = |state: &MessageState| match state {
+            MessageState::Unknown => 0,
+            MessageState::Done => 1,
+            MessageState::Pending { .. } => 2,
+            MessageState::Dead => 3,
+        };
+        if rank(&state) > rank(&found.0) {
+            found = (state, ledger);
+        }
+    }
+    let (state, attempts) = match found.0 {
         MessageState::Pending { attempts } => ("pending", attempts),
         MessageState::Done => ("done", 0),
         MessageState::Dead => (
             "dead",
-            node.store
-                .dead_letter(id)?
-                .map_or(0, |letter| letter.attempts),
+            found.1.dead_letter(id)?.map_or(0, |letter| letter.attempts),
         ),
         MessageState::Unknown => ("unknown", 0),
     };
@@ -337,6 +377,7 @@ pub(super) async fn get_message(
         state: state.to_owned(),
         attempts,
         sequence: None,
+        partition: number(found.1.partition()),
     }))
 }
 

@@ -11,6 +11,7 @@ use caxton_api::{
 use caxton_capabilities::{PolicyAction, ResourceId};
 use caxton_control::checks::{CheckStatus, Phase};
 use caxton_sandbox::LIMITS;
+use caxton_store::StoredLedger;
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
@@ -187,7 +188,7 @@ fn shape(plane: &HandlerContext, node: &Permitted<'_>) -> Answer<Node> {
         data: about.data.clone(),
         persistent: about.persistent,
         messages_accepted: node.traces.accepted(),
-        dead_letters: node.store.dead_letter_count()?,
+        dead_letters: node.total(StoredLedger::dead_letter_count)?,
     })
 }
 

@@ -77,6 +77,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(agents::start_agent))
         .routes(routes!(agents::stop_agent))
         .routes(routes!(agents::roll_back_agent))
+        .routes(routes!(crate::placement::unpin_agent))
         .routes(routes!(kv::list_keys))
         .routes(routes!(kv::get_key, kv::set_key, kv::delete_key))
         .routes(routes!(logs::list_log))
@@ -123,6 +124,10 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(cluster::list_members))
         .routes(routes!(cluster::stream_members))
         .routes(routes!(cluster::get_member, cluster::remove_member))
+        .routes(routes!(crate::partitions::list_partitions))
+        .routes(routes!(crate::partitions::recover))
+        .routes(routes!(crate::backup::take_backup))
+        .routes(routes!(crate::backup::restore))
         .routes(routes!(cluster::leave_cluster))
         .routes(routes!(cluster::drain_node, cluster::undrain_node))
         .routes(routes!(
@@ -155,7 +160,10 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
             add_dry_run(operation);
             schemas::parameters(operation);
         }
-        let post = item.post.as_mut().filter(|_| path == paths::AGENT_ROLLBACK);
+        let post = item
+            .post
+            .as_mut()
+            .filter(|_| [paths::AGENT_ROLLBACK, paths::AGENT_UNPIN].contains(&path.as_str()));
         if let Some(RefOr::T(body)) = post.and_then(|post| post.request_body.as_mut()) {
             // Without a body the previous version is restored.
             body.required = Some(Required::False);

@@ -14,8 +14,8 @@ use axum::{body::Bytes, extract::State};
 use caxton_actors::{gateway::Routes, ports::Ids as _};
 use caxton_api::codes;
 use caxton_capabilities::{
-    Address, Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, Principal, Refusal,
-    ResourceId, RuleName, TenantId, TraceId,
+    Address, AgentId, Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, Principal,
+    Refusal, ResourceId, RuleName, TenantId, TraceId,
 };
 use caxton_config::{Config, MessageAudit};
 use caxton_control::{
@@ -285,6 +285,12 @@ impl HandlerContext {
     /// The agents of this node.
     pub(super) fn routes(&self) -> &Routes {
         self.app.tree.gateway.routes()
+    }
+
+    /// The agents in partitions. This node has log lines of those that it has run.
+    pub(super) fn partition_agents(&self) -> Vec<(AgentId, Address)> {
+        let partitions = self.app.partitions.as_ref();
+        partitions.map(|all| all.agents()).unwrap_or_default()
     }
 
     /// The access document in force.

@@ -49,7 +49,12 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
     if let Some(KeysHeld::Until { until, life }) = jwt_keys {
         validities.push(Validity::new(Kind::JwtKeys, until).warn_before(life / 2));
     }
-    let dead_letters = app.store.dead_letter_count().ok();
+    // The limit applies to each ledger.
+    let dead_letters = app
+        .ledgers()
+        .iter()
+        .filter_map(|ledger| ledger.dead_letter_count().ok())
+        .max();
     let freeze = app.access.in_force().access.frozen.clone();
     let freeze = freeze.or_else(|| app.access.frozen_here());
     Facts {
@@ -59,7 +64,11 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
         is_frozen: app.tree.trust.now().standing().is_frozen,
         frozen_since: freeze
             .and_then(|record| UNIX_EPOCH.checked_add(Duration::from_millis(record.at_ms))),
-        is_store_writable: app.store.trouble().is_none(),
+        is_store_writable: app.store.trouble().is_none()
+            && app
+                .partitions
+                .as_ref()
+                .is_none_or(|all| all.service.trouble().is_none()),
         is_audit_writable: app.audit.is_writable(),
         audit_queue: app.audit.queue(),
         disk: space(Path::new(&app.about.data)),

@@ -22,6 +22,9 @@ pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str
         paths::PROGRAMS
         | paths::AGENT
         | paths::AGENT_ROLLBACK
+        | paths::AGENT_UNPIN
+        | paths::RESTORE
+        | paths::CLUSTER_LEAVE
         | paths::AGENT_START
         | paths::AGENT_STOP
             if method != Method::GET =>

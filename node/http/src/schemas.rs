@@ -78,6 +78,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("", "agent", NAME),
     ("list_agents", "cursor", FULL_ADDRESS),
     ("list_log", "cursor", NUMBER_CURSOR),
+    ("list_partitions", "cursor", NUMBER_CURSOR),
     ("list_audit", "cursor", NUMBER_CURSOR),
     ("list_limits", "cursor", NUMBER_CURSOR),
     ("list_dead_letters", "cursor", DEAD_LETTER_CURSOR),
@@ -130,6 +131,7 @@ const WORDS: &[Words] = &[
 const NUMBERS: &[(&str, &str, u64, u64)] = &[
     ("SendMessage", "wait_ms", 1, 600_000),
     ("Deployment", "if_version", 0, whole::MAX),
+    ("Deployment", "partition", 0, whole::MAX),
     ("Rollback", "version", 0, whole::MAX),
     ("PolicyWish", "if_version", 0, whole::MAX),
 ];

@@ -83,8 +83,8 @@ pub use revocation::{
     RevocationListError, RevocationReason, RevocationStatus, Revocations, Serial,
 };
 pub use sealed::{
-    OpenKeyError, OpenedKey, PASSPHRASE_BYTES_MAX, PASSPHRASE_BYTES_MIN, SealCost, SealCostError,
-    SealKeyError, open_key, seal_key,
+    OpenKeyError, OpenStreamError, OpenedKey, PASSPHRASE_BYTES_MAX, PASSPHRASE_BYTES_MIN, SealCost,
+    SealCostError, SealKeyError, SealedReader, SealedWriter, open_key, seal_key,
 };
 pub use spiffe::{ParseSpiffeIdError, Role, SpiffeId, TrustDomain};
 pub use statement::{sign_statement, statement_issuer};

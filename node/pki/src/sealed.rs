@@ -23,9 +23,15 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use rcgen::{PublicKeyData, SigningKey};
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::algorithm::KeyAlgorithm;
-use crate::key::{Custody, ExportableKey, KeyError, Signer};
-use crate::pem::{PemError, decode_section, encode_section};
+use crate::{
+    algorithm::KeyAlgorithm,
+    key::{Custody, ExportableKey, KeyError, Signer},
+    pem::{PemError, decode_section, encode_section},
+};
+
+mod stream;
+
+pub use stream::{OpenStreamError, SealedReader, SealedWriter};
 
 const LABEL: &str = "CAXTON SEALED KEY";
 const VERSION: u8 = 1;

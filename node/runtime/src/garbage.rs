@@ -1,8 +1,9 @@
 //! Removes unused programs: at the start, after changes that may have freed some, and periodically for those
 //! that had to be kept a while longer.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use caxton_actors::ports::Digest;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -11,11 +12,19 @@ use crate::programs::Wasm;
 /// The longest time between two runs.
 const COLLECT_EVERY: Duration = Duration::from_secs(10 * 60);
 
-/// Removes unused programs until `stop`, periodically and whenever `freed` is notified.
-pub async fn collect(wasm: Arc<Wasm>, freed: Arc<Notify>, stop: CancellationToken) {
+/// Removes unused programs until `stop`, periodically and whenever `freed` is notified. `in_partitions` returns those
+/// that the copies of partitions use, or `None` if it cannot tell.
+pub async fn collect(
+    wasm: Arc<Wasm>,
+    in_partitions: impl Fn() -> Option<HashSet<Digest>>,
+    freed: Arc<Notify>,
+    stop: CancellationToken,
+) {
     let collecting = async {
         loop {
-            wasm.collect().await;
+            if let Some(used) = in_partitions() {
+                wasm.collect(used).await;
+            }
             let _either = tokio::time::timeout(COLLECT_EVERY, freed.notified()).await;
         }
     };

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use caxton_actors::gateway::Gateway;
 use caxton_control::{access::manifests::Manifests, environment::Environment};
-use caxton_store::{Store, history::logs::Logs};
+use caxton_store::history::logs::Logs;
 
 use crate::programs::Wasm;
 
@@ -13,7 +13,6 @@ use crate::programs::Wasm;
 pub struct ProgramHost {
     pub wasm: Arc<Wasm>,
     pub gateway: Gateway,
-    pub store: Arc<Store>,
     pub logs: Arc<Logs>,
     pub environment: Arc<Environment>,
     pub manifests: Arc<Manifests>,

@@ -13,7 +13,7 @@ use caxton_actors::{
     envelope::{self, reply_by_at},
     gateway::{Passage, Refusal},
     new_message::NewMessage,
-    ports::{Ids as _, Ledger as _, ProgramFailure, Reaction, unix_ms},
+    ports::{Ids as _, Ledger, ProgramFailure, Reaction, StartOrder, unix_ms},
 };
 use caxton_capabilities::{Address, AgentId, MessageId, Principal};
 use caxton_sandbox::{self as sandbox, AgentError, Host, Level, Narrowing, Outgoing};
@@ -30,6 +30,8 @@ use crate::{
 pub(crate) struct AgentHost {
     agent: AgentId,
     address: Address,
+    /// The ledger with its keys.
+    ledger: Arc<dyn Ledger>,
     pub(crate) authority: SenderAuthority,
     node: ProgramHost,
     /// The failure of the node during the current message, if any.
@@ -103,7 +105,7 @@ impl Host for AgentHost {
 
     fn kv_get(&self, key: &str) -> Result<Option<Vec<u8>>, AgentError> {
         refuse_reserved(key)?;
-        let value = self.node.store.kv_get(self.agent, key);
+        let value = self.ledger.kv_get(self.agent, key);
         value.map_err(|error| self.failed(&error))
     }
 
@@ -117,8 +119,7 @@ impl Host for AgentHost {
         // The runtime's own keys sort before all others except those that start with U+0000.
         let own = format!("{RESERVED}\u{10ffff}");
         let after = after.filter(|after| **after > *own).unwrap_or(&own);
-        let store = &self.node.store;
-        let keys = store.kv_keys(self.agent, prefix, Some(after), limit);
+        let keys = self.ledger.kv_keys(self.agent, prefix, Some(after), limit);
         keys.map_err(|error| self.failed(&error))
     }
 
@@ -136,9 +137,11 @@ impl Host for AgentHost {
 }
 
 impl AgentHost {
-    pub(crate) fn new(agent: AgentId, address: Address, node: ProgramHost) -> Self {
+    pub(crate) fn new(order: &StartOrder, node: ProgramHost) -> Self {
+        let address = order.address.clone();
         Self {
-            agent,
+            agent: order.agent,
+            ledger: Arc::clone(order.home.ledger()),
             authority: SenderAuthority::new(
                 address.clone(),
                 node.gateway.clone(),
@@ -269,6 +272,10 @@ fn refused(refusal: Refusal) -> AgentError {
         | Refusal::NotDurable(_)
         | Refusal::Draining
         | Refusal::NotKnownYet(_)
+        | Refusal::Moved(_)
+        | Refusal::NoLeader { .. }
+        | Refusal::KeyReused
+        | Refusal::Forgotten
         | Refusal::Unreachable { .. } => AgentError::Failed(text),
     }
 }

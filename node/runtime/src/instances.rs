@@ -58,7 +58,7 @@ impl Programs for ProgramHost {
                     exception: None,
                 })?;
             let environment = Arc::new(order.version.environment.clone());
-            let host = Arc::new(AgentHost::new(order.agent, order.address, node));
+            let host = Arc::new(AgentHost::new(&order, node));
             let host_again: Arc<dyn Host> = Arc::clone(&host) as Arc<dyn Host>;
             let instance = program
                 .start(Arc::new(limits), environment, host_again)

@@ -1,7 +1,7 @@
 //! Programs on this node: stored by hash, compiled once, loaded when an agent needs them.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -202,15 +202,17 @@ impl Wasm {
         self.store.program_bytes(digest)
     }
 
-    fn is_stored(&self, digest: Digest) -> bool {
+    /// Whether a program is stored. If so, it is kept for a while, also if no agent uses it.
+    pub fn is_stored(&self, digest: Digest) -> bool {
         self.store.has_program(digest).unwrap_or(false)
     }
 
     /// Removes unused programs, and compiled programs without a stored source. After a crash the next run
     /// removes the rest.
-    pub(crate) async fn collect(&self) {
+    pub(crate) async fn collect(&self, in_partitions: HashSet<Digest>) {
         let store = Arc::clone(&self.store);
-        let removed = tokio::task::spawn_blocking(move || store.collect_programs()).await;
+        let removed =
+            tokio::task::spawn_blocking(move || store.collect_programs_except(in_partitions)).await;
         match removed {
             Ok(Ok(removed)) if removed.is_empty() => {}
             Ok(Ok(removed)) => {

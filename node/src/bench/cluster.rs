@@ -49,7 +49,7 @@ pub(super) async fn measure(
         return Err(BenchError::Demo("the node has no cluster".to_owned()));
     };
     let mut figures = durable::measure(first, time).await?;
-    let second = Rig::start(joining(config, &cluster)?).await?;
+    let second = Rig::start(joining(config, &cluster, "node-2")?).await?;
     let measured = between(first, &second, &cluster, time).await;
     second.stop().await;
     figures.extend(measured?);
@@ -57,11 +57,16 @@ pub(super) async fn measure(
 }
 
 /// The configuration of a node that joins the first one.
-fn joining(config: &Config, cluster: &Cluster) -> Result<Config, BenchError> {
+pub(super) fn joining(
+    config: &Config,
+    cluster: &Cluster,
+    name: &str,
+) -> Result<Config, BenchError> {
     let mut config = config.clone();
-    let name = "node-2".parse::<Name>();
-    config.node.name = name.map_err(|error| BenchError::Demo(format!("node-2: {error}")))?;
-    config.node.data.push("node-2");
+    config.node.name = name
+        .parse::<Name>()
+        .map_err(|error| BenchError::Demo(format!("{name}: {error}")))?;
+    config.node.data.push(name);
     // The address space of one process has no room for two nodes with 10,000 agents.
     config.agents.max = AgentsMax::Count(AGENTS_MAX);
     config.mesh.join.0 = vec![cluster.mesh.advertised().to_string()];
@@ -121,7 +126,11 @@ async fn between(
 }
 
 /// Waits until an agent of the second node can be reached.
-async fn found(client: &Client, agent: &Principal, content: &Arc<[u8]>) -> Result<(), BenchError> {
+pub(super) async fn found(
+    client: &Client,
+    agent: &Principal,
+    content: &Arc<[u8]>,
+) -> Result<(), BenchError> {
     let deadline = Instant::now() + FOUND_WITHIN;
     loop {
         match client.ask(agent, content, Delivery::AtMostOnce).await {

@@ -9,6 +9,7 @@
 //! agents ....... many agents: start, memory, latency then
 //! cluster ...... durable messages, and messages between two nodes
 //! durable ...... durable messages beside the entries of a log
+//! partitions ... durable requests with three copies, and handovers
 //! neighbour .... a tenant beside another one that uses all the CPU time it gets
 //! ```
 //!
@@ -22,6 +23,7 @@ mod figure;
 mod latency;
 mod limits;
 mod neighbour;
+mod partitions;
 mod rig;
 mod throughput;
 
@@ -54,6 +56,8 @@ pub enum Part {
     Neighbour,
     /// Durable messages beside the log, and messages between two nodes.
     Cluster,
+    /// Durable requests to agents with three copies, and the delay of a handover.
+    Partitions,
 }
 
 /// A measurement could not be taken.
@@ -131,6 +135,7 @@ async fn measure(config: Config, part: Part, time: Duration) -> Result<Vec<Figur
         Part::Durable => throughput::durable(&rig, time).await,
         Part::Neighbour => neighbour::measure(&rig, time).await,
         Part::Cluster => cluster::measure(&rig, &config, time).await,
+        Part::Partitions => partitions::measure(&rig, &config, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
     };
     rig.stop().await;

@@ -6,7 +6,7 @@ use caxton_actors::{
     envelope::{Delivery, Performative},
     gateway::Gateway,
     new_message::NewMessage,
-    ports::Accepts,
+    ports::{Accepts, PartitionId},
     registry::Deployment,
 };
 use caxton_capabilities::{Address, Principal};
@@ -55,6 +55,16 @@ impl Rig {
 
     /// Deploys a sample agent as `address`.
     pub(super) async fn deploy(&self, address: &Address, demo: &str) -> Result<(), BenchError> {
+        self.deploy_in(None, address, demo).await
+    }
+
+    /// The same in a partition that this node leads.
+    pub(super) async fn deploy_in(
+        &self,
+        partition: Option<PartitionId>,
+        address: &Address,
+        demo: &str,
+    ) -> Result<(), BenchError> {
         let program = self.node.app.wasm.resolve(&format!("demo:{demo}")).await?;
         let demo = Demo::find(demo);
         let limits = demo.map(|demo| demo.limits).unwrap_or_default();
@@ -83,7 +93,7 @@ impl Rig {
             .app
             .tree
             .registry
-            .deploy(deployment, false)
+            .deploy_in(partition, deployment, false)
             .await?;
         Ok(())
     }

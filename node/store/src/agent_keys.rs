@@ -107,7 +107,7 @@ impl Group<'_> {
         Ok(())
     }
 
-    fn usage_of(&self, agent: &IdKey) -> Applied<UsageRow> {
+    pub(super) fn usage_of(&self, agent: &IdKey) -> Applied<UsageRow> {
         Ok(match self.usage.get(agent)? {
             Some(row) => decode(USAGE_NAME, row.value())?,
             None => UsageRow::default(),

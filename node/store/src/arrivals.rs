@@ -8,12 +8,14 @@ use caxton_actors::{envelope::Envelope, ports::Acceptance};
 use caxton_capabilities::{Digest, Name, hex::hex};
 
 use super::{
-    tables::{decode, encode},
+    tables::{MessageRow, decode, encode, is_outbox_key, pending_key},
     transaction::{Applied, Group, StoredMessage},
 };
 
 /// Messages of each node, at about 200 bytes of disk each: sixteen times what an outbox sends at once.
-const ARRIVALS_MAX: u64 = 1_024;
+pub(super) const ARRIVALS_MAX: u64 = 1_024;
+/// The rows of arrivals start with this.
+pub(super) const ARRIVED: &str = "arrived/";
 /// Bytes of a fingerprint.
 const FINGERPRINT_BYTES: usize = 16;
 
@@ -35,7 +37,7 @@ impl Arrival {
         ];
         let digest = Digest::of(ids.map(u128::to_be_bytes).as_flattened());
         Self {
-            node: format!("arrived/{from}"),
+            node: format!("{ARRIVED}{from}"),
             fingerprint: hex(digest.0.get(..FINGERPRINT_BYTES).unwrap_or_default()),
         }
     }
@@ -63,11 +65,12 @@ impl Group<'_> {
             Some(row) => decode("meta", row.value())?,
             None => 0,
         };
-        let slot = arrival.row(&format!("#{}", count % ARRIVALS_MAX));
+        let slot = arrival.row(&format!("#{}", count % self.bounds.arrivals_max));
         let oldest: Option<String> = match self.meta.get(&slot)? {
             Some(row) => Some(decode("meta", row.value())?),
             None => None,
         };
+        self.take_from_own_outbox(new)?;
         let acceptance = self.accept(new)?;
         if let Some(oldest) = oldest {
             self.meta.remove(&arrival.row(&oldest))?;
@@ -76,5 +79,30 @@ impl Group<'_> {
         self.put_meta(&slot, &encode(&arrival.fingerprint)?)?;
         self.put_meta(&arrival.node, &encode(&count.wrapping_add(1))?)?;
         Ok(acceptance)
+    }
+
+    /// Removes a message from an outbox of this ledger, in which its receiver has arrived since it was sent. Otherwise it would
+    /// be taken for a duplicate of itself.
+    fn take_from_own_outbox(&mut self, new: &StoredMessage) -> Applied<()> {
+        let Some(MessageRow::Pending {
+            agent, sequence, ..
+        }) = self.message(&new.id)?
+        else {
+            return Ok(());
+        };
+        let key = pending_key(&agent, sequence);
+        let waiting = self.pending.get(&key)?;
+        let Some(waiting) = waiting.filter(|_| is_outbox_key(&agent)) else {
+            return Ok(());
+        };
+        let waiting: Envelope = decode("pending", waiting.value())?;
+        let arrived: Envelope = decode("pending", &new.envelope)?;
+        if (&waiting.receiver, waiting.conversation) == (&arrived.receiver, arrived.conversation) {
+            self.refuse_on_full_disk()?;
+            self.refuse_removed(&new.agent)?;
+            self.pending.remove(&key)?;
+            self.messages.remove(&new.id)?;
+        }
+        Ok(())
     }
 }

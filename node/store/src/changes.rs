@@ -27,6 +27,11 @@ impl TableNumber {
     pub(super) const REQUESTS: Self = Self(7);
     pub(super) const REQUEST_TIMES: Self = Self(8);
     pub(super) const META: Self = Self(9);
+
+    /// The number of the table at this position among all.
+    pub(super) fn at(position: usize) -> Self {
+        Self(u8::try_from(position + 1).unwrap_or(u8::MAX))
+    }
 }
 
 /// An entry cannot be applied. None of its rows may be committed.
@@ -58,6 +63,16 @@ impl Changes {
     /// The entry with all rows.
     pub(super) fn into_entry(self) -> Vec<u8> {
         self.0.into_inner()
+    }
+
+    /// The size of the entry so far.
+    pub(super) fn len(&self) -> usize {
+        self.0.borrow().len()
+    }
+
+    /// Whether the entry has no rows.
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() <= 1
     }
 
     /// Adds a row, or its deletion.

@@ -10,8 +10,9 @@ use caxton_capabilities::{Address, AgentId, MessageId, Name, TenantId};
 use futures_util::future::BoxFuture;
 
 use super::{
+    handle::{Source, StoredLedger},
     queue::WAITING_MAX,
-    store::{SMALL_BYTES, Store},
+    store::SMALL_BYTES,
     tables::{agent_key, message_key},
 };
 
@@ -102,7 +103,7 @@ pub struct Replayed {
     pub envelope: Arc<Envelope>,
 }
 
-impl Store {
+impl StoredLedger {
     /// At most `limit` dead letters that match `filter`, the newest first, starting behind `after`.
     ///
     /// # Errors
@@ -160,7 +161,12 @@ impl Store {
     /// How many dead letters were deleted because there were too many, since the store was created.
     #[must_use]
     pub fn dead_letters_dropped(&self) -> u64 {
-        self.shared.dropped.load(Ordering::Acquire)
+        match &self.0 {
+            Source::Node(shared, _) => shared.dropped.load(Ordering::Acquire),
+            Source::Partition(_) | Source::View(_) => {
+                self.read(|reader| reader.dropped_count()).unwrap_or(0)
+            }
+        }
     }
 
     /// Deletes the dead letter of a message and returns it; `None` if the message has none.

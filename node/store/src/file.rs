@@ -134,7 +134,7 @@ pub(super) fn is_in_use(folder: &Path) -> bool {
 
 /// Creates an empty store under a temporary name and renames it when it is complete. So a crash leaves either
 /// no store or an empty one, and an incomplete file is never mistaken for a new one.
-fn create(folder: &Path, path: &Path) -> Result<(), OpenStoreError> {
+pub(super) fn create(folder: &Path, path: &Path) -> Result<(), OpenStoreError> {
     let draft = folder.join(format!("{DATABASE_FILE}.new-{}", std::process::id()));
     let wrong = |source| OpenStoreError::Io {
         path: draft.clone(),

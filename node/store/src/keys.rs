@@ -5,9 +5,10 @@ use caxton_capabilities::AgentId;
 use futures_util::future::BoxFuture;
 
 use super::{
+    handle::StoredLedger,
     queue::WAITING_NEW_MAX,
     read::KvEntry,
-    store::{KEY_BYTES_MAX, SMALL_BYTES, Store},
+    store::{KEY_BYTES_MAX, SMALL_BYTES},
     tables::agent_key,
     transaction::KeyRow,
 };
@@ -34,7 +35,7 @@ pub enum KvWritten {
     Changed(Option<Digest>),
 }
 
-impl Store {
+impl StoredLedger {
     /// Keys of `agent` that start with `prefix`, with the sizes of their values, in byte order, after `after`, at most
     /// `limit`.
     ///

@@ -15,10 +15,12 @@ use futures_util::future::BoxFuture;
 use super::{
     agent_row::encode_agent,
     arrivals::Arrival,
+    handle::{Source, StoredLedger},
     letters::letter_row,
+    moving::Remains,
     queue::{WAITING_MAX, WAITING_NEW_MAX},
     requests::{RequestRow, StoredReply},
-    store::{KEY_BYTES_MAX, SMALL_BYTES, Store},
+    store::{KEY_BYTES_MAX, SMALL_BYTES},
     tables::{agent_key, encode, encode_sized, message_key},
     transaction::{MarkRow, SettlementRow, StoredMessage},
 };
@@ -26,7 +28,14 @@ use super::{
 /// The usual size of an encoded message without its content.
 const ENVELOPE_BYTES: usize = 256;
 
-impl Ledger for Store {
+impl Ledger for StoredLedger {
+    fn is_leased(&self) -> bool {
+        match &self.0 {
+            Source::Partition(leading) => leading.is_leased(),
+            Source::Node(..) | Source::View(_) => true,
+        }
+    }
+
     fn accept(
         &self,
         agent: AgentId,
@@ -117,6 +126,9 @@ impl Ledger for Store {
         agent: AgentId,
         at_ms: u64,
     ) -> BoxFuture<'static, Result<u64, LedgerError>> {
+        if self.partition().is_some() {
+            return self.remove_in_parts(agent, Remains::Buried { at_ms });
+        }
         let agent = agent_key(agent);
         self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
             group.remove_agent(&agent, at_ms)
@@ -124,7 +136,11 @@ impl Ledger for Store {
     }
 
     fn agents(&self) -> Result<Vec<AgentRecord>, LedgerError> {
-        self.read(|reader| reader.agents())
+        let mut agents = self.read(|reader| reader.agents())?;
+        for agent in &mut agents {
+            agent.partition = self.partition();
+        }
+        Ok(agents)
     }
 
     fn bury(&self, letter: DeadLetter) -> BoxFuture<'static, Result<(), LedgerError>> {
@@ -137,12 +153,17 @@ impl Ledger for Store {
     }
 }
 
-fn refused<T: Send + 'static>(error: LedgerError) -> BoxFuture<'static, Result<T, LedgerError>> {
+pub(super) fn refused<T: Send + 'static>(
+    error: LedgerError,
+) -> BoxFuture<'static, Result<T, LedgerError>> {
     Box::pin(async move { Err(error) })
 }
 
 /// Encodes a message on the caller's thread, to relieve the writer.
-fn new_message(agent: AgentId, envelope: &Envelope) -> Result<StoredMessage, LedgerError> {
+pub(super) fn new_message(
+    agent: AgentId,
+    envelope: &Envelope,
+) -> Result<StoredMessage, LedgerError> {
     Ok(StoredMessage {
         agent: agent_key(agent),
         id: message_key(envelope.id),

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::{Delivery, Envelope},
-    ports::{Acceptance, DeadLetter, LedgerError, remote::is_outbox},
+    ports::{Acceptance, DeadLetter, LedgerError},
 };
-use caxton_capabilities::{AgentId, MessageId};
+use caxton_capabilities::MessageId;
 use sha2::{Digest as _, Sha256};
-use uuid::{Builder, Uuid};
+use uuid::Builder;
 
 use super::{
     dead_letters::Replayed,
     tables::{
-        IdKey, MessageRow, PairKey, after_agent, dead_key, decode, encode, pending_key,
-        split_dead_key,
+        IdKey, MessageRow, PairKey, after_agent, dead_key, decode, encode, is_outbox_key,
+        pending_key, split_dead_key,
     },
     transaction::{Applied, Group, LetterRow},
 };
@@ -136,7 +136,7 @@ impl Group<'_> {
             reply_by: None,
             ..Envelope::clone(&letter.envelope)
         };
-        if is_outbox(AgentId::from_uuid(Uuid::from_bytes(*agent))) {
+        if is_outbox_key(agent) {
             // The other node accepts each id once, and may have sent this message itself.
             envelope.reply_with = Some(envelope.label());
             envelope.id = self.id_after(id);
@@ -221,7 +221,7 @@ impl Group<'_> {
         Ok(waiting)
     }
 
-    fn bury_removed(&mut self, key: &PairKey, at_ms: u64, attempts: u32) -> Applied<()> {
+    pub(super) fn bury_removed(&mut self, key: &PairKey, at_ms: u64, attempts: u32) -> Applied<()> {
         let Some(body) = self.pending.remove(key)? else {
             return Ok(());
         };

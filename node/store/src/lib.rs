@@ -1,7 +1,7 @@
 //! The durable store of a node: messages, keys and records of agents, dead letters, some data of the node itself,
 //! and programs.
 //!
-//! - `store`: the interface for the node; `keys`, `dead_letters`: its parts for operators; `ledger`: the interface for its
+//! - `store`: the interface for the node; `handle`: that of one ledger; `keys`, `dead_letters`: its parts for operators; `ledger`: the interface for its
 //!   actors; `options`: limits.
 //! - `writer`: the only thread that writes, in groups, with one flush per group; `queue`: operations that wait for it;
 //!   `reserve`: the last free space of the disk.
@@ -17,6 +17,7 @@
 //!   the disk; `saved_checksums`: keeps these checksums across restarts.
 //! - `programs`: programs as files named by their hash; `check`: the offline verification; `overlay`: keeps it and
 //!   the export from changing the database.
+//! - [`copies`]: the ledgers of partitions; `parts`: reads a ledger for another one; `moving`: agents that enter or leave one.
 //! - [`history`]: hops of messages and log lines of agents, in memory and on the disk.
 //!
 //! The one idea to know first: an operation is a closure that the writer applies to open tables. All operations that
@@ -34,6 +35,7 @@ mod arrivals;
 mod changes;
 mod check;
 mod checksums;
+pub mod copies;
 mod dead_letters;
 mod export;
 mod file;
@@ -44,6 +46,7 @@ pub mod fuzz;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/row.rs"]
 mod fuzz_row;
+mod handle;
 pub mod history;
 mod keys;
 mod ledger;
@@ -51,9 +54,11 @@ mod letters;
 pub mod log;
 mod medium;
 mod messages;
+mod moving;
 mod opening;
 mod options;
 mod overlay;
+mod parts;
 mod programs;
 mod queue;
 mod read;
@@ -74,13 +79,17 @@ mod faults;
 #[cfg(test)]
 mod tests;
 
+pub use caxton_actors::ports::PartitionId;
 pub use check::{Report, check};
 pub use dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed};
 pub use export::{ExportError, Row, export};
 pub use file::{DATABASE_FILE, OpenStoreError};
+pub use handle::StoredLedger;
 pub use keys::{KvExpected, KvWritten};
+pub use moving::{AgentPart, StagedAgent};
 pub use opening::Watch;
 pub use options::Options;
+pub use parts::{PartSink, RowParts};
 pub use programs::ProgramError;
 pub use read::{KvEntry, KvUsage, MessageState};
 pub use store::{CollectError, KEY_BYTES_MAX, Store, UNUSED_KEPT};

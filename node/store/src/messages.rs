@@ -17,7 +17,7 @@ impl Group<'_> {
         self.take_in(new)
     }
 
-    fn take_in(&mut self, new: &StoredMessage) -> Applied<Acceptance> {
+    pub(super) fn take_in(&mut self, new: &StoredMessage) -> Applied<Acceptance> {
         let sequence = self.counters.next_sequence;
         let row = encode(&MessageRow::Pending {
             agent: new.agent,

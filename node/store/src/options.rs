@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::transaction::Bounds;
+use super::{arrivals::ARRIVALS_MAX, transaction::Bounds};
 
 /// Limits of a store, which bound its disk space and memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +51,19 @@ impl Options {
             tombstone_window_ms: u64::try_from(self.tombstone_window.as_millis())
                 .unwrap_or(u64::MAX),
             request_bytes_max: self.request_bytes_max,
+            arrivals_max: ARRIVALS_MAX,
+        }
+    }
+
+    /// The same for one partition. A node has up to 64 and more of them, so each remembers an eighth.
+    pub(super) fn partition_bounds(&self) -> Bounds {
+        const SHARE: u64 = 8;
+        let whole = self.bounds();
+        Bounds {
+            tombstones_max: whole.tombstones_max / SHARE,
+            request_bytes_max: whole.request_bytes_max / SHARE,
+            arrivals_max: whole.arrivals_max / SHARE,
+            ..whole
         }
     }
 }

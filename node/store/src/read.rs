@@ -2,10 +2,7 @@
 //!
 //! A read holds the lock of the tables only while it copies recent rows, so the writer never waits for a reader's disk access.
 
-use std::{
-    ops::Bound,
-    sync::{Arc, PoisonError},
-};
+use std::{ops::Bound, sync::Arc};
 
 use caxton_actors::{
     envelope::Envelope,
@@ -17,13 +14,13 @@ use redb::StorageError;
 use super::{
     dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter},
     file::damage,
+    handle::Source,
     recent::{Order, Tables},
     requests::RequestRow,
     tables::{
-        MessageRow, NODE_PREFIX, RowError, UsageRow, agent_key, dead_key, decode, kv_key,
-        message_key, pending_key, raw, split_pending_key, split_stamp,
+        META_DROPPED, MessageRow, NODE_PREFIX, RowError, UsageRow, agent_key, dead_key, decode,
+        kv_key, message_key, pending_key, raw, split_pending_key, split_stamp,
     },
-    writer::{Access, Shared},
 };
 
 /// Most dead letters that one search examines: about 20 ms with small messages.
@@ -102,19 +99,15 @@ impl From<StorageError> for ReadError {
 }
 
 /// Reads a store. Each row and each range is read as it was at one moment.
-pub(super) struct Reader<'store>(pub(super) &'store Shared);
+pub(super) struct Reader<'store>(pub(super) &'store Source);
 
 impl Reader<'_> {
     /// Selects rows. `select` MUST NOT read the disk.
     fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
-        match &*self.0.access.read().unwrap_or_else(PoisonError::into_inner) {
-            Access::Open(open) => Ok(select(&open.tables)),
-            Access::Failed(reason) => Err(ReadError::Reopening(reason.clone())),
-            Access::Closed => Err(ReadError::Ledger(LedgerError::Closed)),
-        }
+        self.0.select(select)
     }
 
-    fn message(&self, id: MessageId) -> Result<Option<MessageRow>, ReadError> {
+    pub(super) fn message(&self, id: MessageId) -> Result<Option<MessageRow>, ReadError> {
         let found = self.select(|tables| tables.messages.lookup(message_key(id)))?;
         let row = found.row()?.map(|row| decode("messages", row.value()));
         Ok(row.transpose()?)
@@ -357,6 +350,13 @@ impl Reader<'_> {
     /// The number of dead letters.
     pub(super) fn dead_letter_count(&self) -> Result<u64, ReadError> {
         self.select(|tables| tables.dead.len())
+    }
+
+    /// The number of dead letters that were deleted because there were too many.
+    pub(super) fn dropped_count(&self) -> Result<u64, ReadError> {
+        let found = self.select(|tables| tables.meta.lookup(META_DROPPED.to_owned()))?;
+        let count = found.row()?.map(|row| decode("meta", row.value()));
+        Ok(count.transpose()?.unwrap_or(0))
     }
 
     /// A value of the node itself.

@@ -8,14 +8,12 @@ use std::collections::{HashSet, VecDeque};
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{DeadLetter, LedgerError, remote::is_outbox},
+    ports::{DeadLetter, LedgerError},
 };
-use caxton_capabilities::AgentId;
-use uuid::Uuid;
 
 use super::{
     letters::{REMOVED_KIND, letter_row},
-    tables::{IdKey, after_agent, decode, pending_key, split_pending_key},
+    tables::{IdKey, after_agent, decode, is_outbox_key, pending_key, split_pending_key},
     transaction::{Applied, Failure, Group, LetterRow, StoredMessage},
 };
 
@@ -47,12 +45,22 @@ impl Removed {
             }
         }
     }
+
+    /// Forgets agents that have returned to this ledger.
+    pub(super) fn forget(&mut self, agents: &[IdKey]) {
+        for agent in agents {
+            if self.agents.remove(agent) {
+                self.order.retain(|other| other != agent);
+            }
+        }
+    }
 }
 
 impl Group<'_> {
     /// Whether `agent` was removed, in this group or before.
     pub(super) fn is_removed(&self, agent: &IdKey) -> bool {
-        self.removed.contains(agent) || self.removed_now.contains(agent)
+        (self.removed.contains(agent) && !self.returned_now.contains(agent))
+            || self.removed_now.contains(agent)
     }
 
     /// Returns an error if `agent` was removed.
@@ -88,6 +96,15 @@ impl Group<'_> {
     /// Removes messages and keys of agents without a record: the process or the disk may have failed between a
     /// removal and the last message in flight. Returns the number of these agents.
     pub(super) fn bury_orphans(&mut self, at_ms: u64) -> Applied<u64> {
+        let orphans = self.orphans()?;
+        for orphan in &orphans {
+            self.remove_agent(orphan, at_ms)?;
+        }
+        Ok(u64::try_from(orphans.len()).unwrap_or(u64::MAX))
+    }
+
+    /// The agents that have messages or keys, but no record, and are not moving.
+    pub(super) fn orphans(&self) -> Applied<Vec<IdKey>> {
         let mut orphans = Vec::new();
         let mut next = Some(IdKey::default());
         while let Some(from) = next {
@@ -103,15 +120,12 @@ impl Group<'_> {
                 (None, None) => break,
             };
             // Messages for other nodes wait under the id of an outbox, which has no record.
-            let is_outbox = is_outbox(AgentId::from_uuid(Uuid::from_bytes(agent)));
-            if !is_outbox && self.agents.get(&agent)?.is_none() {
+            let is_outbox = is_outbox_key(&agent);
+            if !is_outbox && self.agents.get(&agent)?.is_none() && !self.is_staged(&agent)? {
                 orphans.push(agent);
             }
             next = after_agent(&agent);
         }
-        for orphan in &orphans {
-            self.remove_agent(orphan, at_ms)?;
-        }
-        Ok(u64::try_from(orphans.len()).unwrap_or(u64::MAX))
+        Ok(orphans)
     }
 }

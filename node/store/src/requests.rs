@@ -54,6 +54,11 @@ impl RequestRow {
         }
     }
 
+    /// The receiver of the request.
+    pub(super) const fn receiver(&self) -> &Principal {
+        &self.receiver
+    }
+
     pub(super) fn request(self) -> Result<KeyedRequest, RowError> {
         let reply: Option<Arc<Envelope>> = match self.reply.as_slice() {
             [] => None,

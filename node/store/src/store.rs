@@ -3,34 +3,32 @@
 use std::{
     collections::HashSet,
     fmt, fs,
+    ops::Deref,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, PoisonError, RwLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+        atomic::{AtomicBool, AtomicU64},
+        mpsc::{SyncSender, sync_channel},
     },
     thread::{self, JoinHandle},
     time::{Duration, SystemTime},
 };
 
-use caxton_actors::ports::{Clock, Digest, Ledger, LedgerError};
-use caxton_capabilities::{AgentId, MessageId};
+use caxton_actors::ports::{Clock, Digest, LedgerError};
 use futures_util::future::BoxFuture;
-use tokio::sync::oneshot;
 
 use super::{
     file::{self, OpenStoreError},
+    handle::StoredLedger,
     log::Log,
     medium::{FileMedium, Medium},
     opening::Watch,
     options::Options,
     programs::{ProgramError, ProgramFolder},
-    queue::{Command, Gate, Job, Task, WAITING_MAX},
-    read::{KvUsage, MessageState, ReadError, Reader},
+    queue::{Command, Gate, WAITING_MAX},
     removed::Removed,
     replay,
     sweep::Cursor,
-    transaction::{Applied, Group},
     writer::{Access, FreePages, Shared, Unsaved, Writer},
 };
 
@@ -38,8 +36,6 @@ use super::{
 pub const KEY_BYTES_MAX: usize = 256;
 /// The assumed size of an operation without content.
 pub(super) const SMALL_BYTES: usize = 128;
-/// How long a read blocks its thread while the database is reopened. Only a large one takes longer.
-const REOPENING_MAX: Duration = Duration::from_secs(2);
 
 /// How long a program is kept that no agent uses: it may have been uploaded for a deployment.
 pub const UNUSED_KEPT: Duration = Duration::from_secs(60 * 60);
@@ -62,6 +58,7 @@ pub enum CollectError {
 pub struct Store {
     commands: SyncSender<Command>,
     pub(super) shared: Arc<Shared>,
+    ledger: StoredLedger,
     log: Log,
     thread: Mutex<Option<JoinHandle<()>>>,
     programs: ProgramFolder,
@@ -169,6 +166,7 @@ impl Store {
             .spawn(move || writer.run())
             .map_err(OpenStoreError::Thread)?;
         Ok(Self {
+            ledger: StoredLedger::of_node(Arc::clone(&shared), sender.clone()),
             commands: sender,
             shared,
             log,
@@ -201,6 +199,12 @@ impl Store {
         }
     }
 
+    /// The ledger of the agents that are pinned to this node.
+    #[must_use]
+    pub fn ledger(&self) -> Arc<StoredLedger> {
+        Arc::new(self.ledger.clone())
+    }
+
     /// The log of the node. Other groups than [`GroupId::LEDGER`](super::log::GroupId::LEDGER) can use it.
     #[must_use]
     pub fn log(&self) -> Log {
@@ -217,55 +221,11 @@ impl Store {
             .clone()
     }
 
-    /// The state of a message.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn message_state(&self, id: MessageId) -> Result<MessageState, LedgerError> {
-        self.read(|reader| reader.message_state(id))
-    }
-
-    /// The number and size of an agent's keys.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn usage(&self, agent: AgentId) -> Result<KvUsage, LedgerError> {
-        self.read(|reader| reader.usage(agent))
-    }
-
-    /// The number of durable messages that are not handled yet, also those of stopped agents.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn pending_count(&self) -> Result<u64, LedgerError> {
-        self.read(|reader| reader.pending_count())
-    }
-
     /// Removes the remaining data of deleted agents: their messages become dead letters, and their keys are
     /// deleted. Returns the number of these agents. For the start of a node.
     pub fn bury_orphans(&self, at_ms: u64) -> BoxFuture<'static, Result<u64, LedgerError>> {
         self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
             group.bury_orphans(at_ms)
-        })
-    }
-
-    /// A value that the node stores for itself.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn meta_get(&self, name: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        self.read(|reader| reader.fact(name))
-    }
-
-    /// Stores a value for the node itself.
-    pub fn meta_put(
-        &self,
-        name: &str,
-        value: Vec<u8>,
-    ) -> BoxFuture<'static, Result<(), LedgerError>> {
-        let name = name.to_owned();
-        self.submit(SMALL_BYTES + value.len(), WAITING_MAX, move |group| {
-            group.put_fact(&name, &value)
         })
     }
 
@@ -316,14 +276,21 @@ impl Store {
     /// # Errors
     /// The agents or the folder cannot be read, or a file cannot be removed. The next call removes the rest.
     pub fn collect_programs(&self) -> Result<Vec<Digest>, CollectError> {
+        self.collect_programs_except(HashSet::new())
+    }
+
+    /// [`Self::collect_programs`] on a node whose copies of partitions use further programs.
+    ///
+    /// # Errors
+    /// As [`Self::collect_programs`].
+    pub fn collect_programs_except(
+        &self,
+        mut used: HashSet<Digest>,
+    ) -> Result<Vec<Digest>, CollectError> {
         let horizon = self.clock.now().checked_sub(UNUSED_KEPT);
         let horizon = horizon.unwrap_or(SystemTime::UNIX_EPOCH);
         // A deployer who uses a program after this read has requested it shortly before.
-        let agents = self.agents()?;
-        let used: HashSet<Digest> = agents
-            .iter()
-            .flat_map(|agent| agent.versions.iter().map(|version| version.program))
-            .collect();
+        used.extend(self.used_programs()?);
         let mut removed = Vec::new();
         for digest in self.programs.list()? {
             if !used.contains(&digest) && self.programs.remove_unused(digest, horizon)? {
@@ -332,67 +299,14 @@ impl Store {
         }
         Ok(removed)
     }
+}
 
-    /// Reads from the last committed state. If the writer has to reopen the database, this waits for it.
-    pub(super) fn read<T>(
-        &self,
-        read: impl Fn(&Reader<'_>) -> Result<T, ReadError>,
-    ) -> Result<T, LedgerError> {
-        let mut done = read(&Reader(&self.shared));
-        if matches!(done, Err(ReadError::Reopening(_))) {
-            let _ended_or_late = self.reopen().recv_timeout(REOPENING_MAX);
-            done = read(&Reader(&self.shared));
-        }
-        let done = done.map_err(LedgerError::from);
-        if matches!(done, Err(LedgerError::Unreadable(_))) {
-            // After a failed read redb returns only errors. The caller does not wait.
-            drop(self.reopen());
-        }
-        done
-    }
+impl Deref for Store {
+    type Target = StoredLedger;
 
-    /// Makes the writer reopen the database if it has failed. The channel closes when the writer has tried.
-    fn reopen(&self) -> Receiver<()> {
-        let (open, closed) = sync_channel(0);
-        self.shared.has_failed_read.store(true, Ordering::Release);
-        drop(self.submit(SMALL_BYTES, WAITING_MAX, move |_group| {
-            let _dropped_with_the_operation = &open;
-            Ok(())
-        }));
-        closed
-    }
-
-    /// Sends an operation to the writer. The future waits until its group is durable.
-    pub(super) fn submit<T, F>(
-        &self,
-        bytes: usize,
-        waiting_max: usize,
-        work: F,
-    ) -> BoxFuture<'static, Result<T, LedgerError>>
-    where
-        T: Send + 'static,
-        F: FnMut(&mut Group<'_>) -> Applied<T> + Send + 'static,
-    {
-        let (reply, answer) = oneshot::channel();
-        let sent = self.send(bytes, waiting_max, Box::new(Task::new(bytes, work, reply)));
-        Box::pin(async move {
-            sent?;
-            // The writer drops the reply if it was closed before the operation.
-            answer.await.unwrap_or(Err(LedgerError::Closed))
-        })
-    }
-
-    fn send(&self, bytes: usize, waiting_max: usize, job: Box<dyn Job>) -> Result<(), LedgerError> {
-        self.shared.gate.enter(bytes, waiting_max)?;
-        self.commands
-            .try_send(Command::Job(job))
-            .map_err(|refused| {
-                self.shared.gate.leave(bytes);
-                match refused {
-                    TrySendError::Full(_) => LedgerError::Busy,
-                    TrySendError::Disconnected(_) => LedgerError::Closed,
-                }
-            })
+    /// The ledger of the agents that are pinned to this node.
+    fn deref(&self) -> &StoredLedger {
+        &self.ledger
     }
 }
 

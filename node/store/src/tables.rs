@@ -12,10 +12,11 @@
 
 use std::sync::Arc;
 
-use caxton_actors::ports::LedgerError;
+use caxton_actors::ports::{LedgerError, remote::is_outbox};
 use caxton_capabilities::{AgentId, MessageId};
 use redb::TableDefinition;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use uuid::Uuid;
 
 use super::file::DATABASE_FILE;
 
@@ -270,4 +271,14 @@ pub(super) fn after_agent(agent: &IdKey) -> Option<IdKey> {
     u128::from_be_bytes(*agent)
         .checked_add(1)
         .map(u128::to_be_bytes)
+}
+
+/// The agent with this key.
+pub(super) const fn agent_of(key: &IdKey) -> AgentId {
+    AgentId::from_uuid(Uuid::from_bytes(*key))
+}
+
+/// Whether this is the key of an outbox.
+pub(super) fn is_outbox_key(key: &IdKey) -> bool {
+    is_outbox(agent_of(key))
 }

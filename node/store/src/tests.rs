@@ -65,6 +65,7 @@ pub(super) fn message(number: u128) -> Envelope {
 }
 
 const BOUNDS: Bounds = Bounds {
+    arrivals_max: 1_024,
     kv_bytes_max: 1_000,
     dead_letters_max: 10,
     tombstones_max: u64::MAX,

@@ -116,6 +116,8 @@ pub(super) struct GroupResult {
     pub(super) counters: Counters,
     /// Agents that were removed.
     pub(super) removed: Vec<IdKey>,
+    /// Agents that were removed earlier, and have returned.
+    pub(super) returned: Vec<IdKey>,
     /// Whether there is anything to commit.
     pub(super) changed: bool,
 }
@@ -128,6 +130,8 @@ pub(crate) struct Bounds {
     pub(super) tombstones_max: u64,
     pub(super) tombstone_window_ms: u64,
     pub(super) request_bytes_max: u64,
+    /// The last messages of each outbox that are recognized after any time.
+    pub(super) arrivals_max: u64,
 }
 
 impl Bounds {
@@ -138,6 +142,7 @@ impl Bounds {
         tombstones_max: 0,
         tombstone_window_ms: 0,
         request_bytes_max: 0,
+        arrivals_max: 1,
     };
 }
 
@@ -155,6 +160,8 @@ pub(super) struct Group<'txn> {
     /// Agents removed before this group, and by it.
     pub(super) removed: &'txn Removed,
     pub(super) removed_now: Vec<IdKey>,
+    /// Agents that have returned to the ledger in this group.
+    pub(super) returned_now: Vec<IdKey>,
     pub(super) counters: Counters,
     pub(super) bounds: Bounds,
     pub(super) now_ms: u64,
@@ -190,6 +197,7 @@ impl<'txn> Group<'txn> {
             meta: LoggedTable::new(&tables.meta, TableNumber::META, changes),
             removed,
             removed_now: Vec::new(),
+            returned_now: Vec::new(),
             counters,
             bounds,
             now_ms,
@@ -224,6 +232,7 @@ impl<'txn> Group<'txn> {
         Ok(GroupResult {
             counters: self.counters,
             removed: mem::take(&mut self.removed_now),
+            returned: mem::take(&mut self.returned_now),
             changed: self.changed,
             written: self.into_written(),
         })

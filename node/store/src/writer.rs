@@ -288,6 +288,7 @@ impl Writer {
             self.entry_bytes = entry_bytes.min(GROUP_BYTES_MAX);
             self.unsaved.add(entry_bytes);
             self.use_free_pages(entry_bytes);
+            self.removed.forget(&outcome.returned);
             self.removed.extend(outcome.removed);
             self.shared
                 .dropped

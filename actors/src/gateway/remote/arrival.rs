@@ -4,27 +4,27 @@
 //! token is verified, policies and the receiver's terms are evaluated again, and limits are counted again. One fact is
 //! taken from the other node: which operator it authenticated (docs/threat-model.md).
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, future::ready, sync::Arc};
 
 use caxton_capabilities::{
     Address, MessageId, Moment, Name, Permit, Principal, Refusal as WhyDenied, Token, TokenRefused,
     Verified, verify::verify,
 };
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, future::BoxFuture};
 
-use super::{Origin, keyed_request_of};
+use super::{Origin, keyed_request_of, on_arrival};
 use crate::{
     envelope::{Delivery, Envelope, Performative, Step, is_content_type, is_label},
     gateway::{
-        Gateway, Passage, Refusal,
+        Accepted, Gateway, Home, Passage, Refusal,
         core::{By, Route, current, route_arrived},
+        decision::is_early,
         deliver::Prepared,
         waiting::not_awaited,
     },
     ports::{
         Acceptance, LedgerError, Mark, Settlement, has_idempotency_key,
         remote::{NotDelivered, RemoteAgents, RemoteMessage, RepeatedRequest, outbox_of},
-        unix_ms,
     },
 };
 
@@ -81,6 +81,14 @@ pub(in crate::gateway) fn issued_by_its_node(
     } else {
         Err(WhyDenied::Standing(OTHER_ISSUER))
     }
+}
+
+/// Whether a token was refused because of its issuer. The leader of a partition replaces such a token of its agent.
+pub(super) fn is_about_issuer(why: &WhyDenied) -> bool {
+    matches!(
+        why,
+        WhyDenied::TokenRefused(TokenRefused::UnknownIssuer(_)) | WhyDenied::Standing(OTHER_ISSUER)
+    )
 }
 
 /// A durable message of another node that is being stored.
@@ -143,7 +151,7 @@ impl Stored {
         let receiver = self.prepared.envelope.receiver.clone();
         let acceptance = self.accepted.map_err(|error| {
             NotDelivered::refused(&match error {
-                LedgerError::AgentRemoved => Refusal::UnknownReceiver(receiver),
+                LedgerError::AgentRemoved => self.gateway.absent(&receiver),
                 error => Refusal::NotDurable(error),
             })
         })?;
@@ -151,7 +159,8 @@ impl Stored {
         if acceptance.duplicate {
             if let Some(repeated) = RepeatedRequest::of(envelope) {
                 // The client may have repeated the request through a second node.
-                self.gateway.repeat(&self.from, &repeated)?;
+                let home = self.prepared.home().unwrap_or(self.gateway.node_home());
+                self.gateway.repeat_for(home, &self.from, &repeated)?;
             }
         } else if let Principal::Operator(operator) = &envelope.sender
             && has_idempotency_key(envelope.id)
@@ -184,8 +193,15 @@ impl Gateway {
             let now = Moment::of(self.now()).ok_or(WhyDenied::NoToken)?;
             Ok(verify(&token, &standing.issuers, &standing.revoked, now)?)
         };
-        verified()
-            .map_err(|why| NotDelivered::refused(&Refusal::DeniedRemotely(why.to_string().into())))
+        verified().map_err(|why| {
+            if is_about_issuer(&why) {
+                NotDelivered::unknown_issuer(&why)
+            } else if is_early(&why) {
+                NotDelivered::early(&why)
+            } else {
+                NotDelivered::denied(&why)
+            }
+        })
     }
 
     /// The same for a token that was verified before: it is verified again if issuers or revocations have changed.
@@ -256,8 +272,21 @@ impl Gateway {
         let prepared = self.prepared(envelope, permit, route, false);
         let prepared = prepared.map_err(|refusal| NotDelivered::refused(&refusal))?;
         let (agent, envelope) = prepared.stored().ok_or_else(malformed)?;
+        let ledger = prepared.home().ok_or_else(malformed)?.ledger();
+        let source = self.source_of(from, &envelope.sender);
+        let mut accepted = ledger.accept_from(&source, agent, envelope);
+        match (&mut accepted).now_or_never() {
+            // Reported at once, so that the next message is not stored before this one.
+            Some(Err(LedgerError::AgentRemoved)) => {
+                let refusal = self.absent(&prepared.envelope.receiver);
+                return Err(NotDelivered::refused(&refusal));
+            }
+            Some(Err(error)) => return Err(NotDelivered::refused(&Refusal::NotDurable(error))),
+            Some(done) => accepted = Box::pin(ready(done)),
+            None => {}
+        }
         Ok(Storing {
-            accepted: self.0.parts.ledger.accept_from(from, agent, envelope),
+            accepted,
             gateway: self.clone(),
             from: from.clone(),
             prepared,
@@ -272,14 +301,37 @@ impl Gateway {
         if let Some(others) = self.others() {
             others.gateways.heard_from(from);
         }
-        let read = || self.0.parts.ledger.keyed_request(repeated.request);
-        let Some(first) = read().ok().flatten() else {
-            return Ok(());
+        self.repeat_for(self.node_home(), from, repeated)
+    }
+
+    fn repeat_for(
+        &self,
+        home: &Home,
+        from: &Name,
+        repeated: &RepeatedRequest,
+    ) -> Result<(), NotDelivered> {
+        match self.repeat_in(home, from, repeated, None) {
+            Err(Refusal::KeyReused) => Err(NotDelivered::denied(&OTHER_CONTENT)),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// [`Self::repeat`] for a request in the ledger of `home`, which must have had this `receiver`. `None` if that ledger
+    /// does not remember the request.
+    pub(in crate::gateway) fn repeat_in(
+        &self,
+        home: &Home,
+        from: &Name,
+        repeated: &RepeatedRequest,
+        receiver: Option<&Principal>,
+    ) -> Result<Option<Accepted>, Refusal> {
+        let read = || home.ledger().keyed_request(repeated.request);
+        let Some(first) = read().map_err(Refusal::NotDurable)? else {
+            return Ok(None);
         };
         // SECURITY: ids of requests can be guessed from their keys, but not their contents.
-        if first.content != repeated.content {
-            let refusal = Refusal::DeniedRemotely(OTHER_CONTENT.into());
-            return Err(NotDelivered::refused(&refusal));
+        if first.content != repeated.content || receiver.is_some_and(|to| *to != first.receiver) {
+            return Err(Refusal::KeyReused);
         }
         let operator = &repeated.operator;
         let origin = Origin {
@@ -288,13 +340,59 @@ impl Gateway {
         };
         let origins = &self.0.remote.origins;
         origins.remember_keyed(repeated.request, operator, origin.clone());
+        if first.conversation == repeated.conversation {
+            origins.remember(first.conversation, repeated.request, operator, from);
+        }
         // A reply is stored before it is sent, so one that was sent before that line is read here.
         let reply = read().ok().flatten().and_then(|first| first.reply);
         let receiver = Principal::Operator(operator.clone());
         if let Some(reply) = reply.filter(|reply| reply.receiver == receiver) {
             self.answer_at(origin, &reply, Some(repeated.request));
         }
-        Ok(())
+        Ok(Some(Accepted {
+            id: repeated.request,
+            conversation: first.conversation,
+            trace: first.trace,
+            sequence: None,
+            partition: home.partition(),
+            duplicate: true,
+        }))
+    }
+
+    /// The name under which a ledger remembers the last messages of an outbox. That of a partition moves with its leader.
+    fn source_of(&self, from: &Name, sender: &Principal) -> Name {
+        let partition = sender.as_agent().and_then(|agent| self.partition_of(agent));
+        let name = partition.and_then(|partition| format!("partition-{partition}").parse().ok());
+        name.unwrap_or_else(|| from.clone())
+    }
+
+    /// Checks that the node `from` can run the sender of a message to `receiver`.
+    fn check_sender(
+        &self,
+        agents: &dyn RemoteAgents,
+        from: &Name,
+        sender: &Address,
+        receiver: &Principal,
+    ) -> Result<(), NotDelivered> {
+        let node = agents.node_of(sender);
+        if node.as_ref() == Some(from) || self.is_own(from) {
+            return Ok(());
+        }
+        let is_unknown = match agents.partition_of(sender) {
+            Some(partition) if agents.has_copy(from, partition) => return Ok(()),
+            // This node may not know the new copy yet. A former one stops sending.
+            Some(_) => true,
+            // A new agent, if this node is behind; or a removed one, as the other node then finds out.
+            None => node.is_none() && self.0.routes.get(sender).is_none(),
+        };
+        if is_unknown {
+            return Err(NotDelivered::unavailable(UNKNOWN_SENDER));
+        }
+        tracing::warn!(node = from.as_str(), %sender, "message refused: {OTHER_SENDER}");
+        Err(NotDelivered::refused(&Refusal::NotAccepted {
+            receiver: receiver.clone(),
+            reason: OTHER_SENDER,
+        }))
     }
 
     /// Checks the fields and the sender of a message, and authorizes it.
@@ -305,8 +403,7 @@ impl Gateway {
         let others = others.ok_or_else(|| refused(&Refusal::Draining))?;
         others.gateways.heard_from(from);
         let mut envelope = Arc::unwrap_or_clone(message.envelope);
-        let by_ms = |left_ms: u64| unix_ms(now).saturating_add(left_ms);
-        envelope.reply_by = envelope.reply_by.map(by_ms);
+        on_arrival(&mut envelope, now);
         let not_accepted = |receiver: &Principal, reason| {
             let receiver = receiver.clone();
             refused(&Refusal::NotAccepted { receiver, reason })
@@ -321,15 +418,7 @@ impl Gateway {
         }
         match (&envelope.sender, &envelope.receiver) {
             (Principal::Agent(sender), receiver) => {
-                let node = others.agents.node_of(sender);
-                if node.is_none() && self.0.routes.get(sender).is_none() {
-                    // A new agent, if this node is behind; or a removed one, as the other node then finds out.
-                    return Err(NotDelivered::unavailable(UNKNOWN_SENDER));
-                }
-                if node.as_ref() != Some(from) {
-                    tracing::warn!(node = from.as_str(), %sender, "message refused: {OTHER_SENDER}");
-                    return Err(not_accepted(receiver, OTHER_SENDER));
-                }
+                self.check_sender(&*others.agents, from, sender, receiver)?;
             }
             (Principal::Node, Principal::Agent(address)) => {
                 use Performative as P;
@@ -340,9 +429,8 @@ impl Gateway {
                 if !is_answer {
                     return Err(not_accepted(&envelope.receiver, MALFORMED));
                 }
-                if self.0.routes.get(address).is_none() {
-                    let receiver = envelope.receiver.clone();
-                    return Err(refused(&Refusal::UnknownReceiver(receiver)));
+                if self.open_port(address).is_none() {
+                    return Err(refused(&self.absent(&envelope.receiver)));
                 }
                 if envelope.delivery == Delivery::AtMostOnce {
                     return Ok(Arrived {
@@ -351,11 +439,14 @@ impl Gateway {
                     });
                 }
             }
-            (Principal::Operator(operator), Principal::Agent(_)) => {
+            (Principal::Operator(operator), Principal::Agent(address)) => {
                 if self.is_draining() {
-                    return Err(refused(&Refusal::Draining));
+                    return Err(refused(&match self.absent(&envelope.receiver) {
+                        moved @ Refusal::Moved(_) if self.open_port(address).is_none() => moved,
+                        _ => Refusal::Draining,
+                    }));
                 }
-                self.0.remote.origins.remember(&envelope, operator, from);
+                self.remember_waiting(envelope.conversation, envelope.id, operator, from);
             }
             (Principal::Node | Principal::Operator(_), _) => {}
         }
@@ -369,11 +460,19 @@ impl Gateway {
         let routed = route_arrived(&self.by(&trust, now), &self.0.routes, &passage, &tokens);
         drop(trust);
         let (permit, route) = routed.map_err(|reason| {
-            refused(&self.refused(&passage, Some(envelope.trace.trace), reason))
+            refused(
+                &match self.refused(&passage, Some(envelope.trace.trace), reason) {
+                    Refusal::UnknownReceiver(receiver) => self.absent(&receiver),
+                    Refusal::Stopped(receiver) if self.is_unpinning(&receiver) => {
+                        Refusal::Moved(receiver)
+                    }
+                    refusal => refusal,
+                },
+            )
         })?;
         if let Some(waiting) = message.waiting {
             let node = waiting.node.as_ref().unwrap_or(from);
-            (self.0.remote.origins).remember(&envelope, &waiting.name, node);
+            self.remember_waiting(envelope.conversation, envelope.id, &waiting.name, node);
         }
         // The other node's list of tokens is replaced.
         envelope.tokens = Vec::new();
@@ -398,8 +497,11 @@ impl Gateway {
         cause: Option<MessageId>,
     ) {
         let request = keyed_request_of(reply, cause);
+        // A partition has stored the reply itself.
+        let is_of_partition =
+            (reply.sender.as_agent()).is_some_and(|agent| self.partition_of(agent).is_some());
         let is_last = reply.performative != Performative::Agree;
-        let Some(request) = request.filter(|_| is_last) else {
+        let Some(request) = request.filter(|_| is_last && !is_of_partition) else {
             return self.answer_waiting(operator, reply);
         };
         // As on one node, a reply to a request with an idempotency key is stored before it is delivered.
@@ -437,11 +539,11 @@ struct Arrived {
 }
 
 fn malformed() -> NotDelivered {
-    NotDelivered::refused(&Refusal::DeniedRemotely(MALFORMED.into()))
+    NotDelivered::refused(&Refusal::malformed())
 }
 
 /// Checks what the type of an envelope does not guarantee. Messages of this node are checked where they are made.
-fn is_well_formed(envelope: &Envelope) -> bool {
+pub(in crate::gateway) fn is_well_formed(envelope: &Envelope) -> bool {
     let mut labels = [&envelope.reply_with, &envelope.in_reply_to]
         .into_iter()
         .flatten();

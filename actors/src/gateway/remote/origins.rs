@@ -45,8 +45,13 @@ impl Origins {
     }
 
     /// Remembers that `operator` waits on `node` in the conversation of `message`.
-    pub(super) fn remember(&self, message: &Envelope, operator: &Name, node: &Name) {
-        let conversation = message.conversation;
+    pub(super) fn remember(
+        &self,
+        conversation: ConversationId,
+        message: MessageId,
+        operator: &Name,
+        node: &Name,
+    ) {
         let change = |all: Option<Vec<Last>>| {
             let mut all = all.unwrap_or_else(|| Vec::with_capacity(1));
             all.retain(|last| (&last.operator, &last.node) != (operator, node));
@@ -56,7 +61,7 @@ impl Origins {
             all.push(Last {
                 operator: operator.clone(),
                 node: node.clone(),
-                message: message.id,
+                message,
             });
             all
         };
@@ -132,7 +137,12 @@ mod tests {
         let (origins, admin) = (Origins::new(), "admin".parse().unwrap());
         let [first, second] = [(1, "node-1"), (2, "node-2")].map(|(id, node)| {
             let request = envelope(Uuid::from_u128(id), "operator:admin", "acme/one");
-            origins.remember(&request, &admin, &node.parse().unwrap());
+            origins.remember(
+                request.conversation,
+                request.id,
+                &admin,
+                &node.parse().unwrap(),
+            );
             request
         });
         let nodes = |in_reply_to: Option<&str>, cause: Option<MessageId>| -> Vec<String> {

@@ -1,30 +1,26 @@
-//! Outboxes: durable messages for agents on another node. The ledger stores them in the same settlement as the reaction
-//! that sent them, and they are done once the other node has stored them.
+//! Outboxes: durable messages for agents in another ledger. The ledger stores them in the same settlement as the reaction
+//! that sent them, and they are done once the other ledger has stored them.
 //!
+//! Each ledger has a common outbox. That of the pinned agents has one more for each other node, which can be away for days.
 //! Messages to one agent keep their order. If an agent is busy, its messages wait and those to others continue.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
 
 use caxton_capabilities::{AgentId, Name, Principal, PrincipalId, Verified};
-use futures_util::future::{BoxFuture, join_all};
 use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout_at},
+    sync::{Notify, OwnedRwLockWriteGuard, watch},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::{denied, in_transit, refusal::NextAttempt};
+use super::Target;
 use crate::{
-    envelope::{Envelope, Performative, Step},
-    gateway::{FinalAnswer, Gateway, Refusal},
-    ports::{
-        Acceptance, DeadLetter, LedgerError, Mark, Pending, Settlement,
-        remote::{NotDelivered, OtherNodes, RemoteMessage, outbox_of},
-        unix_ms,
-    },
+    envelope::Envelope,
+    gateway::{Gateway, Home, Refusal},
+    ports::{COMMON_OUTBOX, LedgerError, Pending, remote::outbox_of},
 };
 
 /// Messages that are read and sent at once, with their contents.
@@ -39,38 +35,89 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(10));
 /// The pause for each page of the outbox: a page takes a tenth of that to read.
 const PAGE_PAUSE: Duration = Duration::from_millis(5);
-const SENT_ELSEWHERE: &str = "the sender runs on another node, and only that node can send its messages to others: let the sender send the message again";
 /// Bytes of the length before a stored token.
 const LENGTH_BYTES: usize = 4;
 
-/// Wakes the tasks of outboxes, by node.
+/// What all outboxes of this node share.
 #[derive(Default)]
-pub(super) struct Outboxes(RwLock<HashMap<Name, Arc<Notify>>>);
+pub(super) struct Outboxes {
+    /// Wakes the tasks of the outboxes for nodes.
+    wake: RwLock<HashMap<Name, Arc<Notify>>>,
+    /// Locked for writing while the outboxes are paused.
+    pub(super) running: Arc<tokio::sync::RwLock<()>>,
+}
 
 impl Outboxes {
     fn wake(&self, node: &Name) {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.wake.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(wake) = known.get(node) {
             wake.notify_one();
         }
     }
 
     fn of(&self, node: &Name) -> Arc<Notify> {
-        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.wake.write().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(known.entry(node.clone()).or_default())
     }
 }
 
+/// While this exists, no outbox of the node sends newer messages or clears any. If all nodes pause, copies of their ledgers
+/// fit together, although they are taken one after the other.
+#[derive(Debug)]
+pub struct OutboxPause {
+    _lock: OwnedRwLockWriteGuard<()>,
+}
+
+/// One outbox.
+pub(super) struct Outbox {
+    pub(super) home: Arc<Home>,
+    /// The node that it is for; `None` for the common one.
+    pub(super) node: Option<Name>,
+    /// Receivers that the directory does not have, and since when.
+    pub(super) missing: HashMap<Principal, Instant>,
+}
+
+impl Outbox {
+    fn new(home: &Arc<Home>, node: Option<&Name>) -> Self {
+        Self {
+            home: Arc::clone(home),
+            node: node.cloned(),
+            missing: HashMap::new(),
+        }
+    }
+
+    pub(super) fn id(&self) -> AgentId {
+        self.node.as_ref().map_or(COMMON_OUTBOX, outbox_of)
+    }
+
+    /// The next messages; none at its end.
+    fn next_page(&self, mut after: u64) -> Result<Vec<Pending>, LedgerError> {
+        let (mut page, mut bytes, id) = (Vec::new(), 0, self.id());
+        while page.len() < PAGE && bytes < PAGE_BYTES {
+            let step = self.home.ledger().pending(id, after, STEP)?;
+            let Some(last) = step.last() else { break };
+            after = last.sequence;
+            bytes += (step.iter())
+                .map(|pending| pending.envelope.content.len())
+                .sum::<usize>();
+            page.extend(step);
+        }
+        Ok(page)
+    }
+}
+
 /// One reading of an outbox, from its beginning to its end and then as messages are added.
-struct Pass {
+pub(super) struct Pass {
     /// Pages that were read since the last pause.
     pages: u32,
     /// All messages up to this sequence were sent, or wait for the next pass.
     after: u64,
     /// Receivers that were busy. Their messages are skipped.
-    busy: HashSet<Principal>,
+    pub(super) busy: HashSet<Principal>,
+    /// Those of them that are on their way to another node.
+    pub(super) moving: HashSet<Principal>,
     /// Whether a message was delivered.
-    has_delivered: bool,
+    pub(super) has_delivered: bool,
     /// Between the end of this pass and the next one.
     pause: Duration,
     /// When the next pass begins, once this one has reached the end.
@@ -83,28 +130,37 @@ impl Pass {
             pages: 0,
             after: 0,
             busy: HashSet::new(),
+            moving: HashSet::new(),
             has_delivered: false,
             pause,
             next_at: None,
         }
     }
 
-    /// Waits at the end of the outbox until messages were added. If receivers were busy, the next pass begins after a pause.
-    async fn wait(&mut self, wake: &Notify) {
+    /// Waits at the end of the outbox until messages were added. If receivers were busy, the next pass begins after a pause of
+    /// at most `pause_max`, or when a partition has another leader.
+    async fn wait(
+        &mut self,
+        wake: &Notify,
+        leaders: &mut watch::Receiver<()>,
+        pause_max: Duration,
+    ) {
         let pages = std::mem::take(&mut self.pages);
         if self.busy.is_empty() {
             return wake.notified().await;
         }
-        let now = Instant::now();
         let pause = self.pause.max(PAGE_PAUSE * pages).min(PAUSES.1);
-        let at = *self.next_at.get_or_insert(now + pause);
-        if at > now && timeout_at(at, wake.notified()).await.is_ok() {
-            return;
-        }
-        *self = Self::new(if self.has_delivered {
+        let at = *self.next_at.get_or_insert(Instant::now() + pause);
+        let is_promising = tokio::select! {
+            biased;
+            () = sleep_until(at) => self.has_delivered,
+            Ok(()) = leaders.changed(), if pages <= 1 => true,
+            () = wake.notified() => return,
+        };
+        *self = Self::new(if is_promising {
             PAUSES.0
         } else {
-            PAUSES.1.min(self.pause * 2)
+            pause_max.min(self.pause * 2)
         });
     }
 }
@@ -120,34 +176,74 @@ impl Gateway {
     }
 
     /// Wakes the task of an outbox after a message was stored.
-    pub(in crate::gateway) fn wake_outbox(&self, node: &Name) {
-        self.0.remote.outboxes.wake(node);
+    pub(in crate::gateway) fn wake_outbox(&self, home: &Home, to: &Target) {
+        match (to, home.partition()) {
+            (Target::Node(node), None) => self.0.remote.outboxes.wake(node),
+            _ => home.outbox.notify_one(),
+        }
     }
 
-    /// Delivers the durable messages for agents on `node`, until the future is dropped.
+    /// Pauses all outboxes of this node.
+    ///
+    /// # Cancel safety
+    /// Safe: nothing is paused then.
+    pub async fn pause_outboxes(&self) -> OutboxPause {
+        let running = Arc::clone(&self.0.remote.outboxes.running);
+        OutboxPause {
+            _lock: running.write_owned().await,
+        }
+    }
+
+    /// Delivers the durable messages of pinned agents to those on `node`, until the future is dropped.
     ///
     /// # Cancel safety
     /// Safe: a message that was delivered, but is not marked as done, is delivered again and stored once.
     pub async fn run_outbox(&self, node: Name) {
+        let wake = self.0.remote.outboxes.of(&node);
+        let outbox = Outbox::new(&self.0.home, Some(&node));
+        self.deliver_outbox(outbox, &wake, PAUSES.1).await;
+    }
+
+    /// Delivers the messages in the common outbox of a home, until the future is dropped.
+    ///
+    /// # Cancel safety
+    /// As [`Self::run_outbox`].
+    pub async fn run_common_outbox(&self, home: &Arc<Home>) {
+        let outbox = Outbox::new(home, None);
+        self.deliver_outbox(outbox, &home.outbox, RETRY_AFTER).await;
+    }
+
+    async fn deliver_outbox(&self, mut outbox: Outbox, wake: &Notify, pause_max: Duration) {
         let Some(others) = self.others() else { return };
-        let (wake, outbox) = (self.0.remote.outboxes.of(&node), outbox_of(&node));
-        let mut pass = Pass::new(PAUSES.0);
+        let (mut pass, mut leaders) = (Pass::new(PAUSES.0), self.leader_changes());
         loop {
             // Before messages are read, because they can be large and the node may be away for days.
-            others.gateways.reached(&node).await;
-            let is_sent = match self.next_page(outbox, pass.after) {
+            if let Some(node) = &outbox.node {
+                while timeout(RETRY_AFTER, others.gateways.reached(node))
+                    .await
+                    .is_err()
+                    && !self.begins_with_unpinned(&outbox)
+                {}
+            }
+            let is_sent = match outbox.next_page(pass.after) {
                 Ok(page) if page.is_empty() => {
-                    pass.wait(&wake).await;
+                    if pass.busy.is_empty() {
+                        outbox.missing.clear();
+                    }
+                    pass.wait(wake, &mut leaders, pause_max).await;
                     continue;
                 }
                 Ok(page) => {
                     pass.after = page.last().map_or(pass.after, |last| last.sequence);
                     pass.pages = pass.pages.saturating_add(1);
+                    // INVARIANT: the page was read before a pause that begins after this line.
+                    drop(self.0.remote.outboxes.running.read().await);
                     self.decides_now().is_ok()
-                        && self.send_page(others, &node, page, &mut pass).await
+                        && self.send_page(others, &mut outbox, page, &mut pass).await
                 }
+                Err(LedgerError::Deposed) => false,
                 Err(error) => {
-                    tracing::warn!(node = node.as_str(), %error, "the outbox cannot be read");
+                    tracing::warn!(%error, "an outbox cannot be read");
                     false
                 }
             };
@@ -158,160 +254,17 @@ impl Gateway {
         }
     }
 
-    /// The next messages of an outbox; none at its end.
-    fn next_page(&self, outbox: AgentId, mut after: u64) -> Result<Vec<Pending>, LedgerError> {
-        let (mut page, mut bytes) = (Vec::new(), 0);
-        while page.len() < PAGE && bytes < PAGE_BYTES {
-            let step = self.parts().ledger.pending(outbox, after, STEP)?;
-            let Some(last) = step.last() else { break };
-            after = last.sequence;
-            bytes += (step.iter())
-                .map(|pending| pending.envelope.content.len())
-                .sum::<usize>();
-            page.extend(step);
-        }
-        Ok(page)
-    }
-
-    /// Returns `false` if the node accepts no messages now.
-    async fn send_page(
-        &self,
-        others: &OtherNodes,
-        node: &Name,
-        page: Vec<Pending>,
-        pass: &mut Pass,
-    ) -> bool {
-        let (outbox, unsent) = (outbox_of(node), &self.0.remote.unsent);
-        let mut messages = Vec::with_capacity(page.len());
-        for pending in page {
-            let receiver = &pending.envelope.receiver;
-            if pass.busy.contains(receiver) || self.holds(receiver) {
-                pass.busy.insert(receiver.clone());
-                unsent.remove_all(&pending.envelope);
-                continue;
-            }
-            match self.with_authority(&pending.envelope, node) {
-                Ok(message) => messages.push(message),
-                Err(refusal) => {
-                    let (envelope, _) = without_token(&pending.envelope);
-                    if self.give_up(outbox, &envelope, &refusal).await.is_err() {
-                        return false;
-                    }
-                }
-            }
-        }
-        let sent: Vec<_> = (messages.iter_mut())
-            .map(|message| {
-                let sent = in_transit(&message.envelope, || self.now());
-                std::mem::replace(&mut message.envelope, sent)
-            })
-            .collect();
-        let results = others.gateways.deliver(node, messages).await;
-        let (mut done, mut is_sent) = (Vec::with_capacity(sent.len()), true);
-        for (envelope, result) in sent.iter().zip(results) {
-            let Err(error) = result else {
-                pass.has_delivered = true;
-                unsent.remove(envelope);
-                done.push(self.settle_outbox(outbox, Mark::Done(envelope.id), None));
-                continue;
-            };
-            match NextAttempt::of(&error) {
-                NextAttempt::Final => {
-                    let refusal = Refusal::of_remote(error, &envelope.receiver, node);
-                    is_sent &= self.give_up(outbox, envelope, &refusal).await.is_ok();
-                }
-                NextAttempt::LaterForReceiver => {
-                    unsent.remove_all(envelope);
-                    pass.busy.insert(envelope.receiver.clone());
-                }
-                NextAttempt::LaterForNode => {
-                    unsent.remove_all(envelope);
-                    log_delay(node, &error);
-                    is_sent = false;
-                }
-            }
-        }
-        // They share a flush, because all were submitted before.
-        is_sent && join_all(done).await.iter().all(Result::is_ok)
-    }
-
-    /// A stored message with the current token of its sender.
-    fn with_authority(&self, stored: &Arc<Envelope>, to: &Name) -> Result<RemoteMessage, Refusal> {
-        let sender = stored.sender.as_agent();
-        let sender = sender.filter(|sender| self.0.routes.get(sender).is_none());
-        let others = self.others();
-        if sender
-            .is_some_and(|sender| others.is_some_and(|all| all.agents.node_of(sender).is_some()))
-        {
-            // A dead letter whose receiver was moved: this node cannot act for the sender.
-            return Err(Refusal::NotAccepted {
-                receiver: stored.receiver.clone(),
-                reason: SENT_ELSEWHERE,
-            });
-        }
-        self.still_permits(stored).map_err(Refusal::Denied)?;
-        let (envelope, chosen) = without_token(stored);
-        let refused = |why| denied(stored, why);
-        let own = match &envelope.sender {
-            Principal::Agent(sender) => Some(self.own_sealed(sender).map_err(refused)?),
-            Principal::Operator(_) | Principal::Node => None,
-        };
-        let chosen = chosen.map(|bytes| self.handed_on(bytes).map_err(refused));
-        let (token, own) = match chosen.transpose()? {
-            Some(chosen) => (Some(chosen), own),
-            None => (own, None),
-        };
-        Ok(RemoteMessage {
-            waiting: self.waiting_operator(&envelope, to),
-            envelope,
-            token,
-            own,
-            cause: None,
-            is_hurried: true,
-        })
-    }
-
-    /// Moves a message that its receiver can never accept to the dead letters, and answers the sender.
-    async fn give_up(
-        &self,
-        outbox: AgentId,
-        envelope: &Arc<Envelope>,
-        refusal: &Refusal,
-    ) -> Result<(), LedgerError> {
-        let (kind, reason) = (refusal.kind(), refusal.to_string());
-        let answer = self.final_answer(envelope, Performative::Refuse, kind, &reason);
-        let letter = DeadLetter {
-            envelope: Arc::clone(envelope),
-            at_ms: unix_ms(self.now()),
-            attempts: 1,
-            kind: kind.to_owned(),
-            reason: reason.clone(),
-        };
-        self.settle_outbox(outbox, Mark::Dead(letter), answer.as_ref())
-            .await?;
-        self.0.remote.unsent.remove(envelope);
-        self.record_refused(envelope, refusal);
-        self.record(envelope, Step::DeadLettered { reason });
-        if let Some(answer) = answer {
-            self.deliver_final(&answer);
-        }
-        Ok(())
-    }
-
-    /// Marks a message of an outbox. It is submitted at once, so that several calls share a flush.
-    fn settle_outbox(
-        &self,
-        outbox: AgentId,
-        mark: Mark,
-        answer: Option<&FinalAnswer>,
-    ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
-        self.parts().ledger.settle(Settlement {
-            agent: outbox,
-            mark,
-            writes: BTreeMap::new(),
-            outgoing: Vec::from_iter(answer.and_then(FinalAnswer::outgoing)),
-            replies: Vec::from_iter(answer.and_then(FinalAnswer::reply)),
-        })
+    /// Whether the first message of a node's outbox is for an agent that has left that node.
+    fn begins_with_unpinned(&self, outbox: &Outbox) -> bool {
+        let first = outbox
+            .home
+            .ledger()
+            .pending(outbox.id(), 0, 1)
+            .unwrap_or_default();
+        first
+            .iter()
+            .filter_map(|first| first.envelope.receiver.as_agent())
+            .any(|agent| self.partition_of(agent).is_some())
     }
 
     /// Moves all messages for a node that was removed from the cluster to the dead letters.
@@ -319,9 +272,9 @@ impl Gateway {
     /// # Errors
     /// The ledger failed; the rest of the messages wait.
     pub async fn bury_outbox(&self, node: &Name) -> Result<usize, LedgerError> {
-        let (outbox, mut buried) = (outbox_of(node), 0);
+        let (outbox, mut buried) = (Outbox::new(&self.0.home, Some(node)), 0);
         loop {
-            let page = self.next_page(outbox, 0)?;
+            let page = outbox.next_page(0)?;
             if page.is_empty() {
                 return Ok(buried);
             }
@@ -332,15 +285,17 @@ impl Gateway {
                     node: node.clone(),
                     reason: "it was removed from the cluster".into(),
                 };
-                self.give_up(outbox, &envelope, &refusal).await?;
+                self.give_up(&outbox, &envelope, &refusal).await?;
                 buried += 1;
             }
         }
     }
 }
 
-fn log_delay(node: &Name, error: &NotDelivered) {
-    tracing::debug!(node = node.as_str(), %error, "durable messages wait");
+/// A message of an outbox as its receiver gets it.
+#[must_use]
+pub fn from_outbox(stored: &Arc<Envelope>) -> Arc<Envelope> {
+    without_token(stored).0
 }
 
 /// The form in which a message is stored if it is sent with another token than its sender's own: the token lies before the
@@ -357,7 +312,7 @@ pub(super) fn with_token(envelope: &Envelope, token: &Verified) -> Arc<Envelope>
 
 /// The message as it was before [`with_token`], and the token. Delegated authority begins with the version of its encoding,
 /// which is never 0, and a length with 0: tokens have at most 16 KiB.
-fn without_token(stored: &Arc<Envelope>) -> (Arc<Envelope>, Option<&[u8]>) {
+pub(super) fn without_token(stored: &Arc<Envelope>) -> (Arc<Envelope>, Option<&[u8]>) {
     let split = || {
         let (length, rest) = stored
             .handed_on

@@ -3,12 +3,13 @@
 //! A code keeps its meaning for ever. Code 0 belongs to the mesh: the node does not serve messages yet, or no longer. Code 12
 //! belongs to the lanes, which use it for unknown tokens.
 
-use std::{fmt::Display, sync::Arc};
+use std::fmt::Display;
 
 use caxton_capabilities::{Name, Principal};
 
+use super::arrival::is_about_issuer;
 use crate::{
-    gateway::{BusyWith, Refusal},
+    gateway::{BusyWith, Refusal, decision::is_early},
     ports::{LedgerError, remote::NotDelivered},
 };
 
@@ -23,6 +24,12 @@ const RESTARTING: u16 = 8;
 const TOO_LARGE: u16 = 9;
 const NOT_DURABLE: u16 = 10;
 const UNAVAILABLE: u16 = 11;
+const MOVED: u16 = 13;
+const UNKNOWN_ISSUER: u16 = 14;
+const KEY_REUSED: u16 = 15;
+const DEPOSED: u16 = 16;
+const FORGOTTEN: u16 = 17;
+const EARLY: u16 = 18;
 
 impl NotDelivered {
     /// The refusal as the gateway that sent the message receives it.
@@ -60,8 +67,57 @@ impl NotDelivered {
         }
     }
 
+    /// The refusal of a token whose issuer this node does not trust for its agent.
+    pub(super) fn unknown_issuer(reason: &impl Display) -> Self {
+        Self::Refused {
+            code: UNKNOWN_ISSUER,
+            text: reason.to_string(),
+        }
+    }
+
+    /// The refusal of a token that is not valid yet by this node's clock.
+    pub(super) fn early(reason: &impl Display) -> Self {
+        Self::Refused {
+            code: EARLY,
+            text: reason.to_string(),
+        }
+    }
+
+    /// Whether the message had no effect, and the next leader of its partition may accept it.
+    pub(in crate::gateway) const fn is_for_other_node(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                code: 0 | MOVED,
+                ..
+            } | Self::Unreachable(_)
+        )
+    }
+
+    /// Whether the receiver's node does not know the receiver.
+    pub(super) const fn is_unknown_receiver(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                code: UNKNOWN_RECEIVER,
+                ..
+            }
+        )
+    }
+
+    /// Whether the receiver's node does not trust the issuer of a token.
+    pub(super) const fn is_unknown_issuer(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                code: UNKNOWN_ISSUER,
+                ..
+            }
+        )
+    }
+
     /// This node decides nothing now.
-    pub(super) fn unavailable(reason: &str) -> Self {
+    pub(in crate::gateway) fn unavailable(reason: &str) -> Self {
         Self::Refused {
             code: UNAVAILABLE,
             text: reason.to_owned(),
@@ -70,9 +126,15 @@ impl NotDelivered {
 }
 
 impl Refusal {
-    const fn code(&self) -> u16 {
+    fn code(&self) -> u16 {
         match self {
+            Self::Denied(denied) if is_early(&denied.refusal) => EARLY,
+            Self::Denied(denied) if is_about_issuer(&denied.refusal) => UNKNOWN_ISSUER,
             Self::Denied(_) | Self::DeniedRemotely(_) | Self::NotAccepted { .. } => DENIED,
+            Self::Moved(_) => MOVED,
+            Self::KeyReused => KEY_REUSED,
+            Self::Forgotten => FORGOTTEN,
+            Self::NotDurable(LedgerError::Deposed) => DEPOSED,
             Self::UnknownReceiver(_) => UNKNOWN_RECEIVER,
             Self::Stopped(_) => STOPPED,
             Self::Busy { with, .. } => match with {
@@ -84,29 +146,45 @@ impl Refusal {
             },
             Self::TooLarge { .. } => TOO_LARGE,
             Self::NotDurable(_) => NOT_DURABLE,
-            Self::Draining | Self::Unreachable { .. } | Self::NotKnownYet(_) => UNAVAILABLE,
+            Self::Draining
+            | Self::Unreachable { .. }
+            | Self::NotKnownYet(_)
+            | Self::NoLeader { .. } => UNAVAILABLE,
         }
     }
 
     /// The refusal of a message to `receiver` by the gateway of `node`.
     pub(crate) fn of_remote(error: NotDelivered, receiver: &Principal, node: &Name) -> Self {
+        let reason = match &error {
+            NotDelivered::Refused {
+                code: NOT_DURABLE,
+                text,
+            } => {
+                let reason = format!("node `{node}`: {text}");
+                return Self::NotDurable(LedgerError::Unwritable(reason.into()));
+            }
+            NotDelivered::Refused { code: 0, .. } => "it is starting or stopping".into(),
+            error => error.to_string().into(),
+        };
+        Self::of_leader(error, receiver).unwrap_or_else(|| Self::Unreachable {
+            receiver: receiver.clone(),
+            node: node.clone(),
+            reason,
+        })
+    }
+
+    /// The refusal of a message to `receiver` by another gateway; `None` if that has not decided about it.
+    pub(super) fn of_leader(error: NotDelivered, receiver: &Principal) -> Option<Self> {
         let busy = |with| Self::Busy {
             receiver: receiver.clone(),
             with,
         };
-        let unreachable = |reason: Arc<str>| Self::Unreachable {
-            receiver: receiver.clone(),
-            node: node.clone(),
-            reason,
-        };
         let (code, text) = match error {
             NotDelivered::Refused { code, text } => (code, text),
-            NotDelivered::Full => return busy(BusyWith::Lane),
-            NotDelivered::Unreachable(reason) | NotDelivered::Unknown(reason) => {
-                return unreachable(reason.into());
-            }
+            NotDelivered::Full => return Some(busy(BusyWith::Lane)),
+            NotDelivered::Unreachable(_) | NotDelivered::Unknown(_) => return None,
         };
-        match code {
+        Some(match code {
             UNKNOWN_RECEIVER => Self::UnknownReceiver(receiver.clone()),
             STOPPED => Self::Stopped(receiver.clone()),
             MAILBOX => busy(BusyWith::Mailbox),
@@ -114,14 +192,15 @@ impl Refusal {
             RATE => busy(BusyWith::Rate),
             QUOTA => busy(BusyWith::Quota),
             RESTARTING => busy(BusyWith::Restarting),
-            NOT_DURABLE => Self::NotDurable(LedgerError::Unwritable(
-                format!("node `{node}`: {text}").into(),
-            )),
-            0 => unreachable("it is starting or stopping".into()),
-            UNAVAILABLE => unreachable(text.into()),
+            NOT_DURABLE => Self::NotDurable(LedgerError::Unwritable(text.into())),
+            MOVED => Self::Moved(receiver.clone()),
+            KEY_REUSED => Self::KeyReused,
+            FORGOTTEN => Self::Forgotten,
+            DEPOSED => Self::NotDurable(LedgerError::Deposed),
+            0 | UNAVAILABLE => return None,
             // Later versions may have further reasons, which are final like this one.
             _ => Self::DeniedRemotely(text.into()),
-        }
+        })
     }
 }
 
@@ -140,9 +219,8 @@ impl NextAttempt {
     pub(super) const fn of(error: &NotDelivered) -> Self {
         match error {
             NotDelivered::Refused { code, .. } => match *code {
-                MAILBOX | TENANT_BYTES | RATE | QUOTA | RESTARTING | STOPPED => {
-                    Self::LaterForReceiver
-                }
+                MAILBOX | TENANT_BYTES | RATE | QUOTA | RESTARTING | STOPPED | MOVED | DEPOSED
+                | EARLY => Self::LaterForReceiver,
                 0 | NOT_DURABLE | UNAVAILABLE => Self::LaterForNode,
                 _ => Self::Final,
             },

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ffi::OsString, fs, io, path::Path, time::Duration};
 
+use caxton_api::{paths, types::ClusterStatus};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
@@ -9,6 +10,7 @@ use tokio::{
 
 use super::{cannot, quantile};
 use crate::{
+    client::Request,
     commands::child::Node,
     error::CliError,
     node::{self, Figure},
@@ -18,17 +20,63 @@ use crate::{
 const INTERVALS: u32 = 12;
 /// The target: percent of a core.
 const PERCENT_MAX: f64 = 0.5;
+const PARTITIONS_PERCENT_MAX: f64 = 8.0;
+/// The partitions of agents without a constraint, and more agents than it takes to have one in each.
+const PARTITIONS: u64 = 64;
+const AGENTS_MAX: usize = 2_000;
 
 /// Starts a node, lets it settle for half of `time`, and measures it for `time`. No figure if the kernel does not count the
 /// CPU time of threads.
 pub(super) async fn measure(time: Duration) -> Result<Option<Figure>, CliError> {
-    let mut nodes = Node::start_cluster(&["bench"]).await?;
-    let Some(node) = nodes.pop() else {
+    figure(
+        Node::start_cluster(&["bench"]).await?,
+        time,
+        "idle single node",
+        PERCENT_MAX,
+    )
+    .await
+}
+
+/// The same for the first of three nodes with all partitions, which leads the control group too.
+pub(super) async fn with_partitions(time: Duration) -> Result<Option<Figure>, CliError> {
+    let nodes = Node::start_cluster(&["bench", "bench-2", "bench-3"]).await?;
+    let Some(client) = nodes.first().map(Node::client).transpose()? else {
+        return Ok(None);
+    };
+    // A partition is created with its first agent.
+    for number in 0..AGENTS_MAX {
+        super::deploy_and_ask(&client, &format!("echo-{number}")).await?;
+        if number % 16 == 0
+            && client
+                .call::<ClusterStatus>(Request::get(paths::CLUSTER))
+                .await?
+                .partitions
+                == PARTITIONS
+        {
+            break;
+        }
+    }
+    figure(
+        nodes,
+        time,
+        "idle node with 64 partitions",
+        PARTITIONS_PERCENT_MAX,
+    )
+    .await
+}
+
+async fn figure(
+    nodes: Vec<Node>,
+    time: Duration,
+    name: &str,
+    percent_max: f64,
+) -> Result<Option<Figure>, CliError> {
+    let Some(node) = nodes.first() else {
         return Ok(None);
     };
     sleep(time / 2).await;
-    let watched = watch(&node, time).await;
-    node.stop().await?;
+    let watched = watch(node, time).await;
+    futures_util::future::try_join_all(nodes.into_iter().map(Node::stop)).await?;
     let Watched {
         percent,
         mut intervals,
@@ -38,9 +86,9 @@ pub(super) async fn measure(time: Duration) -> Result<Option<Figure>, CliError> 
         return Ok(None);
     }
     let bare = timer(slices_per_second, time / 2).await?;
-    let mut figure = Figure::new("idle single node", "% of a core", percent)
+    let mut figure = Figure::new(name, "% of a core", percent)
         .beside("a bare timer that wakes as often", bare)
-        .held_to(node::Target::AtMost(PERCENT_MAX));
+        .held_to(node::Target::AtMost(percent_max));
     figure.p99 = Some(quantile(&mut intervals, 0.99));
     Ok(Some(figure))
 }

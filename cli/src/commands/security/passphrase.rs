@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The passphrase that the flags select.
-pub(super) fn read(from: &PassphraseFrom) -> Result<Option<Passphrase>, CliError> {
+pub(in crate::commands) fn read(from: &PassphraseFrom) -> Result<Option<Passphrase>, CliError> {
     let read = match (&from.passphrase_file, from.passphrase_stdin) {
         (Some(path), _) => Passphrase::from_file(path),
         (None, true) => Passphrase::read(input::Stdin, "standard input"),
@@ -31,14 +31,18 @@ pub(in crate::commands) fn required(
     }
 }
 
-pub(super) fn ask(app: &App, question: &str) -> Result<Passphrase, CliError> {
+pub(in crate::commands) fn ask(app: &App, question: &str) -> Result<Passphrase, CliError> {
     let line = hidden::ask(&mut app.terminal.err(), question)?;
     Passphrase::read(line.as_slice(), "the terminal").map_err(|error| invalid(&error))
 }
 
 /// Asks for a new passphrase twice, because the terminal does not show it.
 pub(super) fn ask_new(app: &App) -> Result<Passphrase, CliError> {
-    let first = ask(app, "New passphrase for the private keys:")?;
+    ask_twice(app, "New passphrase for the private keys:")
+}
+
+pub(in crate::commands) fn ask_twice(app: &App, question: &str) -> Result<Passphrase, CliError> {
+    let first = ask(app, question)?;
     if first.is_same(&ask(app, "Repeat the passphrase:")?) {
         Ok(first)
     } else {

@@ -33,6 +33,7 @@ pub const AGENT: Shape = Shape {
         column("CPU", "cpu_us", Micros).dropped(3),
         column("DEPLOYED", "deployed_at", Time).dropped(2),
         column("SOURCE", "source", Text).dropped(1),
+        wide("PARTITION", "partition", Count),
         wide("ID", "id", Id),
         wide("PROGRAM", "program", Digest),
         wide("OWNER", "owner", Id),

@@ -18,6 +18,8 @@ pub const CLUSTER: Shape = Shape {
         column("AGREED", "agreed", Count),
         column("SUSPECT", "suspect", Count),
         column("DOWN", "down", Count),
+        column("SURVIVES NODE FAILURES", "survives", Count),
+        column("PARTITIONS", "partitions", Count),
         column("NODE", "node", Id),
         column("MESH", "mesh_address", Id),
         column("REFUSED", "refused", Count),
@@ -50,6 +52,30 @@ pub const MEMBER: Shape = Shape {
         wide("REFUTED", "incarnation", Count),
         wide("CONNECTED", "is_connected", Text),
     ],
+};
+
+/// Partitions.
+pub const PARTITION: Shape = Shape {
+    kind: "Partition",
+    plural: "partitions",
+    name: |value| value.get("id").map(ToString::to_string).unwrap_or_default(),
+    columns: &[
+        column("PARTITION", "id", Count),
+        column("STATE", "state", State),
+        column("LEADER", "leader", Id),
+        column("AGENTS", "agents", Count),
+        column("SURVIVES", "survives", Count).dropped(1),
+        column("COPIES", "copies", Text),
+        wide("RESTRICTED TO", "constraints", Text),
+    ],
+};
+
+/// What a backup contains, or a restore has brought back.
+pub const BACKUP: Shape = Shape {
+    kind: "Backup",
+    plural: "backups",
+    name: |value| text(value, "file"),
+    columns: &[],
 };
 
 /// Join tokens.

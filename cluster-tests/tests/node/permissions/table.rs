@@ -186,6 +186,7 @@ fn agents() -> Vec<Row> {
             .body(r#"{"program":"demo:echo","dry_run":true}"#),
         row("DELETE", paths::AGENT, Agent, Allowed::Roles("ap")).breaks(),
         row("POST", paths::AGENT_ROLLBACK, Agent, Allowed::Roles("apd")).body(r#"{"version":1}"#),
+        row("POST", paths::AGENT_UNPIN, Agent, Allowed::Roles("apd")).breaks(),
         row("GET", paths::AGENT_LOGS, Agent, looks).observed(),
         row("GET", paths::AGENT_LOGS_STREAM, Agent, looks).observed(),
         row("GET", paths::LOGS, Agent, looks)
@@ -325,6 +326,10 @@ fn cluster() -> Vec<Row> {
         row("GET", paths::MEMBERS_STREAM, Whole, looks),
         row("GET", paths::MEMBER, member, looks),
         row("DELETE", paths::MEMBER, member, all).breaks(),
+        row("GET", paths::PARTITIONS, Whole, looks),
+        row("POST", paths::RECOVERY, Whole, all),
+        row("GET", paths::BACKUP, Whole, all),
+        row("POST", paths::RESTORE, Whole, all),
         row("POST", paths::CLUSTER_LEAVE, Whole, all).breaks(),
         row("POST", paths::CLUSTER_DRAIN, Whole, operates).breaks(),
         row("DELETE", paths::CLUSTER_DRAIN, Whole, operates),

@@ -77,10 +77,28 @@ pub struct Deployment {
     /// Only show the changes, do not deploy.
     #[serde(default)]
     pub dry_run: bool,
-    /// The node that runs the agent, if it does not exist yet. Absent: the node that receives the request. An existing agent
-    /// stays on its node.
+    /// Node to which a new agent is pinned: it has no copies, and runs only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+    /// Whether a new agent is pinned to the node that is asked. That is the default in a cluster of one or two nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pinned: bool,
+    /// Nodes among which the copies of a new agent lie; absent: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+    /// Labels that the nodes with its copies must have.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Whether it should run on another node than the agents whose names differ from its own only by a number.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spread: bool,
+    /// An existing partition for a new agent, for example that of an agent with which it exchanges many messages.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "whole::option"
+    )]
+    pub partition: Option<u64>,
 }
 
 /// Restrictions on the messages that an agent accepts, in addition to the policies.
@@ -192,6 +210,9 @@ pub struct Agent {
     /// `started`, `stopped` or `unchanged`; only in the response to a start or a stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
+    /// Its partition, in which `sequence` counts; absent for an agent that is pinned to its node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<u64>,
 }
 
 /// What a version was deployed with. A deployment with the same program and settings changes nothing.
@@ -245,4 +266,19 @@ pub struct Rollback {
         deserialize_with = "whole::option"
     )]
     pub version: Option<u64>,
+}
+
+/// Where an agent may run once it is no longer pinned.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Unpin {
+    /// Nodes among which the copies of the agent lie; absent: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+    /// Labels that the nodes with its copies must have.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Whether it should run on another node than the agents whose names differ from its own only by a number.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spread: bool,
 }

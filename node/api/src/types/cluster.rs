@@ -45,6 +45,25 @@ pub struct ClusterStatus {
     pub gossip_restarts: u32,
     /// Peers refused since the node started.
     pub refused: u64,
+    /// How many more nodes, whichever they are, can fail now without stopping a partition or the control group. Absent if one of
+    /// them is stopped already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survives: Option<u64>,
+    /// The number of partitions.
+    #[serde(default)]
+    pub partitions: u64,
+    /// Partitions whose agents do not run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions_without_leader: Vec<u64>,
+    /// Partitions with a leader, and with a copy that is missing, behind or moving.
+    #[serde(default)]
+    pub partitions_degraded: u64,
+    /// Whether a partition has lost its majority for good: see `POST /cluster/recovery`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_recovery: bool,
+    /// Agents without copies, which stop with their node.
+    #[serde(default)]
+    pub pinned_agents: u64,
 }
 
 /// A member of the cluster, as seen by one node.
@@ -140,4 +159,44 @@ pub struct JoinToken {
     /// The secret token, only in the response that creates it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+}
+
+/// A replicated group of agents.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Partition {
+    /// Its number.
+    pub id: u64,
+    /// `healthy`; `degraded` if a copy is not current; `unavailable` without a leader; `lost` if it needs a recovery.
+    pub state: String,
+    /// The node that runs its agents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
+    /// The number of its agents.
+    pub agents: u64,
+    /// How many more of its nodes can fail; absent without a leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survives: Option<u64>,
+    /// Its copies.
+    pub copies: Vec<PartitionCopy>,
+    /// The nodes and labels to which its copies are restricted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub constraints: Vec<String>,
+}
+
+/// A copy of a partition.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct PartitionCopy {
+    /// Its node.
+    pub node: String,
+    /// `leader`, `current`, `behind`, `unavailable` or `lost`.
+    pub state: String,
+}
+
+/// The partitions that have begun again after the loss of their majority.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Recovery {
+    /// Those that continue from their newest remaining copy.
+    pub continued: Vec<u64>,
+    /// Those without any remaining copy, whose agents must be restored from a backup.
+    pub emptied: Vec<u64>,
 }

@@ -52,6 +52,9 @@ pub struct SendMessage {
         deserialize_with = "whole::option"
     )]
     pub wait_ms: Option<u64>,
+    /// Whether a durable message is only stored on this node, until its receiver's partition can be reached. It is lost with this node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub queue: bool,
 }
 
 /// An accepted message.
@@ -78,6 +81,12 @@ pub struct Sent {
     /// Time from acceptance to the reply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub took_us: Option<u64>,
+    /// The partition that has committed it, in which `sequence` counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<u64>,
+    /// `queued` if only this node has it, which is no acknowledgement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
 }
 
 /// A message.
@@ -126,6 +135,9 @@ pub struct MessageStatus {
     /// Sequence number of the change in the node's store, if there was one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequence: Option<u64>,
+    /// The partition that stores it, in which `sequence` counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<u64>,
 }
 
 /// An accepted message in the live stream, without its content.

@@ -55,6 +55,7 @@ fn example_file_states_the_defaults() {
     assert_eq!(of(&loaded), of(&plain));
     let optional = [
         "node.data",
+        "node.labels",
         "node.certificate_path",
         "node.private_key_path",
         "node.ca_certificate_path",

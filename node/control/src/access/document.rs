@@ -85,11 +85,26 @@ fn unknown(kind: &'static str, name: impl ToString) -> ChangeError {
 
 impl Access {
     /// Decodes a document; no bytes are an empty one.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
         serde_json::from_slice(bytes)
+    }
+
+    /// Adds the operators, tenants, policies and revocations of another cluster's document, unless this one has them. API keys
+    /// are not added: they may have been revoked after that document was copied.
+    pub fn adopt(&mut self, other: Self) {
+        fn add<K: Ord, V>(own: &mut BTreeMap<K, V>, mut other: BTreeMap<K, V>) {
+            other.append(own);
+            *own = other;
+        }
+        add(&mut self.operators, other.operators);
+        add(&mut self.tenants, other.tenants);
+        add(&mut self.policies, other.policies);
+        add(&mut self.tokens, other.tokens);
+        add(&mut self.agents, other.agents);
+        add(&mut self.deployments, other.deployments);
     }
 
     /// Encodes the document as JSON, so that a person can read it in an export.

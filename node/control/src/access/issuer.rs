@@ -106,8 +106,14 @@ impl TokenIssuer {
     }
 }
 
-impl TokenAuthority for TokenIssuer {
-    fn issue(&self, agent: &Address, version: &Version) -> Result<Vec<u8>, String> {
+impl TokenIssuer {
+    /// A token for `agent` that `keys` hold.
+    fn issue_with(
+        &self,
+        keys: &AgentKeys,
+        agent: &Address,
+        version: &Version,
+    ) -> Result<Vec<u8>, String> {
         let grants = version.rights.iter().map(|text| text.parse::<Grant>());
         let grants: Vec<Grant> = grants
             .collect::<Result<_, _>>()
@@ -118,7 +124,7 @@ impl TokenAuthority for TokenIssuer {
             trust_domain: self.trust_domain.clone(),
             behalf: &version.deployed_by,
             agent,
-            holder: self.key(agent).public(),
+            holder: keys.of(agent).public(),
             rights: Rights::try_new(grants).map_err(|error| error.to_string())?,
             times: (begin, begin.after(LIFETIME_SECONDS_MAX)),
         };
@@ -127,6 +133,37 @@ impl TokenAuthority for TokenIssuer {
         token
             .map(|token| token.to_bytes())
             .map_err(|error| error.to_string())
+    }
+
+    /// Issues the tokens of a partition's agents. Their keys derive from a secret that all its copies have, so that a token stays
+    /// usable with the next leader.
+    #[must_use]
+    pub fn of_partition(self: &Arc<Self>, secret: &[u8; 64]) -> Arc<dyn TokenAuthority> {
+        Arc::new(PartitionIssuer {
+            node: Arc::clone(self),
+            agents: AgentKeys::from_secret(secret),
+        })
+    }
+}
+
+impl TokenAuthority for TokenIssuer {
+    fn issue(&self, agent: &Address, version: &Version) -> Result<Vec<u8>, String> {
+        self.issue_with(&self.agents, agent, version)
+    }
+
+    fn key(&self, agent: &Address) -> HolderKey {
+        self.agents.of(agent)
+    }
+}
+
+struct PartitionIssuer {
+    node: Arc<TokenIssuer>,
+    agents: AgentKeys,
+}
+
+impl TokenAuthority for PartitionIssuer {
+    fn issue(&self, agent: &Address, version: &Version) -> Result<Vec<u8>, String> {
+        self.node.issue_with(&self.agents, agent, version)
     }
 
     fn key(&self, agent: &Address) -> HolderKey {

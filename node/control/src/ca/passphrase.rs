@@ -174,7 +174,9 @@ impl Passphrase {
         &self.opened
     }
 
-    pub(super) fn expose(&self) -> &[u8] {
+    /// Its bytes, to derive a key.
+    #[must_use]
+    pub fn expose(&self) -> &[u8] {
         &self.bytes
     }
 

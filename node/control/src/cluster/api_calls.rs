@@ -17,7 +17,10 @@ pub const API: u16 = 11;
 /// Returns a program by its hash.
 pub const PROGRAM: u16 = 12;
 
-/// Serves [`API`] and [`PROGRAM`].
+/// Requests about partitions.
+pub const PARTITION: u16 = 13;
+
+/// Serves [`API`] and [`PROGRAM`], or [`PARTITION`].
 pub trait ApiCalls: Send + Sync + 'static {
     /// Answers a call. The member receives the text of an error.
     fn serve<'a>(
@@ -47,7 +50,7 @@ impl ApiCallsSlot {
         let _only_once = self.0.set(calls);
     }
 
-    /// Answers a call of the kinds [`API`] and [`PROGRAM`].
+    /// Answers a call.
     pub(crate) async fn serve(
         &self,
         from: &Caller,

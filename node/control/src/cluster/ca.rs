@@ -50,7 +50,7 @@ mod publication;
 mod restore;
 mod revocation;
 mod rotate;
-pub(super) mod rows;
+pub(crate) mod rows;
 
 pub(crate) use issue::RenewRequest;
 pub use join_tokens::TokenMade;

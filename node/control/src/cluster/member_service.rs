@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::{
-    api_calls::{API, ApiCallsSlot, PROGRAM},
+    api_calls::{API, ApiCallsSlot, PARTITION, PROGRAM},
     authority::MemberCa,
     ca::{Ca, RenewRequest},
     cosign::witness::MemberWitness,
@@ -71,6 +71,8 @@ pub(crate) struct Calls {
     pub(crate) lanes: LaneSlot,
     /// The management API, once it runs.
     pub(crate) api: ApiCallsSlot,
+    /// The partitions of this node, once they run.
+    pub(crate) partitions: ApiCallsSlot,
 }
 
 impl Calls {
@@ -183,6 +185,7 @@ impl Service for Calls {
                 }
                 STATE => Ok(self.state.borrow().bytes.clone()),
                 API | PROGRAM => self.api.serve(from, kind, body).await,
+                PARTITION => self.partitions.serve(from, kind, body).await,
                 _ => Err("no such call".to_owned()),
             }
         })

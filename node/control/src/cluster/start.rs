@@ -118,6 +118,8 @@ pub struct Cluster {
     pub lanes: LaneSlot,
     /// Where the management API registers to serve requests that other members forward.
     pub api_calls: ApiCallsSlot,
+    /// Where the partitions register to serve other members.
+    pub partition_calls: ApiCallsSlot,
     /// The newest cluster state of this node.
     pub(super) state: watch::Receiver<Arc<SignedState>>,
     /// Receives newer states while this node does not lead.
@@ -272,7 +274,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     let witness = Arc::new(MemberWitness::open(store, audit, environment)?);
     let mesh_handle = Arc::new(OnceLock::new());
     let lanes = LaneSlot::default();
-    let api_calls = ApiCallsSlot::default();
+    let (api_calls, partition_calls) = (ApiCallsSlot::default(), ApiCallsSlot::default());
     let mesh = Arc::new(Mesh::start(MeshConfig {
         wire: Wire::Udp(socket),
         advertise,
@@ -295,6 +297,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
             mesh: Arc::clone(&mesh_handle),
             lanes: lanes.clone(),
             api: api_calls.clone(),
+            partitions: partition_calls.clone(),
         }),
         door: Some(Arc::clone(&joining) as Arc<dyn Door>),
     })?);
@@ -323,6 +326,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         name: cluster,
         lanes,
         api_calls,
+        partition_calls,
         state,
         state_sync,
         control: Arc::clone(control),

@@ -36,7 +36,7 @@ pub struct State {
     /// The canonical encoding of the trust bundle.
     pub(crate) bundle: Vec<u8>,
     /// The names of all members, including those that are down.
-    pub(crate) members: Vec<String>,
+    pub members: Vec<String>,
     /// Names of removed nodes.
     pub(crate) removed: Vec<String>,
     /// The access document, as `access` encodes it; empty before the first change.

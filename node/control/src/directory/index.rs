@@ -11,7 +11,7 @@ use std::{
 use arc_swap::ArcSwap;
 use caxton_capabilities::{Address, Name, TenantId};
 
-use crate::replicated::{AGENTS, AgentRow, Row};
+use crate::replicated::{AGENTS, AgentRow, InPartition, Row};
 
 /// Parts of a table: with 10,000 agents a change copies some 160 entries.
 const PARTS: usize = 64;
@@ -60,11 +60,25 @@ fn part_of(name: &Name) -> usize {
     sum % PARTS
 }
 
+/// Where an agent is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Node(Name),
+    Partition(InPartition),
+}
+
+impl Place {
+    pub(super) fn of(agent: &AgentRow) -> Option<Self> {
+        let node = || agent.node.parse().ok().map(Self::Node);
+        agent.partition.map(Self::Partition).or_else(node)
+    }
+}
+
 /// An entry of the directory.
 #[derive(Clone, Debug)]
 struct Entry {
     address: Address,
-    node: Name,
+    place: Place,
     services: Vec<Name>,
 }
 
@@ -75,7 +89,7 @@ impl Entry {
         let services = agent.services.iter().filter(|_| agent.node != own.as_str());
         Some(Self {
             address: name.strip_prefix(AGENTS)?.parse().ok()?,
-            node: agent.node.parse().ok()?,
+            place: Place::of(&agent)?,
             services: services.filter_map(|name| name.parse().ok()).collect(),
         })
     }
@@ -96,7 +110,7 @@ struct Source {
 /// The agents of the whole cluster.
 pub(super) struct Index {
     own: Name,
-    nodes: Table<Address, Name>,
+    nodes: Table<Address, Place>,
     services: Table<(TenantId, Name), Arc<BTreeSet<Address>>>,
     source: Mutex<Source>,
 }
@@ -112,8 +126,8 @@ impl Index {
         }
     }
 
-    /// The node that runs an agent.
-    pub(super) fn node_of(&self, agent: &Address) -> Option<Name> {
+    /// Where an agent is.
+    pub(super) fn place_of(&self, agent: &Address) -> Option<Place> {
         self.nodes.get(&agent.agent, agent)
     }
 
@@ -159,7 +173,7 @@ impl Source {
     fn change(
         &mut self,
         changed: Vec<(String, Option<Read>)>,
-    ) -> (Changes<Address, Name>, ServiceChanges) {
+    ) -> (Changes<Address, Place>, ServiceChanges) {
         let (mut nodes, mut touched) = (Vec::with_capacity(changed.len()), BTreeSet::new());
         for (name, next) in changed {
             let before = match &next {
@@ -182,7 +196,7 @@ impl Source {
             if let Some(entry) = next.and_then(|(_, entry)| entry) {
                 let Entry {
                     address,
-                    node,
+                    place,
                     services,
                     ..
                 } = entry;
@@ -192,7 +206,7 @@ impl Source {
                     offers.insert(address.clone());
                     touched.insert(key);
                 }
-                nodes.push((address.agent.clone(), address, Some(node)));
+                nodes.push((address.agent.clone(), address, Some(place)));
             }
         }
         let services = touched.into_iter().map(|key| {
@@ -215,8 +229,18 @@ mod tests {
 
     use super::*;
 
+    impl Index {
+        fn node_of(&self, agent: &Address) -> Option<Name> {
+            match self.place_of(agent)? {
+                Place::Node(node) => Some(node),
+                Place::Partition(_) => None,
+            }
+        }
+    }
+
     fn row(revision: u64, name: &str, node: &str, services: &[&str]) -> (String, Row) {
         let agent = AgentRow {
+            partition: None,
             id: AgentId::from_uuid(Uuid::from_u128(1)),
             node: node.to_owned(),
             services: services.iter().map(|name| (*name).to_owned()).collect(),

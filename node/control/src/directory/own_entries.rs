@@ -52,6 +52,12 @@ impl Directory {
             let entry = present
                 .as_ref()
                 .and_then(|row| AgentRow::decode(&row.bytes).ok());
+            if entry
+                .as_ref()
+                .is_some_and(|entry| entry.partition.is_some())
+            {
+                return Err(DirectoryError::Exists(address.clone()));
+            }
             if let Some(entry) = entry
                 && entry.node != row.node
                 && self.members().contains(&entry.node)

@@ -107,6 +107,7 @@ impl Directory {
             node: self.parts.own.to_string(),
             services: Vec::new(),
             created_ms: 0,
+            partition: None,
         };
         let forgotten = rows.into_iter().map(|(name, _)| (name, None));
         forgotten.chain([(name, Some(removal.encode()))]).collect()

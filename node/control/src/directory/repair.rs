@@ -13,7 +13,7 @@ use caxton_capabilities::{Address, AgentId};
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Directory, member_of, removals::REMOVED};
+use super::{Directory, index::Place, member_of, removals::REMOVED};
 use crate::replicated::{AGENTS, AgentRow, Change};
 
 /// Entries of one transaction. At the first start after an upgrade, all agents are entered.
@@ -59,7 +59,12 @@ impl Directory {
         }
         let stale = rows.into_iter().filter_map(|(name, row)| {
             let id = self.own_id(&row)?;
-            let is_stale = !name.starts_with(REMOVED) && !self.deploying().contains(&id);
+            let agent = name
+                .strip_prefix(AGENTS)
+                .and_then(|agent| agent.parse().ok());
+            let is_moving = agent.is_some_and(|agent| self.moving_to(&agent).is_some());
+            let is_stale =
+                !name.starts_with(REMOVED) && !self.deploying().contains(&id) && !is_moving;
             is_stale.then_some((name, row.revision))
         });
         Repair {
@@ -164,6 +169,7 @@ impl Directory {
     fn is_taken(&self, agent: &Address) -> bool {
         let node = member_of(&self.parts.control, &self.parts.state.borrow(), agent);
         node.is_some_and(|node| node != self.parts.own)
+            || matches!(self.place(agent), Some(Place::Partition(_)))
     }
 
     /// Waits until no other member runs an agent with one of these names. Then an agent of this node can be entered that
@@ -202,7 +208,7 @@ impl Directory {
     async fn enter_again(&self, address: &Address, row: &AgentRow, gateway: &Gateway) -> bool {
         let exists = || {
             let port = gateway.routes().get(address);
-            port.is_some_and(|port| port.id == row.id)
+            port.is_some_and(|port| port.id == row.id && port.home.partition().is_none())
         };
         while exists() {
             match self.write(address, row).await {
@@ -213,6 +219,10 @@ impl Directory {
                         node = node.as_str(),
                         "an agent with this name also exists on another node: other nodes send messages to that one. To rename this one, deploy its program under another name and remove it here"
                     );
+                    return false;
+                }
+                Err(DirectoryError::Exists(agent)) => {
+                    tracing::warn!(%agent, "an agent with this name is in a partition: this pinned one hides it from this node. Remove it through this node");
                     return false;
                 }
                 Err(DirectoryError::Unavailable(_)) => sleep(RETRY_AFTER).await,
@@ -293,6 +303,7 @@ mod tests {
 
     fn agent(sequence: u64) -> AgentRecord {
         AgentRecord {
+            partition: None,
             id: AgentId::from_uuid(Uuid::from_u128(1)),
             address: "acme/quotes".parse().unwrap(),
             created_ms: 1,
@@ -378,6 +389,7 @@ mod tests {
             writes: vec![(row_name(&agents[0]), bytes)],
         };
         let other = AgentRow {
+            partition: None,
             id: AgentId::from_uuid(Uuid::from_u128(1)),
             node: NODE.to_owned(),
             services: Vec::new(),

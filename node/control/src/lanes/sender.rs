@@ -239,18 +239,23 @@ impl Lanes {
             }
             queued.push(sent);
         }
-        let mut results = Vec::with_capacity(queued.len());
+        // The outboxes of other partitions need not wait for the answers.
+        drop(open);
+        let (mut results, mut has_restarted) = (Vec::with_capacity(queued.len()), false);
         for sent in queued {
             results.push(match sent {
                 Ok(ticket) => ticket.await.map_err(|error| {
                     if is_unknown_token(&error) {
-                        *tokens = SentTokens::new();
+                        has_restarted = true;
                         return unreachable("it has restarted");
                     }
                     not_delivered(error)
                 }),
                 Err(error) => Err(error),
             });
+        }
+        if has_restarted && let Some(open) = durable.lock().await.as_mut() {
+            open.tokens = SentTokens::new();
         }
         results
     }

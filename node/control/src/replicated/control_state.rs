@@ -13,7 +13,7 @@ use std::{
 
 use caxton_consensus::{EraseError, FoundError, Group, OpenGroupError, VoterId};
 use caxton_files::{FileError, durable};
-use caxton_mesh::{Mesh, PeerName};
+use caxton_mesh::{CallError, Mesh, PeerName};
 use caxton_store::log::Log;
 use tokio::{
     sync::watch,
@@ -22,6 +22,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
+    SendError,
     change::{CommitError, Entry, GroupKey, Row, with_history},
     follow::read_copy,
     network::{Network, Sender},
@@ -246,6 +247,25 @@ impl ControlState {
         let mut senders = self.sender.subscribe();
         let sender = senders.wait_for(Option::is_some).await.ok()?;
         sender.clone()
+    }
+
+    /// Sends a request of any length to a member, which puts it together with an [`Inbox`]. `limit` applies to each part.
+    pub async fn send(
+        &self,
+        to: &PeerName,
+        kind: u16,
+        request: &[u8],
+        limit: Duration,
+    ) -> Result<Vec<u8>, SendError> {
+        let sender = self.sender.borrow().clone();
+        let unconnected = || SendError {
+            may_have_arrived: false,
+            error: CallError::Unreachable(Arc::clone(to)),
+        };
+        sender
+            .ok_or_else(unconnected)?
+            .send(to, kind, request, limit)
+            .await
     }
 
     /// A row of the local copy: exact on the leader, a moment old elsewhere.

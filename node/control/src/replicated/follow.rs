@@ -29,6 +29,7 @@ use super::{
     network::Sender,
     news::{self, Copying},
     permission::is_public,
+    published::Published,
     rows::{Rows, STATE_BYTES_MAX},
     voter_row::VoterRow,
 };
@@ -72,6 +73,16 @@ pub(super) fn read_copy(folder: &Path) -> Option<Rows> {
         tracing::warn!(path = %path.display(), "the copy of the replicated state is damaged; other members have it");
     }
     rows
+}
+
+/// Rows with their names.
+type NamedRows = Vec<(String, super::Row)>;
+
+/// The id of the group and all rows in the copy of a stopped node. `None` without a valid copy.
+#[must_use]
+pub fn copied_rows(folder: &Path) -> Option<([u8; 16], NamedRows)> {
+    let rows = Published::new(Some(read_copy(folder)?));
+    Some((rows.with(|rows| rows.group()), rows.list("")))
 }
 
 fn write_copy(folder: &Path, rows: &Rows) {

@@ -19,7 +19,7 @@
 //! | `renewal` | the only voter was restored from a backup: the other nodes copy its rows again |
 //! | `take_part` | this node's part in the group: its disk, and whether it may vote after a start |
 //! | `network`, `parts`, `messages`, `transport` | calls over the mesh |
-//! | `agent_row`, `voter_row`, `voter_file` | formats |
+//! | `agent_row`, `partition_row`, `voter_row`, `voter_file` | formats |
 
 mod agent_row;
 mod candidates;
@@ -37,6 +37,7 @@ mod members;
 mod messages;
 mod network;
 mod news;
+mod partition_row;
 mod parts;
 mod permission;
 mod published;
@@ -52,10 +53,15 @@ mod voter_file;
 mod voter_row;
 mod voters;
 
-pub use agent_row::{AGENTS, AgentRow, DecodeAgentError};
+pub use crate::cluster::ca::rows::ACCESS;
+pub use agent_row::{AGENTS, AgentRow, DecodeAgentError, InPartition};
 pub use change::{Change, CommitError, Row};
 pub use control_state::{ControlParts, ControlState, OpenControlError};
+pub use follow::copied_rows;
 pub use messages::{COMMIT, CONSENSUS, FOLLOW};
+pub use network::SendError;
+pub use partition_row::{Constraint, CopyRow, DISKS, DiskRow, Founding, PARTITIONS, PartitionRow};
+pub use parts::Inbox;
 pub use role::Role;
 pub(crate) use take_part::verify_files;
 pub use voter_file::VoterFileError;

@@ -56,10 +56,10 @@ impl Network for Weak<Mesh> {
 
 /// A request failed.
 #[derive(Debug)]
-pub(super) struct SendError {
+pub struct SendError {
     /// Whether the member may have executed the request.
-    pub(super) may_have_arrived: bool,
-    pub(super) error: CallError,
+    pub may_have_arrived: bool,
+    pub error: CallError,
 }
 
 impl SendError {

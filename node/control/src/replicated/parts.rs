@@ -69,7 +69,7 @@ struct Unfinished {
 
 /// Requests that have not arrived completely, by sender.
 #[derive(Debug, Default)]
-pub(super) struct Inbox {
+pub struct Inbox {
     requests: Mutex<HashMap<PeerName, VecDeque<Unfinished>>>,
 }
 
@@ -78,7 +78,7 @@ impl Inbox {
     ///
     /// # Errors
     /// The part is malformed, or the request has more than `bytes_max`.
-    pub(super) fn take(
+    pub fn take(
         &self,
         from: &PeerName,
         mut body: Vec<u8>,

@@ -2,14 +2,15 @@
 //!
 //! | row | writer |
 //! |---|---|
-//! | `agents/TENANT/NAME` | the node that it names; a row of another node only if that one was removed |
-//! | `issuers/NODE` | that node |
+//! | `agents/TENANT/NAME` | the node that it names, or one with a copy of its partition; a row of another node only if that one was removed. A node can move its own agent into any partition |
+//! | `issuers/NODE`, `disks/NODE` | that node |
 //! | all others | the leader |
 //!
 //! SECURITY: the leader evaluates this for every transaction of another member, whose name its certificate proves. A
 //! compromised member cannot write the rows of others.
 
 use super::{
+    DISKS, PartitionRow,
     agent_row::{AGENTS, AgentRow},
     change::Change,
     rows::Rows,
@@ -51,26 +52,34 @@ pub(super) fn permit(
                 "row `{name}` has more than {MEMBER_ROW_BYTES_MAX} bytes"
             ));
         }
-        if name.strip_prefix(ISSUERS) == Some(author) {
+        if [ISSUERS, DISKS]
+            .iter()
+            .any(|prefix| name.strip_prefix(prefix) == Some(author))
+        {
             continue;
         }
         if !name.starts_with(AGENTS) {
             return Err(format!("node `{author}` must not write row `{name}`"));
         }
+        let present = rows.get(name);
+        conditions.push((name.clone(), present.as_ref().map_or(0, |row| row.revision)));
+        // SECURITY: a later version wrote a row that cannot be read, and its node still runs the agent.
+        let owner = present.map(|row| AgentRow::decode(&row.bytes)).transpose();
+        let owner = owner.map_err(|error| format!("row `{name}` cannot be replaced: {error}"))?;
         if let Some(bytes) = bytes {
             let agent = AgentRow::decode(bytes).map_err(|error| error.to_string())?;
-            if agent.node != author {
+            let moves_own = agent.partition.is_some()
+                && (owner.as_ref())
+                    .is_some_and(|owner| owner.node == author && owner.id == agent.id);
+            if !moves_own && !runs(rows, author, &agent) {
                 return Err(format!("row `{name}` must name node `{author}`"));
             }
         }
-        let present = rows.get(name);
-        conditions.push((name.clone(), present.as_ref().map_or(0, |row| row.revision)));
-        let Some(present) = present else { continue };
-        // SECURITY: a later version wrote a row that cannot be read, and its node still runs the agent.
-        let owner = AgentRow::decode(&present.bytes)
-            .map_err(|error| format!("row `{name}` cannot be replaced: {error}"))?;
-        if owner.node == author {
+        let Some(owner) = owner.filter(|owner| !runs(rows, author, owner)) else {
             continue;
+        };
+        if let Some(partition) = owner.partition {
+            return Err(format!("agent `{name}` is in partition {}", partition.id));
         }
         match removal(rows, &owner.node) {
             Some(revision) => conditions.push((STATE.to_owned(), revision)),
@@ -78,6 +87,16 @@ pub(super) fn permit(
         }
     }
     Ok(conditions)
+}
+
+/// Whether `node` can run this agent.
+fn runs(rows: &Rows, node: &str, agent: &AgentRow) -> bool {
+    let Some(partition) = agent.partition else {
+        return agent.node == node;
+    };
+    let row = rows.get(&PartitionRow::name(partition.id));
+    let row = row.and_then(|row| PartitionRow::decode(&row.bytes));
+    row.is_some_and(|row| row.has_copy(node))
 }
 
 /// The names of the cluster's members, if there is a cluster state.
@@ -104,6 +123,7 @@ pub(super) mod tests {
 
     pub(crate) fn agent(node: &str) -> Vec<u8> {
         let agent = AgentRow {
+            partition: None,
             id: AgentId::from_uuid(uuid::Uuid::from_u128(1)),
             node: node.to_owned(),
             services: Vec::new(),

@@ -16,10 +16,10 @@ use caxton_control::{
 };
 
 use super::change_record;
-use crate::dry_run::{self, DryRunQuery, Outcome, planned};
 use crate::{
     app::App,
     convert::rfc3339_ms,
+    dry_run::{self, DryRunQuery, Outcome, planned},
     extract::{Caller, JsonBody, NoQuery, QueryParams},
     permit::{HandlerContext, Shared},
     problem::{Answer, Failure},
@@ -129,7 +129,7 @@ pub(crate) async fn here(
     };
     let is_frozen = record.is_some();
     if dry_run {
-        let agents = dry_run::agents(&node, |_, member| *member == node.about.name);
+        let agents = dry_run::agents(&node, |_, member| member == Some(&node.about.name));
         let verb = if is_frozen { "stops" } else { "unfreezes" };
         return planned(format!(
             "{verb} the programs of node {}: {agents}",

@@ -13,12 +13,12 @@ use caxton_control::{
 };
 
 use super::change_record;
-use crate::dry_run::{DryRunQuery, Outcome};
 use crate::{
     action_events::ActionEvent,
     agents::agent_record,
     app::App,
     convert::rfc3339_ms,
+    dry_run::{DryRunQuery, Outcome},
     extract::{AgentPath, Caller, JsonBody, QueryParams, name, shown},
     nodes::PageQuery,
     page::{limit, page},
@@ -154,9 +154,10 @@ fn address(text: &str) -> Answer<Address> {
 
 /// Whether a member runs the agent. That member is not asked: it may be down.
 fn is_in_directory(node: &App, agent: &Address) -> bool {
-    node.cluster.as_ref().is_some_and(|cluster| {
+    let is_pinned = node.cluster.as_ref().is_some_and(|cluster| {
         member_of(&cluster.control, &cluster.state().borrow(), agent).is_some()
-    })
+    });
+    is_pinned || node.tree.gateway.partition_of(agent).is_some()
 }
 
 /// Revokes a token, key, operator, agent or deployment.

@@ -16,10 +16,10 @@ use caxton_control::{
 };
 
 use super::{change_record, missing};
-use crate::dry_run::{self, DryRunQuery, Outcome};
 use crate::{
     app::App,
     convert::{count, rfc3339_ms},
+    dry_run::{self, DryRunQuery, Outcome},
     extract::{Caller, JsonBody, NoQuery, PathParam, QueryParams, name},
     nodes::PageQuery,
     page::{limit, page},
@@ -247,9 +247,7 @@ fn usage(tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
         let bytes = &port.status.memory_bytes;
         bytes.load(std::sync::atomic::Ordering::Relaxed)
     });
-    let kept = own()
-        .map(|port| node.store.usage(port.id).map_or(0, |usage| usage.bytes))
-        .sum();
+    let kept = own().map(|port| node.stored_bytes(port).unwrap_or(0)).sum();
     BTreeMap::from([
         ("agents".to_owned(), count(own().count())),
         ("memory_bytes".to_owned(), memory.sum()),
@@ -275,6 +273,7 @@ mod tests {
             current: 1,
             versions: Vec::new(),
             sequence: 0,
+            partition: None,
         };
         let agents = vec![
             agent("default/second", 9),

@@ -36,7 +36,7 @@ const ELECTION: Duration = Duration::from_secs(5);
 /// Pause before a node is asked again that does not lead yet, or no longer.
 const RETRY: Duration = Duration::from_millis(50);
 /// How long the first part of a body may take. Then a shorter one is sent, and the other node applies its timeouts.
-const FIRST_PART: Duration = Duration::from_secs(2);
+pub(super) const FIRST_PART: Duration = Duration::from_secs(2);
 /// The detail for service tokens that were obtained with a client certificate or a JSON Web Token.
 const NO_KEY: &str = "another node must answer this, and a service token is valid there only if it was obtained with an API key: use an API key";
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -81,8 +81,7 @@ impl Forwarding {
         let cluster = app.cluster.as_deref()?;
         let mesh = Arc::clone(&cluster.mesh);
         let environment = Arc::clone(&app.environment);
-        let routes = Arc::clone(app.tree.gateway.routes());
-        let locations = Locations::new(&app.about, cluster, routes);
+        let locations = Locations::new(app, cluster);
         Some(Self {
             locations: Arc::new(locations),
             peers: Arc::new(Peers::new(mesh, environment, app.tasks.clone())),
@@ -171,7 +170,7 @@ impl Forwarding {
     }
 
     /// Lets a node that has just joined become a control node, if only such a one may forward this request.
-    async fn until_trusted(&self, outgoing: &Outgoing) {
+    pub(super) async fn until_trusted(&self, outgoing: &Outgoing) {
         if outgoing.proof != Proof::Header {
             self.locations.until_authority().await;
         }
@@ -353,8 +352,18 @@ pub(crate) async fn pass(
         Responder::Here => Ok(next.run(request).await),
         Responder::Agent => {
             let agent = routes::agent(request.uri().path());
-            let node = agent.and_then(|agent| forwarding.node_of(&agent));
-            forwarding.to_node(node, request, next).await
+            match agent
+                .as_ref()
+                .and_then(|agent| forwarding.locations.partition_of(agent))
+            {
+                Some((partitions, partition)) => {
+                    Box::pin(forwarding.to_partition(partitions, partition, request, next)).await
+                }
+                None => {
+                    let node = agent.and_then(|agent| forwarding.node_of(&agent));
+                    forwarding.to_node(node, request, next).await
+                }
+            }
         }
         Responder::Leader => forwarding.to_leader(request, next).await,
         Responder::Node => {

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use caxton_actors::gateway::Routes;
+use caxton_actors::{gateway::Gateway, ports::PartitionId};
 use caxton_capabilities::{Address, Name};
 use caxton_control::{
     cluster::{api_calls::is_authority, start::Cluster, state::SignedState},
@@ -10,12 +10,13 @@ use caxton_control::{
     replicated::{ControlState, Role},
 };
 use caxton_mesh::PeerName;
+use caxton_partitions::Partitions;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use crate::app::About;
+use crate::app::App;
 
 /// How long a former leader may take to answer a request that it received before another node was elected.
 const REPLACED_GRACE: Duration = Duration::from_secs(1);
@@ -39,8 +40,8 @@ pub(super) struct Locations {
     control: Arc<ControlState>,
     /// The cluster state, which lists the members.
     state: watch::Receiver<Arc<SignedState>>,
-    /// The agents of this node.
-    routes: Arc<Routes>,
+    gateway: Gateway,
+    partitions: Option<Arc<Partitions>>,
     is_development: bool,
 }
 
@@ -54,12 +55,14 @@ impl fmt::Debug for Locations {
 
 impl Locations {
     /// The locations as this node knows them.
-    pub(super) fn new(about: &About, cluster: &Cluster, routes: Arc<Routes>) -> Self {
+    pub(super) fn new(app: &App, cluster: &Cluster) -> Self {
+        let about = &app.about;
         Self {
             own: about.name.clone(),
             control: Arc::clone(&cluster.control),
             state: cluster.state(),
-            routes,
+            gateway: app.tree.gateway.clone(),
+            partitions: app.partitions.clone(),
             is_development: about.development,
         }
     }
@@ -72,11 +75,23 @@ impl Locations {
     /// The node that runs the agent, if it is another one.
     pub(super) fn elsewhere(&self, agent: &Address) -> Option<PeerName> {
         // In a cluster of an earlier version, several nodes could have an agent of this name. This node's own comes first.
-        if self.routes.get(agent).is_some() {
+        if self.gateway.open_port(agent).is_some() {
             return None;
         }
-        let node = member_of(&self.control, &self.state.borrow(), agent)?;
+        let node = match self.gateway.partition_of(agent) {
+            Some(partition) => self.gateway.running_leader_of(partition)?,
+            None => member_of(&self.control, &self.state.borrow(), agent)?,
+        };
         (node != self.own).then(|| node.as_str().into())
+    }
+
+    /// The partition of an agent, unless this node has a pinned one with its name.
+    pub(super) fn partition_of(&self, agent: &Address) -> Option<(&Partitions, PartitionId)> {
+        let partition = match self.gateway.routes().get(agent) {
+            Some(port) => port.home.partition(),
+            None => self.gateway.partition_of(agent),
+        };
+        self.partitions.as_deref().zip(partition)
     }
 
     /// Whether this node leads.

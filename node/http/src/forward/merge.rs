@@ -454,6 +454,7 @@ mod tests {
     #[test]
     fn node_that_knows_a_message_decides_its_status() {
         let of = |state: &str| MessageStatus {
+            partition: None,
             message: "msg_a".to_owned(),
             state: state.to_owned(),
             attempts: 0,

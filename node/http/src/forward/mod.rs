@@ -20,6 +20,7 @@ mod batches;
 mod everywhere;
 mod exchanges;
 mod forwarding;
+mod leaders;
 mod locations;
 mod merge;
 mod other_streams;
@@ -33,6 +34,7 @@ mod trace_parts;
 mod wire;
 
 pub(super) use forwarding::{Forwarding, Resend, pass};
+pub(super) use leaders::at_leader;
 pub(super) use merge::agent_key;
 pub(super) use peers::AnsweredElsewhere;
 pub(super) use routes::Responder;

@@ -67,6 +67,7 @@ const PLACES: &[(&str, Method, Responder)] = &[
     (paths::AGENT_START, POST, Responder::Agent),
     (paths::AGENT_STOP, POST, Responder::Agent),
     (paths::AGENT_ROLLBACK, POST, Responder::Agent),
+    (paths::AGENT_UNPIN, POST, Responder::Agent),
     (paths::AGENT_KEYS, GET, Responder::Agent),
     (paths::AGENT_KEY, GET, Responder::Agent),
     (paths::AGENT_KEY, PUT, Responder::Agent),
@@ -129,6 +130,10 @@ const PLACES: &[(&str, Method, Responder)] = &[
     (paths::MEMBERS_STREAM, GET, Responder::Here),
     (paths::MEMBER, GET, Responder::Here),
     (paths::MEMBER, DELETE, Responder::Leader),
+    (paths::PARTITIONS, GET, Responder::Here),
+    (paths::RECOVERY, POST, Responder::Leader),
+    (paths::BACKUP, GET, Responder::Leader),
+    (paths::RESTORE, POST, Responder::Leader),
     // The node that is asked leaves, or is drained.
     (paths::CLUSTER_LEAVE, POST, Responder::Here),
     (paths::CLUSTER_DRAIN, POST, Responder::Here),

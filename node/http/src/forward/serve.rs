@@ -140,7 +140,16 @@ impl ApiService {
         head: RequestHead,
         part: Bytes,
     ) -> Result<Vec<u8>, String> {
-        if head.is_for_leader && !self.locations.leads() {
+        let agent = super::routes::agent(head.path.split('?').next().unwrap_or_default());
+        let partition = agent.and_then(|agent| self.locations.partition_of(&agent));
+        let is_of_other_leader =
+            partition.is_some_and(|(partitions, partition)| !partitions.leads(partition));
+        let is_misdirected = if head.is_for_leader {
+            !self.locations.leads()
+        } else {
+            is_of_other_leader
+        };
+        if is_misdirected {
             return Ok(encode(&Reply::NotLeader, &[]));
         }
         let is_authority = self.locations.is_authority(&from.name);

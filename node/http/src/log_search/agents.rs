@@ -78,7 +78,7 @@ impl WantedAgents {
             forwarding.is_some_and(|forwarding| forwarding.node_of(address).is_some())
         };
         for (address, node) in self.named.iter().flatten().zip(&permitted) {
-            if is_elsewhere(address) {
+            if is_elsewhere(address) || node.tree.gateway.partition_of(address).is_some() {
                 continue;
             }
             let _exists = agent_record(node, address).await?;
@@ -120,9 +120,12 @@ impl ReadableAgents {
     /// Those that exist now.
     pub(super) fn known(&self) -> Vec<NamedAgent> {
         let ports = self.plane.routes().all();
-        let readable = ports.iter().filter(|port| self.contains(&port.address));
+        let own = ports.iter().map(|port| (port.id, port.address.clone()));
+        let all: std::collections::BTreeMap<_, _> =
+            own.chain(self.plane.partition_agents()).collect();
+        let readable = all.into_iter().filter(|(_, agent)| self.contains(agent));
         readable
-            .map(|port| (port.id, port.address.to_string().into()))
+            .map(|(id, agent)| (id, agent.to_string().into()))
             .collect()
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use caxton_actors::{ports::Desired, supervision::ChildStatus};
+use caxton_store::StoredLedger;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -83,7 +84,7 @@ fn messages(app: &App, registry: &mut Registry) {
         "Messages of agents that were refused, and accepted ones that were refused while they waited, since the start",
         counter_of(app.traces.refused()),
     );
-    if let Ok(number) = app.store.pending_count() {
+    if let Ok(number) = app.total(StoredLedger::pending_count) {
         registry.register(
             "caxton_messages_stored",
             "Durable messages that are not handled yet, also those of stopped agents",
@@ -91,7 +92,7 @@ fn messages(app: &App, registry: &mut Registry) {
         );
     }
     // A store that cannot be read shows in `caxton_store_trouble`; a missing value is better than a wrong one.
-    if let Ok(number) = app.store.dead_letter_count() {
+    if let Ok(number) = app.total(StoredLedger::dead_letter_count) {
         registry.register(
             "caxton_dead_letters",
             "Dead letters in the store",
@@ -101,8 +102,42 @@ fn messages(app: &App, registry: &mut Registry) {
     registry.register(
         "caxton_dead_letters_dropped",
         "Dead letters dropped because there were too many",
-        counter_of(app.store.dead_letters_dropped()),
+        counter_of(
+            app.total(|ledger| Ok(ledger.dead_letters_dropped()))
+                .unwrap_or(0),
+        ),
     );
+    if let Some(partitions) = &app.partitions {
+        let (copies, led) = (
+            partitions.service.layout().copies_on(&app.about.name),
+            partitions.service.ledgers().len(),
+        );
+        let layout = partitions.service.layout();
+        let leaderless = layout
+            .partitions
+            .keys()
+            .filter(|id| app.tree.gateway.running_leader_of(**id).is_none());
+        let gauges = [
+            (
+                "caxton_partition_copies",
+                "Partitions with a copy on this node",
+                copies,
+            ),
+            (
+                "caxton_partitions_led",
+                "Partitions whose agents run on this node",
+                led,
+            ),
+            (
+                "caxton_partitions_without_leader",
+                "Partitions of which this node knows no leader",
+                leaderless.count(),
+            ),
+        ];
+        for (name, help, number) in gauges {
+            registry.register(name, help, gauge_of(count(number)));
+        }
+    }
     let (hops, lines) = app.kept.losses();
     registry.register(
         "caxton_trace_hops_not_kept",

@@ -91,7 +91,9 @@ pub enum Record {
 }
 
 impl Record {
-    const fn group(&self) -> GroupId {
+    /// The group that it changes.
+    #[must_use]
+    pub const fn group(&self) -> GroupId {
         match self {
             Self::Entry { group, .. }
             | Self::Truncate { group, .. }
@@ -110,6 +112,21 @@ pub struct GroupLog {
     pub purged: Option<(u64, Vec<u8>)>,
     /// The entries by their index, without a gap.
     pub entries: BTreeMap<u64, Vec<u8>>,
+}
+
+impl GroupLog {
+    /// What a log with only these records of one group contains.
+    #[must_use]
+    pub fn of(records: &[Record]) -> Self {
+        let mut found = Self::default();
+        records.iter().for_each(|record| found.add(record));
+        found
+    }
+
+    /// Follows a further record of the group.
+    pub fn add(&mut self, record: &Record) {
+        opening::collect(self, record.into(), 0);
+    }
 }
 
 /// The log of a node. Cheap to clone. When the last clone is dropped, submitted records are written first.
@@ -185,6 +202,20 @@ impl Log {
     /// The disk fails, a file is damaged, or an entry is missing between others.
     pub fn group(&self, group: GroupId, after: u64) -> Result<GroupLog, LogError> {
         self.0.shared.group(group, after)
+    }
+
+    /// [`Self::group`] for all groups, with all their entries. Blocks.
+    ///
+    /// # Errors
+    /// As [`Self::group`].
+    pub fn groups(&self) -> Result<BTreeMap<GroupId, GroupLog>, LogError> {
+        self.0.shared.groups()
+    }
+
+    /// The number of files of the log. Each start adds one. May wait for a flush.
+    #[must_use]
+    pub fn files(&self) -> usize {
+        self.0.shared.segment_count()
     }
 
     /// Writes records: all of them, or none. Returns after the flush, which callers share. Blocks.

@@ -195,32 +195,40 @@ pub(super) fn group(
     group: GroupId,
     after: u64,
 ) -> Result<GroupLog, LogError> {
-    let mut found = GroupLog::default();
+    let mut found = groups(disk, segments, |one| one == group, after)?;
+    Ok(found.remove(&group).unwrap_or_default())
+}
+
+/// [`group`] for several groups, with one reading of the segments.
+pub(super) fn groups(
+    disk: &dyn Disk,
+    segments: &[(u64, u64)],
+    is_wanted: impl Fn(GroupId) -> bool,
+    after: u64,
+) -> Result<BTreeMap<GroupId, GroupLog>, LogError> {
+    let mut all = BTreeMap::<GroupId, GroupLog>::new();
     for (number, end) in segments {
         let visit = |record: Stored<'_>| {
-            if record.group() == Some(group) {
-                collect(&mut found, record, after);
+            if let Some(group) = record.group().filter(|group| is_wanted(*group)) {
+                collect(all.entry(group).or_default(), record, after);
             }
         };
         read(disk, *number, *end, visit)?;
     }
-    let mut next = None;
-    for index in found.entries.keys() {
-        if let Some(next) = next
-            && next != *index
-        {
+    for (group, found) in &all {
+        let mut indexes = found.entries.keys().zip(found.entries.keys().skip(1));
+        if let Some((last, _)) = indexes.find(|(last, next)| last.saturating_add(1) != **next) {
             return Err(LogError::Missing {
                 group: group.0,
-                index: next,
+                index: last.saturating_add(1),
             });
         }
-        next = Some(index.saturating_add(1));
     }
-    Ok(found)
+    Ok(all)
 }
 
 /// Follows a record of the wanted group.
-fn collect(found: &mut GroupLog, record: Stored<'_>, after: u64) {
+pub(super) fn collect(found: &mut GroupLog, record: Stored<'_>, after: u64) {
     match record {
         Stored::Entry(_, index, bytes) => {
             if index > after {

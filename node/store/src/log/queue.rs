@@ -268,6 +268,18 @@ impl Shared {
         opening::group(&*self.disk, &segments, group, after)
     }
 
+    /// Reads all groups as they are now.
+    pub(super) fn groups(&self) -> Result<BTreeMap<GroupId, GroupLog>, LogError> {
+        let _files = self.files.read().unwrap_or_else(PoisonError::into_inner);
+        let segments = lock(&self.writer).segments();
+        opening::groups(&*self.disk, &segments, |_| true, 0)
+    }
+
+    /// The number of segments.
+    pub(super) fn segment_count(&self) -> usize {
+        lock(&self.writer).segments().len()
+    }
+
     /// The number of segments with entries that the group has not purged.
     pub(super) fn segments_of(&self, group: GroupId) -> usize {
         lock(&self.writer).segments_of(group)

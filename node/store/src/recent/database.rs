@@ -1,11 +1,18 @@
 //! An open database with all its tables, and the transaction that writes their recent rows to it.
 
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+};
+
 use redb::{
-    Database, Durability, ReadableDatabase as _, StorageError, TableError, WriteTransaction,
+    Database, Durability, Key, ReadTransaction, ReadableDatabase as _, StorageError,
+    TableDefinition, TableError, TableHandle as _, WriteTransaction,
 };
 
 use super::{Table, layer::Layer, table::RecentRows};
 use crate::{
+    changes::{Changes, TableNumber},
     file::storage,
     tables::{
         AGENTS, DEAD, IdKey, KV, MESSAGES, META, PENDING, PairKey, REQUEST_TIMES, REQUESTS, USAGE,
@@ -13,6 +20,7 @@ use crate::{
 };
 
 /// All durable rows of a store.
+#[derive(Clone)]
 pub(crate) struct Tables {
     pub(crate) messages: Table<IdKey>,
     pub(crate) pending: Table<PairKey>,
@@ -40,33 +48,114 @@ pub(crate) struct Written {
 
 /// Creates the tables that a database does not have yet.
 pub(crate) fn create_tables(txn: &WriteTransaction) -> Result<(), TableError> {
-    txn.open_table(MESSAGES)?;
-    txn.open_table(PENDING)?;
-    txn.open_table(KV)?;
-    txn.open_table(USAGE)?;
-    txn.open_table(AGENTS)?;
-    txn.open_table(DEAD)?;
-    txn.open_table(REQUESTS)?;
-    txn.open_table(REQUEST_TIMES)?;
-    txn.open_table(META)?;
+    create_tables_in(txn, "")
+}
+
+/// [`create_tables`] for the tables whose names start with `prefix`.
+pub(crate) fn create_tables_in(txn: &WriteTransaction, prefix: &str) -> Result<(), TableError> {
+    txn.open_table(named(prefix, MESSAGES))?;
+    txn.open_table(named(prefix, PENDING))?;
+    txn.open_table(named(prefix, KV))?;
+    txn.open_table(named(prefix, USAGE))?;
+    txn.open_table(named(prefix, AGENTS))?;
+    txn.open_table(named(prefix, DEAD))?;
+    txn.open_table(named(prefix, REQUESTS))?;
+    txn.open_table(named(prefix, REQUEST_TIMES))?;
+    txn.open_table(named(prefix, META))?;
     Ok(())
+}
+
+/// The definition of a table with a prefix before its name.
+fn named<K: Key>(
+    prefix: &str,
+    table: TableDefinition<'static, K, &'static [u8]>,
+) -> TableDefinition<'static, K, &'static [u8]> {
+    // Bounded: each partition has two prefixes.
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let name = [prefix, table.name()].concat();
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    let known = names.get(name.as_str()).copied();
+    let name = known.unwrap_or_else(|| name.leak());
+    names.insert(name);
+    TableDefinition::new(name)
 }
 
 impl Tables {
     /// The tables as they are in the database.
     pub(crate) fn open(database: &Database) -> Result<Self, StorageError> {
-        let txn = database.begin_read().map_err(storage)?;
+        Self::open_in(&database.begin_read().map_err(storage)?, "")
+    }
+
+    /// The tables whose names start with `prefix`.
+    pub(crate) fn open_in(txn: &ReadTransaction, prefix: &str) -> Result<Self, StorageError> {
         Ok(Self {
-            messages: Table::open(&txn, MESSAGES)?,
-            pending: Table::open(&txn, PENDING)?,
-            kv: Table::open(&txn, KV)?,
-            usage: Table::open(&txn, USAGE)?,
-            agents: Table::open(&txn, AGENTS)?,
-            dead: Table::open(&txn, DEAD)?,
-            requests: Table::open(&txn, REQUESTS)?,
-            request_times: Table::open(&txn, REQUEST_TIMES)?,
-            meta: Table::open(&txn, META)?,
+            messages: Table::open(txn, named(prefix, MESSAGES))?,
+            pending: Table::open(txn, named(prefix, PENDING))?,
+            kv: Table::open(txn, named(prefix, KV))?,
+            usage: Table::open(txn, named(prefix, USAGE))?,
+            agents: Table::open(txn, named(prefix, AGENTS))?,
+            dead: Table::open(txn, named(prefix, DEAD))?,
+            requests: Table::open(txn, named(prefix, REQUESTS))?,
+            request_times: Table::open(txn, named(prefix, REQUEST_TIMES))?,
+            meta: Table::open(txn, named(prefix, META))?,
         })
+    }
+
+    /// A copy to write to the database while these tables change on. [`Self::rebase`] MUST follow the commit.
+    pub(crate) fn for_saving(&mut self) -> Self {
+        self.messages.recent.mark_stored();
+        self.pending.recent.mark_stored();
+        self.kv.recent.mark_stored();
+        self.usage.recent.mark_stored();
+        self.agents.recent.mark_stored();
+        self.dead.recent.mark_stored();
+        self.requests.recent.mark_stored();
+        self.request_times.recent.mark_stored();
+        self.meta.recent.mark_stored();
+        self.clone()
+    }
+
+    /// Reads from a newer snapshot of the database, which has received the recent rows of `saved` and no others.
+    pub(crate) fn rebase(
+        &mut self,
+        txn: &ReadTransaction,
+        saved: Option<&Self>,
+    ) -> Result<(), StorageError> {
+        self.messages
+            .rebase(txn, saved.map(|saved| &saved.messages))?;
+        self.pending
+            .rebase(txn, saved.map(|saved| &saved.pending))?;
+        self.kv.rebase(txn, saved.map(|saved| &saved.kv))?;
+        self.usage.rebase(txn, saved.map(|saved| &saved.usage))?;
+        self.agents.rebase(txn, saved.map(|saved| &saved.agents))?;
+        self.dead.rebase(txn, saved.map(|saved| &saved.dead))?;
+        self.requests
+            .rebase(txn, saved.map(|saved| &saved.requests))?;
+        self.request_times
+            .rebase(txn, saved.map(|saved| &saved.request_times))?;
+        self.meta.rebase(txn, saved.map(|saved| &saved.meta))?;
+        Ok(())
+    }
+
+    /// Writes the recent rows to the database.
+    pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), StorageError> {
+        self.all().iter().try_for_each(|table| table.write(txn))
+    }
+
+    /// Adds the rows behind `after` of the table at `position` to `changes`, until these have `bytes_max`. Returns `None`
+    /// without such a table, and otherwise the last key if more rows may follow.
+    pub(crate) fn record_rows(
+        &self,
+        position: usize,
+        after: Option<&[u8]>,
+        changes: &Changes,
+        bytes_max: usize,
+    ) -> Result<Option<Option<Vec<u8>>>, StorageError> {
+        let (all, number) = (self.all(), TableNumber::at(position));
+        let table = all.get(position);
+        table
+            .map(|table| table.record(number, after, changes, bytes_max))
+            .transpose()
     }
 
     /// Makes the rows of a group visible. It MUST be durable, and have read these tables as they are now.
@@ -87,6 +176,7 @@ impl Tables {
         self.all().iter().map(|table| table.count()).sum()
     }
 
+    /// In the order of their numbers in an entry.
     fn all(&self) -> [&dyn RecentRows; 9] {
         // Without `..`, so that a new table cannot be forgotten here.
         let Self {
@@ -136,9 +226,7 @@ impl OpenDatabase {
         }
         let mut txn = self.database.begin_write().map_err(storage)?;
         txn.set_durability(Durability::None).map_err(storage)?;
-        for table in self.tables.all() {
-            table.write(&txn)?;
-        }
+        self.tables.write(&txn)?;
         txn.commit().map_err(storage)
     }
 }

@@ -74,6 +74,7 @@ impl Change {
 }
 
 /// Changes of a table, and what is known of the table with them.
+#[derive(Clone)]
 pub(crate) struct Layer<K> {
     pub(super) changes: BTreeMap<K, Change>,
     /// Rows of the whole table.
@@ -91,6 +92,11 @@ impl<K: TableKey> Layer<K> {
             len,
             span: (Bound::Unbounded, Bound::Unbounded),
         }
+    }
+
+    /// Whether it has no changes.
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.changes.is_empty()
     }
 
     /// An empty layer for later changes.
@@ -115,6 +121,27 @@ impl<K: TableKey> Layer<K> {
             }
         }
         (self.len, self.span) = (above.len, above.span);
+    }
+
+    /// Notes that the database is about to receive these changes, so that a later deletion is not forgotten.
+    pub(super) fn mark_stored(&mut self) {
+        for change in self.changes.values_mut() {
+            change.is_stored = true;
+        }
+    }
+
+    /// Forgets the changes that the database has received with `saved`, an earlier copy of this layer.
+    pub(super) fn forget(&mut self, saved: &Self) {
+        let is_same = |one: &Change, other: &Change| match (&one.row, &other.row) {
+            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        };
+        self.changes.retain(|key, change| {
+            saved
+                .changes
+                .get(key)
+                .is_none_or(|saved| !is_same(saved, change))
+        });
     }
 
     /// Extends the span to a new row.

@@ -17,8 +17,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub(super) use database::{OpenDatabase, Tables, Written, create_tables};
-use key::TableKey;
+pub(super) use database::{OpenDatabase, Tables, Written, create_tables, create_tables_in};
+pub(super) use key::TableKey;
 pub(super) use layer::Order;
 pub(super) use logged::LoggedTable;
-use table::Table;
+pub(super) use table::Table;

@@ -12,7 +12,10 @@ use super::{
     key::Borrowed,
     layer::{Change, Keys, Layer, Row, Scanned, merged},
 };
-use crate::file::storage;
+use crate::{
+    changes::{Changes, TableNumber},
+    file::storage,
+};
 
 type Definition<K> = TableDefinition<'static, <K as TableKey>::Stored, &'static [u8]>;
 
@@ -45,7 +48,30 @@ pub(crate) struct Table<K: TableKey> {
     pub(super) recent: Layer<K>,
 }
 
+impl<K: TableKey> Clone for Table<K> {
+    fn clone(&self) -> Self {
+        Self {
+            definition: self.definition,
+            stored: Arc::clone(&self.stored),
+            recent: self.recent.clone(),
+        }
+    }
+}
+
 impl<K: TableKey> Table<K> {
+    /// Reads from a newer snapshot of the database, which has received the changes of `saved` and no others.
+    pub(super) fn rebase(
+        &mut self,
+        txn: &ReadTransaction,
+        saved: Option<&Self>,
+    ) -> Result<(), StorageError> {
+        self.stored = Arc::new(Stored(txn.open_table(self.definition).map_err(storage)?));
+        if let Some(saved) = saved {
+            self.recent.forget(&saved.recent);
+        }
+        Ok(())
+    }
+
     /// The table as it is in the database.
     pub(super) fn open(
         txn: &ReadTransaction,
@@ -107,9 +133,43 @@ pub(super) trait RecentRows {
 
     /// Writes them to the database.
     fn write(&self, txn: &WriteTransaction) -> Result<(), StorageError>;
+    /// Adds all rows of the table behind `after` to `changes`, until these have `bytes_max`. Returns the last key if more may
+    /// follow.
+    fn record(
+        &self,
+        number: TableNumber,
+        after: Option<&[u8]>,
+        changes: &Changes,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>, StorageError>;
 }
 
 impl<K: TableKey> RecentRows for Table<K> {
+    fn record(
+        &self,
+        number: TableNumber,
+        after: Option<&[u8]>,
+        changes: &Changes,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>, StorageError> {
+        let first = after
+            .and_then(K::parse)
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        let (keys, order) = ((first, Bound::Unbounded), Order::Ascending);
+        for row in merged(
+            self.stored.range(&keys, order)?,
+            self.recent.range(&keys, order),
+            order,
+        ) {
+            let (key, row) = row?;
+            changes.record(number, key.as_ref(), Some(row.value()));
+            if changes.len() >= bytes_max {
+                return Ok(Some(key.as_ref().to_vec()));
+            }
+        }
+        Ok(None)
+    }
+
     fn count(&self) -> usize {
         self.recent.changes.len()
     }

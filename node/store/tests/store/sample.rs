@@ -133,5 +133,6 @@ pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
         current: 1,
         versions: vec![version],
         sequence: 0,
+        partition: None,
     }
 }

@@ -25,7 +25,7 @@ pub(in crate::cluster) const AGREED: &str = "authority/agreed";
 /// The roster, as JSON.
 pub(in crate::cluster) const ROSTER: &str = "roster";
 /// The access document.
-pub(crate) const ACCESS: &str = "access";
+pub const ACCESS: &str = "access";
 /// The signed cluster state.
 pub(in crate::cluster) const STATE: &str = "state";
 /// A row has at most 4.5 MiB, and `ca.json` may have 16 MiB: it is stored in parts.

@@ -56,6 +56,7 @@ async fn member(
             environment,
             authority: None,
             control: None,
+            partitions: ApiCallsSlot::default(),
             state,
             state_sync,
             witness: Arc::new(witness),

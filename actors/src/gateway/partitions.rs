@@ -1,0 +1,193 @@
+//! Messages to agents in partitions, whose leader can change at any moment.
+//!
+//! - this file: which node leads each partition, and the homes of those that this node leads
+//! - `submit`: durable messages of operators, which are acknowledged only when the partition has committed them
+//! - `transit`: messages that are not durable, which wait while the leader changes
+//! - `carry`: the same for those that were in mailboxes already
+
+mod carry;
+mod submit;
+mod transit;
+
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::{Arc, Mutex, OnceLock},
+};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use caxton_capabilities::{Address, Name, Principal};
+use tokio::sync::watch;
+
+use self::transit::Transit;
+use super::{AgentPort, Gateway, Home, Refusal};
+use crate::ports::{Leaders, PartitionId};
+
+/// One partition, as this gateway knows it.
+pub(super) struct Slot {
+    id: PartitionId,
+    /// The node that leads. Also notifies when the home on this node is opened.
+    leader: watch::Sender<Option<Name>>,
+    home: ArcSwapOption<Home>,
+    transit: Mutex<Transit>,
+}
+
+/// What the gateway knows of partitions.
+#[derive(Default)]
+pub(super) struct Partitions {
+    /// The name of this node, and the way to the others. Absent outside a cluster.
+    cluster: OnceLock<(Name, Arc<dyn Leaders>)>,
+    slots: ArcSwap<HashMap<PartitionId, Arc<Slot>>>,
+    /// Notifies when any partition has another leader.
+    changed: watch::Sender<()>,
+}
+
+impl fmt::Debug for Partitions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Partitions").finish_non_exhaustive()
+    }
+}
+
+impl Gateway {
+    /// Connects the gateway of the node `own` to the leaders of partitions. A second call changes nothing.
+    pub fn connect_leaders(&self, own: Name, leaders: Arc<dyn Leaders>) {
+        let _once = self.0.partitions.cluster.set((own, leaders));
+    }
+
+    /// The name of this node, once it is connected to partitions.
+    pub(super) fn own_name(&self) -> Option<&Name> {
+        self.0.partitions.cluster.get().map(|(own, _)| own)
+    }
+
+    pub(super) fn is_own(&self, node: &Name) -> bool {
+        self.own_name() == Some(node)
+    }
+
+    fn slot(&self, id: PartitionId) -> Arc<Slot> {
+        let slots = &self.0.partitions.slots;
+        loop {
+            if let Some(slot) = slots.load().get(&id) {
+                return Arc::clone(slot);
+            }
+            let slot = Arc::new(Slot {
+                id,
+                leader: watch::Sender::new(None),
+                home: ArcSwapOption::empty(),
+                transit: Mutex::default(),
+            });
+            slots.rcu(|known| {
+                let mut next = HashMap::clone(known);
+                next.entry(id).or_insert_with(|| Arc::clone(&slot));
+                next
+            });
+        }
+    }
+
+    /// Records which node leads a partition; `None` during an election.
+    pub fn set_leader(&self, partition: PartitionId, leader: Option<Name>) {
+        let is_changed = self.slot(partition).leader.send_if_modified(|known| {
+            let is_other = *known != leader;
+            *known = leader;
+            is_other
+        });
+        if is_changed {
+            self.0.partitions.changed.send_replace(());
+        }
+    }
+
+    /// The node that leads a partition, as far as this one knows.
+    #[must_use]
+    pub fn leader_of(&self, partition: PartitionId) -> Option<Name> {
+        let slots = self.0.partitions.slots.load();
+        slots.get(&partition)?.leader.borrow().clone()
+    }
+
+    /// The same, unless that node is known to be down.
+    #[must_use]
+    pub fn running_leader_of(&self, partition: PartitionId) -> Option<Name> {
+        let is_up = |node: &Name| self.others().is_some_and(|all| !all.gateways.is_down(node));
+        let leader = self.leader_of(partition);
+        leader.filter(|node| self.is_own(node) || is_up(node))
+    }
+
+    /// Notifies when any partition has another leader, or is opened on this node.
+    #[must_use]
+    pub fn leader_changes(&self) -> watch::Receiver<()> {
+        self.0.partitions.changed.subscribe()
+    }
+
+    /// The partition of an agent, by the cluster's directory.
+    #[must_use]
+    pub fn partition_of(&self, agent: &Address) -> Option<PartitionId> {
+        self.others()?.agents.partition_of(agent)
+    }
+
+    /// The home of the agents that are pinned to this node.
+    #[must_use]
+    pub fn node_home(&self) -> &Arc<Home> {
+        &self.0.home
+    }
+
+    /// The home of a partition whose agents are loaded on this node. It may not be open yet, or no longer.
+    #[must_use]
+    pub fn home_of(&self, partition: PartitionId) -> Option<Arc<Home>> {
+        let slots = self.0.partitions.slots.load();
+        slots.get(&partition)?.home.load_full()
+    }
+
+    /// The homes of all partitions whose agents are loaded on this node.
+    #[must_use]
+    pub fn partition_homes(&self) -> Vec<Arc<Home>> {
+        let slots = self.0.partitions.slots.load();
+        let homes = slots.values().filter_map(|slot| slot.home.load_full());
+        homes.collect()
+    }
+
+    pub(crate) fn set_home(&self, partition: PartitionId, home: Option<Arc<Home>>) {
+        self.slot(partition).home.store(home);
+    }
+
+    /// Lets the loaded agents of a partition receive messages, and handle those in its ledger.
+    pub fn open(&self, home: &Arc<Home>) {
+        let Some(partition) = home.partition() else {
+            return;
+        };
+        let slot = self.slot(partition);
+        home.set_open();
+        slot.end_transit_if_idle();
+        slot.leader.send_modify(|_same| {});
+        self.0.partitions.changed.send_replace(());
+        for port in self.0.routes.in_home(home) {
+            port.nudge();
+        }
+    }
+
+    /// The port of an agent that receives messages on this node now.
+    #[must_use]
+    pub fn open_port(&self, agent: &Address) -> Option<Arc<AgentPort>> {
+        self.0.routes.get(agent).filter(|port| port.home.is_open())
+    }
+
+    /// Whether a pinned agent of this node is on its way into a partition.
+    pub(super) fn is_unpinning(&self, receiver: &Principal) -> bool {
+        receiver.as_agent().is_some_and(|agent| {
+            let port = self.0.routes.get(agent);
+            port.is_none_or(|port| port.home.partition().is_none())
+                && self.partition_of(agent).is_some()
+        })
+    }
+
+    /// The refusal for a receiver without an open port. The directory decides whether an agent of a partition exists: this
+    /// node may have ceased to lead the partition, or the agent is on its way there.
+    pub(super) fn absent(&self, receiver: &Principal) -> Refusal {
+        // The partition may also have been opened since the port was looked for.
+        let is_listed = |agent: &Address| {
+            self.0.routes.get(agent).is_some() || self.partition_of(agent).is_some()
+        };
+        if receiver.as_agent().is_some_and(is_listed) {
+            Refusal::Moved(receiver.clone())
+        } else {
+            Refusal::UnknownReceiver(receiver.clone())
+        }
+    }
+}

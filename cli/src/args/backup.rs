@@ -1,0 +1,52 @@
+//! `caxton backup` and `caxton restore`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueHint};
+
+use super::PassphraseFrom;
+
+/// `caxton backup`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "The file contains all agents with their keys, waiting messages, dead letters and programs, and the operators, tenants, \
+policies and revocations. It is kept only if a trial restore succeeds. Without the passphrase nobody can read it."
+)]
+pub struct Backup {
+    /// The file to create
+    #[arg(value_hint = ValueHint::FilePath)]
+    pub file: PathBuf,
+    /// Read the data folder of a stopped node instead of the cluster, for example after the loss of the majority
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub data: Option<PathBuf>,
+    /// Keep the backup although agents are missing in it
+    #[arg(long)]
+    pub partial: bool,
+    /// The passphrase of the file.
+    #[command(flatten)]
+    pub passphrase: PassphraseFrom,
+}
+
+/// `caxton restore`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Agents that exist in the cluster are left as they are. Another cluster also receives the operators, tenants, policies and \
+revocations, but no API keys."
+)]
+pub struct Restore {
+    /// The backup
+    #[arg(value_hint = ValueHint::FilePath)]
+    pub file: PathBuf,
+    /// Restore only this agent; repeatable
+    #[arg(long = "agent", value_name = "NAME")]
+    pub agents: Vec<String>,
+    /// Ignore the nodes and labels to which agents were restricted
+    #[arg(long)]
+    pub anywhere: bool,
+    /// Only check the file by a trial restore; needs no cluster
+    #[arg(long, conflicts_with_all = ["agents", "anywhere"])]
+    pub verify: bool,
+    /// The passphrase of the file.
+    #[command(flatten)]
+    pub passphrase: PassphraseFrom,
+}

@@ -1,0 +1,13 @@
+//! A production cluster under all faults at once, with clients that record a history.
+//!
+//! - `site`: the machines, each with its own network namespace, disk and clock
+//! - `clients`: the agents and their clients
+//! - `fault`: the faults, and random mixtures of them
+
+mod clients;
+mod fault;
+mod site;
+
+pub use clients::{Clients, PAIRS, deploy_recorders, journal};
+pub use fault::Fault;
+pub use site::{Site, name};

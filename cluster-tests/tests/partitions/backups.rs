@@ -1,0 +1,151 @@
+//! Backups under load, restored into the same cluster and into a new one.
+
+use std::fs;
+
+use anyhow::{Context as _, Result};
+use caxton_api::{paths, types::SendMessage};
+use caxton_cluster_tests::{
+    Home,
+    chaos::{Clients, PAIRS, journal},
+    operator::{Operator, durable, until},
+};
+use caxton_history::{History, Outcome};
+use rustix::process::Signal;
+
+use crate::{BINARY, on_site};
+
+#[test]
+fn backup_under_load_restores_a_consistent_history() -> Result<()> {
+    on_site(async |site| {
+        let (operator, clients) = (site.operator(1)?, Clients::start(site, 1)?);
+        let (file, passphrase) = (site.path(1, "backup")?, site.path(1, "passphrase")?);
+        let (file, passphrase) = (
+            file.to_str().context("path")?,
+            passphrase.to_str().context("path")?,
+        );
+        // Its messages wait in its ledger.
+        operator.control(paths::AGENT_STOP, "second-0").await?;
+        let before = until("some messages", async || {
+            Ok(Some(journal(&operator, "first-0").await?.count).filter(|count| *count > 30))
+        })
+        .await?;
+        site.run(1, &["backup", file, "--passphrase-file", passphrase])?;
+        let sent = clients.stop()?;
+        assert!(!fs::read(file)?.windows(7).any(|bytes| bytes == b"first-0"));
+
+        for pair in 0..PAIRS {
+            site.run(1, &["agent", "delete", &format!("first-{pair}"), "--yes"])?;
+            site.run(1, &["agent", "delete", &format!("second-{pair}"), "--yes"])?;
+        }
+        site.run(1, &["restore", file, "--passphrase-file", passphrase])?;
+        operator.control(paths::AGENT_START, "second-0").await?;
+        for (pair, mut sent) in sent.into_iter().enumerate() {
+            // What was sent after the backup is missing.
+            sent.values_mut()
+                .filter(|outcome| **outcome != Outcome::Refused)
+                .for_each(|outcome| *outcome = Outcome::Unknown);
+            let allowed =
+                async || {
+                    let (first, second) = (
+                        journal(&operator, &format!("first-{pair}")).await?,
+                        journal(&operator, &format!("second-{pair}")).await?,
+                    );
+                    let history = History {
+                        sent: sent.clone(),
+                        first,
+                        second,
+                    };
+                    Ok((history.violations().is_empty()
+                        && (pair > 0 || history.first.count >= before))
+                        .then_some(()))
+                };
+            until("an allowed history", allowed).await?;
+        }
+        let again = site.run(1, &["restore", file, "--passphrase-file", passphrase])?;
+        assert!(
+            again.text().contains("0 agents")
+                && again.stderr.contains("6 agents with the same name"),
+            "{}",
+            again.stderr
+        );
+
+        let mut bytes = fs::read(file)?;
+        bytes.truncate(bytes.len() - 1);
+        fs::write(file, bytes)?;
+        let refused = site
+            .try_run(
+                1,
+                &["restore", file, "--passphrase-file", passphrase, "--verify"],
+            )?
+            .expect(1)?;
+        assert!(refused.stderr.contains("damaged"), "{}", refused.stderr);
+        Ok(())
+    })
+}
+
+#[test]
+fn last_node_of_a_lost_cluster_is_restored_into_a_new_one() -> Result<()> {
+    on_site(async |site| {
+        let (operator, request) = (
+            site.operator(2)?,
+            SendMessage {
+                wait_ms: Some(30_000),
+                ..durable("default/second-0", "request", "0:0")
+            },
+        );
+        site.run(2, &["operator", "set", "ada", "--role", "viewer"])?;
+        site.run(2, &["revoke", "agent", "second-1", "--yes"])?;
+        // Without the first node, the last one has all that is acknowledged.
+        site.end(0, Signal::KILL)?;
+        operator.send(&request, Some("key")).await?;
+        site.end(1, Signal::KILL)?;
+        site.end(2, Signal::TERM)?;
+        let text = |name: &str| Ok::<_, anyhow::Error>(site.path(2, name)?.display().to_string());
+        let (file, passphrase) = (text("backup")?, text("passphrase")?);
+        site.run(
+            2,
+            &[
+                "backup",
+                &file,
+                "--passphrase-file",
+                &passphrase,
+                "--data",
+                &text("disk/data")?,
+            ],
+        )?;
+
+        let home = Home::new(BINARY)?;
+        let _node = home.start_node(&[])?;
+        home.run(["restore", &file, "--passphrase-file", &passphrase])?
+            .expect(0)?;
+        let restored = Operator {
+            client: home.client()?,
+        };
+        assert_eq!(
+            restored
+                .ask(durable("default/second-0", "request", "0:1"))
+                .await?,
+            "00000002"
+        );
+        assert_eq!(
+            restored
+                .ask(durable("default/first-0", "request", "0:2"))
+                .await?,
+            "00000001"
+        );
+        until("the forwarded message", async || {
+            Ok((journal(&restored, "second-0").await?.count == 3).then_some(()))
+        })
+        .await?;
+        assert!(
+            restored
+                .send(&durable("default/second-1", "request", "0:0"), None)
+                .await
+                .is_err(),
+            "the revocation is kept"
+        );
+        assert!(home.run(["operator", "list"])?.text().contains("ada"));
+        assert!(!home.run(["apikey", "list"])?.text().contains("tests"));
+        Ok(())
+    })
+}

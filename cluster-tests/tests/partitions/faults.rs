@@ -1,0 +1,150 @@
+//! Kills and random faults, judged by the history checker.
+//!
+//! `CAXTON_SEED` replays one seed: the same faults, but not the same packets. `CAXTON_SEEDS` and `CAXTON_KILLS` make a longer run.
+
+use std::{sync::Mutex, thread, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use caxton_cluster_tests::{
+    chaos::{Clients, Fault, name},
+    network::Seed,
+    operator::durable,
+};
+use tokio::time::Instant;
+
+use crate::on_site;
+
+/// Clusters that run at the same time. They mostly wait.
+const AT_ONCE: usize = 4;
+
+/// Faults of one seed.
+const FAULTS: usize = 3;
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "whoever runs a test may choose its length"
+)]
+fn number(variable: &str) -> Result<Option<u64>> {
+    std::env::var(variable)
+        .ok()
+        .map(|text| {
+            text.parse()
+                .with_context(|| format!("{variable} must be a number"))
+        })
+        .transpose()
+}
+
+/// Runs a job for each number, and returns all results or all errors.
+fn for_each<T: Send>(
+    numbers: impl Iterator<Item = u64> + Send,
+    job: impl Fn(u64) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    let (numbers, results) = (Mutex::new(numbers), Mutex::new(Vec::new()));
+    let next = || numbers.lock().ok()?.next();
+    thread::scope(|scope| {
+        for _ in 0..AT_ONCE {
+            scope.spawn(|| {
+                while let Some(number) = next() {
+                    // A new thread, because each job leaves its own in another network namespace.
+                    let result = thread::scope(|scope| scope.spawn(|| job(number)).join());
+                    results
+                        .lock()
+                        .map(|mut all| {
+                            all.push(result.unwrap_or_else(|_| Err(anyhow::anyhow!("panicked"))))
+                        })
+                        .ok();
+                }
+            });
+        }
+    });
+    let results = results.into_inner().unwrap_or_default();
+    let errors: Vec<String> = results
+        .iter()
+        .filter_map(|result| Some(format!("{:?}", result.as_ref().err()?)))
+        .collect();
+    ensure!(errors.is_empty(), "{}", errors.join("\n\n"));
+    results.into_iter().collect()
+}
+
+#[test]
+fn histories_under_random_faults_are_allowed() -> Result<()> {
+    let seeds = match number("CAXTON_SEED")? {
+        Some(seed) => seed..=seed,
+        None => 1..=number("CAXTON_SEEDS")?.unwrap_or(20),
+    };
+    let acknowledged = for_each(seeds.clone(), |seed| {
+        let run = on_site(async |site| {
+            let clients = Clients::start(site, seed)?;
+            // Each kind is the first fault of some seed.
+            let first = Fault::ALL
+                .into_iter()
+                .cycle()
+                .nth(usize::try_from(seed % Fault::ALL.len() as u64)?)
+                .context("no faults")?;
+            let steps = site
+                .shake(&mut Seed::new(seed), first, FAULTS, &clients)
+                .await?;
+            let acknowledged = clients
+                .check(&site.operator(site.other(usize::MAX)?)?)
+                .await
+                .with_context(|| format!("after {steps:?}"))?;
+            eprintln!(
+                "seed {seed}: {acknowledged} acknowledged under {}",
+                steps.join(", ")
+            );
+            Ok(acknowledged)
+        });
+        run.with_context(|| {
+            format!("CAXTON_SEED={seed} cargo test --release --test partitions random_faults")
+        })
+    })?;
+    eprintln!(
+        "{} seeds: {} messages acknowledged, no violation",
+        seeds.count(),
+        acknowledged.iter().sum::<usize>()
+    );
+    Ok(())
+}
+
+#[test]
+fn killed_nodes_lose_no_acknowledged_message() -> Result<()> {
+    let kills = number("CAXTON_KILLS")?.unwrap_or(30);
+    let each = kills.div_ceil(AT_ONCE as u64).clamp(10, 50);
+    let runs = for_each((0..kills).step_by(usize::try_from(each)?), |first| {
+        on_site(async |site| {
+            site.operator(0)?.run("probe", "demo:echo").await?;
+            let (clients, mut times) = (Clients::start(site, first)?, Vec::new());
+            for _ in first..kills.min(first + each) {
+                site.until_healthy().await?;
+                let leader = site.operator(0)?.agent("probe").await?.node;
+                let victim = (0..3)
+                    .find(|machine| name(*machine) == leader)
+                    .context("no leader")?;
+                let (other, begun) = (site.operator(site.other(victim)?)?, Instant::now());
+                site.inject(Fault::Kill, victim).await?;
+                // One request: the node repeats it at the next leader.
+                other.ask(durable("default/probe", "request", "x")).await?;
+                times.push(begun.elapsed());
+                site.heal()?;
+            }
+            site.until_healthy().await?;
+            Ok((times, clients.check(&site.operator(0)?).await?))
+        })
+    })?;
+    let mut times: Vec<Duration> = runs.iter().flat_map(|(times, _)| times).copied().collect();
+    times.sort_unstable();
+    let percentile = |percent: usize| {
+        times
+            .get(times.len() * percent / 100)
+            .copied()
+            .unwrap_or_default()
+    };
+    let acknowledged: usize = runs.iter().map(|(_, acknowledged)| acknowledged).sum();
+    eprintln!(
+        "{} kills: {acknowledged} messages acknowledged, 0 lost; first reply after {:.2?} p50, {:.2?} p99",
+        times.len(),
+        percentile(50),
+        percentile(99)
+    );
+    Ok(())
+}

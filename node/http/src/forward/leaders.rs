@@ -1,0 +1,128 @@
+//! Requests for the node that leads a partition, which can change at any moment.
+
+use std::time::Duration;
+
+use axum::{
+    body::Body,
+    extract::Request,
+    http::StatusCode,
+    middleware::Next,
+    response::{IntoResponse as _, Response},
+};
+use caxton_actors::ports::PartitionId;
+use caxton_mesh::PeerName;
+use caxton_partitions::{PartitionError, Partitions};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    forwarding::{FIRST_PART, Forwarding},
+    parts::Parts,
+    peers::SendError,
+    wire::REQUEST_PART_BYTES,
+};
+use crate::problem::Answer;
+
+/// How long a request waits for a leader: several elections.
+const LEADER_WITHIN: Duration = Duration::from_secs(8);
+
+/// The pause before a request is repeated, in which this node learns of a handover.
+const RETRY_AFTER: Duration = Duration::from_millis(25);
+
+/// How long a former leader may take to answer: it may be gone without a trace.
+const REPLACED_GRACE: Duration = Duration::from_secs(2);
+
+/// Passes `attempt` the leader of a partition, or `None` for this node. A request that was refused without any effect is repeated
+/// if its node no longer leads.
+pub(crate) async fn at_leader<F: Future<Output = Answer<Response>>>(
+    partitions: &Partitions,
+    partition: PartitionId,
+    attempt: impl Fn(Option<PeerName>) -> F,
+) -> Answer<Response> {
+    let (service, deadline) = (&partitions.service, Instant::now() + LEADER_WITHIN);
+    loop {
+        let leader = partitions
+            .leader(partition, deadline)
+            .await
+            .ok_or_else(|| PartitionError::no_leader(partition))?;
+        let other = (leader != *service.own()).then(|| PeerName::from(leader.as_str()));
+        let is_gone = || service.leader_of(partition).as_ref() != Some(&leader);
+        let replaced = async {
+            while !is_gone() || other.is_none() || service.has_report(&leader) {
+                sleep(10 * RETRY_AFTER).await;
+            }
+            sleep(REPLACED_GRACE).await;
+        };
+        let response = tokio::select! {
+            response = attempt(other.clone()) => response.unwrap_or_else(|failure| failure.into_response()),
+            () = replaced => return Err(SendError::Lost(leader.as_str().into()).into()),
+        };
+        if response.status() != StatusCode::SERVICE_UNAVAILABLE || Instant::now() > deadline {
+            return Ok(response);
+        }
+        sleep(RETRY_AFTER).await;
+        if !is_gone() && response.extensions().get::<Elsewhere>().is_none() {
+            return Ok(response);
+        }
+    }
+}
+
+/// Marks the refusal of a node that does not lead, or cannot be reached.
+#[derive(Clone, Copy)]
+struct Elsewhere;
+
+impl Forwarding {
+    /// Runs a request about an agent on the leader of its partition.
+    pub(super) async fn to_partition(
+        &self,
+        partitions: &Partitions,
+        partition: PartitionId,
+        request: Request,
+        next: Next,
+    ) -> Answer<Response> {
+        let outgoing = self.outgoing_of(&request);
+        let (head, body) = request.into_parts();
+        let mut parts = Parts::new(body, REQUEST_PART_BYTES);
+        let first = parts.next(FIRST_PART).await.map_err(SendError::from)?;
+        // A longer body can be sent only once.
+        let rest = std::sync::Mutex::new((!first.is_last).then_some(parts));
+        let attempt = async |leader: Option<PeerName>| {
+            let rest = rest
+                .lock()
+                .unwrap_or_else(std::sync::PoisonError::into_inner)
+                .take();
+            let mut rest = match rest {
+                Some(rest) => rest,
+                None if first.is_last => Parts::new(Body::empty(), REQUEST_PART_BYTES),
+                None => return Err(PartitionError::no_leader(partition).into()),
+            };
+            let Some(leader) = leader else {
+                let body = if first.is_last {
+                    Body::from(first.bytes.clone())
+                } else {
+                    rest.into_body(first.clone())
+                };
+                return Ok(next
+                    .clone()
+                    .run(Request::from_parts(head.clone(), body))
+                    .await);
+            };
+            let outgoing = outgoing.as_ref().map_err(Clone::clone)?;
+            self.until_trusted(outgoing).await;
+            match self
+                .peers()
+                .send(&leader, outgoing, &first, &mut rest)
+                .await
+            {
+                Err(SendError::NotLeader | SendError::Unreachable(_)) => {
+                    let mut response =
+                        crate::problem::Failure::from(PartitionError::no_leader(partition))
+                            .into_response();
+                    response.extensions_mut().insert(Elsewhere);
+                    Ok(response)
+                }
+                sent => Ok(sent?),
+            }
+        };
+        at_leader(partitions, partition, attempt).await
+    }
+}

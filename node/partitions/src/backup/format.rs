@@ -1,0 +1,59 @@
+//! The format of a backup: items, each with its length in four bytes, little-endian.
+
+use caxton_actors::ports::Digest;
+use caxton_control::replicated::Constraint;
+use serde::{Deserialize, Serialize};
+
+use crate::service::wire::encode;
+
+pub(super) const VERSION: u8 = 1;
+
+/// The largest item: a program.
+pub(super) const ITEM_BYTES_MAX: usize = 1 << 30;
+
+/// The origin of a backup.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Header {
+    /// The id of the cluster's control group.
+    pub group: [u8; 8],
+    /// In milliseconds since the Unix epoch.
+    pub taken_ms: u64,
+    /// What the backup lacks, in words.
+    pub gaps: Vec<String>,
+}
+
+/// The beginning of an item.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Item {
+    /// The first item, with the version of the format. Followed by the [`Header`].
+    Begin(u8),
+    /// Followed by the access document.
+    Access,
+    /// Begins a ledger: that of a partition with this constraint, or of a node.
+    Ledger(Option<Constraint>),
+    /// Followed by rows of that ledger, in the form of an entry.
+    Rows,
+    /// Followed by the program.
+    Program(Digest),
+    /// The last item.
+    End,
+}
+
+impl Item {
+    pub(super) fn with(&self, rest: &[u8]) -> Vec<u8> {
+        let head = encode(self, &[]);
+        let length = u32::try_from(head.len() + rest.len()).unwrap_or(u32::MAX);
+        [&length.to_le_bytes(), head.as_slice(), rest].concat()
+    }
+}
+
+impl Header {
+    pub(super) fn item(&self) -> Vec<u8> {
+        Item::Begin(VERSION).with(&encode(self, &[]))
+    }
+}
+
+/// The part of a control group's key that its history does not change.
+pub(super) fn group_id(key: [u8; 16]) -> [u8; 8] {
+    key.first_chunk().copied().unwrap_or_default()
+}

@@ -1,0 +1,21 @@
+//! Backups: the rows of all ledgers, their programs, and the access document.
+//!
+//! - `format`: the items of a backup; the command line encrypts them
+//! - `capture`: takes a backup of a running cluster; `offline`: of the data folder of a stopped node
+//! - `archive`: reads a backup into a temporary database, and turns it into the steps of a restore
+//! - `restore`: performs those steps
+//!
+//! Decision: a restore imports agents, not partitions. So it works with any nodes, and beside existing agents. The price is that
+//! `sequence` numbers begin again.
+
+mod archive;
+mod capture;
+mod format;
+mod offline;
+mod restore;
+
+pub use archive::{Archive, ArchiveError, Contents, Piece};
+pub(crate) use capture::{Capture, CaptureCall};
+pub use format::Header;
+pub use offline::{CopiesReport, check_copies, of_folder};
+pub use restore::Restored;

@@ -1,0 +1,173 @@
+//! The steps of a restore, on the leader of the control group. Agents are staged in their partitions, and all start with one
+//! transaction of the directory. A restore that fails before it can be repeated.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use caxton_actors::{ports::Digest, registry::RegistryError};
+use caxton_capabilities::{Address, AgentId};
+use caxton_control::{
+    access::document::Access,
+    replicated::{AgentRow, Change, Constraint},
+};
+use caxton_store::AgentPart;
+use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use serde::{Deserialize, Serialize};
+
+use super::format::group_id;
+use crate::{
+    calls::{HostCall, PartitionError},
+    entries::row_name,
+    partitions::Partitions,
+    placement::Placement,
+    service::wire::{decode, encode},
+};
+
+/// Agents that are imported at the same time.
+const AT_ONCE: usize = 16;
+
+/// A part of an agent.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Import {
+    pub(super) agent: Address,
+    pub(super) id: AgentId,
+    pub(super) constraint: Constraint,
+    /// A program that the copies must have.
+    pub(super) program: Option<Digest>,
+    pub(super) part: AgentPart,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Step {
+    /// Followed by the access document of the control group with this id.
+    Access([u8; 8]),
+    /// The answer is a sequence with the address and the entry of each complete agent.
+    Import(Vec<Import>),
+    /// Followed by all those answers.
+    Finish,
+}
+
+/// The result of a step.
+#[derive(Debug)]
+pub enum Restored {
+    /// The answer for the client.
+    Answer(Vec<u8>),
+    /// The caller must add the document of another cluster to this one's.
+    Access(Box<Access>),
+    /// This many agents run.
+    Finished(usize),
+}
+
+impl Partitions {
+    /// Performs a step of a restore.
+    pub async fn restore(self: &Arc<Self>, step: &[u8]) -> Result<Restored, PartitionError> {
+        let (step, rest) = decode(step).map_err(PartitionError::Invalid)?;
+        match step {
+            // The cluster's own document is newer, and so are its revocations.
+            Step::Access(group) if group == group_id(self.parts.cluster.control.group()) => {
+                Ok(Restored::Answer(Vec::new()))
+            }
+            Step::Access(_) => {
+                let document = Access::decode(rest).map_err(|error| {
+                    PartitionError::Invalid(format!("invalid access document: {error}"))
+                })?;
+                Ok(Restored::Access(Box::new(document)))
+            }
+            Step::Import(imports) => {
+                let mut by_agent: BTreeMap<AgentId, Vec<Import>> = BTreeMap::new();
+                for import in imports {
+                    by_agent.entry(import.id).or_default().push(import);
+                }
+                let imported =
+                    stream::iter(by_agent.into_values()).map(|parts| self.import_parts(parts));
+                Ok(Restored::Answer(
+                    imported.buffer_unordered(AT_ONCE).try_concat().await?,
+                ))
+            }
+            Step::Finish => self.finish_restore(rest).await.map(Restored::Finished),
+        }
+    }
+
+    async fn import_parts(self: &Arc<Self>, parts: Vec<Import>) -> Result<Vec<u8>, PartitionError> {
+        let mut entries = Vec::new();
+        for Import {
+            agent,
+            id,
+            constraint,
+            program,
+            part,
+        } in parts
+        {
+            self.refuse_taken(&agent, self.entry(&agent).0.as_ref(), None)
+                .map_err(RegistryError::from)?;
+            let partition = self
+                .place(
+                    &agent,
+                    &Placement {
+                        constraint,
+                        spread: false,
+                    },
+                )
+                .await
+                .map_err(|error| match error {
+                    PartitionError::Invalid(reason) => PartitionError::Invalid(format!(
+                        "agent `{agent}`: {reason}; or restore with --anywhere"
+                    )),
+                    other => other,
+                })?;
+            if let Some(program) = program {
+                self.distribute(partition, program).await?;
+            }
+            let entry = self
+                .call_leader(
+                    partition,
+                    &HostCall::Import(partition, agent.clone(), id, part),
+                )
+                .await?;
+            if !entry.is_empty() {
+                entries.extend(encode(&(agent, entry), &[]));
+            }
+        }
+        Ok(entries)
+    }
+
+    async fn finish_restore(self: &Arc<Self>, mut entries: &[u8]) -> Result<usize, PartitionError> {
+        let (mut change, mut agents) = (Change::default(), BTreeSet::new());
+        while !entries.is_empty() {
+            let ((agent, entry), rest): ((Address, Vec<u8>), _) =
+                decode(entries).map_err(PartitionError::Invalid)?;
+            let partition = AgentRow::decode(&entry).ok().and_then(|row| row.partition);
+            let partition = partition.ok_or_else(|| {
+                PartitionError::Invalid(format!("agent `{agent}` was not imported"))
+            })?;
+            let (existing, revision) = self.entry(&agent);
+            self.refuse_taken(&agent, existing.as_ref(), None)
+                .map_err(RegistryError::from)?;
+            change.conditions.push((row_name(&agent), revision));
+            change.writes.push((row_name(&agent), Some(entry)));
+            agents.insert((partition.id, agent));
+            entries = rest;
+        }
+        if !agents.is_empty() {
+            let committed = self.service.cluster().commit(change).await;
+            committed.map_err(|error| PartitionError::Unavailable(error.to_string()))?;
+        }
+        for some in agents.iter().collect::<Vec<_>>().chunks(AT_ONCE) {
+            let calls: Vec<_> = some
+                .iter()
+                .map(|(partition, agent)| {
+                    (*partition, HostCall::Promote(*partition, agent.clone()))
+                })
+                .collect();
+            try_join_all(
+                calls
+                    .iter()
+                    .map(|(partition, call)| self.call_leader(*partition, call)),
+            )
+            .await?;
+        }
+        Ok(agents.len())
+    }
+}

@@ -1,0 +1,398 @@
+//! The entries of a partition's agents in the cluster's directory. They are in another group than the agents, so each leader
+//! compares both: a deployment or removal may have ended between its two commits.
+//!
+//! An imported agent is the exception: its entry is written last, and makes it an agent of the partition.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use caxton_actors::{
+    gateway::Home,
+    ports::{
+        AgentRecord, Desired, Ledger as _, PartitionId, TokenAuthority, Version,
+        remote::{AgentDirectory, DirectoryError},
+        unix_ms,
+    },
+};
+use caxton_capabilities::{Address, AgentId, TenantId};
+use caxton_control::replicated::{AGENTS, AgentRow, Change, CommitError, InPartition};
+use futures_util::future::BoxFuture;
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
+
+use crate::{agents::LedAgents, calls::PartitionError, locked, partitions::Partitions};
+
+/// Attempts to write an entry while others change it.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// How long a writer waits for the change that its own conflicts with.
+const CATCH_UP: Duration = Duration::from_secs(1);
+
+/// The shortest time between two comparisons, unless one is requested.
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+
+/// An imported agent without an entry is deleted after a day: its move or restore has failed.
+const STAGED_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
+
+/// The entries of one partition, each with its revision.
+type Listed = BTreeMap<Address, (AgentRow, u64)>;
+
+/// The entries of all partitions, decoded once for each revision.
+#[derive(Default)]
+pub(crate) struct EntryIndex(Mutex<(u64, BTreeMap<PartitionId, Arc<Listed>>)>);
+
+pub(crate) fn row_name(agent: &Address) -> String {
+    AgentRow::name(agent.tenant.as_str(), agent.agent.as_str())
+}
+
+impl Partitions {
+    /// The entries whose names start with `prefix`.
+    pub(crate) fn entries(
+        &self,
+        prefix: &str,
+    ) -> impl Iterator<Item = (Address, AgentRow, u64)> + use<> {
+        let rows = self
+            .parts
+            .cluster
+            .control
+            .list(&format!("{AGENTS}{prefix}"))
+            .into_iter();
+        rows.filter_map(|(name, row)| {
+            Some((
+                name.strip_prefix(AGENTS)?.parse().ok()?,
+                AgentRow::decode(&row.bytes).ok()?,
+                row.revision,
+            ))
+        })
+    }
+
+    /// The agents in partitions, of one tenant or of all.
+    pub fn agents_of(&self, tenant: Option<&TenantId>) -> Vec<Address> {
+        let entries = self.entries(
+            &tenant
+                .map(|tenant| format!("{tenant}/"))
+                .unwrap_or_default(),
+        );
+        entries
+            .filter_map(|(agent, row, _)| row.partition.map(|_| agent))
+            .collect()
+    }
+
+    /// All agents in partitions.
+    #[must_use]
+    pub fn agents(&self) -> Vec<(AgentId, Address)> {
+        let all = self.entries("");
+        all.filter_map(|(agent, row, _)| row.partition.map(|_| (row.id, agent)))
+            .collect()
+    }
+
+    /// The entry of an agent, and its revision; 0 without one.
+    pub(crate) fn entry(&self, agent: &Address) -> (Option<AgentRow>, u64) {
+        let row = self.parts.cluster.control.get(&row_name(agent));
+        row.map_or((None, 0), |row| {
+            (AgentRow::decode(&row.bytes).ok(), row.revision)
+        })
+    }
+
+    pub(crate) fn listed(&self, partition: PartitionId) -> Arc<Listed> {
+        let (mut index, revision) = (
+            locked(&self.index.0),
+            *self.parts.cluster.control.revision().borrow(),
+        );
+        if index.0 != revision {
+            let mut all: BTreeMap<PartitionId, Listed> = BTreeMap::new();
+            for (agent, row, revision) in self.entries("") {
+                if let Some(partition) = row.partition {
+                    all.entry(partition.id)
+                        .or_default()
+                        .insert(agent, (row, revision));
+                }
+            }
+            *index = (
+                revision,
+                all.into_iter()
+                    .map(|(id, listed)| (id, Arc::new(listed)))
+                    .collect(),
+            );
+        }
+        index.1.get(&partition).cloned().unwrap_or_default()
+    }
+
+    /// Refuses the name of an agent that exists outside `partition`. That of a removed node's pinned agent is free.
+    pub(crate) fn refuse_taken(
+        &self,
+        agent: &Address,
+        entry: Option<&AgentRow>,
+        partition: Option<PartitionId>,
+    ) -> Result<(), DirectoryError> {
+        let Some(entry) = entry else { return Ok(()) };
+        match (entry.partition, entry.node.parse()) {
+            (Some(own), _) if Some(own.id) != partition => {
+                Err(DirectoryError::Exists(agent.clone()))
+            }
+            (None, Ok(node)) if self.service.cluster().members().contains_key(&node) => {
+                Err(DirectoryError::Taken {
+                    agent: agent.clone(),
+                    node,
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn memory_limit(&self, version: &Version) -> u64 {
+        self.parts
+            .wasm
+            .effective_limits(&version.limits)
+            .get("memory_bytes")
+            .copied()
+            .unwrap_or(0)
+    }
+}
+
+struct Shared {
+    partitions: Arc<Partitions>,
+    partition: PartitionId,
+    authority: Arc<dyn TokenAuthority>,
+    /// New agents that may have an entry, and that no comparison has found in the ledger yet.
+    deploying: Mutex<HashSet<AgentId>>,
+    /// Requests a comparison.
+    due: Notify,
+}
+
+/// Writes the entries of one partition.
+#[derive(Clone)]
+pub(crate) struct Entries(Arc<Shared>);
+
+impl Entries {
+    pub(crate) fn new(
+        partitions: &Arc<Partitions>,
+        partition: PartitionId,
+        authority: Arc<dyn TokenAuthority>,
+    ) -> Self {
+        let partitions = Arc::clone(partitions);
+        Self(Arc::new(Shared {
+            partitions,
+            partition,
+            authority,
+            deploying: Mutex::default(),
+            due: Notify::new(),
+        }))
+    }
+
+    pub(crate) fn compare_now(&self) {
+        self.0.due.notify_one();
+    }
+
+    /// The entry that an agent should have. A stopped agent is not found by its services.
+    pub(crate) fn row_of(&self, agent: &AgentRecord) -> AgentRow {
+        let version = agent.current_version();
+        let services = version
+            .filter(|_| agent.desired == Desired::Running)
+            .map(|version| &version.services);
+        AgentRow {
+            id: agent.id,
+            node: String::new(),
+            services: services
+                .into_iter()
+                .flatten()
+                .map(ToString::to_string)
+                .collect(),
+            created_ms: agent.created_ms,
+            partition: Some(InPartition {
+                id: self.0.partition,
+                holder: *self.0.authority.key(&agent.address).public().as_bytes(),
+                memory_bytes: version.map_or(0, |version| self.0.partitions.memory_limit(version)),
+            }),
+        }
+    }
+
+    /// Writes the entry of the agent `id`, or deletes it.
+    async fn write(
+        &self,
+        agent: &Address,
+        id: AgentId,
+        row: Option<AgentRow>,
+    ) -> Result<(), DirectoryError> {
+        let (partitions, name) = (&self.0.partitions, row_name(agent));
+        let (control, mut last) = (&partitions.parts.cluster.control, CommitError::Unavailable);
+        for _ in 0..ATTEMPTS_MAX {
+            let mut revision = control.revision();
+            revision.mark_unchanged();
+            let (entry, condition) = partitions.entry(agent);
+            let is_own = |entry: &AgentRow| {
+                entry.id == id
+                    && entry
+                        .partition
+                        .is_some_and(|own| own.id == self.0.partition)
+            };
+            if entry == row || (row.is_none() && !entry.as_ref().is_some_and(is_own)) {
+                return Ok(());
+            }
+            partitions.refuse_taken(agent, entry.as_ref(), Some(self.0.partition))?;
+            let change = Change {
+                conditions: vec![(name.clone(), condition)],
+                writes: vec![(name.clone(), row.as_ref().map(AgentRow::encode))],
+            };
+            last = match control.commit(change).await {
+                Ok(_) => return Ok(()),
+                Err(error) => error,
+            };
+            // The rows of this node are a moment old, or the answer was lost.
+            if !matches!(last, CommitError::Conflict(_) | CommitError::Unknown) {
+                break;
+            }
+            let _late = timeout(CATCH_UP, revision.changed()).await;
+        }
+        self.compare_now();
+        Err(DirectoryError::Unavailable(last.to_string()))
+    }
+}
+
+impl AgentDirectory for Entries {
+    fn enter(&self, agent: &AgentRecord) -> BoxFuture<'static, Result<(), DirectoryError>> {
+        let (entries, address, row) = (self.clone(), agent.address.clone(), self.row_of(agent));
+        if agent.sequence == 0 {
+            locked(&self.0.deploying).insert(agent.id);
+        }
+        Box::pin(async move { entries.write(&address, row.id, Some(row)).await })
+    }
+
+    fn leave(&self, agent: &AgentRecord) -> BoxFuture<'static, Result<(), DirectoryError>> {
+        let (entries, address, id) = (self.clone(), agent.address.clone(), agent.id);
+        locked(&self.0.deploying).remove(&id);
+        Box::pin(async move { entries.write(&address, id, None).await })
+    }
+
+    fn memory_limits(&self, tenant: &TenantId) -> Vec<(Address, u64)> {
+        let partitions = &self.0.partitions;
+        let members = partitions.service.cluster().members();
+        let entries = partitions.entries(&format!("{tenant}/"));
+        let existing = entries.filter(|(_, row, _)| {
+            row.partition.is_some() || members.keys().any(|member| member.as_str() == row.node)
+        });
+        // The directory does not have the limits of pinned agents.
+        let pinned = |agent: &Address| {
+            partitions
+                .parts
+                .gateway
+                .routes()
+                .get(agent)
+                .map_or(0, |port| partitions.memory_limit(&port.version()))
+        };
+        let limit = |(agent, row, _): (Address, AgentRow, u64)| {
+            let bytes = row
+                .partition
+                .map_or_else(|| pinned(&agent), |partition| partition.memory_bytes);
+            (agent, bytes)
+        };
+        existing.map(limit).collect()
+    }
+}
+
+impl LedAgents {
+    /// Keeps entries and tokens valid. Never returns.
+    pub(crate) async fn keep_entries(&self, home: &Arc<Home>, entries: &Entries) {
+        let (service, mut compared, mut issuers) = (&self.partitions.service, None, None);
+        let mut revision = service.cluster().revision();
+        loop {
+            revision.mark_unchanged();
+            let copies = service.layout().revisions.get(&self.partition).copied();
+            let now = Some((
+                copies,
+                service.cluster().members().into_keys().collect::<Vec<_>>(),
+            ));
+            if issuers != now {
+                self.partitions.parts.registry.renew_tokens();
+                issuers = now;
+            }
+            let listed = self.partitions.listed(self.partition);
+            if compared.as_ref() != Some(&listed) {
+                let done = self.compare(home, entries, &listed).await;
+                if let Err(error) = &done {
+                    tracing::debug!(partition = self.partition.0, %error, "the directory is not compared with a partition yet");
+                }
+                compared = done.ok().map(|()| listed);
+            }
+            let is_done = compared.is_some();
+            let changed = async {
+                sleep(COMPARE_EVERY).await;
+                if is_done && revision.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+            };
+            tokio::select! {
+                () = entries.0.due.notified() => compared = None,
+                () = changed => {}
+            }
+        }
+    }
+
+    /// `listed` MUST have been read before the call.
+    async fn compare(
+        &self,
+        home: &Arc<Home>,
+        entries: &Entries,
+        listed: &Listed,
+    ) -> Result<(), PartitionError> {
+        let (parts, mut known) = (&self.partitions.parts, locked(&entries.0.deploying).clone());
+        let now_ms = unix_ms(parts.environment.now());
+        for staged in self.ledger.staged()? {
+            known.insert(staged.id);
+            let is_listed = |record: &AgentRecord| {
+                listed
+                    .get(&record.address)
+                    .is_some_and(|(row, _)| row.id == record.id)
+            };
+            if let Some(mut record) = staged.record.filter(is_listed) {
+                parts
+                    .gateway
+                    .adopt_token(home, &mut record)
+                    .map_err(PartitionError::Conflict)?;
+                record.sequence = self.ledger.promote(&record).await?;
+                self.start(home, vec![record]).await?;
+            } else if now_ms.saturating_sub(staged.since_ms) > STAGED_MS_MAX
+                && !listed.values().any(|(row, _)| row.id == staged.id)
+            {
+                self.ledger.discard(staged.id).await?;
+            }
+        }
+        let agents = self.ledger.agents()?;
+        // INVARIANT: a deposed leader does not know the agents of its successor, and must not delete their entries.
+        self.ledger.flush().await?;
+        known.extend(agents.iter().map(|agent| agent.id));
+        locked(&entries.0.deploying).retain(|id| !agents.iter().any(|agent| agent.id == *id));
+
+        let mut change = Change::default();
+        for (agent, (_, revision)) in listed
+            .iter()
+            .filter(|(_, (row, _))| !known.contains(&row.id))
+        {
+            change.conditions.push((row_name(agent), *revision));
+            change.writes.push((row_name(agent), None));
+        }
+        if !change.writes.is_empty() {
+            let deleted = parts.cluster.control.commit(change).await;
+            deleted.map_err(|error| PartitionError::Unavailable(error.to_string()))?;
+        }
+        for agent in &agents {
+            let row = entries.row_of(agent);
+            // Nodes can have different default limits.
+            let is_same = |(listed, _): &(AgentRow, u64)| {
+                listed.id == row.id && listed.services == row.services
+            };
+            if !listed.get(&agent.address).is_some_and(is_same) {
+                entries
+                    .write(&agent.address, agent.id, Some(row))
+                    .await
+                    .map_err(|error| PartitionError::Unavailable(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+}

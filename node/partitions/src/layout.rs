@@ -1,0 +1,73 @@
+//! The rows of the control group that assign copies to nodes.
+
+use std::collections::BTreeMap;
+
+use caxton_actors::ports::PartitionId;
+use caxton_capabilities::Name;
+use caxton_control::replicated::{CopyRow, DISKS, DiskRow, PARTITIONS, PartitionRow};
+
+use crate::ports::Cluster;
+
+/// All partitions and disks at one revision. Rows of a later format are missing.
+#[derive(Clone, Debug, Default)]
+pub struct Layout {
+    pub partitions: BTreeMap<PartitionId, PartitionRow>,
+    /// The revision that has written each partition's row.
+    pub revisions: BTreeMap<PartitionId, u64>,
+    /// Also those of removed nodes.
+    pub disks: BTreeMap<Name, DiskRow>,
+}
+
+impl Layout {
+    pub(crate) fn read(cluster: &dyn Cluster) -> Self {
+        let mut layout = Self::default();
+        for (name, row) in cluster.list(PARTITIONS) {
+            if let Some((id, partition)) =
+                PartitionRow::id(&name).zip(PartitionRow::decode(&row.bytes))
+            {
+                layout.partitions.insert(id, partition);
+                layout.revisions.insert(id, row.revision);
+            }
+        }
+        let disks = cluster.list(DISKS).into_iter().filter_map(|(name, row)| {
+            Some((
+                name.strip_prefix(DISKS)?.parse().ok()?,
+                DiskRow::decode(&row.bytes)?,
+            ))
+        });
+        layout.disks = disks.collect();
+        layout
+    }
+
+    /// The newest copy of a partition on this disk.
+    pub(crate) fn copy_on(
+        &self,
+        partition: PartitionId,
+        node: &Name,
+        disk: u64,
+    ) -> Option<&CopyRow> {
+        let copies = self.partitions.get(&partition)?.all();
+        copies
+            .filter(|copy| copy.node == *node && copy.disk == disk)
+            .max_by_key(|copy| copy.voter)
+    }
+
+    pub fn has_copy(&self, partition: PartitionId, node: &Name) -> bool {
+        self.partitions
+            .get(&partition)
+            .is_some_and(|row| row.has_copy(node.as_str()))
+    }
+
+    /// The number of partitions with a copy on a node.
+    pub fn copies_on(&self, node: &Name) -> usize {
+        self.partitions
+            .values()
+            .filter(|row| row.has_copy(node.as_str()))
+            .count()
+    }
+
+    /// The node that should lead a partition.
+    pub fn preferred_leader(&self, partition: PartitionId) -> Option<&Name> {
+        Some(&self.partitions.get(&partition)?.copies.first()?.node)
+    }
+}

@@ -1,0 +1,284 @@
+//! The partitions as the rest of the node uses them, and the host of their agents.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    fmt,
+    path::PathBuf,
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+
+use caxton_actors::{
+    gateway::Gateway,
+    ports::{Carried, Digest, PartitionId},
+    registry::Registry,
+};
+use caxton_capabilities::Name;
+use caxton_consensus::replica::REQUEST_BYTES_MAX;
+use caxton_control::{
+    access::issuer::TokenIssuer,
+    cluster::{api_calls::ApiCalls, drain::Drain, start::Cluster},
+    directory::Directory,
+    environment::Environment,
+    replicated::Inbox,
+};
+use caxton_mesh::Caller;
+use caxton_runtime::programs::Wasm;
+use caxton_store::{Options, Store, StoredLedger};
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::{
+    agents::LedAgents,
+    backup::Capture,
+    calls::{PartitionError, Submitter},
+    entries::EntryIndex,
+    folder::Folder,
+    health::Health,
+    locked,
+    member::Member,
+    ports::{Agents, Host},
+    service::{CopyService, ServiceParts},
+};
+
+/// A node gives up leaving when none of its copies has moved for this long.
+const MOVED_WITHIN: Duration = Duration::from_secs(120);
+
+/// What partitions need of their node.
+#[derive(Debug)]
+pub struct PartitionsParts {
+    /// The name of this node.
+    pub own: Name,
+    pub labels: BTreeMap<String, String>,
+    /// The data folder.
+    pub data: PathBuf,
+    pub options: Options,
+    /// The largest program.
+    pub program_bytes_max: usize,
+    pub cluster: Arc<Cluster>,
+    pub directory: Arc<Directory>,
+    pub drain: Arc<Drain>,
+    pub environment: Arc<Environment>,
+    pub issuer: Arc<TokenIssuer>,
+    pub store: Arc<Store>,
+    pub wasm: Arc<Wasm>,
+    pub gateway: Gateway,
+    pub registry: Registry,
+}
+
+/// The partitions of a cluster, on one of its nodes.
+pub struct Partitions {
+    pub(crate) parts: PartitionsParts,
+    pub service: Arc<CopyService>,
+    inbox: Inbox,
+    pub(crate) index: EntryIndex,
+    /// The agents of the partitions that this node leads.
+    pub(crate) led: Mutex<HashMap<PartitionId, Weak<LedAgents>>>,
+    /// The ledgers that a backup is reading.
+    pub(crate) capture: Mutex<Option<Capture>>,
+    /// Held while this node takes a backup.
+    pub(crate) backing_up: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl fmt::Debug for Partitions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Partitions").finish_non_exhaustive()
+    }
+}
+
+impl Partitions {
+    /// Starts this node's copies. Call it when its pinned agents are loaded, and before the directory is compared with them.
+    pub fn start(parts: PartitionsParts) -> Result<Arc<Self>, PartitionError> {
+        let service = CopyService::new(ServiceParts {
+            own: parts.own.clone(),
+            labels: parts.labels.clone(),
+            cluster: Arc::new(Member {
+                own: parts.own.clone(),
+                cluster: Arc::clone(&parts.cluster),
+                drain: Arc::clone(&parts.drain),
+                environment: Arc::clone(&parts.environment),
+            }),
+            disk: Arc::new(Folder::new(&parts.data, parts.options)),
+            clock: parts.environment.clone(),
+            options: parts.options,
+        });
+        let partitions = Arc::new(Self {
+            parts,
+            service,
+            inbox: Inbox::default(),
+            index: EntryIndex::default(),
+            led: Mutex::default(),
+            capture: Mutex::default(),
+            backing_up: Arc::default(),
+        });
+        let (parts, service) = (&partitions.parts, &partitions.service);
+        partitions.resume_moves()?;
+        parts
+            .gateway
+            .connect_leaders(parts.own.clone(), Arc::new(Submitter(Arc::clone(service))));
+        parts.cluster.partition_calls.register(&partitions);
+        service.start(&(Arc::clone(&partitions) as Arc<dyn Host>));
+        let gateway = parts.gateway.clone();
+        service.spawn(async move { gateway.run_common_outbox(gateway.node_home()).await });
+        Ok(partitions)
+    }
+
+    /// The node that runs the agents of a partition. During an election this waits for its end, at most until `deadline`.
+    pub async fn leader(&self, partition: PartitionId, deadline: Instant) -> Option<Name> {
+        let gateway = &self.parts.gateway;
+        let mut changes = gateway.leader_changes();
+        loop {
+            let leader = gateway.running_leader_of(partition);
+            if let Some(leader) =
+                leader.filter(|leader| *leader != self.parts.own || self.leads(partition))
+            {
+                return Some(leader);
+            }
+            let next = deadline.min(Instant::now() + Duration::from_millis(100));
+            if timeout_at(next, changes.changed()).await.is_err() && next == deadline {
+                return None;
+            }
+        }
+    }
+
+    /// Whether this node runs the agents of a partition.
+    pub fn leads(&self, partition: PartitionId) -> bool {
+        self.parts
+            .gateway
+            .home_of(partition)
+            .is_some_and(|home| home.is_open())
+    }
+
+    /// The state of all partitions, by what their nodes report now.
+    pub async fn health(&self) -> Vec<Health> {
+        if !self.service.layout().partitions.is_empty() {
+            self.service.refresh_reports().await;
+        }
+        let mut all = self.service.planner().health();
+        for health in &mut all {
+            // No copy may have reported.
+            health.agents = health.agents.max(self.listed(health.id).len() as u64);
+        }
+        all
+    }
+
+    /// Refuses to evacuate this node if it is the only one that the placement of an agent permits.
+    pub fn check_evacuation(&self) -> Result<(), PartitionError> {
+        let (layout, members) = (self.service.layout(), self.service.cluster().members());
+        let own = &self.parts.own;
+        for (id, row) in &layout.partitions {
+            let mut others = layout.disks.iter().filter(|(node, _)| *node != own);
+            let has_other = others.any(|(node, disk)| {
+                members.contains_key(node) && row.constraint.admits(node, disk)
+            });
+            if let Some(agent) = self.listed(*id).keys().next()
+                && row.has_copy(own.as_str())
+                && !has_other
+            {
+                return Err(PartitionError::Conflict(format!(
+                    "the placement of partition {id}, with agent `{agent}`, permits no other node: add one that matches, or remove its agents"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves all copies of this node to others, or deletes them if there are none.
+    ///
+    /// # Cancel safety
+    /// The copies stay where they are then.
+    pub async fn evacuate(&self) -> Result<(), PartitionError> {
+        struct Leaving<'a>(Option<&'a CopyService>);
+        impl Drop for Leaving<'_> {
+            fn drop(&mut self) {
+                self.0.inspect(|service| service.set_leaving(false));
+            }
+        }
+        let mut leaving = Leaving(Some(&self.service));
+        self.service.set_leaving(true);
+        let (mut fewest, mut since) = (usize::MAX, Instant::now());
+        loop {
+            let copies = self.service.layout().copies_on(&self.parts.own);
+            if copies == 0 {
+                leaving.0 = None;
+                return Ok(());
+            }
+            if copies < fewest {
+                (fewest, since) = (copies, Instant::now());
+            } else if since.elapsed() > MOVED_WITHIN {
+                return Err(PartitionError::Conflict(format!(
+                    "{copies} partitions still need their copy on this node: caxton cluster partitions shows them"
+                )));
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
+impl Host for Partitions {
+    fn agents(self: Arc<Self>, partition: PartitionId, ledger: StoredLedger) -> Arc<dyn Agents> {
+        let agents = LedAgents::new(Arc::clone(&self), partition, ledger);
+        locked(&self.led).insert(partition, Arc::downgrade(&agents));
+        agents
+    }
+
+    fn set_leader(&self, partition: PartitionId, leader: Option<Name>) {
+        self.parts.gateway.set_leader(partition, leader);
+    }
+
+    fn prepare(&self, partition: PartitionId, programs: HashSet<Digest>) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let mut is_complete = true;
+            for program in programs {
+                if let Err(error) = self.compile(partition, program, None).await {
+                    tracing::debug!(partition = partition.0, %program, error, "program not prepared");
+                    is_complete = false;
+                }
+            }
+            is_complete
+        })
+    }
+
+    fn refuse(&self, messages: Vec<Carried>) {
+        for one in messages {
+            let Carried::Message(message) = one else {
+                continue;
+            };
+            self.parts.gateway.refuse_carried(
+                &message.envelope,
+                "the message is not durable, and was not handled",
+            );
+        }
+    }
+
+    fn serve<'a>(
+        self: Arc<Self>,
+        from: &'a Name,
+        request: &'a [u8],
+    ) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move { self.answer(from, request).await })
+    }
+}
+
+impl ApiCalls for Partitions {
+    fn serve<'a>(
+        &'a self,
+        from: &'a Caller,
+        _kind: u16,
+        body: Vec<u8>,
+    ) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let name: Name = from
+                .name
+                .parse()
+                .map_err(|_invalid| "the caller has no valid name")?;
+            match self
+                .inbox
+                .take(&from.name, body, REQUEST_BYTES_MAX + 1_024)?
+            {
+                Some(bundle) => self.service.serve(&name, &bundle).await,
+                None => Ok(Vec::new()),
+            }
+        })
+    }
+}

@@ -1,0 +1,223 @@
+//! Chooses the partition of a new agent.
+//!
+//! Decision: by the hash of the address, not of the id. So two deployments of one name meet on one leader, and a repeated one
+//! finds the first.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use caxton_actors::ports::{Digest, PartitionId};
+use caxton_capabilities::{Address, Name};
+use caxton_control::replicated::Constraint;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    calls::PartitionError,
+    partitions::Partitions,
+    planner::COPIES,
+    service::{Creation, HASHED},
+};
+
+/// How long a deployment waits until a node that has just started or joined has published its disk.
+const PUBLISHED_WITHIN: Duration = Duration::from_secs(3);
+
+/// Where an agent may run.
+#[derive(Clone, Debug, Default)]
+pub struct Placement {
+    pub constraint: Constraint,
+    /// Whether its leader should differ from those of similar agents.
+    pub spread: bool,
+}
+
+fn hash(agent: &Address) -> u16 {
+    let [first, second, ..] = Digest::of(agent.to_string().as_bytes()).0;
+    u16::from_be_bytes([first, second])
+}
+
+/// The name without a number at its end: `worker` for `worker-2`.
+fn stem(agent: &Address) -> &str {
+    agent
+        .agent
+        .as_str()
+        .trim_end_matches(|one: char| one.is_ascii_digit() || one == '-')
+}
+
+/// The partitions without a constraint, from that of the agent's hash on.
+fn hashed(agent: &Address) -> impl Iterator<Item = PartitionId> + Clone + use<> {
+    let first = hash(agent) % HASHED;
+    (0..HASHED).map(move |step| PartitionId(1 + (first + step) % HASHED))
+}
+
+impl Partitions {
+    /// Whether all running members have published a disk: those of earlier versions have none.
+    pub async fn is_supported(&self) -> bool {
+        let deadline = Instant::now() + PUBLISHED_WITHIN;
+        loop {
+            let (layout, members) = (self.service.layout(), self.service.cluster().members());
+            if members
+                .iter()
+                .all(|(node, is_up)| !is_up || layout.disks.contains_key(node))
+            {
+                return true;
+            }
+            if Instant::now() > deadline || self.parts.cluster.has_former_ca() {
+                return false;
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Whether a new agent belongs into a partition unless it is pinned. With fewer than three nodes copies would not help.
+    pub async fn is_default(&self) -> bool {
+        if !self.service.layout().partitions.is_empty() {
+            return true;
+        }
+        self.service.cluster().members().len() >= COPIES && self.is_supported().await
+    }
+
+    /// Refuses a constraint that no member meets.
+    pub async fn check(&self, constraint: &Constraint) -> Result<(), PartitionError> {
+        if !self.is_supported().await && self.service.layout().partitions.is_empty() {
+            let reason = "not all nodes can keep partitions yet: finish the upgrade, or deploy with --pinned";
+            return Err(PartitionError::Conflict(reason.to_owned()));
+        }
+        let (layout, members) = (self.service.layout(), self.service.cluster().members());
+        if let Some(node) = constraint
+            .nodes
+            .iter()
+            .find(|node| !members.contains_key(*node))
+        {
+            return Err(PartitionError::Invalid(format!(
+                "unknown node `{node}`: caxton cluster members lists the nodes"
+            )));
+        }
+        if layout
+            .disks
+            .iter()
+            .any(|(node, disk)| members.contains_key(node) && constraint.admits(node, disk))
+        {
+            return Ok(());
+        }
+        let labels: Vec<String> = constraint
+            .labels
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        Err(PartitionError::Invalid(format!(
+            "no node has the labels {}: set node.labels in its configuration",
+            labels.join(",")
+        )))
+    }
+
+    /// The partition for a new agent, which is created if it does not exist.
+    pub async fn place(
+        &self,
+        agent: &Address,
+        placement: &Placement,
+    ) -> Result<PartitionId, PartitionError> {
+        self.check(&placement.constraint).await?;
+        let create = async |creation| {
+            let created = self.service.partition(creation).await;
+            created.map_err(|reason| {
+                PartitionError::Unavailable(format!(
+                    "the agent's partition cannot be created: {reason}"
+                ))
+            })
+        };
+        let constrained = |position| Creation::Constrained(placement.constraint.clone(), position);
+        match (placement.constraint.is_empty(), placement.spread) {
+            (true, false) => {
+                create(Creation::Hashed(
+                    PartitionId(1 + hash(agent) % HASHED),
+                    None,
+                ))
+                .await
+            }
+            (true, true) => create(self.spread(agent)).await,
+            (false, false) => create(constrained(usize::from(hash(agent)) % COPIES)).await,
+            (false, true) => {
+                let mut all = Vec::new();
+                for position in 0..COPIES {
+                    all.push(create(constrained(position)).await?);
+                }
+                let (layout, crowding) = (self.service.layout(), self.crowding(agent));
+                let crowding = |id: &PartitionId| {
+                    layout
+                        .preferred_leader(*id)
+                        .and_then(|node| crowding.get(node))
+                        .copied()
+                };
+                Ok(all
+                    .into_iter()
+                    .min_by_key(crowding)
+                    .unwrap_or(PartitionId(1)))
+            }
+        }
+    }
+
+    /// For each node, how many agents with the same stem and how many of the same tenant it should lead.
+    fn crowding(&self, agent: &Address) -> BTreeMap<Name, (usize, usize)> {
+        let (layout, mut crowding) = (
+            self.service.layout(),
+            BTreeMap::<Name, (usize, usize)>::new(),
+        );
+        for (other, row, _) in self.entries(&format!("{}/", agent.tenant)) {
+            if let Some(node) = row
+                .partition
+                .and_then(|partition| layout.preferred_leader(partition.id))
+            {
+                let counts = crowding.entry(node.clone()).or_default();
+                *counts = (
+                    counts.0 + usize::from(stem(&other) == stem(agent)),
+                    counts.1 + 1,
+                );
+            }
+        }
+        crowding
+    }
+
+    fn spread(&self, agent: &Address) -> Creation {
+        let (layout, crowding) = (self.service.layout(), self.crowding(agent));
+        let members = self.service.cluster().members().into_iter();
+        let mut nodes: Vec<_> = members
+            .filter(|(node, _)| layout.disks.get(node).is_some_and(|disk| !disk.is_leaving))
+            .collect();
+        nodes.sort_by_key(|(node, is_up)| (!is_up, crowding.get(node).copied()));
+        let free = hashed(agent).find(|id| !layout.partitions.contains_key(id));
+        let led_by = |node: &Name| {
+            hashed(agent)
+                .find(|id| layout.preferred_leader(*id) == Some(node))
+                .or(free)
+        };
+        let chosen = nodes
+            .into_iter()
+            .find_map(|(node, _)| Some(Creation::Hashed(led_by(&node)?, Some(node))));
+        chosen.unwrap_or(Creation::Hashed(
+            PartitionId(1 + hash(agent) % HASHED),
+            None,
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_spread_over_all_hashed_partitions() {
+        let first = |number| {
+            hashed(&format!("acme/worker-{number}").parse().unwrap())
+                .next()
+                .unwrap()
+                .0
+        };
+        let used: std::collections::BTreeSet<u16> = (0..1_000).map(first).collect();
+        assert!(used.into_iter().eq(1..=HASHED));
+    }
+
+    #[test]
+    fn numbered_agents_have_one_stem() {
+        for name in ["acme/worker", "acme/worker-2", "acme/worker17"] {
+            assert_eq!(stem(&name.parse().unwrap()), "worker");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Brings programs to the nodes with copies of a partition.
+
+use std::{sync::Arc, time::Duration};
+
+use caxton_actors::ports::{Digest, PartitionId};
+use caxton_capabilities::Name;
+use futures_util::future::join_all;
+use tokio::task::spawn_blocking;
+
+use crate::{
+    calls::{HostCall, PartitionError},
+    partitions::Partitions,
+    ports::CallError,
+    service::{Urgency, wire::encode},
+};
+
+/// The bytes of a program in one answer, which has up to 5 MiB.
+const PART_BYTES: usize = 4 << 20;
+
+const PART_WITHIN: Duration = Duration::from_secs(30);
+
+/// The longest compilation, with the time that it waits for others.
+const COMPILED_WITHIN: Duration = Duration::from_secs(600);
+
+/// How often a deployment looks whether a node that compiles is down.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+impl Partitions {
+    pub(crate) async fn program_part(
+        &self,
+        program: Digest,
+        offset: u64,
+    ) -> Result<Vec<u8>, String> {
+        let store = Arc::clone(&self.parts.store);
+        let bytes = spawn_blocking(move || store.program(program))
+            .await
+            .map_err(|error| error.to_string())?;
+        let bytes = bytes.map_err(|_unknown| "the node does not have the program")?;
+        let rest = usize::try_from(offset)
+            .ok()
+            .and_then(|offset| bytes.get(offset..))
+            .unwrap_or_default();
+        Ok(rest.chunks(PART_BYTES).next().unwrap_or_default().to_vec())
+    }
+
+    /// A program from this node or any other, first from those of `first`.
+    pub(crate) async fn fetch(
+        &self,
+        program: Digest,
+        first: impl Fn(&Name) -> bool,
+    ) -> Option<Vec<u8>> {
+        let members = self.service.cluster().members().into_iter();
+        let mut nodes: Vec<Name> = members
+            .filter_map(|(node, is_up)| is_up.then_some(node))
+            .collect();
+        nodes.sort_by_key(|node| (*node != self.parts.own, !first(node)));
+        for node in nodes {
+            // SECURITY: the hash is what was deployed and signed, whoever sends the program.
+            if let Some(bytes) = self
+                .fetch_from(&node, program)
+                .await
+                .filter(|bytes| Digest::of(bytes) == program)
+            {
+                return Some(bytes);
+            }
+        }
+        None
+    }
+
+    async fn fetch_from(&self, node: &Name, program: Digest) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        while bytes.len() <= self.parts.program_bytes_max {
+            let offset = bytes.len() as u64;
+            let part = if *node == self.parts.own {
+                self.program_part(program, offset).await.ok()?
+            } else {
+                let request = encode(&HostCall::Program(program, offset), &[]);
+                self.service
+                    .call_host(node, Urgency::Slow(PART_WITHIN), &request)
+                    .await
+                    .ok()?
+            };
+            bytes.extend_from_slice(&part);
+            if part.len() < PART_BYTES {
+                return Some(bytes);
+            }
+        }
+        None
+    }
+
+    /// Makes a program ready to run on this node. A missing or damaged file is fetched, first from `source`.
+    pub(crate) async fn compile(
+        &self,
+        partition: PartitionId,
+        program: Digest,
+        source: Option<&Name>,
+    ) -> Result<(), String> {
+        let (wasm, layout) = (&self.parts.wasm, self.service.layout());
+        if wasm.is_stored(program) && wasm.program(program).await.is_ok() {
+            return Ok(());
+        }
+        let first = |node: &Name| {
+            source.map_or_else(|| layout.has_copy(partition, node), |source| source == node)
+        };
+        let bytes = self
+            .fetch(program, first)
+            .await
+            .ok_or_else(|| format!("no node has the program {program}"))?;
+        wasm.upload(bytes.into())
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string())
+    }
+
+    /// Returns when all running nodes with a copy of the partition have compiled a program. Those must be a majority.
+    pub async fn distribute(
+        self: &Arc<Self>,
+        partition: PartitionId,
+        program: Digest,
+    ) -> Result<(), PartitionError> {
+        let (layout, call) = (self.service.layout(), HostCall::Compile(partition, program));
+        let copies = layout
+            .partitions
+            .get(&partition)
+            .map_or(&[][..], |row| &row.copies);
+        let compile = async |node: &Name| {
+            let down = async {
+                while self.service.cluster().members().get(node) == Some(&true) {
+                    tokio::time::sleep(LOOK_EVERY).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = down => Err(format!("node `{node}` is down")),
+                compiled = self.call(node, COMPILED_WITHIN, &call) => compiled.map_err(|error| match error {
+                    CallError::Refused(reason) => format!("node `{node}`: {reason}"),
+                    other => other.to_string(),
+                }),
+            }
+        };
+        let results = join_all(copies.iter().map(|copy| compile(&copy.node))).await;
+        let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+        if 2 * failures.len() < copies.len() {
+            return Ok(());
+        }
+        Err(PartitionError::Unavailable(format!(
+            "most copies of partition {partition} lack the program: {}",
+            failures.join("; ")
+        )))
+    }
+}

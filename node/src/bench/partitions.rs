@@ -1,0 +1,203 @@
+//! Agents with three copies, on three nodes in this process: durable requests beside the entries that the same copies commit
+//! without agents, and the delay that a handover adds.
+
+use std::{sync::Arc, time::Duration};
+
+use caxton_actors::{envelope::Delivery, ports::PartitionId};
+use caxton_capabilities::Principal;
+use caxton_config::Config;
+use caxton_partitions::{Partitions, Placement, health::Health};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
+
+use super::{
+    BenchError,
+    cluster::{found, joining},
+    figure::{Figure, Target, Times},
+    rig::{Rig, address, content},
+    throughput::{Load, middle, per_second},
+};
+
+/// Requests in flight, and the agents that share them.
+const IN_FLIGHT: (usize, usize) = (512, 12);
+/// Alternations of requests and bare entries.
+const TURNS: u32 = 3;
+/// The targets: the share of the bare entries, and the longest request during a handover in milliseconds.
+const SHARE_MIN: f64 = 0.4;
+const HANDOVER_MS_MAX: f64 = 50.0;
+/// Drains that are measured.
+const DRAINS: usize = 9;
+/// How long the cluster may take to become healthy.
+const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
+
+fn failed(error: impl ToString) -> BenchError {
+    BenchError::Demo(error.to_string())
+}
+
+fn partitions(rig: &Rig) -> Result<&Arc<Partitions>, BenchError> {
+    rig.node()
+        .app
+        .partitions
+        .as_ref()
+        .ok_or_else(|| failed("the node has no cluster"))
+}
+
+/// Measures the node of `first` with two others.
+pub(super) async fn measure(
+    first: &Rig,
+    config: &Config,
+    time: Duration,
+) -> Result<Vec<Figure>, BenchError> {
+    let cluster = first
+        .node()
+        .app
+        .cluster
+        .clone()
+        .ok_or_else(|| failed("the node has no cluster"))?;
+    let second = Rig::start(joining(config, &cluster, "node-2")?).await?;
+    let third = Rig::start(joining(config, &cluster, "node-3")?).await?;
+    let measured = on_three(first, &[first, &second, &third], time).await;
+    tokio::join!(second.stop(), third.stop());
+    measured
+}
+
+async fn until_healthy(partitions: &Partitions) -> Result<(), BenchError> {
+    let deadline = Instant::now() + HEALTHY_WITHIN;
+    while !partitions.is_default().await
+        || !partitions.health().await.iter().all(Health::is_complete)
+    {
+        if Instant::now() > deadline {
+            return Err(failed("the cluster did not become healthy"));
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}
+
+/// The node that leads a partition.
+async fn leader<'a>(rigs: &[&'a Rig], partition: PartitionId) -> Result<&'a Rig, BenchError> {
+    let deadline = Instant::now() + HEALTHY_WITHIN;
+    while Instant::now() < deadline {
+        if let Some(rig) = rigs
+            .iter()
+            .find(|rig| partitions(rig).is_ok_and(|all| all.leads(partition)))
+        {
+            return Ok(rig);
+        }
+        sleep(Duration::from_millis(5)).await;
+    }
+    Err(failed("a partition has no leader"))
+}
+
+async fn on_three(first: &Rig, rigs: &[&Rig], time: Duration) -> Result<Vec<Figure>, BenchError> {
+    let (own, (in_flight, agents)) = (partitions(first)?, IN_FLIGHT);
+    until_healthy(own).await?;
+    let (mut load, mut ids) = (
+        Load {
+            client: first.client(),
+            echoes: Vec::new(),
+            content: content(200),
+        },
+        Vec::new(),
+    );
+    for number in 0..agents {
+        let agent = address("copies", &format!("echo-{number}"))?;
+        let partition = own
+            .place(&agent, &Placement::default())
+            .await
+            .map_err(failed)?;
+        leader(rigs, partition)
+            .await?
+            .deploy_in(Some(partition), &agent, "echo")
+            .await?;
+        let agent = Principal::Agent(agent);
+        found(&load.client, &agent, &load.content).await?;
+        load.echoes.push(agent);
+        ids.push(partition);
+    }
+    until_healthy(own).await?;
+    let (mut requests, mut bare, mut times) = (Vec::new(), Vec::new(), Times::default());
+    for _ in 0..TURNS {
+        let (rate, answered) = load
+            .run(in_flight, Delivery::AtLeastOnce, time / TURNS)
+            .await?;
+        requests.push(rate);
+        times.append(answered);
+        bare.push(entry_rate(rigs, &ids, time / TURNS).await?);
+    }
+    let (_, mut single) = load.run(1, Delivery::AtLeastOnce, time / TURNS).await?;
+    let bare = middle(bare);
+    let mut figures = vec![
+        Figure::new(
+            "durable requests, three copies, 512 in flight",
+            "requests/s",
+            middle(requests),
+        )
+        .beside("entries that three copies commit", bare)
+        .held_to(Target::AtLeast(SHARE_MIN * bare)),
+        Figure::of_times("  durable request and reply, 512 in flight", &mut times),
+        Figure::of_times("  durable request and reply, 1 in flight", &mut single),
+    ];
+    if let Some(partition) = ids.first() {
+        figures.push(handovers(rigs, *partition, &load).await?);
+    }
+    Ok(figures)
+}
+
+/// Entries per second, with as many in flight as there were requests.
+async fn entry_rate(rigs: &[&Rig], ids: &[PartitionId], time: Duration) -> Result<f64, BenchError> {
+    let (begun, mut proposers) = (Instant::now(), JoinSet::new());
+    for partition in ids.iter().copied().cycle().take(IN_FLIGHT.0) {
+        let service = Arc::clone(&partitions(leader(rigs, partition).await?)?.service);
+        proposers.spawn(async move {
+            let mut count = 0;
+            while begun.elapsed() < time && service.commit_nothing(partition).await {
+                count += 1;
+            }
+            count
+        });
+    }
+    Ok(per_second(
+        proposers.join_all().await.into_iter().sum(),
+        begun.elapsed(),
+    ))
+}
+
+/// The slowest request to the first agent during each drain of its node.
+async fn handovers(
+    rigs: &[&Rig],
+    partition: PartitionId,
+    load: &Load,
+) -> Result<Figure, BenchError> {
+    let agent = load.echoes.first().ok_or_else(|| failed("no agent"))?;
+    let (mut slowest, mut usual) = (Times::default(), Times::default());
+    for _ in 0..DRAINS {
+        let rig = leader(rigs, partition).await?;
+        until_healthy(partitions(rig)?).await?;
+        usual.add(
+            load.client
+                .ask(agent, &load.content, Delivery::AtLeastOnce)
+                .await?,
+        );
+        rig.node().app.drain.set(true).map_err(failed)?;
+        let (service, mut longest) = (Arc::clone(&partitions(rig)?.service), Duration::ZERO);
+        let mut draining = JoinSet::new();
+        draining.spawn(async move { service.hand_over().await });
+        while draining.try_join_next().is_none() {
+            longest = longest.max(
+                load.client
+                    .ask(agent, &load.content, Delivery::AtLeastOnce)
+                    .await?,
+            );
+        }
+        slowest.add(longest);
+        rig.node().app.drain.set(false).map_err(failed)?;
+    }
+    Ok(
+        Figure::of_times("slowest durable request during a drain", &mut slowest)
+            .beside("a durable request before it", usual.quantile(0.5))
+            .held_to(Target::AtMost(HANDOVER_MS_MAX * 1e3)),
+    )
+}

@@ -1,0 +1,94 @@
+//! The database of the copies in a file, whose pages are verified as those of the node's database are.
+
+use std::{
+    fs::File,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::{Path, PathBuf},
+};
+
+use redb::{
+    Builder, DatabaseError,
+    backends::{FileBackend, InMemoryBackend},
+};
+
+use super::{Copies, CopyError};
+use crate::{
+    file::{self, OpenStoreError, explain},
+    medium::{FileMedium, Medium, Verify},
+    options::Options,
+};
+
+/// The name of the database in its folder.
+const FILE: &str = "rows.redb";
+
+/// The database of the copies. It MUST be kept while the process runs: it remembers what a failed flush may have lost.
+#[derive(Debug)]
+pub struct CopiesFile {
+    folder: PathBuf,
+    medium: FileMedium,
+}
+
+impl CopiesFile {
+    /// The database in `folder`.
+    #[must_use]
+    pub fn new(folder: &Path, options: &Options) -> Self {
+        let medium = FileMedium::new(folder.join(FILE), options.cache_bytes);
+        Self {
+            folder: folder.to_owned(),
+            medium: medium.in_parts_above(options.verified_bytes_max),
+        }
+    }
+
+    /// Whether the file exists.
+    #[must_use]
+    pub fn exists(&self) -> bool {
+        self.folder.join(FILE).exists()
+    }
+
+    /// Opens and verifies the database, and creates it if it does not exist. `compact` returns its free pages to the file
+    /// system first. Blocks.
+    ///
+    /// # Errors
+    /// The file is damaged, or cannot be used.
+    pub fn open(&self, compact: bool) -> Result<Copies, OpenStoreError> {
+        let path = self.folder.join(FILE);
+        if !self.exists() {
+            file::create(&self.folder, &path)?;
+        }
+        // SECURITY: the content of the file is untrusted. If redb panics because of it, report a damaged file.
+        let opened = catch_unwind(AssertUnwindSafe(|| {
+            let mut database = self.medium.open(Verify::Everything)?;
+            if compact {
+                database.compact().map_err(file::storage)?;
+            }
+            Ok::<_, DatabaseError>(Copies::new(database)?)
+        }));
+        let opened = opened.map_err(|_panic| file::invalid(&path))?;
+        opened.map_err(|error| explain(&path, error))
+    }
+}
+
+impl Copies {
+    /// An empty database in memory.
+    ///
+    /// # Errors
+    /// The database cannot be created.
+    pub fn in_memory() -> Result<Self, CopyError> {
+        let database = Builder::new().create_with_backend(InMemoryBackend::new());
+        Ok(Self::new(database.map_err(file::storage)?)?)
+    }
+
+    /// An empty database in a file that is only used while it is open.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn temporary(file: File) -> Result<Self, CopyError> {
+        let cache_bytes = Options::default().cache_bytes;
+        let database = FileBackend::new(file).and_then(|file| {
+            Builder::new()
+                .set_cache_size(cache_bytes)
+                .create_with_backend(file)
+        });
+        Ok(Self::new(database.map_err(file::storage)?)?)
+    }
+}

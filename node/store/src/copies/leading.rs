@@ -1,0 +1,257 @@
+//! The ledger of a partition on its leader. All operations that wait are applied to the committed rows, their changes become
+//! one entry, and they are acknowledged when that entry is committed.
+//!
+//! Decision: one entry of a partition is under way at a time, so that no operation reads rows that may never be committed. The
+//! price is that an operation can wait for two commits. Partitions do not wait for each other.
+
+use std::{sync::Arc, time::Duration};
+
+use caxton_actors::ports::{Clock, LedgerError, PartitionId, unix_ms};
+use futures_util::future::BoxFuture;
+use redb::StorageError;
+use tokio::{
+    sync::mpsc::{self, error::TrySendError},
+    time::{Instant, timeout_at},
+};
+
+use super::{CopyError, CopyRows};
+use crate::{
+    changes::Changes,
+    file::{damaged, read_counters},
+    handle::{Source, StoredLedger},
+    options::Options,
+    queue::{Gate, Job, WAITING_MAX},
+    recent::Tables,
+    removed::Removed,
+    sweep::Cursor,
+    tables::decode,
+    transaction::{Bounds, Failure, Group, GroupResult},
+};
+
+/// The largest entry: a reaction with many large messages. Each copy has it in memory several times.
+pub const ENTRY_BYTES_MAX: usize = 96 << 20;
+
+/// Operations in one entry. With more, each of them would wait longer.
+const OPERATIONS_MAX: usize = 1_024;
+
+/// No more operations are added to an entry with this size: it delays the entries of other partitions.
+const BYTES_MAX: usize = 1 << 20;
+
+/// Bytes of dead letters that one entry can write to the reserve of a full disk.
+const RESERVE_LETTER_BYTES_MAX: usize = 1 << 20;
+
+/// How often old rows of settled messages are deleted.
+const SWEEP_EVERY: Duration = Duration::from_secs(600);
+
+/// Commits the entries of one leadership.
+pub trait Replication: Send + Sync + 'static {
+    /// Returns `true` once the entry is committed and applied to this copy. After `false` its outcome is unknown, and the
+    /// leadership is over.
+    fn commit(&self, entry: Vec<u8>) -> BoxFuture<'_, bool>;
+
+    /// Whether no other node can lead now.
+    fn is_leased(&self) -> bool;
+
+    /// Whether only the reserve of the disk is free.
+    fn is_disk_short(&self) -> bool;
+}
+
+/// What the handles of a ledger share with its writer.
+pub(crate) struct Leading {
+    rows: Arc<CopyRows>,
+    jobs: mpsc::Sender<Box<dyn Job>>,
+    gate: Gate,
+    replication: Arc<dyn Replication>,
+}
+
+impl Leading {
+    pub(crate) fn partition(&self) -> PartitionId {
+        self.rows.partition()
+    }
+
+    pub(crate) fn is_leased(&self) -> bool {
+        !self.jobs.is_closed() && self.replication.is_leased()
+    }
+
+    pub(crate) fn fail(&self, reason: &str) {
+        self.rows.shared.fail(reason);
+    }
+
+    pub(crate) fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, LedgerError> {
+        if self.jobs.is_closed() {
+            return Err(LedgerError::Deposed);
+        }
+        Ok(select(&self.rows.read().tables))
+    }
+
+    pub(crate) fn send(
+        &self,
+        bytes: usize,
+        waiting_max: usize,
+        job: Box<dyn Job>,
+    ) -> Result<(), LedgerError> {
+        if self.jobs.is_closed() {
+            return Err(LedgerError::Deposed);
+        }
+        self.gate.enter(bytes, waiting_max)?;
+        self.jobs.try_send(job).map_err(|refused| {
+            self.gate.leave(bytes);
+            match refused {
+                TrySendError::Full(_) => LedgerError::Busy,
+                TrySendError::Closed(_) => LedgerError::Deposed,
+            }
+        })
+    }
+}
+
+impl CopyRows {
+    /// The ledger of this partition for one leadership, and its writer. The ledger ends when that future ends or is dropped.
+    /// All earlier entries MUST be applied.
+    pub fn lead(
+        self: &Arc<Self>,
+        replication: Arc<dyn Replication>,
+        options: &Options,
+        clock: Arc<dyn Clock>,
+    ) -> (StoredLedger, BoxFuture<'static, ()>) {
+        let (jobs, waiting) = mpsc::channel(WAITING_MAX + 1);
+        let leading = Arc::new(Leading {
+            rows: Arc::clone(self),
+            jobs,
+            gate: Gate::default(),
+            replication,
+        });
+        let writer = Writer {
+            leading: Arc::clone(&leading),
+            waiting,
+            clock,
+            bounds: options.partition_bounds(),
+            removed: Removed::default(),
+            aged: Cursor::default(),
+            excess: Cursor::default(),
+        };
+        (
+            StoredLedger(Source::Partition(leading)),
+            Box::pin(writer.run()),
+        )
+    }
+}
+
+struct Writer {
+    leading: Arc<Leading>,
+    waiting: mpsc::Receiver<Box<dyn Job>>,
+    clock: Arc<dyn Clock>,
+    bounds: Bounds,
+    removed: Removed,
+    /// Position of the sweep by age, which runs while nothing waits.
+    aged: Cursor,
+    /// Position of the sweep by number, which runs with the operations.
+    excess: Cursor,
+}
+
+impl Writer {
+    async fn run(mut self) {
+        let (mut jobs, mut next_sweep) = (Vec::new(), Instant::now() + SWEEP_EVERY);
+        loop {
+            let is_sweep = match timeout_at(next_sweep, self.waiting.recv()).await {
+                Ok(Some(first)) => {
+                    self.take(first, &mut jobs);
+                    false
+                }
+                Ok(None) => return,
+                Err(_idle) => true,
+            };
+            let Ok((entry, result)) = self.transact(&mut jobs, is_sweep) else {
+                return;
+            };
+            if is_sweep && self.aged.is_at_start() {
+                next_sweep = Instant::now() + SWEEP_EVERY;
+            }
+            let replication = &self.leading.replication;
+            let committed = if entry.len() > ENTRY_BYTES_MAX {
+                Err(LedgerError::Quota {
+                    what: "bytes in one reaction",
+                    max: ENTRY_BYTES_MAX as u64,
+                })
+            } else {
+                // Without changes the operations have only read, which needs no commit while the lease holds.
+                let is_needed = !entry.is_empty() || !replication.is_leased();
+                if is_needed && !replication.commit(entry).await {
+                    return;
+                }
+                self.removed.forget(&result.returned);
+                self.removed.extend(result.removed);
+                Ok(())
+            };
+            for job in jobs.drain(..) {
+                job.acknowledge(committed.clone());
+            }
+        }
+    }
+
+    /// Takes the jobs that wait behind `first`.
+    fn take(&mut self, first: Box<dyn Job>, jobs: &mut Vec<Box<dyn Job>>) {
+        let (mut next, mut bytes) = (Some(first), 0);
+        while let Some(job) = next.take() {
+            bytes += job.bytes();
+            self.leading.gate.leave(job.bytes());
+            jobs.push(job);
+            if jobs.len() < OPERATIONS_MAX && bytes < BYTES_MAX {
+                next = self.waiting.try_recv().ok();
+            }
+        }
+    }
+
+    /// The entry with the changes of these jobs; empty if there are none. The rows are unchanged.
+    fn transact(
+        &mut self,
+        jobs: &mut [Box<dyn Job>],
+        is_sweep: bool,
+    ) -> Result<(Vec<u8>, GroupResult), CopyError> {
+        let leading = Arc::clone(&self.leading);
+        leading.rows.shared.guarded(|| {
+            let state = leading.rows.read();
+            let counters = read_counters(|name| {
+                let row = state.tables.meta.get(&name.to_owned())?;
+                let number = row.map(|row| decode("meta", row.value()));
+                number.transpose().map_err(damaged)
+            })?;
+            let changes = Changes::with_capacity(
+                jobs.iter()
+                    .map(|job| 2 * job.bytes())
+                    .sum::<usize>()
+                    .min(BYTES_MAX),
+            );
+            let now_ms = unix_ms(self.clock.now());
+            let mut group = Group::new(
+                &state.tables,
+                &changes,
+                &self.removed,
+                counters,
+                self.bounds,
+                now_ms,
+            );
+            let is_short = leading.replication.is_disk_short();
+            group.reserve = is_short.then_some(RESERVE_LETTER_BYTES_MAX);
+            jobs.iter_mut().try_for_each(|job| job.apply(&mut group))?;
+            if is_sweep {
+                self.aged = group.sweep_aged(self.aged).map_err(failed)?;
+            } else if group.changed {
+                self.excess = group.sweep_excess(self.excess).map_err(failed)?;
+            }
+            let result = group.finish(counters).map_err(failed)?;
+            let entry = if result.changed {
+                changes.into_entry()
+            } else {
+                Vec::new()
+            };
+            Ok((entry, result))
+        })
+    }
+}
+
+fn failed(failure: Failure) -> StorageError {
+    match failure {
+        Failure::Group(error) => error,
+        Failure::Operation(error) => StorageError::Corrupted(error.to_string()),
+    }
+}

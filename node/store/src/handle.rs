@@ -1,0 +1,237 @@
+//! The handle of a ledger, wherever its rows are: in the store of this node, in a partition that it leads, or in a view that no
+//! longer changes. Reads run on the caller's thread; writes are sent to the ledger's writer.
+
+use std::{
+    collections::HashSet,
+    fmt,
+    sync::{
+        Arc, PoisonError,
+        atomic::Ordering,
+        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    },
+    time::Duration,
+};
+
+use caxton_actors::ports::{Digest, Ledger, LedgerError, PartitionId};
+use caxton_capabilities::{AgentId, MessageId};
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+
+use super::{
+    copies::Leading,
+    queue::{Command, Job, Task, WAITING_MAX},
+    read::{KvUsage, MessageState, ReadError, Reader},
+    recent::Tables,
+    store::SMALL_BYTES,
+    transaction::{Applied, Group},
+    writer::{Access, Shared},
+};
+
+/// How long a read blocks its thread while the database is reopened. Only a large one takes longer.
+const REOPENING_MAX: Duration = Duration::from_secs(2);
+
+/// Where the rows of a ledger are.
+#[derive(Clone)]
+pub(super) enum Source {
+    Node(Arc<Shared>, SyncSender<Command>),
+    Partition(Arc<Leading>),
+    View(Arc<Tables>),
+}
+
+/// Agents with their keys and messages. Cheap to clone.
+///
+/// Reads see all acknowledged writes. Writes are sent to the writer when they are called, before their future is polled, and
+/// in the order of the calls.
+#[derive(Clone)]
+pub struct StoredLedger(pub(super) Source);
+
+impl fmt::Debug for StoredLedger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("StoredLedger")
+            .field(&self.partition())
+            .finish()
+    }
+}
+
+impl Source {
+    /// Selects rows. `select` MUST NOT read the disk.
+    pub(super) fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
+        match self {
+            Self::Node(shared, _) => {
+                match &*shared.access.read().unwrap_or_else(PoisonError::into_inner) {
+                    Access::Open(open) => Ok(select(&open.tables)),
+                    Access::Failed(reason) => Err(ReadError::Reopening(reason.clone())),
+                    Access::Closed => Err(ReadError::Ledger(LedgerError::Closed)),
+                }
+            }
+            Self::Partition(leading) => leading.select(select).map_err(ReadError::Ledger),
+            Self::View(tables) => Ok(select(tables)),
+        }
+    }
+
+    /// The error for an operation whose writer has ended.
+    const fn ended(&self) -> LedgerError {
+        match self {
+            Self::Partition(_) => LedgerError::Deposed,
+            Self::Node(..) | Self::View(_) => LedgerError::Closed,
+        }
+    }
+
+    fn send(&self, bytes: usize, waiting_max: usize, job: Box<dyn Job>) -> Result<(), LedgerError> {
+        let (shared, commands) = match self {
+            Self::Node(shared, commands) => (shared, commands),
+            Self::Partition(leading) => return leading.send(bytes, waiting_max, job),
+            Self::View(_) => return Err(LedgerError::Closed),
+        };
+        shared.gate.enter(bytes, waiting_max)?;
+        commands.try_send(Command::Job(job)).map_err(|refused| {
+            shared.gate.leave(bytes);
+            match refused {
+                TrySendError::Full(_) => LedgerError::Busy,
+                TrySendError::Disconnected(_) => LedgerError::Closed,
+            }
+        })
+    }
+}
+
+impl StoredLedger {
+    pub(super) const fn of_node(shared: Arc<Shared>, commands: SyncSender<Command>) -> Self {
+        Self(Source::Node(shared, commands))
+    }
+
+    /// The partition that this node leads through this handle, if any.
+    #[must_use]
+    pub fn partition(&self) -> Option<PartitionId> {
+        match &self.0 {
+            Source::Partition(leading) => Some(leading.partition()),
+            Source::Node(..) | Source::View(_) => None,
+        }
+    }
+
+    /// The ledger as it is now, for reading. The database cannot use its pages again while the view exists.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn view(&self) -> Result<Self, LedgerError> {
+        let tables = self.read(|reader| reader.0.select(Tables::clone))?;
+        Ok(Self(Source::View(Arc::new(tables))))
+    }
+
+    /// The programs of all versions of its agents, also of those that are moving.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn used_programs(&self) -> Result<HashSet<Digest>, LedgerError> {
+        // In this order: an agent can become a regular one meanwhile.
+        let moving = self
+            .staged()?
+            .into_iter()
+            .filter_map(|staged| staged.record);
+        let agents = moving.chain(self.agents()?);
+        let versions = agents.flat_map(|agent| agent.versions);
+        Ok(versions.map(|version| version.program).collect())
+    }
+
+    /// The state of a message.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn message_state(&self, id: MessageId) -> Result<MessageState, LedgerError> {
+        self.read(|reader| reader.message_state(id))
+    }
+
+    /// The number and size of an agent's keys.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn usage(&self, agent: AgentId) -> Result<KvUsage, LedgerError> {
+        self.read(|reader| reader.usage(agent))
+    }
+
+    /// The number of durable messages that are not handled yet, also those of stopped agents.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn pending_count(&self) -> Result<u64, LedgerError> {
+        self.read(|reader| reader.pending_count())
+    }
+
+    /// A value that the node stores for itself.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn meta_get(&self, name: &str) -> Result<Option<Vec<u8>>, LedgerError> {
+        self.read(|reader| reader.fact(name))
+    }
+
+    /// Stores a value for the node itself.
+    pub fn meta_put(
+        &self,
+        name: &str,
+        value: Vec<u8>,
+    ) -> BoxFuture<'static, Result<(), LedgerError>> {
+        let name = name.to_owned();
+        self.submit(SMALL_BYTES + value.len(), WAITING_MAX, move |group| {
+            group.put_fact(&name, &value)
+        })
+    }
+
+    /// Returns when all earlier writes are durable. On the leader of a partition that confirms that it still leads.
+    pub fn flush(&self) -> BoxFuture<'static, Result<(), LedgerError>> {
+        self.submit(SMALL_BYTES, WAITING_MAX, |_group| Ok(()))
+    }
+
+    /// Reads from the last committed state. If the writer has to reopen the database, this waits for it.
+    pub(super) fn read<T>(
+        &self,
+        read: impl Fn(&Reader<'_>) -> Result<T, ReadError>,
+    ) -> Result<T, LedgerError> {
+        let mut done = read(&Reader(&self.0));
+        if let (Err(ReadError::Reopening(_)), Source::Node(shared, _)) = (&done, &self.0) {
+            let _ended_or_late = self.reopen(shared).recv_timeout(REOPENING_MAX);
+            done = read(&Reader(&self.0));
+        }
+        let done = done.map_err(LedgerError::from);
+        // After a failed read redb returns only errors. The caller does not wait.
+        match (&done, &self.0) {
+            (Err(LedgerError::Unreadable(_)), Source::Node(shared, _)) => drop(self.reopen(shared)),
+            (Err(LedgerError::Unreadable(reason)), Source::Partition(leading)) => {
+                leading.fail(reason);
+            }
+            _ => {}
+        }
+        done
+    }
+
+    /// Makes the writer reopen the database if it has failed. The channel closes when the writer has tried.
+    fn reopen(&self, shared: &Shared) -> Receiver<()> {
+        let (open, closed) = sync_channel(0);
+        shared.has_failed_read.store(true, Ordering::Release);
+        drop(self.submit(SMALL_BYTES, WAITING_MAX, move |_group| {
+            let _dropped_with_the_operation = &open;
+            Ok(())
+        }));
+        closed
+    }
+
+    /// Sends an operation to the writer. The future waits until its group is durable.
+    pub(super) fn submit<T, F>(
+        &self,
+        bytes: usize,
+        waiting_max: usize,
+        work: F,
+    ) -> BoxFuture<'static, Result<T, LedgerError>>
+    where
+        T: Send + 'static,
+        F: FnMut(&mut Group<'_>) -> Applied<T> + Send + 'static,
+    {
+        let (reply, answer) = oneshot::channel();
+        let job = Box::new(Task::new(bytes, work, reply));
+        let (sent, ended) = (self.0.send(bytes, waiting_max, job), self.0.ended());
+        Box::pin(async move {
+            sent?;
+            // The writer drops the reply if it has ended before the operation.
+            answer.await.unwrap_or(Err(ended))
+        })
+    }
+}

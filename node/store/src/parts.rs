@@ -1,0 +1,278 @@
+//! Reads a view of a ledger in parts: as the rows of its tables, for another copy or a backup, or as the parts of its agents, for
+//! another ledger.
+
+use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
+
+use caxton_actors::{
+    envelope::Envelope,
+    gateway::from_outbox,
+    ports::{AgentRecord, DeadLetter, Ledger, LedgerError},
+};
+use caxton_capabilities::{Address, AgentId, MessageId, Principal};
+
+use super::{
+    arrivals::ARRIVED,
+    changes::Changes,
+    handle::StoredLedger,
+    moving::AgentPart,
+    read::ReadError,
+    recent::{Order, Table, TableKey, Tables},
+    requests::RequestRow,
+    tables::{IdKey, MessageRow, decode, is_outbox_key, split_pending_key},
+};
+
+/// A part ends with the row that makes it this large.
+const PART_BYTES: usize = 1 << 20;
+
+/// Keys that are listed at once.
+const KEYS_PAGE: usize = 1_024;
+
+/// What a row counts besides its content.
+const ROW_BYTES: usize = 256;
+
+/// The rows of a view, table by table.
+#[derive(Debug)]
+pub struct RowParts {
+    view: StoredLedger,
+    /// The position of the next table among all.
+    table: usize,
+    /// The last key that was read from it.
+    after: Option<Vec<u8>>,
+}
+
+impl RowParts {
+    /// Begins with the first row of `view`, which MUST NOT change.
+    #[must_use]
+    pub const fn new(view: StoredLedger) -> Self {
+        Self {
+            view,
+            table: 0,
+            after: None,
+        }
+    }
+
+    /// The next rows, in the form of an entry; `None` after the last. Blocks.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn next_part(&mut self) -> Result<Option<Vec<u8>>, LedgerError> {
+        let changes = Changes::with_capacity(0);
+        while changes.len() < PART_BYTES {
+            let read = |tables: &Tables| {
+                let after = self.after.as_deref();
+                tables.record_rows(self.table, after, &changes, PART_BYTES)
+            };
+            match self.view.0.select(read)?.map_err(ReadError::from)? {
+                None => break,
+                Some(Some(last)) => self.after = Some(last),
+                Some(None) => (self.table, self.after) = (self.table + 1, None),
+            }
+        }
+        Ok((!changes.is_empty()).then(|| changes.into_entry()))
+    }
+}
+
+/// Receives the parts of agents, and can end the export with an error.
+pub type PartSink<'a, E> = &'a mut dyn FnMut(AgentId, AgentPart) -> Result<(), E>;
+
+/// Items of several agents that are not passed on yet.
+struct Batches<T> {
+    items: BTreeMap<AgentId, Vec<T>>,
+    bytes: usize,
+    part: fn(Vec<T>) -> AgentPart,
+}
+
+impl<T> Batches<T> {
+    const fn new(part: fn(Vec<T>) -> AgentPart) -> Self {
+        Self {
+            items: BTreeMap::new(),
+            bytes: 0,
+            part,
+        }
+    }
+
+    fn add<E>(
+        &mut self,
+        agent: AgentId,
+        item: T,
+        bytes: usize,
+        sink: PartSink<'_, E>,
+    ) -> Result<(), E> {
+        self.items.entry(agent).or_default().push(item);
+        self.bytes += ROW_BYTES + bytes;
+        if self.bytes < PART_BYTES {
+            Ok(())
+        } else {
+            self.flush(sink)
+        }
+    }
+
+    fn flush<E>(&mut self, sink: PartSink<'_, E>) -> Result<(), E> {
+        self.bytes = 0;
+        let mut all = mem::take(&mut self.items).into_iter();
+        all.try_for_each(|(agent, items)| sink(agent, (self.part)(items)))
+    }
+}
+
+impl StoredLedger {
+    /// Passes the keys, waiting messages and remembered requests of these agents to `sink`, each after [`AgentPart::Begin`].
+    /// Call it on a view. Blocks.
+    ///
+    /// # Errors
+    /// The store cannot be read, or `sink` fails.
+    pub fn export_agents<E: From<LedgerError>>(
+        &self,
+        agents: &[AgentRecord],
+        sink: PartSink<'_, E>,
+    ) -> Result<(), E> {
+        for agent in agents {
+            sink(agent.id, AgentPart::Begin)?;
+            self.export_keys(agent.id, sink)?;
+            let (mut messages, mut after) = (Batches::new(AgentPart::Messages), 0);
+            while let Some(next) = self.pending(agent.id, after, 1)?.pop() {
+                let bytes = next.envelope.content.len();
+                messages.add(agent.id, (next.envelope, next.attempts), bytes, sink)?;
+                after = next.sequence;
+            }
+            messages.flush(sink)?;
+        }
+        let ids: BTreeMap<&Address, AgentId> =
+            agents.iter().map(|one| (&one.address, one.id)).collect();
+        let mut requests = Batches::new(AgentPart::Requests);
+        self.each_row(
+            |tables| &tables.requests,
+            |id: IdKey, row| {
+                let request: RequestRow = decode("requests", row).map_err(LedgerError::from)?;
+                match request
+                    .receiver()
+                    .as_agent()
+                    .and_then(|agent| ids.get(agent))
+                {
+                    Some(agent) => requests.add(*agent, (id, row.to_vec()), row.len(), sink),
+                    None => Ok(()),
+                }
+            },
+        )?;
+        requests.flush(sink)
+    }
+
+    fn export_keys<E: From<LedgerError>>(
+        &self,
+        agent: AgentId,
+        sink: PartSink<'_, E>,
+    ) -> Result<(), E> {
+        let (mut keys, mut after) = (Batches::new(AgentPart::Keys), None);
+        loop {
+            let page = self.kv_keys(agent, "", after.as_deref(), KEYS_PAGE)?;
+            after = page.last().cloned();
+            if after.is_none() {
+                return keys.flush(sink);
+            }
+            for key in page {
+                let value = self.kv_get(agent, &key)?.unwrap_or_default();
+                let bytes = value.len();
+                keys.add(agent, (key, value), bytes, sink)?;
+            }
+        }
+    }
+
+    /// Passes the dead letters to `sink` for whose receivers `wanted` has an id. Call it on a view. Blocks.
+    ///
+    /// # Errors
+    /// The store cannot be read, or `sink` fails.
+    pub fn export_letters<E: From<LedgerError>>(
+        &self,
+        wanted: &dyn Fn(&Principal) -> Option<AgentId>,
+        sink: PartSink<'_, E>,
+    ) -> Result<(), E> {
+        let mut letters = Batches::new(AgentPart::Letters);
+        self.each_row(
+            |tables| &tables.dead,
+            |_, row| {
+                let letter: DeadLetter = decode("dead-letters", row).map_err(LedgerError::from)?;
+                match wanted(&letter.envelope.receiver) {
+                    Some(agent) => letters.add(agent, letter, row.len(), sink),
+                    None => Ok(()),
+                }
+            },
+        )?;
+        letters.flush(sink)
+    }
+
+    /// Passes the messages in its outboxes to `sink`, as waiting messages of the agents that `wanted` names. Call it on a view.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// The store cannot be read, or `wanted` or `sink` fails.
+    pub fn export_outboxes<E: From<LedgerError>>(
+        &self,
+        wanted: &dyn Fn(&Envelope) -> Result<Option<AgentId>, E>,
+        sink: PartSink<'_, E>,
+    ) -> Result<(), E> {
+        let mut messages = Batches::new(AgentPart::Messages);
+        self.each_row(
+            |tables| &tables.pending,
+            |key, row| {
+                if !is_outbox_key(&split_pending_key(&key).0) {
+                    return Ok(());
+                }
+                let stored = Arc::new(decode("pending", row).map_err(LedgerError::from)?);
+                let envelope = from_outbox(&stored);
+                match wanted(&envelope)? {
+                    Some(agent) => messages.add(agent, (envelope, 0), row.len(), sink),
+                    None => Ok(()),
+                }
+            },
+        )?;
+        messages.flush(sink)
+    }
+
+    /// The part by which another ledger recognizes the last messages that outboxes have sent to this one. Call it on a view.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn arrivals(&self) -> Result<AgentPart, LedgerError> {
+        let mut names = Vec::new();
+        self.each_row(
+            |tables| &tables.meta,
+            |name: String, _| {
+                let parts = name
+                    .strip_prefix(ARRIVED)
+                    .and_then(|rest| rest.split_once('/'));
+                if parts.is_some_and(|(_, row)| !row.starts_with('#')) {
+                    names.push(name);
+                }
+                Ok::<_, LedgerError>(())
+            },
+        )?;
+        Ok(AgentPart::Arrivals(names))
+    }
+
+    /// Whether an agent of this ledger has received the message, as far as it is remembered.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn has_received(&self, id: MessageId) -> Result<bool, LedgerError> {
+        Ok(match self.read(|reader| reader.message(id))? {
+            Some(MessageRow::Pending { agent, .. }) => !is_outbox_key(&agent),
+            Some(_) => true,
+            None => self.keyed_request(id)?.is_some(),
+        })
+    }
+
+    fn each_row<K: TableKey, E: From<LedgerError>>(
+        &self,
+        table: impl Fn(&Tables) -> &Table<K>,
+        mut take: impl FnMut(K, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let unreadable = |error: ReadError| LedgerError::from(error);
+        let all = (Bound::Unbounded, Bound::Unbounded);
+        let select = |tables: &Tables| table(tables).excerpt(all, Order::Ascending, usize::MAX);
+        let rows = self.0.select(select).map_err(unreadable)?;
+        for row in rows.rows().map_err(|error| unreadable(error.into()))? {
+            let (key, row) = row.map_err(|error| unreadable(error.into()))?;
+            take(key, row.value())?;
+        }
+        Ok(())
+    }
+}
