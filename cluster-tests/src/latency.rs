@@ -164,6 +164,8 @@ fn delay_and_release(
                 });
             }
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => break,
+            // The answer to a verdict about a packet that the kernel has dropped, because the rules have changed.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => bail!(error),
         }
     }

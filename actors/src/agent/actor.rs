@@ -313,6 +313,9 @@ impl AgentState {
                 if self.is_left(&job) {
                     continue;
                 }
+                if self.arguments.port.home.partition().is_some() && self.core.is_new(&job) {
+                    self.arguments.gateway.record_taken_over(&job.envelope);
+                }
                 let decision = self.core.recovered(job, self.now_ms());
                 self.act(decision).await?;
                 self.unpark(conversation).await?;

@@ -199,6 +199,11 @@ impl Core {
         self.judge(job, now_ms)
     }
 
+    /// Whether a durable message is newer than all that have arrived.
+    pub(crate) fn is_new(&self, job: &Job) -> bool {
+        job.sequence > Some(self.seen)
+    }
+
     /// Whether a durable message is parked here.
     fn holds(&self, job: &Job) -> bool {
         let Some(parked) = self.parked.get(&job.envelope.conversation) else {

@@ -394,6 +394,22 @@ impl Gateway {
         self.record_content(now, envelope);
     }
 
+    /// Records a message that an earlier leader may have accepted, so that its next steps on this node are shown. The hop has no rule.
+    pub(crate) fn record_taken_over(&self, envelope: &Envelope) {
+        let step = Step::Accepted {
+            sender: envelope.sender.clone(),
+            receiver: envelope.receiver.clone(),
+            performative: envelope.performative,
+            conversation: envelope.conversation,
+            cause: None,
+            rule: Arc::default(),
+            chain: Vec::new(),
+            bytes: u64::try_from(envelope.content.len()).unwrap_or(u64::MAX),
+            delivery: envelope.delivery,
+        };
+        self.record(envelope, step);
+    }
+
     /// Records the start of the content, if the node keeps contents.
     fn record_content(&self, now: SystemTime, envelope: &Envelope) {
         let content = &envelope.content;

@@ -34,9 +34,9 @@ pub struct Backup {
 revocations, but no API keys."
 )]
 pub struct Restore {
-    /// The backup
-    #[arg(value_hint = ValueHint::FilePath)]
-    pub file: PathBuf,
+    /// The backup. Of several from the data folders of one cluster, the newest copy of each partition counts
+    #[arg(value_name = "FILE", required = true, value_hint = ValueHint::FilePath)]
+    pub files: Vec<PathBuf>,
     /// Restore only this agent; repeatable
     #[arg(long = "agent", value_name = "NAME")]
     pub agents: Vec<String>,

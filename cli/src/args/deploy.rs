@@ -132,7 +132,7 @@ pub struct Develop {
 /// Where an agent may run.
 #[derive(Args, Clone, Debug, Default)]
 pub struct PlacementFlags {
-    /// Use only these nodes; repeatable. With a single one, a new agent is pinned to it
+    /// Use only these nodes; repeatable. `agent deploy` with a single one pins a new agent to it
     #[arg(long = "node", value_name = "NODE", value_delimiter = ',', help_heading = "Placement", add = clap_complete::ArgValueCandidates::new(crate::complete::nodes))]
     pub nodes: Vec<String>,
     /// Use only nodes with this label in their node.labels; repeatable

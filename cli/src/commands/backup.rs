@@ -4,13 +4,13 @@ use std::{
     collections::BTreeSet,
     fs::File,
     io::{BufReader, BufWriter, Write as _},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use caxton_api::{
     paths,
-    types::{Agent, DryRun, counted},
+    types::{DryRun, counted},
 };
 use caxton_capabilities::Address;
 use caxton_pki::{SealCost, SealedReader, SealedWriter};
@@ -30,7 +30,7 @@ use crate::{
     explain,
     node::{
         Handover,
-        backup::{self, Archive, ArchiveError, Contents, Piece},
+        backup::{self, Archive, ArchiveError, ArchiveReader, Contents, Piece},
         security::Passphrase,
     },
     render::shapes,
@@ -69,28 +69,39 @@ fn folder_of(file: &Path) -> &Path {
         .unwrap_or(Path::new("."))
 }
 
-/// Decrypts a backup into temporary files without a name, and restores all its agents into nothing. `shown` is its name.
-fn trial_restore(
-    file: &Path,
-    shown: &Path,
+/// Decrypts backups into temporary files without a name, and restores all their agents into nothing. Errors name a file by `shown`.
+fn trial_restore<'a>(
+    files: &'a [PathBuf],
+    shown: impl Fn(&'a Path) -> &'a Path,
     passphrase: &Passphrase,
 ) -> Result<(Archive, Contents), CliError> {
-    let unreadable = |error: &dyn std::error::Error| failed("cannot be restored", shown, error);
-    let opened = File::open(file).map_err(|error| unreadable(&error))?;
-    let mut reader = SealedReader::open(BufReader::new(opened), passphrase.expose())
-        .map_err(|error| unreadable(&error))?;
+    let first = first_of(files);
+    let unreadable =
+        |file, error: &dyn std::error::Error| failed("cannot be restored", shown(file), error);
     // Beside the backup there is probably room for it; the folder for temporary files may be in memory.
     let scratch = || {
-        tempfile::tempfile_in(folder_of(file))
+        tempfile::tempfile_in(folder_of(first))
             .or_else(|_| tempfile::tempfile())
-            .map_err(|error| unreadable(&error))
+            .map_err(|error| unreadable(first, &error))
     };
-    let archive =
-        Archive::read(&mut reader, scratch()?, scratch()?).map_err(|error| unreadable(&error))?;
+    let mut all =
+        ArchiveReader::new(scratch()?, scratch()?).map_err(|error| unreadable(first, &error))?;
+    for file in files {
+        let opened = File::open(file).map_err(|error| unreadable(file, &error))?;
+        let mut reader = SealedReader::open(BufReader::new(opened), passphrase.expose())
+            .map_err(|error| unreadable(file, &error))?;
+        all.add(&mut reader)
+            .map_err(|error| unreadable(file, &error))?;
+    }
+    let archive = all.finish().map_err(|error| unreadable(first, &error))?;
     let contents = archive
         .restore(&archive.agents(), false, &mut |_piece| Ok(Vec::new()))
-        .map_err(|error| unreadable(&error))?;
+        .map_err(|error| unreadable(first, &error))?;
     Ok((archive, contents))
+}
+
+fn first_of(files: &[PathBuf]) -> &Path {
+    files.first().map_or(Path::new(""), PathBuf::as_path)
 }
 
 fn report(
@@ -98,6 +109,7 @@ fn report(
     file: &Path,
     archive: &Archive,
     contents: Contents,
+    skipped: &[Address],
     done: &str,
 ) -> Result<Exit, CliError> {
     let taken = i64::try_from(archive.header.taken_ms)
@@ -112,7 +124,8 @@ fn report(
         "messages": contents.messages,
         "dead_letters": contents.dead_letters,
         "programs": contents.programs,
-        "gaps": archive.header.gaps,
+        "gaps": archive.header.gaps.iter().map(|gap| &gap.text).collect::<Vec<_>>(),
+        "skipped": skipped.iter().map(ToString::to_string).collect::<Vec<_>>(),
     });
     let parts = [
         (contents.agents, "agent"),
@@ -135,7 +148,7 @@ fn gaps(archive: &Archive) -> Vec<String> {
     let shown = gaps
         .iter()
         .take(GAPS_SHOWN)
-        .map(|gap| sanitize(&format!("the backup lacks {gap}"), false));
+        .map(|gap| sanitize(&format!("the backup lacks {}", gap.text), false));
     shown
         .chain((gaps.len() > GAPS_SHOWN).then(|| format!("and {} more", gaps.len() - GAPS_SHOWN)))
         .collect()
@@ -190,7 +203,8 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
     written.map_err(|error| unwritable(&error))?;
 
     progress.step("  verifying it by a trial restore …");
-    let (archive, contents) = trial_restore(draft.path(), file, &passphrase)?;
+    let (archive, contents) =
+        trial_restore(&[draft.path().to_owned()], |_draft| file, &passphrase)?;
     drop(progress);
     if !archive.header.gaps.is_empty() && !args.partial {
         let mut error = CliError::new(
@@ -212,18 +226,19 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
         file,
         &archive,
         contents,
+        &[],
         &format!("{} written and verified", file.display()),
     )
 }
 
 pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> {
     let (file, passphrase) = (
-        args.file.as_path(),
+        first_of(&args.files),
         passphrase(app, &args.passphrase, false)?,
     );
     let progress = app.terminal.progress();
     progress.step("  verifying the backup …");
-    let (archive, contents) = trial_restore(file, file, &passphrase)?;
+    let (archive, contents) = trial_restore(&args.files, |file| file, &passphrase)?;
     if args.verify {
         drop(progress);
         return report(
@@ -231,7 +246,11 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
             file,
             &archive,
             contents,
-            &format!("{} is sound", file.display()),
+            &[],
+            &match args.files.len() {
+                1 => format!("{} is sound", file.display()),
+                files => format!("{files} backups are sound"),
+            },
         );
     }
     let (client, all) = (app.client()?, archive.agents());
@@ -250,17 +269,20 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
     if wanted.is_empty() {
         wanted = all;
     }
-    let existing: Vec<Agent> = client.list(Request::get(paths::AGENTS), 1_000).await?;
-    let existing = existing.iter().filter_map(|agent| {
-        format!("{}/{}", agent.tenant, agent.name)
-            .parse::<Address>()
-            .ok()
-    });
-    let kept = existing.filter(|agent| wanted.remove(agent)).count();
-    let kept = (kept > 0).then(|| {
+    // This step changes nothing.
+    let asking = app.client()?.with_dry_run(false);
+    let answer = asking
+        .succeed(step(archive.question(&wanted, args.anywhere)))
+        .await?;
+    let skipped = Archive::existing(&asking.bytes(answer).await?);
+    let skipped = skipped.map_err(|error| failed("cannot be restored", file, &error))?;
+    for agent in &skipped {
+        wanted.remove(agent);
+    }
+    let kept = (!skipped.is_empty()).then(|| {
         format!(
             "skipped {} with a name that is in use; delete an agent to restore it",
-            counted(kept, "agent")
+            counted(skipped.len(), "agent")
         )
     });
     if app.global.is_dry_run {
@@ -283,9 +305,13 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
     let contents = send(&client, Arc::clone(&archive), wanted, args.anywhere).await?;
     let contents = contents.map_err(|error| failed("cannot be restored", file, &error))?;
     drop(progress);
-    report(app, file, &archive, contents, "restored")?;
+    report(app, file, &archive, contents, &skipped, "restored")?;
     kept.inspect(|kept| app.terminal.hint(&format!("  {kept}")));
     Ok(Exit::Ok)
+}
+
+fn step(bytes: Vec<u8>) -> Request {
+    Request::new(Method::POST, paths::RESTORE).body("application/octet-stream", bytes)
 }
 
 /// Sends the pieces of a restore, which another thread reads.
@@ -310,9 +336,7 @@ async fn send(
     while let Some((piece, reply)) = read.recv().await {
         let request = match piece {
             Piece::Program(bytes) => Request::new(Method::POST, paths::PROGRAMS).body(WASM, bytes),
-            Piece::Step(bytes) => {
-                Request::new(Method::POST, paths::RESTORE).body("application/octet-stream", bytes)
-            }
+            Piece::Step(bytes) => step(bytes),
         };
         let answer = client.succeed(request.endless()).await?;
         let _ended = reply.send(client.bytes(answer).await?);

@@ -52,6 +52,9 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
                     let fix = app.invocation.on_same_node(&fix);
                     app.terminal.hint(&format!("  why  {why}\n  fix  {fix}"));
                 }
+                if status.agreed >= 3 && status.state == "healthy" && status.survives == Some(0) {
+                    app.terminal.hint("  some agents are restricted to fewer than three nodes: caxton cluster partitions -o wide");
+                }
                 if status.agreed >= 3 && status.pinned_agents > 0 {
                     let pinned = counted(status.pinned_agents, "pinned agent");
                     let hint =
@@ -165,7 +168,7 @@ async fn drain(
 /// Names what still runs on a drained node, and so would be interrupted if it stopped.
 async fn remaining(app: &App, client: &Client, node: &str) {
     let agents: Vec<Agent> = client
-        .list(Request::get(paths::AGENTS), 1_000)
+        .list(Request::get(paths::AGENTS), usize::MAX)
         .await
         .unwrap_or_default();
     let (placed, pinned): (Vec<_>, Vec<_>) = agents
@@ -184,7 +187,10 @@ async fn remaining(app: &App, client: &Client, node: &str) {
             false,
         ));
     }
-    if !placed.is_empty() {
+    if placed.is_empty() && agents.iter().any(|agent| agent.partition.is_some()) {
+        app.terminal
+            .hint("  all agents in partitions run on other nodes");
+    } else if !placed.is_empty() {
         let agents = counted(placed.len(), "agent");
         app.terminal.hint(&format!(
             "  ! no other node can take over {agents} now: caxton cluster partitions"
@@ -317,7 +323,10 @@ async fn wait(app: &App, client: &Client, timeout: Duration) -> Result<Exit, Cli
 
 /// Why a cluster is not healthy, and where to look.
 pub(super) fn cause(status: &ClusterStatus) -> (String, String) {
-    let state = &status.state;
+    let state = match status.state.as_str() {
+        "minority" => "without a majority",
+        state => state,
+    };
     if !status.partitions_without_leader.is_empty() {
         let stopped = status.partitions_without_leader.len();
         let why = format!(

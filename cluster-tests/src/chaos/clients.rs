@@ -82,7 +82,7 @@ pub async fn journal(operator: &Operator, agent: &str) -> Result<Journal> {
         .client
         .list(
             Request::get(fill(paths::AGENT_KEYS, &["default", agent])),
-            1_000,
+            usize::MAX,
         )
         .await?;
     let mut journal = Journal::default();

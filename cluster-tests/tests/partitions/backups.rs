@@ -61,13 +61,17 @@ fn backup_under_load_restores_a_consistent_history() -> Result<()> {
                 };
             until("an allowed history", allowed).await?;
         }
-        let again = site.run(1, &["restore", file, "--passphrase-file", passphrase])?;
-        assert!(
-            again.text().contains("0 agents")
-                && again.stderr.contains("6 agents with the same name"),
-            "{}",
-            again.stderr
-        );
+        let again = [
+            "restore",
+            file,
+            "--passphrase-file",
+            passphrase,
+            "-o",
+            "json",
+        ];
+        let again = site.run(1, &again)?.json()?;
+        let skipped = again["skipped"].as_array().map(Vec::len);
+        assert_eq!((again["agents"].as_u64(), skipped), (Some(0), Some(6)));
 
         let mut bytes = fs::read(file)?;
         bytes.truncate(bytes.len() - 1);
@@ -146,6 +150,49 @@ fn last_node_of_a_lost_cluster_is_restored_into_a_new_one() -> Result<()> {
         );
         assert!(home.run(["operator", "list"])?.text().contains("ada"));
         assert!(!home.run(["apikey", "list"])?.text().contains("tests"));
+        Ok(())
+    })
+}
+
+#[test]
+fn newest_copy_in_the_backups_of_two_data_folders_is_restored() -> Result<()> {
+    on_site(async |site| {
+        let operator = site.operator(1)?;
+        let ask = |content| durable("default/second-0", "request", content);
+        operator.ask(ask("0:0")).await?;
+        site.end(2, Signal::TERM)?;
+        operator.ask(ask("0:1")).await?;
+        site.end(0, Signal::KILL)?;
+        site.end(1, Signal::KILL)?;
+        let text =
+            |machine, name| Ok::<_, anyhow::Error>(site.path(machine, name)?.display().to_string());
+        let (passphrase, mut files) = (text(1, "passphrase")?, Vec::new());
+        // The older copy is read last, so its backup is the later one.
+        for machine in [1, 2] {
+            let (file, data) = (text(machine, "backup")?, text(machine, "disk/data")?);
+            site.run(
+                machine,
+                &[
+                    "backup",
+                    &file,
+                    "--passphrase-file",
+                    &passphrase,
+                    "--data",
+                    &data,
+                ],
+            )?;
+            files.insert(0, file);
+        }
+
+        let home = Home::new(BINARY)?;
+        let _node = home.start_node(&[])?;
+        let restore = ["restore", "--passphrase-file", &passphrase];
+        home.run(restore.into_iter().chain(files.iter().map(String::as_str)))?
+            .expect(0)?;
+        let restored = Operator {
+            client: home.client()?,
+        };
+        assert_eq!(restored.ask(ask("0:2")).await?, "00000003");
         Ok(())
     })
 }

@@ -3,8 +3,9 @@
 mod backups;
 mod faults;
 mod operations;
+mod reports;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result, anyhow};
 use caxton_cluster_tests::chaos::{Site, deploy_recorders};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
@@ -15,11 +16,14 @@ fn on_site<T: Default + Send>(test: impl AsyncFnOnce(&mut Site) -> Result<T> + S
         let Some(mut site) = Site::create(BINARY).await? else {
             return Ok(T::default());
         };
-        deploy_recorders(&site.operator(0)?)
-            .await
-            .with_context(|| site.logs())?;
-        site.until_healthy().await.with_context(|| site.logs())?;
-        test(&mut site).await.with_context(|| site.logs())
+        let tested = async {
+            deploy_recorders(&site.operator(0)?).await?;
+            site.until_healthy().await?;
+            test(&mut site).await
+        };
+        // The cause comes first, because the logs are long.
+        let result = tested.await;
+        result.map_err(|error| anyhow!("{error:#}\n{}", site.logs()))
     };
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

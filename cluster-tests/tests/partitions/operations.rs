@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use caxton_api::{
     paths,
-    types::{Deployment, Partition, SendMessage},
+    types::{Deployment, Partition, SendMessage, Trace},
 };
 use caxton_cli::client::Request;
 use caxton_cluster_tests::{
@@ -185,7 +185,7 @@ fn waiting_messages_of_both_kinds_keep_their_order_over_a_drain() -> Result<()> 
         operator.deploy("journal", &deployment).await?;
         site.until_healthy().await?;
         let machine = machine_of(site, "journal").await?;
-        let (there, mut conversation) = (site.operator(machine)?, None);
+        let (there, mut conversation, mut ids) = (site.operator(machine)?, None, Vec::new());
         // The first two keep the agent busy while the others arrive.
         let contents = (0..12).map(|n| format!("{}{n}", if n < 2 { "~" } else { "" }));
         let contents: Vec<String> = contents.collect();
@@ -193,7 +193,9 @@ fn waiting_messages_of_both_kinds_keep_their_order_over_a_drain() -> Result<()> 
             let kind = if n % 3 == 2 { durable } else { message };
             let mut one = kind("default/journal", "inform", content);
             one.conversation.clone_from(&conversation);
-            conversation = Some(there.send(&one, None).await?.conversation);
+            let sent = there.send(&one, None).await?;
+            conversation = Some(sent.conversation);
+            ids.push(sent.message);
         }
         let drain = paths::fill(paths::NODE_DRAIN, &[&name(machine)]);
         let drain = Request::new("POST".parse()?, drain);
@@ -209,6 +211,16 @@ fn waiting_messages_of_both_kinds_keep_their_order_over_a_drain() -> Result<()> 
             .map(|line| line.trim_end_matches('A'))
             .collect();
         assert_eq!(handled, contents);
+        // A durable message and another one, which the next leader has handled.
+        for id in [&ids[8], &ids[9]] {
+            let request = Request::get(paths::fill(paths::TRACE, &[id]));
+            let trace: Trace = operator.client.call(request).await?;
+            let traced = trace.messages.iter().filter(|traced| traced.message == *id);
+            let traced: Vec<_> = traced
+                .map(|one| (&*one.state, one.rule.is_empty()))
+                .collect();
+            assert_eq!(traced, [("handled", false)]);
+        }
         Ok(())
     })
 }

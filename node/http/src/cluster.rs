@@ -35,8 +35,8 @@ use crate::{
 };
 use caxton_actors::ports::COMMON_OUTBOX;
 use caxton_api::types::counted;
-use caxton_control::directory;
-use caxton_partitions::health::Health;
+use caxton_control::{directory, replicated::DiskRow};
+use caxton_partitions::health::{CopyState, Health};
 
 /// The cluster that this node is a member of.
 pub(super) fn part<'a>(node: &'a Permitted<'_>) -> Answer<&'a Cluster> {
@@ -243,7 +243,19 @@ pub(super) async fn remove_member(
                 counted(stopped, "partition")
             ),
         };
-        return planned(departure(&node, part(&node)?, &name) + &stopped);
+        let is_last_copy = |partition: &&Health| {
+            let mut copies = partition.copies.iter();
+            copies.all(|(node, state)| node.as_str() == name || *state == CopyState::Lost)
+        };
+        let only_here = health.iter().filter(has_copy).filter(is_last_copy);
+        let lost = match only_here.map(|partition| partition.agents).sum::<u64>() {
+            0 => String::new(),
+            agents => format!(
+                "; it also has the only copy of {}",
+                counted(agents, "agent")
+            ),
+        };
+        return planned(departure(&node, part(&node)?, &name) + &lost + &stopped);
     }
     let removed = ca
         .remove(&name, Departure::Removed)
@@ -282,7 +294,7 @@ fn departure(node: &Permitted<'_>, cluster: &Cluster, name: &str) -> String {
     let others = match copies {
         0 => String::new(),
         copies => format!(
-            "; the agents of its {} go on elsewhere",
+            "; agents in its {} go on where they have other copies",
             counted(copies, "partition")
         ),
     };
@@ -548,7 +560,14 @@ fn shape(cluster: &Cluster, member: &membership::Member) -> Member {
     // A member that was lost while it led cannot withdraw what it reported. A CA of an earlier version has no control group.
     let leads =
         control_nodes.is_empty() || cluster.leader().is_some_and(|name| name == member.name);
+    let disk = (member.name.parse().ok())
+        .and_then(|name| cluster.control.get(&DiskRow::name(&name)))
+        .and_then(|row| DiskRow::decode(&row.bytes));
+    let labels = disk.iter().flat_map(|disk| &disk.labels);
     Member {
+        labels: labels
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect(),
         name: member.name.to_string(),
         state: member.state.word().to_owned(),
         is_own: member.is_own,

@@ -266,6 +266,7 @@ pub(super) async fn replay_dead_letter(
         attempts: 1,
         sequence: Some(replayed.acceptance.sequence),
         partition: crate::ledgers::number(ledger.partition()),
+        missing_nodes: Vec::new(),
     };
     Ok(Outcome::Done((StatusCode::ACCEPTED, Json(status))))
 }

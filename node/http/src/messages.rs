@@ -378,6 +378,7 @@ pub(super) async fn get_message(
         attempts,
         sequence: None,
         partition: number(found.1.partition()),
+        missing_nodes: Vec::new(),
     }))
 }
 

@@ -22,10 +22,20 @@ pub(super) fn concerns(hops: &[Hop], agent: &Address) -> bool {
     })
 }
 
+/// Whether a hop only says that a leader has found the message in its partition. This node may have accepted it too.
+fn is_taken_over(hop: &Hop) -> bool {
+    matches!(&hop.step, Step::Accepted { rule, .. } if rule.is_empty())
+}
+
 /// The entry of a trace in lists; none if no `accepted` hop is left.
 pub(super) fn summary(trace: TraceId, hops: &[Hop]) -> Option<TraceSummary> {
     let (first, last) = (hops.first()?, hops.last()?);
-    let mut accepted = hops.iter().filter_map(|hop| match &hop.step {
+    let mut known = HashSet::new();
+    let new = hops.iter().filter(|hop| {
+        matches!(hop.step, Step::Accepted { .. })
+            && (known.insert(hop.message) || !is_taken_over(hop))
+    });
+    let mut accepted = new.filter_map(|hop| match &hop.step {
         Step::Accepted {
             sender,
             receiver,
@@ -56,6 +66,9 @@ pub(super) fn fold(node: &str, trace: TraceId, hops: &[Hop], truncated: bool) ->
     let mut positions: HashMap<MessageId, usize> = HashMap::new();
     for hop in hops {
         if let Some(message) = begun(node, hop, start) {
+            if is_taken_over(hop) && positions.contains_key(&hop.message) {
+                continue;
+            }
             positions.entry(hop.message).or_insert(messages.len());
             messages.push(message);
         } else if let Some(message) = positions

@@ -141,6 +141,21 @@ impl Partitions {
         }
     }
 
+    /// Whether the leader of a partition answers a question without effect, before another node has taken over.
+    pub async fn is_answering(&self, leader: &Name, partition: PartitionId) -> bool {
+        let (gateway, peer) = (&self.parts.gateway, leader.as_str().into());
+        let mut changes = gateway.leader_changes();
+        let replaced = async {
+            while gateway.leader_of(partition).as_ref() == Some(leader)
+                && changes.changed().await.is_ok()
+            {}
+        };
+        tokio::select! {
+            is_answering = self.parts.cluster.control.is_answering(&peer) => is_answering,
+            () = replaced => false,
+        }
+    }
+
     /// Whether this node runs the agents of a partition.
     pub fn leads(&self, partition: PartitionId) -> bool {
         self.parts

@@ -26,7 +26,7 @@ const BYTES: usize = 200;
 /// Requests in flight, and the agents that share them.
 const IN_FLIGHT: (usize, usize) = (256, 16);
 /// The most agents on the second node.
-const AGENTS_MAX: usize = 100;
+const AGENTS_MAX: usize = 300;
 /// A kind of calls and lanes that no node serves: the other node refuses them at once.
 const UNSERVED: u16 = 0;
 /// Alternations of messages between the nodes, on a bare lane and on one node.

@@ -20,8 +20,8 @@ use super::{
     throughput::{Load, middle, per_second},
 };
 
-/// Requests in flight, and the agents that share them.
-const IN_FLIGHT: (usize, usize) = (512, 12);
+/// Requests in flight, and the agents that share them: as for one node, and so in nearly all partitions.
+const IN_FLIGHT: (usize, usize) = (512, 256);
 /// Alternations of requests and bare entries.
 const TURNS: u32 = 3;
 /// The targets: the share of the bare entries, and the longest request during a handover in milliseconds.

@@ -72,6 +72,7 @@ impl Gateway {
                 self.refuse_carried(&envelope, "too many bytes are in flight to its tenant");
                 continue;
             };
+            self.record_taken_over(&envelope);
             let mut job = Job::new(envelope, None, Some(bytes), Instant::now());
             job.attempts = u32::from(message.was_begun);
             job.follows = Some(message.follows);

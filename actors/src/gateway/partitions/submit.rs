@@ -6,7 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use caxton_capabilities::{MessageId, Name, Principal};
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 use uuid::Builder;
 
 use crate::{
@@ -78,13 +81,15 @@ impl Gateway {
         message.id = Some(message.id.unwrap_or_else(new_id));
         let asked = Arc::new(self.stamped(message, now));
         let ticket = self.ticket(&asked);
+        // Before the message is sent, so that no later leader is missed.
+        let leaders = self.slot(partition).leader.subscribe();
         let deadline = begun + ACCEPTED_WITHIN;
         let accepted = self.submit(partition, &asked, is_signed, deadline).await?;
         let answer = match ticket {
             Some(mut ticket) => tokio::select! {
                 biased;
                 answer = self.0.timers.timeout_at(begun + timeout, ticket.answer()) => answer.flatten(),
-                () = self.keep_asking(partition, &asked) => None,
+                () = self.keep_asking(partition, &asked, leaders) => None,
             },
             None => None,
         };
@@ -102,10 +107,13 @@ impl Gateway {
     }
 
     /// Tells each new leader that this node waits for a reply. Returns if the partition has forgotten the request.
-    async fn keep_asking(&self, partition: PartitionId, asked: &Arc<Envelope>) {
-        let mut leaders = self.slot(partition).leader.subscribe();
-        // The leader may have changed before that line.
-        let mut pause = PAUSES.1 / 4;
+    async fn keep_asking(
+        &self,
+        partition: PartitionId,
+        asked: &Arc<Envelope>,
+        mut leaders: watch::Receiver<Option<Name>>,
+    ) {
+        let mut pause = ASK_EVERY;
         loop {
             let _changed_or_due = timeout_at(Instant::now() + pause, leaders.changed()).await;
             let Some(repeated) = RepeatedRequest::of(asked) else {

@@ -135,7 +135,8 @@ impl Gateway {
             Route::Edge(_) | Route::Runtime => return route,
             Route::Local(port) => {
                 let is_same = Arc::ptr_eq(from, &port.home);
-                if is_same && (from.partition().is_none() || envelope.sender.as_agent().is_none()) {
+                // Also in one ledger a message can be in the outbox: its receiver was in another, or was about to be unpinned.
+                if is_same && envelope.sender.as_agent().is_none() {
                     return Route::Local(port);
                 }
                 let must_wait = (is_durable && !is_same) || unsent.precedes(envelope);
@@ -162,7 +163,7 @@ impl Gateway {
             Route::Remote(node) if from.partition().is_none() => Some(node),
             _ => None,
         };
-        unsent.add(envelope, node);
+        unsent.add(envelope, node, from.partition().is_none());
         route
     }
 
@@ -210,9 +211,15 @@ impl Gateway {
         Ok(path)
     }
 
-    /// Whether an earlier message of the same conversation to the same receiver waits in an outbox of this node.
+    /// Whether an earlier message of the same conversation to the same receiver waits in an outbox of this node's ledger.
+    ///
+    /// A message is remembered before it is stored, and so can be one that was refused, or that another leader has delivered.
     pub(in crate::gateway) fn follows_unsent(&self, envelope: &Envelope) -> bool {
-        self.0.remote.unsent.precedes(envelope)
+        let outbox = self.0.remote.unsent.outbox_on_node(envelope);
+        outbox.is_some_and(|outbox| {
+            let first = self.0.home.ledger().pending(outbox, 0, 1);
+            !first.is_ok_and(|first| first.is_empty())
+        })
     }
 
     /// The token of an agent of this node, sealed to send messages with.

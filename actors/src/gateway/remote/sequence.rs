@@ -3,10 +3,15 @@
 //! A durable message goes through an outbox, any other directly, which is faster. So a message that follows a durable one
 //! goes through the outbox too, while that one has not been offered to the other node.
 
-use caxton_capabilities::{ConversationId, MessageId, Name, Principal, Recent};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use caxton_capabilities::{AgentId, ConversationId, MessageId, Name, Principal, Recent};
 
 use super::hash;
-use crate::envelope::{Delivery, Envelope};
+use crate::{
+    envelope::{Delivery, Envelope},
+    ports::{COMMON_OUTBOX, remote::outbox_of},
+};
 
 /// Conversations with durable messages on their way: some 4 MiB.
 const CONVERSATIONS_MAX: usize = 32_768;
@@ -18,14 +23,23 @@ struct Last {
     id: MessageId,
     /// The node whose outbox has it, unless that is a common one.
     node: Option<Name>,
+    /// Whether this node's ledger has it, and not that of a partition.
+    is_on_node: bool,
 }
 
 /// The last durable message to each receiver, by conversation. A node that restarts forgets them.
-pub(super) struct Unsent(Recent<ConversationId, Vec<Last>>);
+pub(super) struct Unsent {
+    last: Recent<ConversationId, Vec<Last>>,
+    /// A node that has never used an outbox looks nothing up.
+    is_used: AtomicBool,
+}
 
 impl Unsent {
     pub(super) fn new() -> Self {
-        Self(Recent::new(CONVERSATIONS_MAX))
+        Self {
+            last: Recent::new(CONVERSATIONS_MAX),
+            is_used: AtomicBool::new(false),
+        }
     }
 
     /// Whether a durable message of this conversation is on its way to the same receiver.
@@ -38,17 +52,29 @@ impl Unsent {
         self.last(envelope)?.node
     }
 
+    /// The outbox in which that message was to be stored, if it is one of this node's ledger.
+    pub(super) fn outbox_on_node(&self, envelope: &Envelope) -> Option<AgentId> {
+        let last = self.last(envelope).filter(|last| last.is_on_node)?;
+        Some(last.node.as_ref().map_or(COMMON_OUTBOX, outbox_of))
+    }
+
     fn last(&self, envelope: &Envelope) -> Option<Last> {
+        if !self.is_used.load(Ordering::Acquire) {
+            return None;
+        }
         let conversation = envelope.conversation;
-        let all = self.0.get(hash(conversation), |key| *key == conversation)?;
+        let all = self
+            .last
+            .get(hash(conversation), |key| *key == conversation)?;
         all.iter()
             .find(|last| last.receiver == envelope.receiver)
             .cloned()
     }
 
     /// Remembers a message, if it is durable.
-    pub(super) fn add(&self, envelope: &Envelope, node: Option<&Name>) {
+    pub(super) fn add(&self, envelope: &Envelope, node: Option<&Name>, is_on_node: bool) {
         if envelope.delivery == Delivery::AtLeastOnce {
+            self.is_used.store(true, Ordering::Release);
             self.change(envelope, |all| {
                 let before = all
                     .extract_if(.., |last| last.receiver == envelope.receiver)
@@ -58,6 +84,7 @@ impl Unsent {
                     receiver: envelope.receiver.clone(),
                     id: envelope.id,
                     node,
+                    is_on_node,
                 });
             });
         }
@@ -77,7 +104,7 @@ impl Unsent {
 
     fn change(&self, envelope: &Envelope, change: impl FnOnce(&mut Vec<Last>)) {
         let conversation = envelope.conversation;
-        self.0.update(hash(conversation), conversation, |last| {
+        self.last.update(hash(conversation), conversation, |last| {
             let mut last = last.unwrap_or_default();
             change(&mut last);
             last

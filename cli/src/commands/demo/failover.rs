@@ -186,7 +186,7 @@ pub(super) async fn run(app: &App, text: &str) -> Result<Exit, CliError> {
     )?;
     let (answers, times): (Vec<_>, Vec<_>) = counted.into_iter().unzip();
     let longest = micros(millis(times.into_iter().max().unwrap_or_default()) * 1_000);
-    let agents: Vec<Agent> = client.list(Request::get(paths::AGENTS), 1_000).await?;
+    let agents: Vec<Agent> = client.list(Request::get(paths::AGENTS), usize::MAX).await?;
     let places: Vec<String> = agents
         .iter()
         .map(|agent| format!("{} on {}", agent.name, agent.node))

@@ -60,7 +60,7 @@ fn membership(status: &ClusterStatus, members: &[Member]) -> Check {
     found.extend(absent.map(|member| format!("; {} is {}", member.name, member.state)));
     let advice = "start the members that are down, and delete those that are lost for good";
     // The cluster works, and may be electing a leader or catching up with a new member.
-    let check = if status.state == "degraded" && status.down == 0 {
+    let check = if status.state == "degraded" && status.down == 0 && !status.needs_recovery {
         Check::warn
     } else {
         Check::fail

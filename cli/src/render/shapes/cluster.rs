@@ -45,6 +45,7 @@ pub const MEMBER: Shape = Shape {
         column("VERSION", "version", Id).dropped(2),
         column("CERTIFICATE ENDS", "certificate_expires_at", Time).dropped(3),
         wide("API", "api", Id),
+        wide("LABELS", "labels", Text),
         wide("CONTROL NODE", "is_control_node", Text),
         wide("CA", "is_ca", Text),
         wide("DRAINING", "is_draining", Text),

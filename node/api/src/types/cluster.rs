@@ -91,6 +91,9 @@ pub struct Member {
     /// Version of Caxton.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// Its labels, each as `key=value`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<String>,
     /// Whether the member issues certificates.
     pub is_ca: bool,
     /// Whether the member is one of the nodes that decide for the cluster.

@@ -138,6 +138,9 @@ pub struct MessageStatus {
     /// The partition that stores it, in which `sequence` counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u64>,
+    /// If the state is `unknown`: nodes of the cluster that did not answer, and may have the message.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_nodes: Vec<String>,
 }
 
 /// An accepted message in the live stream, without its content.

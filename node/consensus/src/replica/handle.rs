@@ -3,7 +3,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -12,7 +15,7 @@ use openraft::{
     ChangeMembers, Config, Instant as _,
     async_runtime::WatchReceiver as _,
     errors::{ClientWriteError, ForwardReason, RaftError},
-    raft::AppendEntriesResponse,
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
     type_config::alias::WatchReceiverOf,
 };
 use tokio::{
@@ -23,6 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     clock::{Due, LEASE, SILENCE, TICK},
+    fork::{FORKED, contradicts},
     machine::{APPLIED, Machine},
     opening::{OpenReplicaError, ReplicaParts, damaged, group},
     transfer::{Arriving, Members, Traffic, receive_rows},
@@ -88,6 +92,7 @@ struct Inner {
     /// A restarted member has forgotten the lease that it granted, and does not vote before that has passed.
     votes_from: Instant,
     arriving: Arc<Mutex<Option<Arriving>>>,
+    has_forked: AtomicBool,
     tasks: TaskTracker,
 }
 
@@ -167,6 +172,7 @@ impl Replica {
             traffic,
             votes_from: Instant::now() + wait,
             arriving: Arc::default(),
+            has_forked: AtomicBool::new(false),
             tasks: TaskTracker::new(),
         })))
     }
@@ -264,11 +270,15 @@ impl Replica {
                 .last()
                 .map_or((0, 0), |id| (id.committed_leader_id().term, id.index())),
             followers: followers.collect(),
-            trouble: metrics
-                .running_state
-                .as_ref()
-                .err()
-                .map(ToString::to_string),
+            trouble: (self.0.has_forked.load(Ordering::Acquire))
+                .then(|| FORKED.to_owned())
+                .or_else(|| {
+                    metrics
+                        .running_state
+                        .as_ref()
+                        .err()
+                        .map(ToString::to_string)
+                }),
         }
     }
 
@@ -412,15 +422,7 @@ impl Replica {
             Request::Append(request) if !has_room && !request.entries.is_empty() => {
                 return Err(Refusal::Stopped);
             }
-            Request::Append(request) => {
-                // Before the answer, which can wait for the disk.
-                if request.vote >= self.0.metrics.borrow_watched().vote {
-                    traffic.clock().hear_leader(Instant::now());
-                }
-                let answer: AppendEntriesResponse<Engine> =
-                    raft.append_entries(request).await.map_err(stopped)?;
-                Answer::Append(answer.into())
-            }
+            Request::Append(request) => Answer::Append(self.append(request).await?.into()),
             Request::Vote(_) | Request::PreVote(_) if Instant::now() < self.0.votes_from => {
                 return Err(Refusal::Stopped);
             }
@@ -450,6 +452,31 @@ impl Replica {
             }
             Request::Snapshot(_) | Request::Applied => return Err(Refusal::Malformed),
         })
+    }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<Engine>,
+    ) -> Result<AppendEntriesResponse<Engine>, Refusal> {
+        let (vote, applied) = {
+            let metrics = self.0.metrics.borrow_watched();
+            (metrics.vote, metrics.last_applied)
+        };
+        // Before the answer, which can wait for the disk.
+        if request.vote >= vote {
+            self.0.traffic.clock().hear_leader(Instant::now());
+        }
+        let entries = request.entries.iter().map(|entry| &entry.log_id);
+        let mut ids = entries.chain(&request.prev_log_id);
+        let is_other = applied.is_some_and(|applied| ids.any(|id| contradicts(id, &applied)));
+        let answer = self.0.raft.append_entries(request).await;
+        // A former leader may lack committed entries.
+        if is_other && !matches!(answer, Ok(AppendEntriesResponse::HigherVote(_))) {
+            self.0.has_forked.store(true, Ordering::Release);
+            let _ended = self.0.raft.shutdown().await;
+            return Err(Refusal::Stopped);
+        }
+        answer.map_err(|_ended| Refusal::Stopped)
     }
 
     /// Ends this member's part, and returns once its writes are finished. The group goes on without it.

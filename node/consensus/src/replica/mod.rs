@@ -5,17 +5,20 @@
 //! - `handle`: commits entries, answers other members, changes the members
 //! - `clock`: heartbeats and elections
 //! - `machine`: applies entries to the rows; `transfer`: sends and receives all rows
+//! - `notices`: saves requests without entries; `fork`: detects a leader with another history
 //!
 //! Decision: the engine's own clock is off. Its timers cost an idle node with 64 groups 6 % of a core, and send each heartbeat
 //! at another time. The node calls [`Replica::tick`] for all groups at once, so that their heartbeats share a packet. The price
 //! is the rule for elections in `clock`.
 
 mod clock;
+mod fork;
 mod handle;
 mod machine;
+mod notices;
 mod opening;
 mod transfer;
 
 pub use clock::{SILENCE, TICK};
 pub use handle::{Follower, REQUEST_BYTES_MAX, Replica, ReplicaView};
-pub use opening::{OpenReplicaError, ReplicaParts, retire, unapplied};
+pub use opening::{OpenReplicaError, ReplicaParts, Unapplied, retire, unapplied};

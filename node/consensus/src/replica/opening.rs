@@ -122,15 +122,30 @@ pub async fn retire(
 pub fn unapplied(
     head: &caxton_store::copies::Head,
     log: GroupLog,
-) -> Result<Vec<Vec<u8>>, OpenReplicaError> {
+) -> Result<Unapplied, OpenReplicaError> {
     let found = FoundLog::decode(log).map_err(damaged)?;
     let applied = position(head).map_err(damaged)?.last_log_id;
     if found.voter != Some(VoterId(head.voter)) || found.purged() > applied {
         return Err(damaged("its log does not belong to its rows"));
     }
-    let entries = found.entries_after(applied.map(|id| id.index()));
-    let rows = entries.filter_map(rows_of).filter(|rows| !rows.is_empty());
-    Ok(rows.map(<[u8]>::to_vec).collect())
+    let entries = || found.entries_after(applied.map(|id| id.index()));
+    let last = entries().last().map(|entry| entry.log_id).or(applied);
+    let rows = entries()
+        .filter_map(rows_of)
+        .filter(|rows| !rows.is_empty());
+    Ok(Unapplied {
+        entries: rows.map(<[u8]>::to_vec).collect(),
+        last: last.map_or((0, 0), |id| (id.committed_leader_id().term, id.index())),
+    })
+}
+
+/// The end of a stopped member's log.
+#[derive(Debug)]
+pub struct Unapplied {
+    /// The rows of the entries that its copy lacks.
+    pub entries: Vec<Vec<u8>>,
+    /// The term and the index of its last entry. Of two copies, the one with the higher pair has all committed entries of the other.
+    pub last: (u64, u64),
 }
 
 impl ReplicaParts {

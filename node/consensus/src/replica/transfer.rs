@@ -13,19 +13,20 @@ use caxton_store::{
     RowParts, StoredLedger,
     copies::{CopyRows, Installation},
 };
+use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend,
     errors::{ReplicationClosed, StreamingError},
-    network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
+    network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
 use tokio::{task::spawn_blocking, time::Instant};
 
-use super::{clock::Clock, handle::Raft};
+use super::{clock::Clock, handle::Raft, notices::without_replaced};
 use crate::{
     engine::{Engine, Proposal, SNAPSHOT_TIMEOUT, Vote},
     peer::{Failure, Peer, Peers, failure},
@@ -195,6 +196,18 @@ impl RaftNetworkV2<Engine> for Member {
             _ => {}
         }
         Ok(answer)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Engine>, Failure>>, Failure>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Engine>> + OptionalSend + Unpin + 'static,
+    {
+        let requests = without_replaced(input, |request| request.entries.is_empty());
+        stream_append_sequential(self, Box::pin(requests), option)
     }
 
     async fn vote(

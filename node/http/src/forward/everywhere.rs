@@ -130,6 +130,9 @@ impl Forwarding {
         if *request.method() == Method::HEAD || (asked.is_empty() && missing.is_empty()) {
             return Ok(next.run(request).await);
         }
+        if let Merge::List(List::Agents | List::Tokens) = merge {
+            missing.retain(|node| self.locations().may_have_agents(node));
+        }
         match merge {
             Merge::Only => return self.first_found(&asked, missing, request, next).await,
             Merge::LogStream | Merge::MessageStream => {
@@ -416,7 +419,10 @@ fn merged(
             let all = found.iter().map(Found::parse::<MessageStatus>);
             let all = all.collect::<Answer<Vec<_>>>()?;
             let status = merge::status(all);
-            let status = status.ok_or_else(|| Failure::not_found("unknown message"))?;
+            let mut status = status.ok_or_else(|| Failure::not_found("unknown message"))?;
+            if status.state == "unknown" {
+                status.missing_nodes = missing_nodes;
+            }
             Json(status).into_response()
         }
     })

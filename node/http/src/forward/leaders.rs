@@ -33,6 +33,9 @@ const REPLACED_GRACE: Duration = Duration::from_secs(2);
 
 /// Passes `attempt` the leader of a partition, or `None` for this node. A request that was refused without any effect is repeated
 /// if its node no longer leads.
+///
+/// The connection to a killed node looks open for seconds, and the outcome of a request on it would be unknown. So another node
+/// must answer a question first, which costs a round trip.
 pub(crate) async fn at_leader<F: Future<Output = Answer<Response>>>(
     partitions: &Partitions,
     partition: PartitionId,
@@ -46,6 +49,13 @@ pub(crate) async fn at_leader<F: Future<Output = Answer<Response>>>(
             .ok_or_else(|| PartitionError::no_leader(partition))?;
         let other = (leader != *service.own()).then(|| PeerName::from(leader.as_str()));
         let is_gone = || service.leader_of(partition).as_ref() != Some(&leader);
+        if other.is_some() && !partitions.is_answering(&leader, partition).await {
+            if Instant::now() > deadline {
+                return Err(PartitionError::no_leader(partition).into());
+            }
+            sleep(RETRY_AFTER).await;
+            continue;
+        }
         let replaced = async {
             while !is_gone() || other.is_none() || service.has_report(&leader) {
                 sleep(10 * RETRY_AFTER).await;

@@ -6,7 +6,7 @@ use caxton_actors::{gateway::Gateway, ports::PartitionId};
 use caxton_capabilities::{Address, Name};
 use caxton_control::{
     cluster::{api_calls::is_authority, start::Cluster, state::SignedState},
-    directory::member_of,
+    directory::{member_of, placements},
     replicated::{ControlState, Role},
 };
 use caxton_mesh::PeerName;
@@ -92,6 +92,19 @@ impl Locations {
             None => self.gateway.partition_of(agent),
         };
         self.partitions.as_deref().zip(partition)
+    }
+
+    /// Whether a node that is down may have agents: pinned ones, or those of a partition that no other node has taken over.
+    pub(super) fn may_have_agents(&self, node: &str) -> bool {
+        let Some(layout) = self.partitions.as_ref().map(|all| all.service.layout()) else {
+            return true;
+        };
+        let is_stopped = |id| self.gateway.running_leader_of(id).is_none();
+        let pinned = placements(&self.control, &self.state.borrow());
+        // Without partitions the cluster can be one of an earlier version, whose directory is not complete.
+        layout.partitions.is_empty()
+            || pinned.iter().any(|(_, member)| member.as_str() == node)
+            || (layout.partitions.iter()).any(|(id, row)| row.has_copy(node) && is_stopped(*id))
     }
 
     /// Whether this node leads.

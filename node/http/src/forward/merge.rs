@@ -455,6 +455,7 @@ mod tests {
     fn node_that_knows_a_message_decides_its_status() {
         let of = |state: &str| MessageStatus {
             partition: None,
+            missing_nodes: Vec::new(),
             message: "msg_a".to_owned(),
             state: state.to_owned(),
             attempts: 0,

@@ -30,9 +30,10 @@ fn signed(us: u64) -> i64 {
 }
 
 /// How far a message got, as one node knows it. Of two nodes the receiver's knows more: the sender's only records that it
-/// accepted the message, or that a reply to it arrived.
+/// accepted the message, or that a reply to it arrived. Of two leaders, the one that has finished it knows more.
 fn progress(message: &TracedMessage) -> u8 {
     match &*message.state {
+        "handled" | "answered" | "dead-lettered" if message.started_us.is_some() => 3,
         _ if message.started_us.is_some() || message.attempts > 0 => 2,
         "accepted" => 0,
         _ => 1,
@@ -145,7 +146,15 @@ fn add(messages: &mut HashMap<String, TracedMessage>, message: TracedMessage) {
     } else {
         (other, message)
     };
+    // A later leader does not know why the message was accepted.
+    let (rule, chain) = if receiver.rule.is_empty() {
+        (sender.rule, sender.chain)
+    } else {
+        (receiver.rule, receiver.chain)
+    };
     let whole = TracedMessage {
+        rule,
+        chain,
         accepted_us: receiver.accepted_us.min(sender.accepted_us),
         cause: receiver.cause.or(sender.cause),
         content: receiver.content.or(sender.content),

@@ -111,6 +111,7 @@ pub(crate) enum Request {
         /// The request's type, as a number of that layer.
         kind: u16,
         /// Its contents.
+        #[serde(with = "whole")]
         body: Vec<u8>,
     },
 }
@@ -138,7 +139,7 @@ pub(crate) enum Reply {
     /// It was noted.
     Noted,
     /// The answer of the layer above.
-    Answer(Vec<u8>),
+    Answer(#[serde(with = "whole")] Vec<u8>),
     /// It was refused.
     Refused(String),
 }
@@ -163,6 +164,19 @@ pub(crate) fn length(head: [u8; 4], max: usize) -> Result<usize, TooLong> {
         return Err(TooLong { length, max });
     }
     Ok(length)
+}
+
+/// Bytes with the encoding of a sequence of numbers, but copied at once.
+mod whole {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(bytes)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        <&[u8]>::deserialize(from).map(<[u8]>::to_vec)
+    }
 }
 
 /// A value as the contents of a frame.

@@ -1,31 +1,28 @@
-//! Reads a backup into a temporary database, and turns it into the steps of a restore.
+//! Turns the backups that were read into the steps of a restore.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
-    io::{self, Read, Write as _},
+    io,
     os::unix::fs::FileExt as _,
 };
 
-use caxton_actors::ports::{AgentRecord, Digest, Ledger as _, LedgerError, PartitionId};
+use caxton_actors::ports::{AgentRecord, Digest, LedgerError};
 use caxton_capabilities::{Address, AgentId};
 use caxton_control::replicated::Constraint;
 use caxton_store::{
     AgentPart, StoredLedger,
-    copies::{Copies, CopyError, Head},
+    copies::{Copies, CopyError},
 };
 
 use super::{
-    format::{Header, ITEM_BYTES_MAX, Item, VERSION},
+    format::Header,
     restore::{Import, Step},
 };
 use crate::service::wire::{decode, encode};
 
 /// A step ends with the part that makes it this large.
 const STEP_BYTES: usize = 2 << 20;
-
-/// Rows in memory, above which the temporary database is written.
-const UNSAVED_BYTES_MAX: u64 = 32 << 20;
 
 /// A backup cannot be written, read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -84,138 +81,24 @@ pub struct Contents {
 }
 
 #[derive(Debug)]
-struct ArchivedLedger {
-    constraint: Constraint,
-    view: StoredLedger,
-    agents: Vec<AgentRecord>,
+pub(super) struct ArchivedLedger {
+    pub(super) constraint: Constraint,
+    pub(super) view: StoredLedger,
+    pub(super) agents: Vec<AgentRecord>,
 }
 
-/// A backup that was read completely.
+/// Backups of one cluster that were read completely.
 #[derive(Debug)]
 pub struct Archive {
     pub header: Header,
-    access: Vec<u8>,
-    ledgers: Vec<ArchivedLedger>,
+    pub(super) access: Vec<u8>,
+    pub(super) ledgers: Vec<ArchivedLedger>,
     /// The offset and the length of each program in its file.
-    programs: (File, BTreeMap<Digest, (u64, usize)>),
-    _database: Copies,
-}
-
-fn next_item(backup: &mut dyn Read) -> Result<Vec<u8>, ArchiveError> {
-    let incomplete = || ArchiveError::Damaged("its end is missing".to_owned());
-    let mut length = [0; 4];
-    backup.read_exact(&mut length).map_err(|error| {
-        if error.kind() == io::ErrorKind::UnexpectedEof {
-            incomplete()
-        } else {
-            error.into()
-        }
-    })?;
-    let (length, mut item) = (u64::from(u32::from_le_bytes(length)), Vec::new());
-    backup
-        .take(length.min(ITEM_BYTES_MAX as u64))
-        .read_to_end(&mut item)?;
-    if item.len() as u64 == length {
-        Ok(item)
-    } else {
-        Err(incomplete())
-    }
-}
-
-fn unexpected(_: String) -> ArchiveError {
-    ArchiveError::Damaged("it contains an unknown item".to_owned())
+    pub(super) programs: (File, BTreeMap<Digest, (u64, usize)>),
+    pub(super) _database: Copies,
 }
 
 impl Archive {
-    /// Reads a backup. Both files must be empty, and receive its contents unencrypted.
-    pub fn read(
-        backup: &mut dyn Read,
-        rows: File,
-        mut programs: File,
-    ) -> Result<Self, ArchiveError> {
-        let mut header: Header = match decode(&next_item(backup)?).map_err(unexpected)? {
-            (Item::Begin(VERSION), header) => decode(header).map_err(unexpected)?.0,
-            (Item::Begin(version), _) => return Err(ArchiveError::Format(version)),
-            _ => return Err(unexpected(String::new())),
-        };
-        let database = Copies::temporary(rows)?;
-        let (mut access, mut copies, mut places, mut offset) =
-            (Vec::new(), Vec::new(), BTreeMap::new(), 0);
-        loop {
-            match decode(&next_item(backup)?).map_err(unexpected)? {
-                (Item::Access, document) => access = document.to_vec(),
-                (Item::Ledger(constraint), _) => {
-                    let number = u16::try_from(copies.len())
-                        .map_err(|error| unexpected(error.to_string()))?;
-                    copies.push((constraint, database.reset(PartitionId(number), 0)?));
-                }
-                (Item::Rows, rows) => {
-                    copies
-                        .last()
-                        .ok_or_else(|| unexpected(String::new()))?
-                        .1
-                        .apply(rows, Head::default())?;
-                    if database.unsaved_bytes() > UNSAVED_BYTES_MAX {
-                        database.save()?;
-                    }
-                }
-                (Item::Program(digest), program) if Digest::of(program) == digest => {
-                    programs.write_all(program)?;
-                    places.insert(digest, (offset, program.len()));
-                    offset += program.len() as u64;
-                }
-                (Item::End, _) => break,
-                (Item::Begin(_) | Item::Program(_), _) => return Err(unexpected(String::new())),
-            }
-        }
-        // Only the end of an encrypted file shows that nothing was cut off or added.
-        if backup.read(&mut [0])? > 0 {
-            return Err(unexpected(String::new()));
-        }
-        let (mut ledgers, mut ids) = (Vec::new(), BTreeMap::new());
-        for (constraint, rows) in copies {
-            let view = rows.view().0;
-            let mut agents = view.agents()?;
-            if constraint.is_none() {
-                // They were moving into a partition, which may not have them yet.
-                agents.extend(
-                    view.staged()?
-                        .into_iter()
-                        .filter_map(|staged| staged.record),
-                );
-            }
-            agents.retain(|agent| {
-                let has_program = agent
-                    .current_version()
-                    .is_some_and(|version| places.contains_key(&version.program));
-                let lack = match ids.get(&agent.address) {
-                    Some(id) if *id == agent.id => return false,
-                    Some(_) => "whose name an agent of another node has too",
-                    None if has_program => {
-                        return ids.insert(agent.address.clone(), agent.id).is_none();
-                    }
-                    None => "whose program is lost",
-                };
-                header
-                    .gaps
-                    .push(format!("agent `{}`, {lack}", agent.address));
-                false
-            });
-            ledgers.push(ArchivedLedger {
-                constraint: constraint.unwrap_or_default(),
-                view,
-                agents,
-            });
-        }
-        Ok(Self {
-            header,
-            access,
-            ledgers,
-            programs: (programs, places),
-            _database: database,
-        })
-    }
-
     /// The addresses of its agents.
     pub fn agents(&self) -> BTreeSet<Address> {
         self.ledgers
@@ -223,6 +106,24 @@ impl Archive {
             .flat_map(|ledger| &ledger.agents)
             .map(|agent| agent.address.clone())
             .collect()
+    }
+
+    /// The step that asks which of the `wanted` agents exist, and refuses a placement of the others that no node meets.
+    pub fn question(&self, wanted: &BTreeSet<Address>, anywhere: bool) -> Vec<u8> {
+        let mut agents = Vec::new();
+        for ledger in &self.ledgers {
+            let constraint = Some(&ledger.constraint).filter(|_| !anywhere);
+            let own = ledger.agents.iter().map(|agent| &agent.address);
+            let own = own.filter(|agent| wanted.contains(agent));
+            agents
+                .extend(own.map(|agent| (agent.clone(), constraint.cloned().unwrap_or_default())));
+        }
+        encode(&Step::Check(agents), &[])
+    }
+
+    /// The agents in the answer to [`Self::question`].
+    pub fn existing(answer: &[u8]) -> Result<Vec<Address>, ArchiveError> {
+        Ok(decode(answer).map_err(ArchiveError::Source)?.0)
     }
 
     /// Passes the requests that restore the `wanted` agents to `send`, which returns each answer. With `anywhere` they lose their

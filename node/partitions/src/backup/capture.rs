@@ -22,7 +22,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::format::{Header, Item, group_id};
+use super::format::{Gap, Header, Item, Origin, group_id};
 use crate::{
     calls::{HostCall, LEADER_WITHIN, PartitionError},
     locked,
@@ -303,32 +303,36 @@ impl Partitions {
                 .partition
                 .map(|one| one.id)
                 .filter(|id| !taken.contains(id))?;
-            Some(format!(
-                "agent `{agent}`, whose partition {id} has no leader"
+            Some(Gap::of_agent(
+                agent,
+                &format!("whose partition {id} has no leader"),
             ))
         });
+        let access = control.get(ACCESS);
         let header = Header {
+            access_revision: access.as_ref().map_or(0, |row| row.revision),
             group: group_id(control.group()),
             taken_ms: unix_ms(self.parts.environment.now()),
             gaps: missing
-                .map(|node| format!("the pinned agents of node `{node}`, which is down"))
+                .map(|node| Gap {
+                    agent: None,
+                    text: format!("the pinned agents of node `{node}`, which is down"),
+                })
                 .chain(stopped)
                 .collect(),
         };
         send(header.item()).await?;
-        send(
-            Item::Access.with(
-                control
-                    .get(ACCESS)
-                    .as_ref()
-                    .map_or(&[][..], |row| &row.bytes),
-            ),
-        )
-        .await?;
+        send(Item::Access.with(access.as_ref().map_or(&[][..], |row| &row.bytes))).await?;
         let (layout, mut sent) = (self.service.layout(), BTreeSet::new());
         for (node, (source, programs)) in sources {
-            let row = source.and_then(|partition| layout.partitions.get(&partition));
-            send(Item::Ledger(row.map(|row| row.constraint.clone())).with(&[])).await?;
+            let origin = source.and_then(|partition| {
+                Some(Origin {
+                    partition,
+                    constraint: layout.partitions.get(&partition)?.constraint.clone(),
+                    last: (0, 0),
+                })
+            });
+            send(Item::Ledger(origin).with(&[])).await?;
             loop {
                 let rows = self.ask(&node, CaptureCall::Rows(id, source)).await?;
                 if rows.is_empty() {

@@ -1,6 +1,7 @@
 //! The format of a backup: items, each with its length in four bytes, little-endian.
 
-use caxton_actors::ports::Digest;
+use caxton_actors::ports::{Digest, PartitionId};
+use caxton_capabilities::Address;
 use caxton_control::replicated::Constraint;
 use serde::{Deserialize, Serialize};
 
@@ -18,8 +19,37 @@ pub struct Header {
     pub group: [u8; 8],
     /// In milliseconds since the Unix epoch.
     pub taken_ms: u64,
-    /// What the backup lacks, in words.
-    pub gaps: Vec<String>,
+    /// The revision of the control group that wrote the access document.
+    pub access_revision: u64,
+    /// What the backup lacks.
+    pub gaps: Vec<Gap>,
+}
+
+/// Something that a backup lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Gap {
+    /// Set if it is a single agent, which another backup can contain.
+    pub agent: Option<Address>,
+    /// It in words.
+    pub text: String,
+}
+
+impl Gap {
+    pub(super) fn of_agent(agent: Address, why: &str) -> Self {
+        Self {
+            text: format!("agent `{agent}`, {why}"),
+            agent: Some(agent),
+        }
+    }
+}
+
+/// The partition of a ledger.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Origin {
+    pub(super) partition: PartitionId,
+    pub(super) constraint: Constraint,
+    /// The term and the index of the last entry, in a backup of a data folder. Zero in that of a cluster.
+    pub(super) last: (u64, u64),
 }
 
 /// The beginning of an item.
@@ -29,8 +59,8 @@ pub(super) enum Item {
     Begin(u8),
     /// Followed by the access document.
     Access,
-    /// Begins a ledger: that of a partition with this constraint, or of a node.
-    Ledger(Option<Constraint>),
+    /// Begins a ledger: that of a partition, or of a node.
+    Ledger(Option<Origin>),
     /// Followed by rows of that ledger, in the form of an entry.
     Rows,
     /// Followed by the program.

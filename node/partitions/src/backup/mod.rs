@@ -2,7 +2,7 @@
 //!
 //! - `format`: the items of a backup; the command line encrypts them
 //! - `capture`: takes a backup of a running cluster; `offline`: of the data folder of a stopped node
-//! - `archive`: reads a backup into a temporary database, and turns it into the steps of a restore
+//! - `reading`: reads backups into a temporary database; `archive`: turns that into the steps of a restore
 //! - `restore`: performs those steps
 //!
 //! Decision: a restore imports agents, not partitions. So it works with any nodes, and beside existing agents. The price is that
@@ -12,10 +12,12 @@ mod archive;
 mod capture;
 mod format;
 mod offline;
+mod reading;
 mod restore;
 
 pub use archive::{Archive, ArchiveError, Contents, Piece};
 pub(crate) use capture::{Capture, CaptureCall};
-pub use format::Header;
+pub use format::{Gap, Header};
 pub use offline::{CopiesReport, check_copies, of_folder};
+pub use reading::ArchiveReader;
 pub use restore::Restored;

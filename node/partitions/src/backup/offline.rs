@@ -13,7 +13,7 @@ use caxton_store::{Options, RowParts, Store, StoredLedger, copies::Copies, log::
 
 use super::{
     archive::ArchiveError,
-    format::{Header, Item, group_id},
+    format::{Gap, Header, Item, Origin, group_id},
 };
 use crate::{
     folder::{Folder, describe},
@@ -22,7 +22,8 @@ use crate::{
 
 #[derive(Default)]
 struct Views {
-    views: Vec<(PartitionId, StoredLedger)>,
+    /// Each with the term and the index of its last entry.
+    views: Vec<(PartitionId, (u64, u64), StoredLedger)>,
     /// Why the other copies cannot be read.
     damages: Vec<String>,
     /// Views can be read only while it is open.
@@ -48,15 +49,16 @@ fn views(data: &Path) -> Result<Views, DiskError> {
         if head.position.is_empty() && log.entries.is_empty() {
             continue;
         }
-        let apply = || -> Result<(), String> {
-            for entry in unapplied(&head, log).map_err(|error| error.to_string())? {
+        let apply = || -> Result<(u64, u64), String> {
+            let rest = unapplied(&head, log).map_err(|error| error.to_string())?;
+            for entry in rest.entries {
                 rows.apply(&entry, head.clone())
                     .map_err(|error| error.to_string())?;
             }
-            Ok(())
+            Ok(rest.last)
         };
         match apply() {
-            Ok(()) => views.push((partition, rows.view().0)),
+            Ok(last) => views.push((partition, last, rows.view().0)),
             Err(error) => damages.push(format!("partition {partition}: {error}")),
         }
     }
@@ -77,7 +79,9 @@ pub struct CopiesReport {
 /// Verifies the copies in a data folder, and reads all their rows.
 pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
     let mut report = CopiesReport::default();
-    let advice = |reason: &dyn std::fmt::Display| {
+    let advice = |reason: &str| {
+        // What follows is the advice for a log without other copies.
+        let reason = reason.split("; restore ").next().unwrap_or(reason);
         format!("{reason}; start the node: it receives new copies from the others")
     };
     let Views {
@@ -91,7 +95,7 @@ pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
     if let Some(reason) = damages.first() {
         return Err(advice(reason));
     }
-    for (partition, view) in views {
+    for (partition, _, view) in views {
         let unreadable = |error| format!("partition {partition}: {error}");
         report.copies += 1;
         report.agents += view.agents().map_err(unreadable)?.len();
@@ -105,7 +109,7 @@ pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
 pub fn of_folder(data: &Path, out: &mut dyn Write) -> Result<(), ArchiveError> {
     let source = |error: &dyn std::error::Error| ArchiveError::Source(describe(error));
     let Some((group, rows)) = copied_rows(&control_folder(data)) else {
-        let reason = "the folder contains no copy of a cluster's state: start the node, and take the backup from there";
+        let reason = "it is not the data folder of a node with other members: the only node of a cluster must run for a backup";
         return Err(ArchiveError::Source(reason.to_owned()));
     };
     let environment = Arc::new(Environment::new());
@@ -124,7 +128,7 @@ pub fn of_folder(data: &Path, out: &mut dyn Write) -> Result<(), ArchiveError> {
     };
 
     let mut ids = BTreeSet::new();
-    for view in views.iter().map(|(_, view)| view).chain([&own]) {
+    for view in views.iter().map(|(_, _, view)| view).chain([&own]) {
         ids.extend(view.agents()?.into_iter().map(|agent| agent.id));
     }
     let is_missing =
@@ -133,34 +137,37 @@ pub fn of_folder(data: &Path, out: &mut dyn Write) -> Result<(), ArchiveError> {
         .iter()
         .filter_map(|(name, row)| name.strip_prefix(AGENTS).filter(|_| is_missing(&row.bytes)));
     let gaps = missing
-        .map(|agent| format!("agent `{agent}`, of which this node has no intact copy"))
+        .filter_map(|agent| agent.parse().ok())
+        .map(|agent| Gap::of_agent(agent, "of which this node has no intact copy"))
         .collect();
     out.write_all(
         &Header {
             group: group_id(group),
             taken_ms: unix_ms(environment.now()),
+            access_revision: (rows.iter().find(|(name, _)| name == ACCESS))
+                .map_or(0, |(_, row)| row.revision),
             gaps,
         }
         .item(),
     )?;
     out.write_all(&Item::Access.with(row(ACCESS).unwrap_or_default()))?;
 
-    let constraint = |partition| {
-        Some(
-            row(&PartitionRow::name(partition))
-                .and_then(PartitionRow::decode)
-                .map(|row| row.constraint)
-                .unwrap_or_default(),
-        )
+    let origin = |partition, last| {
+        let row = row(&PartitionRow::name(partition)).and_then(PartitionRow::decode);
+        Some(Origin {
+            partition,
+            constraint: row.map(|row| row.constraint).unwrap_or_default(),
+            last,
+        })
     };
     let mut programs = BTreeSet::new();
-    for (constraint, view) in views
+    for (origin, view) in views
         .into_iter()
-        .map(|(partition, view)| (constraint(partition), view))
+        .map(|(partition, last, view)| (origin(partition, last), view))
         .chain([(None, own)])
     {
         programs.extend(view.used_programs()?);
-        out.write_all(&Item::Ledger(constraint).with(&[]))?;
+        out.write_all(&Item::Ledger(origin).with(&[]))?;
         let mut parts = RowParts::new(view);
         while let Some(rows) = parts.next_part()? {
             out.write_all(&Item::Rows.with(&rows))?;

@@ -47,6 +47,8 @@ pub(super) enum Step {
     Import(Vec<Import>),
     /// Followed by all those answers.
     Finish,
+    /// Changes nothing. The answer lists the agents that exist; the others must have a node.
+    Check(Vec<(Address, Constraint)>),
 }
 
 /// The result of a step.
@@ -58,6 +60,15 @@ pub enum Restored {
     Access(Box<Access>),
     /// This many agents run.
     Finished(usize),
+}
+
+fn unplaced(agent: &Address, error: PartitionError) -> PartitionError {
+    match error {
+        PartitionError::Invalid(reason) => PartitionError::Invalid(format!(
+            "agent `{agent}`: {reason}; or restore with --anywhere"
+        )),
+        other => other,
+    }
 }
 
 impl Partitions {
@@ -86,8 +97,29 @@ impl Partitions {
                     imported.buffer_unordered(AT_ONCE).try_concat().await?,
                 ))
             }
+            Step::Check(agents) => self.existing(agents).await.map(Restored::Answer),
             Step::Finish => self.finish_restore(rest).await.map(Restored::Finished),
         }
+    }
+
+    async fn existing(
+        &self,
+        agents: Vec<(Address, Constraint)>,
+    ) -> Result<Vec<u8>, PartitionError> {
+        let (mut existing, mut checked) = (Vec::new(), Vec::new());
+        for (agent, constraint) in agents {
+            if self
+                .refuse_taken(&agent, self.entry(&agent).0.as_ref(), None)
+                .is_err()
+            {
+                existing.push(agent);
+            } else if !checked.contains(&constraint) {
+                let checking = self.check(&constraint).await;
+                checking.map_err(|error| unplaced(&agent, error))?;
+                checked.push(constraint);
+            }
+        }
+        Ok(encode(&existing, &[]))
     }
 
     async fn import_parts(self: &Arc<Self>, parts: Vec<Import>) -> Result<Vec<u8>, PartitionError> {
@@ -111,12 +143,7 @@ impl Partitions {
                     },
                 )
                 .await
-                .map_err(|error| match error {
-                    PartitionError::Invalid(reason) => PartitionError::Invalid(format!(
-                        "agent `{agent}`: {reason}; or restore with --anywhere"
-                    )),
-                    other => other,
-                })?;
+                .map_err(|error| unplaced(&agent, error))?;
             if let Some(program) = program {
                 self.distribute(partition, program).await?;
             }

@@ -117,8 +117,14 @@ impl CopyService {
             && self.parts.disk.is_used()
         {
             return Err(DiskError::Damaged(
-                "the files were restored from a backup".to_owned(),
+                "the files were restored from a backup, or the id of the disk is damaged"
+                    .to_owned(),
             ));
+        }
+        if found.is_none() && layout.copies_on(self.own()) > 0 {
+            tracing::warn!(
+                "this node has lost its copies of partitions, and receives new ones from other nodes"
+            );
         }
         let recorded = layout.disks.get(self.own()).map_or(0, |row| row.starts);
         let disk = DiskId {

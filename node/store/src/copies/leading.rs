@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use redb::StorageError;
 use tokio::{
     sync::mpsc::{self, error::TrySendError},
+    task::yield_now,
     time::{Instant, timeout_at},
 };
 
@@ -185,6 +186,8 @@ impl Writer {
             for job in jobs.drain(..) {
                 job.acknowledge(committed.clone());
             }
+            // The agents that were just acknowledged react now, and their operations share the next entry.
+            yield_now().await;
         }
     }
 
