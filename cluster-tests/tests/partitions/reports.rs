@@ -58,13 +58,12 @@ fn only_pinned_agents_are_missing_after_a_failover() -> Result<()> {
         site.heal()?;
         site.until_healthy().await?;
         site.run(0, &["agent", "delete", "echo", "--yes"])?;
+        let led = until("node-3 leads again", async || {
+            let mut all = agents(&operator).await?.items.into_iter();
+            Ok(all.find(|agent| agent.node == "node-3"))
+        });
+        let led = led.await?.name;
         site.until_healthy().await?;
-        let led = agents(&operator)
-            .await?
-            .items
-            .into_iter()
-            .find(|agent| agent.node == "node-3");
-        let led = led.context("node-3 runs no agent")?.name;
         site.inject(Fault::Kill, 2).await?;
         // The command waits for the next leader.
         operator.control(paths::AGENT_STOP, &led).await?;
