@@ -290,9 +290,11 @@ impl Clients {
                 );
                 Ok(violations.is_empty().then_some(()))
             });
-            allowed
-                .await
-                .with_context(|| format!("pair {pair}: {found}"))?;
+            if let Err(error) = allowed.await {
+                let letters = operator.dead_letters().await;
+                let agent = operator.agent(&format!("first-{pair}")).await;
+                return Err(error.context(format!("pair {pair}: {found}; {letters:?}; {agent:?}")));
+            }
             ensure!(
                 history.acknowledged() > 0,
                 "pair {pair} has acknowledged nothing"
