@@ -44,12 +44,26 @@ impl AgentState {
         usage: Usage,
     ) -> Result<(), ActorProcessingErr> {
         let mut now = self.arguments.gateway.now();
-        let mut prepared = Vec::with_capacity(reaction.sent.len());
-        let mut unsent = Vec::new();
+        let mut drafts = Vec::with_capacity(reaction.sent.len());
         for draft in reaction.sent {
             let has_no_protocol = draft.protocol == ProtocolChoice::None;
             let AgentArguments { gateway, port, .. } = &self.arguments;
-            match gateway.prepare_sent(port, &job.envelope, draft, now) {
+            let result = gateway.prepare_sent(port, &job.envelope, draft, now);
+            // The node has admitted the message when the program sent it, and has changed since.
+            if let Err((envelope, refusal)) = &result
+                && gateway.is_passing(&port.home, envelope, refusal)
+            {
+                let fault = ProgramFailure::unavailable(refusal.to_string());
+                drop(drafts);
+                self.instance = None;
+                return Box::pin(self.fail(job, fault)).await;
+            }
+            drafts.push((result, has_no_protocol));
+        }
+        let mut prepared = Vec::with_capacity(drafts.len());
+        let mut unsent = Vec::new();
+        for (result, has_no_protocol) in drafts {
+            match result {
                 Ok(ready) => {
                     let is_apart =
                         has_no_protocol || ready.envelope.conversation != job.envelope.conversation;

@@ -8,9 +8,11 @@ use caxton_capabilities::{
 };
 
 use super::{
+    Home,
     core::{By, NoRoute, Passage, Route, route},
     handle::Gateway,
     order::Refusal,
+    remote::is_about_issuer,
 };
 use crate::{
     envelope::{Delivery, Envelope},
@@ -74,6 +76,14 @@ impl Gateway {
         (is_early(&denied.refusal) && passage.token.is_none())
             || self.awaits_token(passage.sender, &denied.refusal)
             || self.0.parts.trust.now().is_stale(self.now()).is_some()
+    }
+
+    /// Whether a reaction must be repeated, because a message that it has sent is refused only for the moment. The token of an
+    /// agent in a partition may have been replaced since the refusal.
+    pub(crate) fn is_passing(&self, home: &Home, sent: &Envelope, refusal: &Refusal) -> bool {
+        let is_of_issuer = matches!(refusal, Refusal::Denied(why) if is_about_issuer(&why.refusal));
+        (is_of_issuer && home.partition().is_some())
+            || self.is_caused_by_node(&Passage::of(sent), refusal)
     }
 
     /// Authorizes and routes a message under the current trust.

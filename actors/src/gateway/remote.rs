@@ -34,7 +34,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-pub(super) use arrival::{ArrivedTokens, is_well_formed, issued_by_its_node};
+pub(super) use arrival::{ArrivedTokens, is_about_issuer, is_well_formed, issued_by_its_node};
 pub use arrival::{Stored, Storing};
 use origins::{Origin, Origins};
 use outbox::Outboxes;

@@ -274,3 +274,16 @@ async fn agent_is_not_unknown_to_a_node_that_catches_up_during_the_refusal() {
     assert!(matches!(send().await, Err(Refusal::NotKnownYet(_))));
     send().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn reaction_is_repeated_if_its_node_refuses_its_message_only_for_the_moment() {
+    let (wire, one, _two) = cluster().await;
+    let received = asker(&one).await;
+    let helper = HELPER.parse::<Address>().unwrap();
+    let entry = wire.agents.lock().unwrap().remove_entry(&helper);
+    *wire.late_entry.lock().unwrap() = entry;
+    let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
+    one.tree.gateway.send(order).await.unwrap();
+    until(|| !received.lock().unwrap().is_empty()).await;
+    assert_eq!(*received.lock().unwrap(), ["hello"]);
+}

@@ -84,7 +84,7 @@ pub(in crate::gateway) fn issued_by_its_node(
 }
 
 /// Whether a token was refused because of its issuer. The leader of a partition replaces such a token of its agent.
-pub(super) fn is_about_issuer(why: &WhyDenied) -> bool {
+pub(in crate::gateway) fn is_about_issuer(why: &WhyDenied) -> bool {
     matches!(
         why,
         WhyDenied::TokenRefused(TokenRefused::UnknownIssuer(_)) | WhyDenied::Standing(OTHER_ISSUER)

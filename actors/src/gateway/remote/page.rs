@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
 use super::{
-    Target, denied, in_transit,
+    Target, denied, in_transit, is_about_issuer,
     outbox::{Outbox, Pass, without_token},
     refusal::NextAttempt,
 };
@@ -155,7 +155,10 @@ impl Gateway {
                     }
                     Err(Refusal::Denied(why))
                         if is_early(&why.refusal)
-                            || self.awaits_token(&envelope.sender, &why.refusal) =>
+                            || self.awaits_token(&envelope.sender, &why.refusal)
+                            // The token was replaced a moment ago.
+                            || (is_about_issuer(&why.refusal)
+                                && self.with_authority(&envelope, &node).is_ok()) =>
                     {
                         None
                     }

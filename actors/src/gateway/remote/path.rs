@@ -203,7 +203,9 @@ impl Gateway {
         };
         let own = self.own_sealed(sender);
         let own = own.map_err(|why| denied(envelope, why))?;
-        if own.ids() != token.ids() {
+        // Not by its ids: the agent's token may have been replaced since. Narrowing and delegating add blocks.
+        let is_own = token.issued_for() == Some(sender) && token.ids().len() == own.ids().len();
+        if !is_own {
             path.stored = is_durable.then(|| with_token(envelope, &token));
             path.own = Some(own);
         }
