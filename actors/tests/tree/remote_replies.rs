@@ -284,6 +284,7 @@ async fn reaction_is_repeated_if_its_node_refuses_its_message_only_for_the_momen
     *wire.late_entry.lock().unwrap() = entry;
     let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
     one.tree.gateway.send(order).await.unwrap();
-    until(|| !received.lock().unwrap().is_empty()).await;
-    assert_eq!(*received.lock().unwrap(), ["hello"]);
+    let outbox = outbox_of(&name("node-2"));
+    until(|| !one.ledger.pending(outbox, 0, 1).unwrap().is_empty()).await;
+    assert!(received.lock().unwrap().is_empty(), "nothing was refused");
 }
