@@ -10,7 +10,7 @@ use super::PassphraseFrom;
 #[derive(Args, Debug)]
 #[command(
     after_help = "The file contains all agents with their keys, waiting messages, dead letters and programs, and the operators, tenants, \
-policies and revocations. It is kept only if a trial restore succeeds. Without the passphrase nobody can read it."
+policies and revocations. It is kept only if a trial restore succeeds. It is encrypted with the passphrase."
 )]
 pub struct Backup {
     /// The file to create

@@ -215,7 +215,7 @@ impl Site {
     /// A member whose node runs, other than `except`.
     ///
     /// # Errors
-    /// There is none.
+    /// No other node runs.
     pub fn other(&self, except: usize) -> Result<usize> {
         let runs = |machine: &usize| {
             *machine != except

@@ -22,7 +22,7 @@ const FAULTS: usize = 3;
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "whoever runs a test may choose its length"
+    reason = "a variable sets the length of the test"
 )]
 fn number(variable: &str) -> Result<Option<u64>> {
     std::env::var(variable)

@@ -55,7 +55,7 @@ impl Partitions {
             .collect();
         nodes.sort_by_key(|node| (*node != self.parts.own, !first(node)));
         for node in nodes {
-            // SECURITY: the hash is what was deployed and signed, whoever sends the program.
+            // SECURITY: the program must match the signed digest, from any node.
             if let Some(bytes) = self
                 .fetch_from(&node, program)
                 .await

@@ -141,7 +141,7 @@ impl World {
             .collect()
     }
 
-    /// The nodes that run the agents of a partition, or believe so.
+    /// The nodes that run the agents of a partition, including deposed leaders.
     pub(crate) fn leaders(&self, partition: PartitionId) -> Vec<usize> {
         self.members()
             .into_iter()
