@@ -4,7 +4,7 @@
 //! message that is not durable is refused at once if the other node cannot be reached. A durable one waits in an outbox.
 //!
 //! - this file: sends messages to agents on other nodes, and replies to operators who wait there
-//! - `arrival`: admits messages of other nodes
+//! - `arrival`: admits messages of other nodes; `tokens`: checks their tokens
 //! - `origins`: remembers where operators wait
 //! - `outbox`: reads durable messages; `page`: delivers them
 //! - `path`: the way of a message to another node or ledger
@@ -18,6 +18,7 @@ mod page;
 mod path;
 mod refusal;
 mod sequence;
+mod tokens;
 
 use std::{
     fmt,
@@ -34,13 +35,14 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-pub(super) use arrival::{ArrivedTokens, is_about_issuer, is_well_formed, issued_by_its_node};
+pub(super) use arrival::is_well_formed;
 pub use arrival::{Stored, Storing};
 use origins::{Origin, Origins};
 use outbox::Outboxes;
 pub use outbox::{OutboxPause, from_outbox};
 pub(super) use path::{Posted, RemotePath, Target};
 use sequence::Unsent;
+pub(super) use tokens::{ArrivedTokens, is_about_issuer, issued_by_its_node};
 
 use super::{
     handle::Gateway,

@@ -23,10 +23,10 @@
 //!   page .................. limits and cursors of lists
 //! Routes
 //!   access ................ operators, API keys, tenants, policies, revocations and the freeze
-//!   agents, deploy ........ agents and their deployments
+//!   agents, deploy, deploy_checks ... agents and their deployments
 //!   messages, traces, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
 //!   kv ......... keys that agents store
-//!   cluster, authority, join_tokens ... members and certificates
+//!   cluster, drain, authority, join_tokens ... members and certificates
 //!   actors, audit, health, load, metrics, nodes, programs ... the node
 //! Used by routes
 //!   new_message ........... parses a message to send
@@ -78,6 +78,8 @@ mod credentials;
 mod dead_letter_batches;
 mod dead_letters;
 mod deploy;
+mod deploy_checks;
+mod drain;
 mod dry_run;
 mod error_codes;
 mod extract;

@@ -129,10 +129,13 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(crate::backup::take_backup))
         .routes(routes!(crate::backup::restore))
         .routes(routes!(cluster::leave_cluster))
-        .routes(routes!(cluster::drain_node, cluster::undrain_node))
         .routes(routes!(
-            cluster::drain_named_node,
-            cluster::undrain_named_node
+            crate::drain::drain_node,
+            crate::drain::undrain_node
+        ))
+        .routes(routes!(
+            crate::drain::drain_named_node,
+            crate::drain::undrain_named_node
         ))
         .routes(routes!(audit::list_audit))
         .routes(routes!(audit::get_audit_head))

@@ -12,12 +12,12 @@ use caxton_capabilities::{
 };
 use futures_util::{FutureExt as _, future::BoxFuture};
 
-use super::{Origin, keyed_request_of, on_arrival};
+use super::{ArrivedTokens, Origin, is_about_issuer, keyed_request_of, on_arrival};
 use crate::{
     envelope::{Delivery, Envelope, Performative, Step, is_content_type, is_label},
     gateway::{
         Accepted, Gateway, Home, Passage, Refusal,
-        core::{By, Route, current, route_arrived},
+        core::{Route, route_arrived},
         decision::is_early,
         deliver::Prepared,
         waiting::not_awaited,
@@ -28,68 +28,11 @@ use crate::{
     },
 };
 
-/// Why a token of another node's agent is not valid here.
-const OTHER_ISSUER: &str =
-    "the capability token was not issued by the node of the agent that it is for";
 /// Why a message is refused whose sender does not run where it comes from.
 const OTHER_SENDER: &str = "the sender does not run on the node that sent the message";
 const UNKNOWN_SENDER: &str = "it does not know the sender yet";
 const MALFORMED: &str = "the message is malformed";
 const OTHER_CONTENT: &str = "the idempotency key was used for a message with another content";
-
-/// The tokens of a message from another node.
-pub(in crate::gateway) struct ArrivedTokens<'a> {
-    agents: &'a dyn RemoteAgents,
-    token: Option<&'a Verified>,
-    own: Option<&'a Verified>,
-}
-
-impl ArrivedTokens<'_> {
-    /// The token that the message is sent with, verified under the current issuers and revocations.
-    pub(in crate::gateway) fn sent_with(
-        &self,
-        by: &By<'_>,
-        passage: &Passage<'_>,
-    ) -> Result<Verified, WhyDenied> {
-        let (Principal::Agent(sender), Principal::Agent(_)) = (passage.sender, passage.receiver)
-        else {
-            return Err(WhyDenied::NoToken);
-        };
-        let valid = |token: Option<&Verified>| {
-            let token = current(by, token.ok_or(WhyDenied::NoToken)?)?;
-            issued_by_its_node(self.agents, token)
-        };
-        let token = valid(self.token)?;
-        // SECURITY: an agent that acts on behalf of another also needs a valid token of its own.
-        if token.issued_for() != Some(sender) && valid(self.own)?.issued_for() != Some(sender) {
-            return Err(WhyDenied::NoToken);
-        }
-        Ok(token)
-    }
-}
-
-/// The token, if the node that runs the agent that it was issued for has issued it.
-///
-/// SECURITY: without this check each node could issue tokens for the agents of all others.
-pub(in crate::gateway) fn issued_by_its_node(
-    agents: &dyn RemoteAgents,
-    token: Verified,
-) -> Result<Verified, WhyDenied> {
-    let is_issuer = |agent: &Address| agents.is_issuer_of(agent, &token.issuer());
-    if token.issued_for().is_some_and(is_issuer) {
-        Ok(token)
-    } else {
-        Err(WhyDenied::Standing(OTHER_ISSUER))
-    }
-}
-
-/// Whether a token was refused because of its issuer. The leader of a partition replaces such a token of its agent.
-pub(in crate::gateway) fn is_about_issuer(why: &WhyDenied) -> bool {
-    matches!(
-        why,
-        WhyDenied::TokenRefused(TokenRefused::UnknownIssuer(_)) | WhyDenied::Standing(OTHER_ISSUER)
-    )
-}
 
 /// A durable message of another node that is being stored.
 pub struct Storing {

@@ -7,7 +7,7 @@ use std::fmt::Display;
 
 use caxton_capabilities::{Name, Principal};
 
-use super::arrival::is_about_issuer;
+use super::is_about_issuer;
 use crate::{
     gateway::{BusyWith, Refusal, decision::is_early},
     ports::{LedgerError, remote::NotDelivered},

@@ -1,0 +1,331 @@
+//! Checks every field of a deployment, and its manifest, before the registry runs the trial.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use caxton_actors::{
+    envelope::Protocol,
+    ports::{AgentRecord, Digest},
+    registry::{self},
+};
+use caxton_api::{codes, types::Deployment};
+use caxton_capabilities::{
+    Address, Environment, Grant, Name, Refusal, SignedManifest, environment::digests,
+};
+use caxton_control::access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
+use caxton_runtime::programs::{ResolveError, Resolved};
+
+use super::{
+    extract::{Caller, name, shown},
+    permit::{HandlerContext, Permitted},
+    problem::{Answer, Failure},
+    token_rights::{Needs, accepts, rights, widened},
+};
+
+/// Longest `source`, in characters.
+const SOURCE_CHARS_MAX: usize = 200;
+/// Most services of an agent; each is an entry in the node's directory.
+const SERVICES_MAX: usize = 64;
+
+/// Refuses a new version that needs more rights than the current one, unless the request grants them.
+pub(super) async fn refuse_widened(
+    node: &Permitted<'_>,
+    new: &registry::Deployment,
+    imports: Vec<String>,
+) -> Answer<()> {
+    let Ok(record) = node.tree.registry.get(new.address.clone()).await else {
+        return Ok(());
+    };
+    let Some(old) = record.current_version() else {
+        return Ok(());
+    };
+    let had = match node.wasm.program(old.program).await {
+        Ok(program) => program.imports().to_vec(),
+        // SECURITY: the imports of a deleted program are unknown, so every import of the new one counts as new.
+        Err(_) => Vec::new(),
+    };
+    let needs = |limits, protocols: &[Protocol], services: &[Name], rights, imports| Needs {
+        address: &new.address,
+        limits: node.wasm.effective_limits(limits),
+        protocols: protocols.iter().map(ToString::to_string).collect(),
+        services: services.iter().cloned().collect(),
+        rights,
+        imports,
+    };
+    let old = needs(&old.limits, &old.protocols, &old.services, &old.rights, had);
+    let new = needs(
+        &new.limits,
+        &new.protocols,
+        &new.services,
+        &new.rights,
+        imports,
+    );
+    let more = widened(old, new);
+    if more.is_empty() {
+        return Ok(());
+    }
+    let detail = "the new version needs more rights than the current one: permit them with --grant, or `grant` in the body of a request";
+    let findings = more.iter().map(|one| format!("+ {one}")).collect();
+    Err(Failure::new(codes::CONFLICT, detail).findings(findings))
+}
+
+/// The deployment for the registry, and the imports of its program. The program is checked last, because that costs
+/// most.
+pub(super) async fn checked(
+    plane: &HandlerContext,
+    caller: &Caller,
+    node: &Permitted<'_>,
+    address: Address,
+    body: Deployment,
+    manifest: Result<Option<DeployerManifest>, NotSigned>,
+) -> Answer<(registry::Deployment, Vec<String>)> {
+    let source = source(body.source.as_deref().unwrap_or(&body.program))?;
+    node.wasm.check_limits(&body.limits)?;
+    let environment = environment(body.environment.clone())?;
+    let signed = signed_fields(&body, &environment, manifest)?;
+    let rights = rights(plane, caller, &address, body.rights.clone()).await?;
+    let accepts = accepts(body.accepts.clone())?;
+    let protocols = body.protocols.as_deref().map(protocols).transpose()?;
+    let services = body.services.as_deref().map(services).transpose()?;
+    let resolved = resolved(plane, caller, node, &body).await?;
+    let imports = node.wasm.program(resolved.digest).await?.imports().to_vec();
+    let program = ProgramFacts {
+        digest: &resolved.digest.0,
+        imports: &imports,
+    };
+    let manifest = signed
+        .verify_manifest(plane, caller, node, &address, &body, program)
+        .await?;
+    let own = |words: fn(&caxton_runtime::demos::Demo) -> &'static [&'static str]| {
+        resolved
+            .demo
+            .map(words)
+            .unwrap_or_default()
+            .iter()
+            .map(|word| (*word).to_owned())
+            .collect()
+    };
+    let own_protocols: Vec<String> = own(|demo| demo.protocols);
+    let own_services: Vec<String> = own(|demo| demo.services);
+    let demo_limits = resolved.demo.map(|demo| demo.limits).unwrap_or_default();
+    let mut limits: BTreeMap<String, u64> = demo_limits
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), *value))
+        .collect();
+    limits.extend(body.limits);
+    node.wasm.check_limits(&limits)?;
+    let deployment = registry::Deployment {
+        address,
+        by: node.principal().clone(),
+        program: resolved.digest,
+        source,
+        limits,
+        protocols: protocols.map_or_else(|| self::protocols(&own_protocols), Ok)?,
+        services: services.map_or_else(|| self::services(&own_services), Ok)?,
+        rights,
+        accepts,
+        environment: environment.into_variables(),
+        manifest,
+        if_version: body.if_version,
+    };
+    Ok((deployment, imports))
+}
+
+/// The program of a deployment. If it was uploaded to another node, it is fetched from there.
+async fn resolved(
+    plane: &HandlerContext,
+    caller: &Caller,
+    node: &Permitted<'_>,
+    body: &Deployment,
+) -> Answer<Resolved> {
+    let signed = signed_program(body);
+    let found = node.wasm.resolve_signed(&body.program, signed).await;
+    let (Err(ResolveError::UnknownDigest(digest)), Some(forwarding)) = (&found, &plane.forwarding)
+    else {
+        return Ok(found?);
+    };
+    let bytes_max = plane.config().api.program_bytes_max;
+    let Some(program) = forwarding.program(*digest, caller, bytes_max).await else {
+        return Ok(found?);
+    };
+    node.wasm.upload(program).await?;
+    Ok(node.wasm.resolve_signed(&body.program, signed).await?)
+}
+
+/// The program in the manifest, which is not verified yet: it only selects one of a demo's programs.
+fn signed_program(body: &Deployment) -> Option<Digest> {
+    let manifest = SignedManifest::from_text(body.manifest.as_deref()?).ok()?;
+    Some(Digest(manifest.manifest().contents().program))
+}
+
+/// What a manifest states about the program.
+struct ProgramFacts<'a> {
+    digest: &'a [u8; 32],
+    imports: &'a [String],
+}
+
+/// The fields of a deployment, normalized as in a manifest, and its manifest.
+struct SignedFields {
+    manifest: Result<Option<DeployerManifest>, NotSigned>,
+    protocols: BTreeSet<String>,
+    services: BTreeSet<Name>,
+    rights: Option<Vec<String>>,
+    environment: BTreeMap<String, [u8; 32]>,
+}
+
+fn signed_fields(
+    body: &Deployment,
+    environment: &Environment,
+    manifest: Result<Option<DeployerManifest>, NotSigned>,
+) -> Answer<SignedFields> {
+    let services = body.services.iter().flatten();
+    let services = services.map(|word| name("service", word));
+    let rights = body.rights.as_ref().filter(|rights| !rights.is_empty());
+    let grant = |text: &String| {
+        let parsed = text.parse::<Grant>();
+        let parsed = parsed
+            .map_err(|error| Failure::invalid(format!("right `{}`: {error}", shown(text))))?;
+        Ok(parsed.to_string())
+    };
+    let rights = rights.map(|rights| rights.iter().map(grant).collect::<Answer<BTreeSet<_>>>());
+    Ok(SignedFields {
+        manifest,
+        protocols: body.protocols.iter().flatten().cloned().collect(),
+        services: services.collect::<Answer<_>>()?,
+        rights: rights
+            .transpose()?
+            .map(|rights| rights.into_iter().collect()),
+        environment: digests(environment.variables()),
+    })
+}
+
+impl SignedFields {
+    /// Compares the deployment with its manifest, and checks that the signer may deploy the agent as well. Returns the
+    /// signed bytes, empty without a manifest.
+    async fn verify_manifest(
+        self,
+        plane: &HandlerContext,
+        caller: &Caller,
+        node: &Permitted<'_>,
+        address: &Address,
+        body: &Deployment,
+        program: ProgramFacts<'_>,
+    ) -> Answer<Vec<u8>> {
+        let Some(manifest) = self.manifest? else {
+            return Ok(Vec::new());
+        };
+        let record = node.tree.registry.get(address.clone()).await.ok();
+        let before = record.as_ref().and_then(AgentRecord::current_version);
+        let request = DeploymentRequest {
+            address,
+            program: program.digest,
+            limits: &body.limits,
+            protocols: &self.protocols,
+            services: &self.services,
+            environment: &self.environment,
+            imports: program.imports,
+            rights: self.rights.as_deref(),
+        };
+        let (signer, bytes) = node.manifests.deployed(manifest, &request, before)?;
+        if !plane.operator_may(&signer, &node.requested().clone()) {
+            return Err(plane
+                .refuse(caller, node.requested(), Refusal::Signer(signer))
+                .await);
+        }
+        Ok(bytes)
+    }
+}
+
+fn source(text: &str) -> Answer<String> {
+    if text.chars().count() > SOURCE_CHARS_MAX {
+        return Err(Failure::invalid(format!(
+            "source must have at most {SOURCE_CHARS_MAX} characters"
+        )));
+    }
+    // The text is shown on terminals.
+    if text.chars().any(char::is_control) {
+        return Err(Failure::invalid(
+            "source must not contain control characters",
+        ));
+    }
+    Ok(text.to_owned())
+}
+
+fn protocols(words: &[String]) -> Answer<Vec<Protocol>> {
+    let mut protocols = words
+        .iter()
+        .map(|word| {
+            let known = word.parse::<Protocol>();
+            known.map_err(|error| Failure::invalid(format!("protocol `{}`: {error}", shown(word))))
+        })
+        .collect::<Answer<Vec<_>>>()?;
+    // Sorted, so that the order in the request does not make a new version.
+    protocols.sort_unstable();
+    protocols.dedup();
+    Ok(protocols)
+}
+
+fn services(words: &[String]) -> Answer<Vec<Name>> {
+    let mut services = words
+        .iter()
+        .map(|word| name("service", word))
+        .collect::<Answer<Vec<Name>>>()?;
+    services.sort_unstable();
+    services.dedup();
+    if services.len() > SERVICES_MAX {
+        return Err(Failure::invalid(format!(
+            "services: at most {SERVICES_MAX} are permitted"
+        )));
+    }
+    Ok(services)
+}
+
+/// The variables of a deployment. Values that look like keys are refused.
+fn environment(variables: Option<BTreeMap<String, String>>) -> Answer<Environment> {
+    Environment::try_new(variables.unwrap_or_default())
+        .map_err(|error| Failure::invalid(format!("environment: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn services_are_sorted_and_deduplicated() {
+        let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        assert_eq!(
+            services(&words("bbb aaa bbb")).unwrap(),
+            services(&words("aaa bbb")).unwrap()
+        );
+        assert!(services(&words("Not_A_Name")).is_err());
+        let many: Vec<String> = (0..=SERVICES_MAX)
+            .map(|number| format!("service-{number}"))
+            .collect();
+        assert!(services(&many).is_err());
+    }
+
+    #[test]
+    fn an_unknown_protocol_is_refused_with_the_known_ones() {
+        let failure = protocols(&["gossip".to_owned()]).unwrap_err();
+        assert!(
+            format!("{failure:?}").contains("contract-net"),
+            "{failure:?}"
+        );
+    }
+
+    #[test]
+    fn environment_with_a_secret_is_refused_without_its_value() {
+        let of = |value: &str| Some([("DB".to_owned(), value.to_owned())].into());
+        assert!(environment(None).is_ok() && environment(of("orders")).is_ok());
+        let failure = environment(of("postgres://app:hunter2@db/orders")).unwrap_err();
+        let shown = format!("{failure:?}");
+        assert!(shown.contains("`DB`"), "{shown}");
+        assert!(!shown.contains("hunter2"), "{shown}");
+    }
+
+    #[test]
+    fn a_source_is_one_short_line() {
+        assert!(source(&"ä".repeat(SOURCE_CHARS_MAX)).is_ok());
+        assert!(source(&"ä".repeat(SOURCE_CHARS_MAX + 1)).is_err());
+        assert!(source("a\nb").is_err() && source("\u{1b}[2J").is_err());
+    }
+}
