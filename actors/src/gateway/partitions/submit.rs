@@ -28,7 +28,8 @@ use crate::{
 /// How long a message waits for a leader: several elections.
 const ACCEPTED_WITHIN: Duration = Duration::from_secs(8);
 
-/// Pauses between two attempts. They double: a handover takes milliseconds, an election seconds.
+/// The shortest and the longest pause between two attempts. It is an eighth of the time since the first: a handover takes
+/// milliseconds, an election seconds.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
 
 /// How often a waiting request asks for its reply although the leader is the same: a connection may have lost it.
@@ -176,7 +177,7 @@ impl Gateway {
     ) -> Result<Accepted, Refusal> {
         let slot = self.slot(partition);
         let mut leaders = slot.leader.subscribe();
-        let (mut pause, mut may_be_stored) = (PAUSES.0, false);
+        let (mut since, mut may_be_stored) = (Instant::now(), false);
         loop {
             let failed = match self.running_leader_of(partition) {
                 None => Failed::Unsent,
@@ -203,6 +204,7 @@ impl Gateway {
                 Failed::Unknown => may_be_stored = true,
                 Failed::Unsent => {}
             }
+            let pause = (since.elapsed() / 8).clamp(PAUSES.0, PAUSES.1);
             if Instant::now() + pause >= deadline || self.is_draining() {
                 return Err(Refusal::NoLeader {
                     receiver: envelope.receiver.clone(),
@@ -210,10 +212,12 @@ impl Gateway {
                     may_be_stored,
                 });
             }
-            pause = match timeout_at(Instant::now() + pause, leaders.changed()).await {
-                Ok(_changed) => PAUSES.0,
-                Err(_same) => PAUSES.1.min(pause * 2),
-            };
+            if timeout_at(Instant::now() + pause, leaders.changed())
+                .await
+                .is_ok()
+            {
+                since = Instant::now();
+            }
         }
     }
 

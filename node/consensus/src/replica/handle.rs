@@ -328,7 +328,7 @@ impl Replica {
     pub async fn commit(&self, term: u64, mut rows: Vec<u8>) -> bool {
         rows.extend(term.to_be_bytes());
         let entry = Proposal(rows.into());
-        let mut pause = LEASE_RETRY;
+        let begun = Instant::now();
         loop {
             match self.0.raft.client_write(entry.clone()).await {
                 Ok(written) => return written.data == APPLIED,
@@ -336,8 +336,7 @@ impl Replica {
                     if forward.reason == ForwardReason::LeaseExpired => {}
                 Err(_) => return false,
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(TICK / 4);
+            sleep((begun.elapsed() / 4).clamp(LEASE_RETRY, TICK / 4)).await;
         }
     }
 

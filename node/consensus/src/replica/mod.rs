@@ -5,7 +5,8 @@
 //! - `handle`: commits entries, answers other members, changes the members
 //! - `clock`: heartbeats and elections
 //! - `machine`: applies entries to the rows; `transfer`: sends and receives all rows
-//! - `notices`: saves requests without entries; `fork`: detects a leader with another history
+//! - `notices`: saves requests without entries; `probes`: saves entries that a member has
+//! - `fork`: detects a leader with another history
 //!
 //! Decision: the engine's own clock is off. Its timers cost an idle node with 64 groups 6 % of a core, and send each heartbeat
 //! at another time. The node calls [`Replica::tick`] for all groups at once, so that their heartbeats share a packet. The price
@@ -17,6 +18,7 @@ mod handle;
 mod machine;
 mod notices;
 mod opening;
+mod probes;
 mod transfer;
 
 pub use clock::{SILENCE, TICK};

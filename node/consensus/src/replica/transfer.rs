@@ -26,7 +26,7 @@ use openraft::{
 };
 use tokio::{task::spawn_blocking, time::Instant};
 
-use super::{clock::Clock, handle::Raft, notices::without_replaced};
+use super::{clock::Clock, handle::Raft, notices::without_replaced, probes::without_inherited};
 use crate::{
     engine::{Engine, Proposal, SNAPSHOT_TIMEOUT, Vote},
     peer::{Failure, Peer, Peers, failure},
@@ -107,6 +107,7 @@ impl RaftNetworkFactory<Engine> for Members {
             peers: self.peers.clone(),
             traffic: Arc::clone(&self.traffic),
             acknowledged: None,
+            lacks_inherited: false,
         }
     }
 }
@@ -119,9 +120,27 @@ pub(super) struct Member {
     traffic: Arc<Traffic>,
     /// The last entry that it has confirmed to have.
     acknowledged: Option<u64>,
+    /// Whether it has lacked an entry of an earlier leader.
+    lacks_inherited: bool,
 }
 
 impl Member {
+    async fn append(
+        &mut self,
+        request: AppendEntriesRequest<Engine>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Engine>, Failure> {
+        if !self.lacks_inherited
+            && let Some(short) = without_inherited(&request)
+        {
+            match self.peer.append_entries(short, option.clone()).await? {
+                AppendEntriesResponse::Conflict => self.lacks_inherited = true,
+                answer => return Ok(answer),
+            }
+        }
+        self.peer.append_entries(request, option).await
+    }
+
     async fn send_rows(
         &self,
         vote: Vote,
@@ -183,7 +202,7 @@ impl RaftNetworkV2<Engine> for Member {
         }
         let before = request.prev_log_id.map(|id| id.index());
         let last = request.entries.last().map(|entry| entry.log_id.index());
-        let answer = self.peer.append_entries(request, option).await?;
+        let answer = self.append(request, option).await?;
         self.traffic.clock().receive(Instant::now());
         match &answer {
             AppendEntriesResponse::Success => {

@@ -19,6 +19,9 @@ const BALANCE_EVERY: Duration = Duration::from_millis(500);
 /// A node gets its partitions back when it has been fit for this long, so that one that fails repeatedly interrupts nothing.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
+/// The pause after a handover, in which the successor loads the agents without another election beside it.
+const SETTLED_AFTER: Duration = Duration::from_millis(10);
+
 /// Rounds in which a node waits for busy agents and copies that lag: about two seconds.
 const ROUNDS: (u32, Duration) = (40, Duration::from_millis(50));
 
@@ -41,6 +44,7 @@ impl CopyService {
                 let (done, finished) = oneshot::channel();
                 if handovers.try_send(Handover { to, _done: done }).is_ok() {
                     let _dropped = finished.await;
+                    sleep(SETTLED_AFTER).await;
                 }
             }
         }

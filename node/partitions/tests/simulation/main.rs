@@ -11,7 +11,9 @@
 mod agents;
 mod disk;
 mod faults;
+mod leaders;
 mod planted;
+mod view;
 mod world;
 
 /// A bug that the checker must find.

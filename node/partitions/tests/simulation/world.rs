@@ -1,4 +1,4 @@
-//! Simulated nodes, their network, and clients. The control group is a table that never fails: it has its own simulation.
+//! Simulated nodes, their network, and clients.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,20 +6,19 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
-use caxton_actors::ports::{Clock, PartitionId};
+use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
-use caxton_control::replicated::{Change, CommitError, Row};
+use caxton_control::replicated::Row;
 use caxton_history::{History, Message, Outcome};
 use caxton_partitions::{
     health::Health,
-    ports::{CallError, Cluster, Host},
+    ports::Host,
     service::{CopyService, Creation, ServiceParts},
 };
 use caxton_store::Options;
-use futures_util::future::BoxFuture;
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -31,6 +30,7 @@ use crate::{
     agents::{PAIRS, SimulatedHost, journal},
     disk::{Platter, SimulatedDisk},
     locked,
+    view::View,
 };
 
 /// The pause of a client between two attempts.
@@ -44,7 +44,7 @@ pub(crate) fn name(node: usize) -> Name {
 pub(crate) struct Running {
     pub(crate) service: Arc<CopyService>,
     host: Arc<SimulatedHost>,
-    is_running: Arc<AtomicBool>,
+    pub(crate) is_running: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
@@ -59,13 +59,15 @@ pub(crate) struct Machine {
 
 #[derive(Default)]
 pub(crate) struct State {
-    rows: BTreeMap<String, Row>,
+    pub(crate) rows: BTreeMap<String, Row>,
     pub(crate) machines: BTreeMap<usize, Machine>,
     /// Senders with the receivers that their packets do not reach.
     pub(crate) cuts: BTreeSet<(usize, usize)>,
     pub(crate) loss_percent: u64,
     pub(crate) delay_ms: u64,
-    chance: u64,
+    /// Of all requests between nodes.
+    pub(crate) request_bytes: usize,
+    pub(crate) chance: u64,
     sent: BTreeMap<PartitionId, BTreeMap<Message, Outcome>>,
 }
 
@@ -79,18 +81,10 @@ pub(crate) fn below(state: &mut u64, bound: u64) -> u64 {
 
 pub(crate) struct World {
     pub(crate) state: Mutex<State>,
-    revision: watch::Sender<u64>,
+    pub(crate) revision: watch::Sender<u64>,
     pub(crate) bug: Option<Bug>,
     has_enough: AtomicBool,
     clients: Mutex<JoinSet<()>>,
-}
-
-/// The world as one run of a node sees it.
-#[derive(Clone)]
-struct View {
-    world: Arc<World>,
-    node: usize,
-    is_running: Arc<AtomicBool>,
 }
 
 impl World {
@@ -362,7 +356,7 @@ impl World {
     }
 
     /// Carries a packet. Never returns if it is lost.
-    async fn carry(&self, from: usize, to: usize) {
+    pub(crate) async fn carry(&self, from: usize, to: usize) {
         let (is_lost, delay_ms) = {
             let state = &mut *locked(&self.state);
             let is_lost = state.cuts.contains(&(from, to))
@@ -381,120 +375,5 @@ impl World {
         }) {
             sleep(PAUSE).await;
         }
-    }
-}
-
-impl Clock for View {
-    fn now(&self) -> SystemTime {
-        let ahead = locked(&self.world.state)
-            .machines
-            .get(&self.node)
-            .map(|machine| machine.clock_ahead);
-        SystemTime::UNIX_EPOCH + Duration::from_secs(1 << 30) + ahead.unwrap_or_default()
-    }
-}
-
-impl Cluster for View {
-    fn list(&self, prefix: &str) -> Vec<(String, Row)> {
-        let state = locked(&self.world.state);
-        state
-            .rows
-            .iter()
-            .filter(|(name, _)| name.starts_with(prefix))
-            .map(|(name, row)| (name.clone(), row.clone()))
-            .collect()
-    }
-
-    fn revision(&self) -> watch::Receiver<u64> {
-        self.world.revision.subscribe()
-    }
-
-    fn commit(&self, change: Change) -> BoxFuture<'_, Result<(), CommitError>> {
-        Box::pin(async move {
-            let (mut state, revision) =
-                (locked(&self.world.state), *self.world.revision.borrow() + 1);
-            let is_met = |(name, wanted): &(String, u64)| {
-                state.rows.get(name).map_or(0, |row| row.revision) == *wanted
-            };
-            if !self.is_running.load(SeqCst) || !change.conditions.iter().all(is_met) {
-                return Err(CommitError::Unavailable);
-            }
-            for (name, bytes) in change.writes {
-                state.rows.insert(
-                    name,
-                    Row {
-                        bytes: bytes.unwrap().into(),
-                        revision,
-                    },
-                );
-            }
-            self.world.revision.send_replace(revision);
-            Ok(())
-        })
-    }
-
-    fn has_caught_up(&self) -> bool {
-        true
-    }
-
-    fn leader(&self) -> Option<Name> {
-        self.members()
-            .into_iter()
-            .find_map(|(node, is_up)| is_up.then_some(node))
-    }
-
-    fn members(&self) -> BTreeMap<Name, bool> {
-        locked(&self.world.state)
-            .machines
-            .iter()
-            .map(|(node, machine)| (name(*node), machine.running.is_some()))
-            .collect()
-    }
-
-    fn is_drained(&self) -> bool {
-        locked(&self.world.state)
-            .machines
-            .get(&self.node)
-            .is_some_and(|machine| machine.is_drained)
-    }
-
-    fn random(&self) -> u64 {
-        below(&mut locked(&self.world.state).chance, u64::MAX)
-    }
-
-    fn call(
-        &self,
-        to: &Name,
-        request: Vec<u8>,
-        limit: Duration,
-    ) -> BoxFuture<'static, Result<Vec<u8>, CallError>> {
-        let (
-            Self {
-                world,
-                node: from,
-                is_running,
-            },
-            to,
-        ) = (
-            self.clone(),
-            to.as_str().trim_start_matches("node-").parse().unwrap(),
-        );
-        // In a task: a request is executed although its sender has given up.
-        let exchange = tokio::spawn(timeout(Duration::from_secs(30), async move {
-            is_running.load(SeqCst).then_some(())?;
-            world.carry(from, to).await;
-            let node = world.node(to)?;
-            let answer = node.service.serve(&name(from), &request).await.ok();
-            node.is_running.load(SeqCst).then_some(())?;
-            world.carry(to, from).await;
-            answer
-        }));
-        Box::pin(async move {
-            let answer = timeout(limit, exchange)
-                .await
-                .ok()
-                .and_then(|answer| answer.ok()?.ok()?);
-            answer.ok_or_else(|| CallError::Unknown("no answer".to_owned()))
-        })
     }
 }
