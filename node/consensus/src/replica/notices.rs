@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt as _, stream};
 use tokio::time::{Instant, timeout_at};
 
-/// How long a notice waits for a request that replaces it. A member applies its last entry this much later.
-const HELD_FOR: Duration = Duration::from_millis(30);
+/// How long a notice waits for a request that replaces it. It covers the time between two entries on a busy node. A member
+/// applies its last entry this much later.
+const HELD_FOR: Duration = Duration::from_millis(200);
 
 /// The requests without the notices that a later request replaces. The first one is never held: it can be a heartbeat.
 ///
@@ -57,8 +58,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn last_notice_is_sent_when_the_first_has_waited() {
-        let made = [(0, "e1"), (1, "n1"), (20, "n2"), (100, "e2"), (101, "n3")];
-        let expected = [(0, "e1"), (31, "n2"), (100, "e2"), (101, "n3")];
+        let made = [(0, "e1"), (1, "n1"), (20, "n2"), (300, "e2"), (301, "n3")];
+        let expected = [(0, "e1"), (201, "n2"), (300, "e2"), (301, "n3")];
         assert_eq!(sent(&made).await, expected);
     }
 

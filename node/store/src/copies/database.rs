@@ -16,7 +16,10 @@ use redb::{
     TableHandle as _, WriteTransaction,
 };
 
-use super::rows::{CopyRows, Head, SavedHead};
+use super::{
+    rounds::Rounds,
+    rows::{CopyRows, Head, SavedHead},
+};
 use crate::{
     changes::ApplyError,
     file::{damaged, storage},
@@ -62,6 +65,7 @@ pub(super) struct Shared {
     /// Held while tables are written, and until all copies read from the new snapshot.
     writing: Mutex<()>,
     failure: OnceLock<String>,
+    pub(super) rounds: Rounds,
 }
 
 impl Shared {
@@ -156,6 +160,7 @@ impl Copies {
             database,
             writing: Mutex::default(),
             failure: OnceLock::new(),
+            rounds: Rounds::default(),
         }))
     }
 

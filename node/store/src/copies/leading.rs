@@ -2,7 +2,7 @@
 //! one entry, and they are acknowledged when that entry is committed.
 //!
 //! Decision: one entry of a partition is under way at a time, so that no operation reads rows that may never be committed. The
-//! price is that an operation can wait for two commits. Partitions do not wait for each other.
+//! price is that an operation can wait for two commits.
 
 use std::{sync::Arc, time::Duration};
 
@@ -152,15 +152,15 @@ struct Writer {
 impl Writer {
     async fn run(mut self) {
         let (mut jobs, mut next_sweep) = (Vec::new(), Instant::now() + SWEEP_EVERY);
+        let shared = Arc::clone(&self.leading.rows.shared);
         loop {
-            let is_sweep = match timeout_at(next_sweep, self.waiting.recv()).await {
-                Ok(Some(first)) => {
-                    self.take(first, &mut jobs);
-                    false
-                }
+            let first = match timeout_at(next_sweep, self.waiting.recv()).await {
                 Ok(None) => return,
-                Err(_idle) => true,
+                Ok(first) => first,
+                Err(_idle) => None,
             };
+            let (place, is_sweep) = (shared.rounds.join().await, first.is_none());
+            self.take(first, &mut jobs);
             let Ok((entry, result)) = self.transact(&mut jobs, is_sweep) else {
                 return;
             };
@@ -183,6 +183,7 @@ impl Writer {
                 self.removed.extend(result.removed);
                 Ok(())
             };
+            drop(place);
             for job in jobs.drain(..) {
                 job.acknowledge(committed.clone());
             }
@@ -192,8 +193,8 @@ impl Writer {
     }
 
     /// Takes the jobs that wait behind `first`.
-    fn take(&mut self, first: Box<dyn Job>, jobs: &mut Vec<Box<dyn Job>>) {
-        let (mut next, mut bytes) = (Some(first), 0);
+    fn take(&mut self, first: Option<Box<dyn Job>>, jobs: &mut Vec<Box<dyn Job>>) {
+        let (mut next, mut bytes) = (first, 0);
         while let Some(job) = next.take() {
             bytes += job.bytes();
             self.leading.gate.leave(job.bytes());

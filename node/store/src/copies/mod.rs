@@ -4,6 +4,7 @@
 //! - `database`: all copies, saved together; `file`: the database on a disk
 //! - `rows`: one copy: applies the entries of its partition, and installs the rows of another one
 //! - `leading`: the ledger of a partition on its leader, which turns operations into entries
+//! - `rounds`: when the partitions of a busy node commit
 //!
 //! The one idea to know first: an entry contains rows, not operations. The leader has decided times, numbers and limits, so
 //! all copies have the same rows, also if their versions or settings differ.
@@ -14,6 +15,7 @@
 mod database;
 mod file;
 mod leading;
+mod rounds;
 mod rows;
 
 pub use database::{Copies, CopyError};
