@@ -150,6 +150,8 @@ pub struct ControlGroup {
     /// For how long none of them has led; `None` while one leads.
     pub(crate) without_leader: Option<Duration>,
     pub(crate) members: usize,
+    /// Those of them that are not known to be down.
+    pub(crate) running: usize,
     /// Members that can act as the certificate authority.
     pub(crate) signers: usize,
     /// Those of them that run.
@@ -281,12 +283,14 @@ fn control_group(group: ControlGroup) -> Check {
     let ControlGroup {
         without_leader,
         members,
+        running,
         signers,
         running_signers,
         has_wrong_passphrase,
     } = group;
     let name = "control-group";
-    if without_leader.is_some_and(|time| time >= ELECTION_MAX) {
+    let lacks_majority = members > 2 && 2 * running <= members;
+    if lacks_majority || without_leader.is_some_and(|time| time >= ELECTION_MAX) {
         Check::warn(
             name,
             "no node leads the cluster: nothing can be changed, issued or revoked",
@@ -315,6 +319,7 @@ fn control_group(group: ControlGroup) -> Check {
         )
     } else {
         let text = match members {
+            _ if without_leader.is_some() => "the control nodes are electing a leader".to_owned(),
             1 => "1 control node, which leads".to_owned(),
             2 => "1 control node leads and must not be lost; the other has only a copy".to_owned(),
             _ => format!("{members} control nodes, one of which leads"),

@@ -94,10 +94,15 @@ pub fn control_group(cluster: &Cluster) -> Option<ControlGroup> {
         let member = view.member(name);
         member.is_some_and(|member| matches!(member.state, State::Alive | State::Suspect))
     };
+    let is_down = |name: &str| {
+        view.member(name)
+            .is_some_and(|one| one.state == State::Down)
+    };
     let signers = || members.iter().filter(|(_, can_sign)| **can_sign);
     Some(ControlGroup {
         without_leader: cluster.control.time_without_leader(),
         members: members.len(),
+        running: members.keys().filter(|name| !is_down(name)).count(),
         signers: signers().count(),
         running_signers: signers().filter(|(name, _)| is_running(name)).count(),
         has_wrong_passphrase: cluster.control.has_wrong_passphrase(),

@@ -9,6 +9,7 @@ const GIB: u64 = 1 << 30;
 const GROUP: ControlGroup = ControlGroup {
     without_leader: None,
     members: 3,
+    running: 2,
     signers: 2,
     running_signers: 1,
     has_wrong_passphrase: false,
@@ -157,6 +158,11 @@ fn control_group_that_cannot_act_is_a_warning() {
         warning(leaderless(60)),
         "control-group: warn: no node leads the cluster: nothing can be changed, issued or revoked"
     );
+    let minority = ControlGroup {
+        running: 1,
+        ..leaderless(2)
+    };
+    assert_eq!(warning(minority), warning(leaderless(60)));
     let locked = ControlGroup {
         has_wrong_passphrase: true,
         ..GROUP
