@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use caxton_actors::ports::Digest;
 use caxton_files::{
     durable,
     full_disk::{RESERVE_BYTES, has_less},
@@ -53,6 +54,23 @@ fn failed(error: impl Error) -> DiskError {
     DiskError::Failed(describe(&error))
 }
 
+fn encode_id(DiskId { id, starts }: DiskId) -> String {
+    let text = format!("{id} {starts}");
+    let [a, b, c, d, ..] = Digest::of(text.as_bytes()).0;
+    format!("{text} {:08x}\n", u32::from_be_bytes([a, b, c, d]))
+}
+
+/// The checksum is optional.
+fn decode_id(bytes: &[u8]) -> Option<DiskId> {
+    let text = str::from_utf8(bytes).ok()?.trim();
+    let mut fields = text.split(' ');
+    let id = DiskId {
+        id: fields.next()?.parse().ok()?,
+        starts: fields.next()?.parse::<u32>().ok()?.into(),
+    };
+    (fields.next().is_none() || encode_id(id).trim() == text).then_some(id)
+}
+
 impl Folder {
     pub(crate) fn new(data: &Path, options: Options) -> Self {
         let path = data.join(FOLDER);
@@ -87,26 +105,14 @@ impl Disk for Folder {
             Err(error) if error.source.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failed(error)),
         };
-        let parse = || {
-            let (id, starts) = str::from_utf8(&bytes).ok()?.trim().split_once(' ')?;
-            Some(DiskId {
-                id: id.parse().ok()?,
-                starts: starts.parse::<u32>().ok()?.into(),
-            })
-        };
-        parse()
+        decode_id(&bytes)
             .map(Some)
             .ok_or_else(|| DiskError::Damaged(format!("`{FOLDER}/{ID}` is damaged")))
     }
 
-    fn set_id(&self, DiskId { id, starts }: DiskId) -> Result<(), DiskError> {
+    fn set_id(&self, id: DiskId) -> Result<(), DiskError> {
         durable::make_folder(&self.path).map_err(failed)?;
-        durable::write(
-            &self.path.join(ID),
-            format!("{id} {starts}\n").as_bytes(),
-            0o600,
-        )
-        .map_err(failed)
+        durable::write(&self.path.join(ID), encode_id(id).as_bytes(), 0o600).map_err(failed)
     }
 
     fn is_used(&self) -> bool {
@@ -157,6 +163,27 @@ impl Disk for Folder {
             Space::Full
         } else {
             Space::Short
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flipped_bit_never_gives_another_id() {
+        let id = DiskId {
+            id: 8_042_117_305,
+            starts: 17,
+        };
+        let valid = encode_id(id).into_bytes();
+        assert_eq!(decode_id(&valid), Some(id));
+        assert_eq!(decode_id(b"8042117305 17\n"), Some(id));
+        for bit in 0..8 * valid.len() {
+            let mut bytes = valid.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(decode_id(&bytes).is_none_or(|read| read == id), "{bit}");
         }
     }
 }
