@@ -193,6 +193,17 @@ fn newest_copy_in_the_backups_of_two_data_folders_is_restored() -> Result<()> {
             client: home.client()?,
         };
         assert_eq!(restored.ask(ask("0:2")).await?, "00000003");
+
+        // The partitions of two clusters have the same numbers, and nothing else in common.
+        let other = text(1, "other")?;
+        home.run(["backup", &other, "--passphrase-file", &passphrase])?
+            .expect(0)?;
+        let mixed = home.run(restore.into_iter().chain([&*files[0], &other]))?;
+        assert!(
+            mixed.code != 0 && mixed.stderr.contains("from another cluster"),
+            "{}",
+            mixed.stderr
+        );
         Ok(())
     })
 }

@@ -369,6 +369,30 @@ fn minority_acknowledges_nothing_and_queues_on_request() -> Result<()> {
 }
 
 #[test]
+fn repetition_of_a_queued_message_does_not_block_its_conversation() -> Result<()> {
+    on_site(async |site| {
+        let operator = site.operator(0)?;
+        let inform = |content| durable("default/second-0", "inform", content);
+        let conversation = Some(operator.send(&inform("0:0"), None).await?.conversation);
+        let next = |content, queue| SendMessage {
+            queue,
+            conversation: conversation.clone(),
+            ..inform(content)
+        };
+        operator.send(&next("0:1", true), Some("key")).await?;
+        // Returns when the queued message has left the outbox.
+        operator.send(&next("0:2", false), None).await?;
+        let repeated = operator.send(&next("0:1", true), Some("key")).await?;
+        assert!(repeated.duplicate);
+        operator.send(&next("0:3", false), None).await?;
+        until("four messages", async || {
+            Ok((journal(&operator, "second-0").await?.count == 4).then_some(()))
+        })
+        .await
+    })
+}
+
+#[test]
 fn partitions_that_lost_two_disks_continue_after_an_explicit_recovery() -> Result<()> {
     on_site(async |site| {
         let operator = site.operator(2)?;
