@@ -15,7 +15,8 @@ const IN_THE_WAY: Duration = Duration::from_secs(2);
 /// A dial of this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct OurDial {
-    to: SocketAddr,
+    /// `None` once the peer has answered: then the address no longer matters.
+    to: Option<SocketAddr>,
     begun: Instant,
 }
 
@@ -35,6 +36,15 @@ impl Crossing {
     }
 
     pub(super) fn begins(&mut self, peer: &PeerName, to: SocketAddr, now: Instant) -> OurDial {
+        self.add(peer, Some(to), now)
+    }
+
+    /// The handshake of a dial has named its peer, which is greeted next. A dial to a seed has no name before.
+    pub(super) fn greets(&mut self, peer: &PeerName, now: Instant) -> OurDial {
+        self.add(peer, None, now)
+    }
+
+    fn add(&mut self, peer: &PeerName, to: Option<SocketAddr>, now: Instant) -> OurDial {
         let dial = OurDial { to, begun: now };
         self.dials
             .entry(PeerName::clone(peer))
@@ -61,20 +71,21 @@ impl Crossing {
     /// Whether a dial of this peer, which can be dialled at `address`, crosses one of ours that is kept.
     /// Dials to an earlier address are ignored.
     pub(super) fn stays(&self, peer: &str, address: SocketAddr, now: Instant) -> bool {
-        let is_fresh = |dial: &OurDial| now.duration_since(dial.begun) < IN_THE_WAY;
-        let dials = self.dials.get(peer).filter(|_| *self.own < *peer);
-        dials.is_some_and(|dials| {
-            dials
-                .iter()
-                .any(|dial| dial.to == address && is_fresh(dial))
-        })
+        let mut kept = self.kept(peer, now);
+        kept.any(|dial| dial.to.is_none_or(|to| to == address))
     }
 
     /// The same by the address only, before a name is known: a guess that saves work. A peer that connects
     /// from another address than it is dialled at is refused after its greeting.
     pub(super) fn stays_at(&self, address: SocketAddr, now: Instant) -> bool {
         let mut peers = self.dials.keys();
-        peers.any(|peer| self.stays(peer, address, now))
+        peers.any(|peer| self.kept(peer, now).any(|dial| dial.to == Some(address)))
+    }
+
+    fn kept(&self, peer: &str, now: Instant) -> impl Iterator<Item = &OurDial> {
+        let dials = self.dials.get(peer).filter(|_| *self.own < *peer);
+        (dials.into_iter().flatten())
+            .filter(move |dial| now.duration_since(dial.begun) < IN_THE_WAY)
     }
 }
 
@@ -109,5 +120,8 @@ mod tests {
         crossing.begins(&c, address(3), start + IN_THE_WAY / 2);
         crossing.ends(&c, of_c);
         assert!(crossing.stays("c", address(3), later));
+        crossing.greets(&c, start);
+        assert!(crossing.stays("c", address(9), start));
+        assert!(!crossing.stays_at(address(9), start));
     }
 }

@@ -152,10 +152,10 @@ impl Net {
 }
 
 /// A dial in progress; its end is recorded however it ends, also when it is cancelled.
-struct Dialling<'a> {
-    net: &'a Net,
-    name: PeerName,
-    dial: OurDial,
+pub(super) struct Dialling<'a> {
+    pub(super) net: &'a Net,
+    pub(super) name: PeerName,
+    pub(super) dial: OurDial,
 }
 
 impl Drop for Dialling<'_> {

@@ -8,7 +8,7 @@ use quinn::{Connection, ConnectionError, VarInt};
 use tokio::time::{Instant, timeout};
 
 use super::{
-    dial::DialError,
+    dial::{DialError, Dialling},
     endpoint::{Event, Net},
     frame::{
         HELLO_BYTES_MAX, Hello, HelloReply, Life, Reply, Request, StreamKind, VERSION, decode,
@@ -40,23 +40,27 @@ impl Net {
         let (hello, mut send) = read_greeting(connection)
             .await
             .map_err(|refusal| noted(Some(&name), refusal))?;
-        if let Err(refusal) = self.admit(&name, &hello, false).await {
-            let refusal = noted(Some(&name), refusal);
-            let told = HelloReply::Refused {
-                code: refusal.code(),
-                text: refusal.to_string(),
-            };
-            let _told_or_gone = write(&mut send, &told).await;
-            let _told_or_gone = send.finish();
-            // Closing at once would outrun the words.
-            let _heard = timeout(Duration::from_secs(1), send.stopped()).await;
-            return Err(refusal);
-        }
         let handshake = Handshake {
             dialled: false,
             edition,
         };
-        let peer = self.enter(&name, hello, connection, handshake, chain);
+        let admitted = self.admit(&name, &hello, false).await;
+        let peer =
+            match admitted.and_then(|()| self.enter(&name, hello, connection, handshake, chain)) {
+                Ok(peer) => peer,
+                Err(refusal) => {
+                    let refusal = noted(Some(&name), refusal);
+                    let told = HelloReply::Refused {
+                        code: refusal.code(),
+                        text: refusal.to_string(),
+                    };
+                    let _told_or_gone = write(&mut send, &told).await;
+                    let _told_or_gone = send.finish();
+                    // Closing at once would outrun the words.
+                    let _heard = timeout(Duration::from_secs(1), send.stopped()).await;
+                    return Err(refusal);
+                }
+            };
         let _told_or_gone = write(&mut send, &HelloReply::Welcome(self.hello.clone())).await;
         let _told_or_gone = send.finish();
         Ok(peer)
@@ -123,7 +127,7 @@ impl Net {
         connection: &Connection,
         handshake: Handshake,
         chain: Vec<CertificateDer<'static>>,
-    ) -> Arc<Peer> {
+    ) -> Result<Arc<Peer>, Refusal> {
         let life = Life {
             generation: hello.generation,
             incarnation: 0,
@@ -135,7 +139,15 @@ impl Net {
             handshake,
             chain,
         ));
-        let replaced = self.table().enter(name, Arc::clone(&peer));
+        let replaced = {
+            let mut table = self.table();
+            // Again, because a dial of this node can have reached its greeting since the admission.
+            let (address, now) = (peer.hello.advertise, Instant::now());
+            if !handshake.dialled && table.crossing().stays(name, address, now) {
+                return Err(Refusal::Duplicate);
+            }
+            table.enter(name, Arc::clone(&peer))
+        };
         self.links_changed();
         if let Some(old) = replaced {
             let stop = self.stop.clone();
@@ -147,7 +159,34 @@ impl Net {
         }
         self.watch.connected(handshake.dialled, &peer);
         let _hint = self.events.try_send(Event::Up(Arc::clone(name), life));
-        peer
+        Ok(peer)
+    }
+
+    /// Lets the connection that this node greets next be the last one at both ends.
+    ///
+    /// INVARIANT: each end keeps its last connection. If they kept different ones, each would close the one that the other uses.
+    /// So the smaller name accepts none while it greets, and first waits until the peer uses the one that it has just accepted.
+    async fn order_connections(&self, name: &PeerName) -> Dialling<'_> {
+        let (dial, current) = {
+            let mut table = self.table();
+            (
+                table.crossing().greets(name, Instant::now()),
+                table.link(name),
+            )
+        };
+        let greeting = Dialling {
+            net: self,
+            name: Arc::clone(name),
+            dial,
+        };
+        let is_new = |peer: &Arc<Peer>| peer.since.elapsed() < settings::GREETING_TIMEOUT;
+        if let Some(peer) =
+            current.filter(|peer| self.name < *name && !peer.dialled && is_new(peer))
+        {
+            let ping = Request::Ping { suspected: None };
+            let _answered_or_gone = peer.ask(&ping, settings::CLONE_PROBE_TIMEOUT).await;
+        }
+        greeting
     }
 
     pub(super) async fn greet(
@@ -160,6 +199,7 @@ impl Net {
         let (name, chain) = self
             .identity(connection, Purpose::MeshServer)
             .map_err(refused)?;
+        let _greeting = self.order_connections(&name).await;
         let reply = async {
             let (send, mut receive) = connection.open_bi().await.ok()?;
             let mut send = Outgoing::new(send);
@@ -204,7 +244,8 @@ impl Net {
             dialled: true,
             edition,
         };
-        Ok(self.enter(&name, hello, connection, handshake, chain))
+        self.enter(&name, hello, connection, handshake, chain)
+            .map_err(refused)
     }
 }
 

@@ -136,10 +136,17 @@ async fn clone_is_rejected_while_the_original_runs() {
 #[tokio::test]
 async fn simultaneous_dials_end_with_one_connection() {
     let ca = Ca::new();
-    for _ in 0..5 {
+    for is_seed in [false, true].repeat(10) {
         let a = node(ca.credentials("a"), ca.trust(), hello(1));
         let b = node(ca.credentials("b"), ca.trust(), hello(1));
-        let (ab, ba) = tokio::join!(dial(&a, &b, member("b")), dial(&b, &a, member("a")));
+        let expected = |name| {
+            if is_seed {
+                Expected::AnyMember
+            } else {
+                member(name)
+            }
+        };
+        let (ab, ba) = tokio::join!(dial(&a, &b, expected("b")), dial(&b, &a, expected("a")));
         assert!(ab.is_ok() || ba.is_ok(), "{ab:?} {ba:?}");
         let call = Request::Ping { suspected: None };
         assert!(a.net.ask(&"b".into(), &call, WAIT_MAX).await.is_ok());
