@@ -400,6 +400,13 @@ impl Site {
         Ok(())
     }
 
+    /// Whether any node has logged a text since its last start.
+    #[must_use]
+    pub fn has_logged(&self, text: &str) -> bool {
+        let mut logs = self.machines.iter().flat_map(|machine| machine.home.log());
+        logs.any(|log| log.contains(text))
+    }
+
     /// The last lines of each node's log, without its requests.
     #[must_use]
     pub fn logs(&self) -> String {

@@ -1,8 +1,8 @@
-//! Backups under load, restored into the same cluster and into a new one.
+//! Backups and copies of data folders, restored into the same cluster and into a new one.
 
-use std::fs;
+use std::{collections::BTreeSet, fs, process::Command};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use caxton_api::{paths, types::SendMessage};
 use caxton_cluster_tests::{
     Home,
@@ -204,6 +204,52 @@ fn newest_copy_in_the_backups_of_two_data_folders_is_restored() -> Result<()> {
             "{}",
             mixed.stderr
         );
+        Ok(())
+    })
+}
+
+#[test]
+fn intact_node_agrees_with_two_restored_ones() -> Result<()> {
+    on_site(async |site| {
+        for machine in [0, 1] {
+            site.end(machine, Signal::TERM)?;
+            let copy = [site.data(machine)?, site.path(machine, "disk/saved")?];
+            ensure!(Command::new("cp").arg("-a").args(copy).status()?.success());
+            site.start(machine)?;
+            site.until_healthy().await?;
+        }
+        for number in 0..8 {
+            let name = format!("later-{number}");
+            site.operator(2)?.run(&name, "demo:echo").await?;
+        }
+        site.end(2, Signal::TERM)?;
+        for machine in [0, 1] {
+            site.end(machine, Signal::KILL)?;
+            fs::remove_dir_all(site.data(machine)?)?;
+            fs::rename(site.path(machine, "disk/saved")?, site.data(machine)?)?;
+        }
+        for machine in [0, 1] {
+            site.start(machine)?;
+        }
+        until("a leader", async || {
+            Ok(site.status(0).await.ok().and_then(|status| status.leader))
+        })
+        .await?;
+        site.start(2)?;
+        until("the same partitions on all nodes", async || {
+            let _unneeded = site.try_run(0, &["cluster", "recover", "--yes"])?;
+            let mut seen = BTreeSet::new();
+            for machine in 0..3 {
+                let status = site.status(machine).await.ok();
+                let healthy = status.filter(|status| status.state == "healthy");
+                seen.insert(healthy.map(|status| status.partitions));
+            }
+            Ok((seen.len() == 1 && !seen.contains(&None)).then_some(()))
+        })
+        .await?;
+        site.operator(2)?.run("later-0", "demo:echo").await?;
+        let request = durable("default/later-0", "request", "x");
+        assert_eq!(site.operator(0)?.ask(request).await?, "x");
         Ok(())
     })
 }

@@ -47,12 +47,10 @@ fn for_each<T: Send>(
                 while let Some(number) = next() {
                     // A new thread, because each job leaves its own in another network namespace.
                     let result = thread::scope(|scope| scope.spawn(|| job(number)).join());
-                    results
-                        .lock()
-                        .map(|mut all| {
-                            all.push(result.unwrap_or_else(|_| Err(anyhow::anyhow!("panicked"))))
-                        })
-                        .ok();
+                    let result = result.unwrap_or_else(|_| Err(anyhow::anyhow!("panicked")));
+                    // At once, because a full run takes more than an hour.
+                    let result = result.inspect_err(|error| eprintln!("{error:?}"));
+                    results.lock().map(|mut all| all.push(result)).ok();
                 }
             });
         }
@@ -60,9 +58,19 @@ fn for_each<T: Send>(
     let results = results.into_inner().unwrap_or_default();
     let errors: Vec<String> = results
         .iter()
-        .filter_map(|result| Some(format!("{:?}", result.as_ref().err()?)))
+        .filter_map(|result| {
+            Some(
+                result
+                    .as_ref()
+                    .err()?
+                    .to_string()
+                    .lines()
+                    .next()?
+                    .to_owned(),
+            )
+        })
         .collect();
-    ensure!(errors.is_empty(), "{}", errors.join("\n\n"));
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
     results.into_iter().collect()
 }
 
@@ -88,6 +96,10 @@ fn histories_under_random_faults_are_allowed() -> Result<()> {
                 .check(&site.operator(site.other(usize::MAX)?)?)
                 .await
                 .with_context(|| format!("after {steps:?}"))?;
+            ensure!(
+                !site.has_logged("the leader lacks"),
+                "a leader took the control group for restored after {steps:?}"
+            );
             eprintln!(
                 "seed {seed}: {acknowledged} acknowledged under {}",
                 steps.join(", ")

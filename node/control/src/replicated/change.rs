@@ -127,7 +127,7 @@ const ENTRY_BYTES: usize = 3 << 20;
 /// The random id of a control group, followed by its [`History`]. A cluster that lost its state and began again has another id.
 pub(super) type GroupKey = [u8; 16];
 
-/// When a history of the group began: later ones are higher. A group whose only voter was restored from a backup has another
+/// When a history of the group began: later ones are higher. A group whose voters were restored from a backup has another
 /// one, because its revisions after the backup have other contents.
 pub(super) type History = [u8; 8];
 

@@ -24,6 +24,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{
     SendError,
     change::{CommitError, Entry, GroupKey, Row, with_history},
+    divergence::Diverged,
     follow::read_copy,
     network::{Network, Sender},
     parts::Inbox,
@@ -103,6 +104,7 @@ pub struct ControlState {
     /// This node could not open the certificate authority, for example because it has a wrong passphrase.
     is_locked: AtomicBool,
     pub(super) has_caught_up: AtomicBool,
+    pub(super) diverged: Diverged,
     pub(super) inbox: Inbox,
     /// Held while this node's part begins or ends.
     pub(super) changing_part: tokio::sync::Mutex<()>,
@@ -149,6 +151,7 @@ impl ControlState {
             leaderless: Mutex::new(Some(Instant::now())),
             is_locked: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),
+            diverged: Diverged::default(),
             inbox: Inbox::default(),
             changing_part: tokio::sync::Mutex::default(),
             writing_parts: tokio::sync::Mutex::default(),
@@ -173,6 +176,7 @@ impl ControlState {
         if let Some(part) = part {
             self.lead_alone(&part, import).await?;
         }
+        self.spawn(Self::report_changes);
         self.spawn(Self::take_part_again);
         self.spawn(Self::follow);
         self.spawn(Self::catch_up);

@@ -70,8 +70,11 @@ impl ControlState {
                 continue;
             };
             sleep(SETTLE.min(pause)).await;
-            if matches!(timeout(pause, view.changed()).await, Ok(Err(_))) {
-                return;
+            tokio::select! {
+                changed = timeout(pause, view.changed()) => if matches!(changed, Ok(Err(_))) {
+                    return;
+                },
+                () = self.diverged.reported.notified() => {}
             }
         }
     }
@@ -97,6 +100,9 @@ impl ControlState {
                 return Some(RETRY);
             }
             if !remembered.has_renewed && self.has_lost_changes(&answers) {
+                tracing::warn!(
+                    "this node was restored from a backup: the other nodes copy the replicated state again, and enter what is missing in it"
+                );
                 let renewed = self.renew(part, status).await;
                 remembered.has_renewed = renewed.is_ok();
                 if let Err(error) = renewed {
@@ -113,6 +119,15 @@ impl ControlState {
             .situation(sender, view, &leading, &names, remembered)
             .await;
         let Some(step) = situation.next_step() else {
+            // Only now, so that a removed voter is replaced before the next one is removed.
+            match self.repair_diverged(&leading, remembered).await {
+                Ok(false) => {}
+                Ok(true) => return Some(Duration::ZERO),
+                Err(error) => {
+                    tracing::warn!(%error, "the rows of a member cannot be replaced now");
+                    return Some(RETRY);
+                }
+            }
             let tidied = self.tidy(part, status, &situation.candidates).await;
             if let Err(error) = tidied {
                 tracing::warn!(%error, "rows of the control group's members cannot be written");
@@ -323,7 +338,11 @@ impl ControlState {
         Ok(())
     }
 
-    async fn delete_voters(&self, part: &Part, ids: &[VoterId]) -> Result<(), CommitError> {
+    pub(super) async fn delete_voters(
+        &self,
+        part: &Part,
+        ids: &[VoterId],
+    ) -> Result<(), CommitError> {
         let writes = ids.iter().map(|id| (VoterRow::row_name(*id), None));
         let change = Change {
             conditions: Vec::new(),

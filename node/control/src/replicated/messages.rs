@@ -33,6 +33,18 @@ pub(super) enum ConsensusRequest {
     GroupView { voter: VoterId },
     /// Asks whether the receiver leads a group that has all its members, none of which lags. The answer is a `bool`.
     IsComplete,
+    /// Asks the leader to compare its rows with these changes. The answer is a `bool`: whether the receiver leads.
+    Compare(LastChanges),
+}
+
+/// What a member had before it followed its leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LastChanges {
+    pub(super) group: GroupKey,
+    /// Its id in the group.
+    pub(super) voter: Option<VoterId>,
+    /// Revisions, and the names of the rows.
+    pub(super) changes: Vec<(u64, Arc<str>)>,
 }
 
 /// What a member can contribute to the group.

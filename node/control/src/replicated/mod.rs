@@ -17,6 +17,7 @@
 //! | `candidates`, `voters`, `members` | the leader chooses the members of the group |
 //! | `health` | whether the group can lose a node now, and whether a member answers |
 //! | `renewal` | the only voter was restored from a backup: the other nodes copy its rows again |
+//! | `divergence` | most voters were restored from backups: the rows of the other nodes are replaced |
 //! | `take_part` | this node's part in the group: its disk, and whether it may vote after a start |
 //! | `network`, `parts`, `messages`, `transport` | calls over the mesh |
 //! | `agent_row`, `partition_row`, `voter_row`, `voter_file` | formats |
@@ -27,6 +28,7 @@ mod catching_up;
 mod change;
 mod commit;
 mod control_state;
+mod divergence;
 mod follow;
 #[cfg(any(test, fuzzing))]
 #[path = "../../fuzz/replicated.rs"]

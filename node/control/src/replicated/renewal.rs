@@ -41,11 +41,8 @@ impl ControlState {
         })
     }
 
-    /// Lets all other nodes copy the rows of this only voter again. After an error it can be repeated.
+    /// Lets all other nodes copy the rows of this leader again. After an error it can be repeated.
     pub(super) async fn renew(&self, part: &Part, status: &Status) -> Result<(), StepError> {
-        tracing::warn!(
-            "this node was restored from a backup: the other nodes copy the replicated state again, and enter what is missing in it"
-        );
         // Their entries have the numbers of others now. They are invited again, under new ids.
         for learner in &status.learners {
             part.group.remove(*learner).await?;

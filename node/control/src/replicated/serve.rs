@@ -58,6 +58,7 @@ impl ControlState {
             ConsensusRequest::Invite { void } => encode(&self.serve_invitation(from, void).await?),
             ConsensusRequest::GroupView { voter } => encode(&self.standing(voter)),
             ConsensusRequest::IsComplete => encode(&self.leads_complete_group().await),
+            ConsensusRequest::Compare(last) => encode(&self.compare(&from.name, &last).await),
         }
     }
 

@@ -241,3 +241,84 @@ async fn leader_that_lost_only_its_log_gets_a_new_id() {
         node.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_nodes_agree_after_most_voters_were_restored() {
+    let cluster = Cluster::new(3);
+    let [a, b, c] = three(&cluster).await;
+    let members = state(&["a", "b", "c", "d"]);
+    a.commit(write("state", &members)).await.unwrap();
+    let restart = async |names: &[&str]| {
+        let mut nodes = Vec::new();
+        for name in names {
+            nodes.push(cluster.start(name).await);
+        }
+        cluster.connect(&nodes.iter().collect::<Vec<_>>());
+        nodes
+    };
+    let saved = |name: &str| cluster.folder(&format!("backup-{name}"));
+    for node in [a, b, c] {
+        let name = Arc::clone(&node.parts.name);
+        eventually("it has all members", || {
+            std::future::ready(node.get("state").is_some_and(|row| *row.bytes == *members))
+        })
+        .await;
+        cluster.stop(node).await;
+        copy(&cluster.folder(&name), &saved(&name));
+    }
+
+    let nodes = restart(&["a", "b", "c", "d"]).await;
+    let leader = until_leader(&nodes.iter().collect::<Vec<_>>()).await;
+    let group = leader.group();
+    for number in 0..20 {
+        let lost = write("issuers/a", &[number]);
+        leader.commit(lost).await.unwrap();
+    }
+    leader.commit(write("access", b"lost")).await.unwrap();
+    for node in &nodes {
+        until_text(node, "access", "lost").await;
+        assert_eq!(node.group(), group, "a restart renews nothing");
+    }
+    let ids = [0, 1, 2].map(|node| nodes[node].voter_file().unwrap().id);
+    // Without contact, no node hands over and begins another term.
+    for node in &nodes {
+        cluster.cut(&node.parts.name, true);
+    }
+    for node in nodes {
+        cluster.stop(node).await;
+    }
+    for name in ["a", "b", "c", "d"] {
+        cluster.cut(name, false);
+    }
+
+    for name in ["a", "b"] {
+        std::fs::remove_dir_all(cluster.folder(name)).unwrap();
+        copy(&saved(name), &cluster.folder(name));
+    }
+    let mut nodes = restart(&["a", "b"]).await;
+    let leader = until_leader(&nodes.iter().collect::<Vec<_>>()).await;
+    leader.commit(write("access", b"restored")).await.unwrap();
+    nodes.extend(restart(&["c", "d"]).await);
+    // The intact voter can win an election, too. Then the two others are replaced.
+    eventually("all nodes have the same rows, in a new history", || {
+        let rows = |node: &ControlState| {
+            let voters: Vec<_> = node.rows.with(VoterRow::all).into_keys().collect();
+            let texts = (text(node, "access"), text(node, "issuers/a"));
+            (node.group(), voters, texts)
+        };
+        let first = rows(&nodes[0]);
+        let are_equal = nodes.iter().all(|node| rows(node) == first);
+        let (renewed, voters, (access, _)) = first;
+        let losers = if access.as_deref() == Some("lost") {
+            &ids[..2]
+        } else {
+            &ids[2..]
+        };
+        let are_replaced = voters.len() == 3 && losers.iter().all(|id| !voters.contains(id));
+        std::future::ready(are_equal && renewed != group && are_replaced)
+    })
+    .await;
+    for node in nodes {
+        node.stop().await;
+    }
+}
