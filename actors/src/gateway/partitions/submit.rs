@@ -28,8 +28,8 @@ use crate::{
 /// How long a message waits for a leader: several elections.
 const ACCEPTED_WITHIN: Duration = Duration::from_secs(8);
 
-/// The shortest and the longest pause between two attempts. It is an eighth of the time since the first: a handover takes
-/// milliseconds, an election seconds.
+/// The shortest and the longest pause between two attempts. It is an eighth of the time since the leader has changed: a handover
+/// takes milliseconds, an election seconds.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
 
 /// How often a waiting request asks for its reply although the leader is the same: a connection may have lost it.
@@ -193,7 +193,10 @@ impl Gateway {
                             Ok(Err(failed)) => failed,
                             Err(_late) => Failed::Unknown,
                         },
-                        () = async { drop(replaced.await) } => Failed::Unknown,
+                        () = async { drop(replaced.await) } => {
+                            since = Instant::now();
+                            Failed::Unknown
+                        }
                     }
                 }
             };
