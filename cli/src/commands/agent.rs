@@ -79,12 +79,14 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
         let agents: Result<Vec<Agent>, CliError> =
             client.list_limited(request, args.paging.limit).await;
         let mut agents = agents.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
-        if app.terminal.format.is_human()
-            && app.terminal.out_is_terminal()
-            && freeze::frozen_check(&client).await.is_some()
-        {
+        if app.terminal.format.is_human() && app.terminal.out_is_terminal() {
+            let is_frozen = freeze::frozen_check(&client).await.is_some();
             for agent in agents.iter_mut().filter(|agent| agent.state == "running") {
-                "frozen".clone_into(&mut agent.state);
+                if is_frozen {
+                    "frozen".clone_into(&mut agent.state);
+                } else if agent.suspended.is_some() {
+                    "suspended".clone_into(&mut agent.state);
+                }
             }
         }
         app.terminal.list(&shapes::AGENT, &agents)?;

@@ -139,6 +139,7 @@ fn plan_lists_the_changes() {
         memory_bytes: 0,
         cpu_us: 0,
         last_error: None,
+        suspended: None,
         services: Vec::new(),
         protocols: Vec::new(),
         limits: Default::default(),

@@ -116,7 +116,7 @@ impl Tone {
             | "expired" | "denied" | "failure" => Self::Bad,
             "starting" | "restarting" | "draining" | "warn" | "pending" | "accepted"
             | "started" | "suspect" | "degraded" | "stopped" | "left" | "unknown" | "frozen"
-            | "drained" => Self::Notable,
+            | "drained" | "suspended" => Self::Notable,
             _ => Self::Plain,
         }
     }

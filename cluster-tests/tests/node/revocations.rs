@@ -59,7 +59,10 @@ async fn revoked_agent_receives_no_messages_until_reinstated() -> Result<()> {
     let row = &listed["items"][0];
     assert_eq!(row["what"], "agent", "{listed}");
     assert_eq!(row["reason"], "leaks", "{listed}");
+    let shown = home.run(["agent", "show", AGENT])?.text();
+    assert!(shown.contains("the agent was revoked"), "{shown}");
     home.run(["agent", "reinstate", AGENT])?.expect(0)?;
+    assert_eq!(operator.agent(AGENT).await?.suspended, None);
     assert_eq!(operator.ask(message(AGENT, "request", "x")).await?, "A");
     Ok(())
 }

@@ -90,6 +90,8 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
     let (mailbox, mailbox_max) = port.as_ref().map_or((0, 0), |port| port.queued());
     let version = record.current_version();
     let nothing = BTreeMap::new();
+    let trust = app.tree.trust.now();
+    let suspended = trust.standing().stops(&record.address, record.current);
     types::Agent {
         id: record.id.to_string(),
         tenant: record.address.tenant.to_string(),
@@ -128,6 +130,7 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         versions: Vec::new(),
         settings: None,
         outcome: None,
+        suspended: suspended.map(str::to_owned),
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use caxton_actors::{
     envelope::Protocol,
     ports::{AgentRecord, Digest},
-    registry::{self},
+    registry,
 };
 use caxton_api::{codes, types::Deployment};
 use caxton_capabilities::{

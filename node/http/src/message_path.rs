@@ -82,11 +82,14 @@ pub(super) async fn plan(
         });
     }
     let detail = if may_read {
-        let is_frozen = node.tree.trust.now().standing().is_frozen;
-        let (state, version) = (
-            if is_frozen { "frozen" } else { &agent.state },
-            agent.version,
-        );
+        let state = if node.tree.trust.now().standing().is_frozen {
+            "frozen"
+        } else if agent.suspended.is_some() {
+            "suspended"
+        } else {
+            &agent.state
+        };
+        let version = agent.version;
         format!(
             "{receiver}: {state}, version {version}, mailbox {} of {}",
             agent.mailbox, agent.mailbox_max

@@ -40,6 +40,7 @@ pub const AGENT: Shape = Shape {
         wide("SERVICES", "services", Text),
         wide("PROTOCOLS", "protocols", Text),
         wide("LAST ERROR", "last_error", Text),
+        wide("SUSPENDED", "suspended", Text),
     ],
 };
 

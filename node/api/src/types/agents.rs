@@ -213,6 +213,9 @@ pub struct Agent {
     /// Its partition, in which `sequence` counts; absent for an agent that is pinned to its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u64>,
+    /// Why its program may not run now, whatever its state: a revocation, a blocked tenant or a freeze.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspended: Option<String>,
 }
 
 /// What a version was deployed with. A deployment with the same program and settings changes nothing.
