@@ -144,7 +144,6 @@ impl ControlState {
         }
         if let Some(voter) = voter.filter(|id| status.voters.contains(id)) {
             part.group.remove(voter).await?;
-            self.delete_voters(part, &[voter]).await?;
             remembered.described.clear();
         }
         self.diverged.with(|members| members.remove(&member));

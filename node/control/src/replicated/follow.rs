@@ -172,11 +172,16 @@ impl ControlState {
     }
 
     /// Ends this node's part if the group has removed it.
-    async fn end_if_removed(&self) {
+    async fn end_if_removed(&self, sender: &Sender) {
+        let own = || self.part.borrow().as_ref().map(|part| part.id);
+        let Some(id) = own() else { return };
+        let row = VoterRow::row_name(id);
+        // A new member has no row either. Usually the applied entries tell the two apart, but a member applies none after its
+        // start until a leader commits them.
+        let is_removed = self.rows.has_lost(&row)
+            || (self.rows.get(&row).is_none() && self.was_removed(sender, id).await);
         let _only = self.changing_part.lock().await;
-        let part = self.part.borrow().as_ref().map(|part| part.id);
-        let is_removed = part.is_some_and(|id| self.rows.has_lost(&VoterRow::row_name(id)));
-        if is_removed {
+        if is_removed && own() == Some(id) {
             tracing::info!("this node is no longer a member of the control group");
             if let Err(error) = self.end().await {
                 tracing::error!(%error, "this node's part in the control group cannot be ended");
@@ -291,7 +296,7 @@ impl ControlState {
                 *last = leader;
                 is_other
             });
-            self.end_if_removed().await;
+            self.end_if_removed(sender).await;
             if self.part.borrow().is_some() && self.is_in_touch() {
                 return Ok(());
             }

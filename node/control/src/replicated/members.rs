@@ -111,6 +111,13 @@ impl ControlState {
                 return Some(RETRY);
             }
         }
+        // Before any step: a removed voter can refuse invitations until its row is deleted.
+        if let Err(error) = self
+            .delete_voters(part, |id| part.group.has_removed(id))
+            .await
+        {
+            tracing::warn!(%error, "rows of the control group's members cannot be written");
+        }
         // Without a readable cluster state, no node is removed or invited.
         let Some((names, _)) = self.rows.with(members) else {
             return Some(CHECK_EVERY);
@@ -251,7 +258,7 @@ impl ControlState {
             Step::AddLearner(name) => self.add(sender, part, &name.into(), false).await,
             Step::Remove(id) => {
                 part.group.remove(id).await?;
-                Ok(self.delete_voters(part, &[id]).await?)
+                Ok(self.delete_voters(part, |other| other == id).await?)
             }
             Step::HandOver(id) => Ok(part.group.hand_over(id).await?),
         }
@@ -330,25 +337,24 @@ impl ControlState {
                 self.write_voter(part, id, &row).await?;
             }
         }
-        let rows = self.rows.with(VoterRow::all).into_keys();
-        let former: Vec<VoterId> = rows.filter(|id| is_former(status, *id)).collect();
-        if !former.is_empty() {
-            self.delete_voters(part, &former).await?;
-        }
-        Ok(())
+        Ok(self.delete_voters(part, |id| is_former(status, id)).await?)
     }
 
+    /// Deletes the rows of the voters that `is_deleted` selects.
     pub(super) async fn delete_voters(
         &self,
         part: &Part,
-        ids: &[VoterId],
+        is_deleted: impl Fn(VoterId) -> bool + Send,
     ) -> Result<(), CommitError> {
-        let writes = ids.iter().map(|id| (VoterRow::row_name(*id), None));
+        let ids = self.rows.with(VoterRow::all).into_keys();
+        let ids = ids.filter(|id| is_deleted(*id));
         let change = Change {
             conditions: Vec::new(),
-            writes: writes.collect(),
+            writes: ids.map(|id| (VoterRow::row_name(id), None)).collect(),
         };
-        self.propose(part, &Entry::Change(change)).await?;
+        if !change.writes.is_empty() {
+            self.propose(part, &Entry::Change(change)).await?;
+        }
         Ok(())
     }
 }

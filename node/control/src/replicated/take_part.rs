@@ -293,6 +293,11 @@ impl ControlState {
         }
     }
 
+    /// Whether a leader confirms that the group has removed this voter.
+    pub(super) async fn was_removed(&self, sender: &Sender, voter: VoterId) -> bool {
+        verdict(&self.ask_standing(sender, voter).await, u64::MAX) == Participation::BeginAgain
+    }
+
     /// What the other members of the group, and the leaders that they name, know of a voter.
     async fn ask_standing(&self, sender: &Sender, voter: VoterId) -> Vec<GroupView> {
         let known = self.group_members();

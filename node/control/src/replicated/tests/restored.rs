@@ -322,3 +322,36 @@ async fn all_nodes_agree_after_most_voters_were_restored() {
         node.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn voter_that_is_removed_before_it_has_a_leader_begins_again() {
+    let cluster = Cluster::new(3);
+    for node in three(&cluster).await {
+        cluster.stop(node).await;
+    }
+    // `a` answers, but cannot call. So `c` takes part, and no leader is elected.
+    let (a, c) = (cluster.start("a").await, cluster.start("c").await);
+    cluster.connect(&[&c]);
+    until_voters(&c, 3).await;
+    let removed = c.voter_file().unwrap().id;
+    cluster.cut("c", true);
+    let b = cluster.start("b").await;
+    cluster.connect(&[&a, &b]);
+    eventually("a leader removes `c`", || async {
+        let Some(leading) = until_leader(&[&a, &b]).await.leadership() else {
+            return false;
+        };
+        let group = leading.part.group;
+        group.has_removed(removed) || group.remove(removed).await.is_ok()
+    })
+    .await;
+    cluster.cut("c", false);
+    eventually("`c` has a new id", || {
+        std::future::ready(c.voter_file().unwrap().id != removed)
+    })
+    .await;
+    until_voters(&c, 3).await;
+    for node in [a, b, c] {
+        node.stop().await;
+    }
+}
