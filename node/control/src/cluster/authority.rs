@@ -39,6 +39,9 @@ const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// How long a request waits for the CA of a node that was just elected.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How much longer it waits for an attempt in progress. After a start of all nodes, none has decrypted the keys beforehand, and a
+/// busy machine needs seconds for each.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a node that does not lead looks for new keys.
 const PREPARE_EVERY: Duration = Duration::from_secs(10);
 
@@ -56,6 +59,8 @@ pub struct MemberCa {
     mesh: OnceLock<Weak<Mesh>>,
     /// Held while the folder is copied, which goes on for a moment when this node is elected.
     copying: Arc<tokio::sync::Mutex<()>>,
+    /// Held during an attempt to open the CA.
+    opening: tokio::sync::Mutex<()>,
 }
 
 impl fmt::Debug for MemberCa {
@@ -73,6 +78,7 @@ impl MemberCa {
             waits_for_members: AtomicBool::new(false),
             mesh: OnceLock::new(),
             copying: Arc::default(),
+            opening: tokio::sync::Mutex::default(),
         }
     }
 
@@ -98,8 +104,10 @@ impl MemberCa {
         self.leads()?;
         let mut open = self.open.subscribe();
         let opened = open.wait_for(|ca| ca.as_ref().is_some_and(|ca| ca.is_open()));
-        let opened = timeout(OPEN_TIMEOUT, opened).await.ok()?.ok()?;
-        opened.clone()
+        if timeout(OPEN_TIMEOUT, opened).await.is_err() {
+            drop(timeout(ATTEMPT_TIMEOUT, self.opening.lock()).await);
+        }
+        self.ca()
     }
 
     /// Whether this node leads, but cannot decrypt the keys of the CA. It hands the leadership to a node that can, if one
@@ -147,6 +155,7 @@ impl MemberCa {
         let Some(term) = self.leads() else {
             return Ok(());
         };
+        let _until_the_end = self.opening.lock().await;
         self.close().await;
         drop(self.copying.lock().await);
         let ca = Ca::open(self.placement.clone(), is_first).await?;
@@ -392,100 +401,4 @@ pub async fn run(authority: Arc<MemberCa>, stop: CancellationToken) {
 }
 
 #[cfg(test)]
-mod tests {
-    use caxton_pki::{CertificateRequest, P384Key, SealCost, Serial};
-
-    use super::*;
-    use crate::{
-        ca::{Founder, Passphrase, Protection, Terms, found_with},
-        cluster::{
-            ca::{RevokedCertificates, Rotation},
-            testing::{authority, elected, placement},
-        },
-        environment::Environment,
-    };
-
-    const DAY: Duration = Duration::from_secs(86_400);
-
-    #[test]
-    fn ca_that_cannot_be_opened_is_tried_less_and_less_often() {
-        let delays = [0, 1, 2, 3, 5, 6, u32::MAX].map(|failures| retry_after(failures).as_secs());
-        assert_eq!(delays, [1, 1, 2, 4, 16, 30, 30]);
-    }
-
-    #[tokio::test]
-    async fn node_with_a_wrong_passphrase_reports_that_it_cannot_sign() {
-        let data = tempfile::tempdir().unwrap();
-        let phrase = |text: &str| Passphrase::read(text.as_bytes(), "a test").unwrap();
-        let cost = SealCost::try_new(8 * 1024, 1, 1).unwrap();
-        let sealed = Protection::Sealed(phrase("a few words for tests"), cost);
-        let founder = Founder::new(data.path(), "acme.example", "node-1");
-        let now = Environment::new().now();
-        found_with(founder, &[], sealed, Terms::default(), DAY, now).unwrap();
-        let mut placement = placement(data.path()).await;
-        placement.passphrase = Some(Arc::new(phrase("other words for tests")));
-        let control = Arc::clone(&placement.control);
-        assert!(control.can_sign());
-
-        let (authority, stop) = (Arc::new(MemberCa::new(placement)), CancellationToken::new());
-        let tried = async {
-            while control.can_sign() {
-                sleep(Duration::from_millis(10)).await;
-            }
-            assert!(authority.ca().is_none() && authority.lacks_passphrase());
-            stop.cancel();
-        };
-        let running = run(Arc::clone(&authority), stop.clone());
-        let both = async { tokio::join!(running, tried) };
-        timeout(Duration::from_secs(30), both).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn next_leader_continues_with_everything_that_was_committed() {
-        let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let now = Environment::new().now();
-        let founder = Founder::new(data.path(), "acme.example", "node-1");
-        found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
-        let placement = placement(data.path()).await;
-        let former = authority(placement.clone()).await;
-        let ca = former.ca().unwrap();
-        let token = ca.token_create(DAY, 1, "admin").await.unwrap().token;
-        ca.rotate(Rotation::Intermediate).await.unwrap();
-        let request = CertificateRequest::of_own(&P384Key::generate().unwrap());
-        let chain = ca.issue_operator(request, "ann".to_owned(), DAY).await;
-        let serial = Serial::of(&chain.unwrap()[0]).unwrap().to_string();
-
-        let next = Ca::open(elected(&placement, other.path()), false).await;
-        let next = next.unwrap();
-        assert!(next.roster().tokens.contains_key(token.id()));
-        assert_eq!(next.published().bytes, ca.published().bytes);
-        let taken = RevokedCertificates::Serial(serial);
-        let revoked = next.revoke(taken, "key-compromise").await.unwrap();
-        assert_eq!(
-            revoked.len(),
-            1,
-            "it knows the certificates of the former CA"
-        );
-        next.rotate(Rotation::Retire).await.unwrap();
-
-        // The former leader has not noticed the election.
-        assert!(ca.token_revoke(token.id()).await.is_err());
-        assert!(former.ca().is_none());
-        assert!(next.roster().tokens.contains_key(token.id()));
-        // It is elected again, and continues what the other has done.
-        next.close().await;
-        former.open(false).await.unwrap();
-        let again = former.ca().unwrap();
-        assert_eq!(again.published().bundle, next.published().bundle);
-        assert!(again.token_revoke(token.id()).await.unwrap());
-    }
-
-    #[test]
-    fn missing_passphrase_is_an_error_only_if_no_other_node_can_take_over() {
-        let can_sign = BTreeMap::from([("a".to_owned(), true), ("b".to_owned(), false)]);
-        let (missing, both) = (CaServiceError::NoPassphrase, ["a".into(), "b".into()]);
-        assert!(is_expected(&missing, &can_sign, &both));
-        assert!(!is_expected(&missing, &can_sign, &both[1..]));
-        assert!(!is_expected(&CaServiceError::State, &can_sign, &both));
-    }
-}
+mod tests;
