@@ -2,7 +2,9 @@
 
 use std::ops::{Deref, DerefMut};
 
-use quinn::{ClosedStream, ReadExactError, RecvStream, SendStream, VarInt, WriteError};
+use quinn::{
+    ClosedStream, ReadExactError, ReadToEndError, RecvStream, SendStream, VarInt, WriteError,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::frame::{StreamKind, TooLong, decode, encode, framed, length};
@@ -92,6 +94,24 @@ pub(crate) async fn read_bytes(
         .read_exact(&mut bytes)
         .await
         .map_err(ReadFrameError::Ended)?;
+    Ok(bytes)
+}
+
+/// Reads the rest of a stream, at most `max` bytes.
+///
+/// quinn's `read_to_end` reads out of order. After an ordered read, quinn-proto 0.11.19 then counts retransmitted bytes twice: the
+/// stream never ends, and dropping it panics.
+pub(crate) async fn read_rest(
+    stream: &mut RecvStream,
+    max: usize,
+) -> Result<Vec<u8>, ReadToEndError> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = stream.read_chunk(usize::MAX, true).await? {
+        if bytes.len() + chunk.bytes.len() > max {
+            return Err(ReadToEndError::TooLong);
+        }
+        bytes.extend_from_slice(&chunk.bytes);
+    }
     Ok(bytes)
 }
 

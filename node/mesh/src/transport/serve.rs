@@ -13,7 +13,7 @@ use super::{
         ANSWER_BYTES_MAX, GOSSIP_BYTES_MAX, Malformed, REQUEST_BYTES_MAX, Reply, Request,
         StreamKind,
     },
-    io::{Outgoing, read, read_bytes, write},
+    io::{Outgoing, read, read_bytes, read_rest, write},
     peer::Peer,
 };
 
@@ -85,7 +85,7 @@ async fn one_way(net: &Net, peer: &Peer, mut stream: RecvStream) {
             return violation(net, peer, "one-way stream that is not gossip");
         }
     }
-    let reading = stream.read_to_end(GOSSIP_BYTES_MAX);
+    let reading = read_rest(&mut stream, GOSSIP_BYTES_MAX);
     let Ok(read) = timeout(READ_TIMEOUT, reading).await else {
         return;
     };

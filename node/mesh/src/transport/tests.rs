@@ -19,6 +19,7 @@ mod certificates;
 mod joining;
 mod later;
 mod protocol;
+mod retransmissions;
 
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(10);
 

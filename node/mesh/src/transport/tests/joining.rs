@@ -23,6 +23,7 @@ use crate::{
     transport::{
         dial::connect,
         frame::{REQUEST_BYTES_MAX, encode, framed},
+        io::read_rest,
         settings::JOINS_MAX,
         tls,
     },
@@ -141,7 +142,7 @@ async fn malformed_join_requests_are_rejected_and_logged() {
         let (mut send, mut receive) = connection.open_bi().await.unwrap();
         let _told_or_gone = send.write_all(&bytes).await;
         let _told_or_gone = send.finish();
-        let answer = receive.read_to_end(1_024).await.unwrap();
+        let answer = read_rest(&mut receive, 1_024).await.unwrap();
         let refused = JoinAnswer::Refused("the request is malformed".to_owned());
         assert_eq!(answer, framed(&encode(&refused)));
         log.until(&["join refused", "the request is malformed"])
@@ -163,7 +164,7 @@ async fn joining_peer_cannot_use_the_mesh_protocol() {
     let greeting = [&[1][..], &framed(&encode(&hello(1)))].concat();
     send.write_all(&greeting).await.unwrap();
     send.finish().unwrap();
-    let answer = receive.read_to_end(1_024).await.unwrap();
+    let answer = read_rest(&mut receive, 1_024).await.unwrap();
     let refused = JoinAnswer::Refused("the request is malformed".to_owned());
     assert_eq!(answer, framed(&encode(&refused)));
     assert!(a.net.table().links().is_empty());

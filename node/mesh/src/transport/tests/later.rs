@@ -11,7 +11,7 @@ use crate::{
     testing::{Ca, hello, node, stranger::Stranger},
     transport::{
         frame::{HelloReply, REPLY_BYTES_MAX, Reply, Request, StreamKind, encode, framed},
-        io::{Outgoing, read},
+        io::{Outgoing, read, read_rest},
     },
 };
 
@@ -63,7 +63,10 @@ async fn peer_of_a_later_version_is_accepted_and_stays_connected() {
     for kind in [0, 5, 0xff] {
         let (mut send, mut receive) = connection.open_bi().await.unwrap();
         send.write_all(&[kind, 1, 2, 3]).await.unwrap();
-        assert!(receive.read_to_end(10).await.is_err(), "{kind} is reset");
+        assert!(
+            read_rest(&mut receive, 10).await.is_err(),
+            "{kind} is reset"
+        );
         let mut send = connection.open_uni().await.unwrap();
         send.write_all(&[kind, 1, 2, 3]).await.unwrap();
         let stopped = tokio::time::timeout(WAIT_MAX, send.stopped()).await;

@@ -23,7 +23,7 @@ use crate::{
             CALL_BYTES_MAX, HELLO_BYTES_MAX, Hello, HelloReply, REPLY_BYTES_MAX, Reply, Request,
             StreamKind, encode, framed,
         },
-        io::{read, write},
+        io::{read, read_rest, write},
         peer::CallError,
         settings::HANDSHAKES_MAX,
     },
@@ -219,7 +219,7 @@ async fn truncated_request_is_ignored() {
         let (mut send, mut receive) = connection.open_bi().await.unwrap();
         send.write_all(&whole[..cut]).await.unwrap();
         send.finish().unwrap();
-        let answer = receive.read_to_end(100).await;
+        let answer = read_rest(&mut receive, 100).await;
         assert!(answer.is_err(), "{cut}: the stream is reset");
     }
     let reply = ask(&connection, &call).await;
