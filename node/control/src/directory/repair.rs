@@ -233,7 +233,7 @@ impl Directory {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::path::Path;
 
     use caxton_actors::ports::{Desired, remote::AgentDirectory as _};
@@ -256,7 +256,7 @@ mod tests {
     const DAY: Duration = Duration::from_secs(86_400);
 
     /// The directory of `node-2`, on the replicated state of a node in this data folder.
-    async fn directory(data: &Path) -> (Arc<Directory>, CaPlacement) {
+    pub(in crate::directory) async fn directory(data: &Path) -> (Arc<Directory>, CaPlacement) {
         let now = Environment::new().now();
         let founder = Founder::new(data, "acme.example", NODE);
         found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
