@@ -1,7 +1,7 @@
 //! The shell of the registry: keeps the records and runs one operation at a time for each agent. It never waits for an
 //! operation itself, so that a slow start or removal does not block others.
 
-use std::{collections::BTreeMap, fmt, future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, future::Future, sync::Arc};
 
 use caxton_capabilities::Address;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -16,9 +16,10 @@ use super::{
     moving::HasSent,
     operation::{After, Answer, Finished, Runner},
     page::PageOf,
+    renewal::{RENEW_AGAIN_EVERY, RENEW_EVERY},
     revived::STOP_REVIVED_EVERY,
     room::room,
-    token::{needs_renewal, refused},
+    token::refused,
 };
 use crate::{
     gateway::Home,
@@ -27,9 +28,6 @@ use crate::{
     supervision::{Admitted, BoundedRef},
     ticker::Ticker,
 };
-
-/// How often the registry looks for tokens that expire soon.
-const RENEW_EVERY: Duration = Duration::from_secs(3_600);
 
 /// A message to the registry.
 pub(crate) enum RegistryMessage {
@@ -63,6 +61,8 @@ pub(crate) enum RegistryMessage {
     List(PageOf, Reply<Vec<AgentRecord>>),
     /// Renew the tokens that expire soon.
     RenewTokens,
+    /// Repeat the renewals that have failed.
+    RenewAgain,
     /// Stop the agents that the cluster has removed.
     StopRevived,
     /// An operation is over.
@@ -97,7 +97,9 @@ pub(crate) struct RegistryState {
     /// The running operation of each agent.
     pub(super) under_way: BTreeMap<Address, UnderWay>,
     operations: JoinSet<()>,
-    _renewals: Ticker,
+    /// The results of renewals that were not looked at yet.
+    pub(super) renewing: Vec<oneshot::Receiver<Result<AgentRecord, RegistryError>>>,
+    _renewals: [Ticker; 2],
     _revivals: Ticker,
 }
 
@@ -142,12 +144,16 @@ impl Actor for RegistryActor {
         let renewals = Ticker::start(&arguments.mailbox, RENEW_EVERY, || {
             RegistryMessage::RenewTokens
         });
+        let repetitions = Ticker::start(&arguments.mailbox, RENEW_AGAIN_EVERY, || {
+            RegistryMessage::RenewAgain
+        });
         let revivals = Ticker::start(&arguments.mailbox, STOP_REVIVED_EVERY, || {
             RegistryMessage::StopRevived
         });
         Ok(RegistryState {
             _revivals: revivals,
-            _renewals: renewals,
+            _renewals: [renewals, repetitions],
+            renewing: Vec::new(),
             arguments,
             records,
             under_way: BTreeMap::new(),
@@ -224,6 +230,7 @@ impl Actor for RegistryActor {
                 let _gone = reply.send(Ok(page.of(&state.records)));
             }
             RegistryMessage::RenewTokens => state.renew_tokens(),
+            RegistryMessage::RenewAgain => state.renew_again(),
             RegistryMessage::StopRevived => state.stop_revived(),
             RegistryMessage::Finished(finished) => state.finish(*finished),
         }
@@ -329,7 +336,7 @@ impl RegistryState {
     }
 
     /// Starts a change of an existing agent.
-    fn change<F>(
+    pub(super) fn change<F>(
         &mut self,
         address: &Address,
         reply: Reply<AgentRecord>,
@@ -364,34 +371,6 @@ impl RegistryState {
         for address in revived {
             let (reply, _unread) = oneshot::channel();
             self.change(&address, reply, Runner::stop_revived);
-        }
-    }
-
-    /// Starts to renew the tokens of running agents that expire soon, or are not valid yet.
-    fn renew_tokens(&mut self) {
-        let gateway = &self.arguments.runner.gateway;
-        let (now, trust) = (gateway.now(), gateway.parts().trust.latest());
-        let standing = trust.standing();
-        let is_due = |record: &AgentRecord| {
-            let version = record.current_version();
-            let home = record
-                .partition
-                .and_then(|partition| gateway.home_of(partition));
-            let is_foreign =
-                |token| home.is_some_and(|home| gateway.is_foreign(&home, &record.address, token));
-            let expires =
-                |token| record.desired == Desired::Running && needs_renewal(token, standing, now);
-            standing.stops(&record.address, record.current).is_none()
-                && version
-                    .is_some_and(|version| expires(&version.token) || is_foreign(&version.token))
-        };
-        let due = self.records.values().filter(|record| is_due(record));
-        let due: Vec<Address> = due.map(|record| record.address.clone()).collect();
-        for address in due {
-            let (reply, _not_awaited) = oneshot::channel();
-            self.change(&address, reply, async |runner, record| {
-                runner.renew_token(record).await
-            });
         }
     }
 

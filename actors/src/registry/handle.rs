@@ -166,8 +166,9 @@ impl Registry {
     }
 
     /// Replaces the tokens that expire soon, or whose issuers have lost their copy of the partition.
-    pub fn renew_tokens(&self) {
-        let _busy = self.0.try_send(RegistryMessage::RenewTokens);
+    pub async fn renew_tokens(&self) {
+        // The next incarnation begins with a renewal.
+        let _restarting = self.0.admit().await.send(RegistryMessage::RenewTokens);
     }
 
     /// Rolls an agent back to `version`, or to the one before the current.

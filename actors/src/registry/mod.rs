@@ -18,6 +18,7 @@ mod handle;
 mod moving;
 mod operation;
 mod page;
+mod renewal;
 mod revived;
 mod room;
 mod token;

@@ -211,7 +211,10 @@ impl Ledger for Memory {
     }
 
     fn save_agent(&self, record: AgentRecord) -> BoxFuture<'static, Result<u64, LedgerError>> {
-        let mut content = self.content.lock().unwrap();
+        let mut content = match self.write() {
+            Ok(content) => content,
+            Err(error) => return Box::pin(async move { Err(error) }),
+        };
         content.next += 1;
         let sequence = content.next;
         content

@@ -1,7 +1,7 @@
 //! One agent's slow start or removal blocks no other agent.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::Ordering},
     time::Duration,
 };
 
@@ -163,6 +163,24 @@ async fn token_is_renewed_before_it_expires_unless_it_was_revoked() {
         (PlanResult::Updated, 1)
     );
     assert_eq!(plan.changes[0].from.as_deref(), Some("revoked"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_that_met_a_full_disk_is_repeated_within_seconds() {
+    let stage = stage().await;
+    stage.deploy(QUICK, &[]).await;
+    let token = async || {
+        let record = stage.tree.registry.get(QUICK.parse().unwrap()).await;
+        record.unwrap().versions.remove(0).token
+    };
+    let first = token().await;
+    stage.ledger.is_full.store(true, Ordering::Relaxed);
+    tokio::time::advance(Duration::from_secs(330 * 86_400 + 60)).await;
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    assert!(token().await == first);
+    stage.ledger.is_full.store(false, Ordering::Relaxed);
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    assert!(token().await != first);
 }
 
 #[tokio::test(start_paused = true)]

@@ -308,7 +308,7 @@ impl LedAgents {
                 service.cluster().members().into_keys().collect::<Vec<_>>(),
             ));
             if issuers != now {
-                self.partitions.parts.registry.renew_tokens();
+                self.partitions.parts.registry.renew_tokens().await;
                 issuers = now;
             }
             let listed = self.partitions.listed(self.partition);
