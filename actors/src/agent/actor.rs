@@ -75,6 +75,8 @@ pub(crate) struct AgentState {
     pub(super) left: HashMap<ConversationId, u64>,
     /// Whether the ledger may have messages that have not passed this actor.
     pub(super) has_unread: bool,
+    /// No message up to this sequence is still on its way from the ledger to this actor.
+    pub(super) arrived: u64,
     /// Conversations whose last durable message was checked against its protocol, and then left to the next leader.
     pub(super) interrupted: HashSet<ConversationId>,
     alarm: Alarm,
@@ -113,6 +115,7 @@ impl Actor for AgentActor {
             timers: JoinSet::new(),
             left: HashMap::new(),
             has_unread: false,
+            arrived: 0,
             interrupted: HashSet::new(),
             alarm: Alarm::default(),
         };
@@ -198,6 +201,9 @@ impl AgentState {
         match message {
             AgentMessage::Deliver(mut job) => {
                 job.place = Some(place);
+                if let Some(sequence) = job.sequence {
+                    Box::pin(self.run_overtaken(&job, sequence)).await?;
+                }
                 if self.is_left(&job) {
                     self.leave(&job);
                     return Ok(());
@@ -298,13 +304,7 @@ impl AgentState {
             let last = page.len() < PAGE;
             for pending in page {
                 read = pending.sequence;
-                let mut job = Job::new(
-                    pending.envelope,
-                    Some(pending.sequence),
-                    None,
-                    Instant::now(),
-                );
-                job.attempts = pending.attempts;
+                let job = Job::stored(pending);
                 let conversation = job.envelope.conversation;
                 self.run_carried(|carried| {
                     carried.envelope.conversation == conversation && carried.follows < Some(read)

@@ -17,7 +17,7 @@ use crate::{
     conversation::{Act, Awaited, Conversations, Illegal, Overdue, State},
     envelope::{Delivery, Envelope, Performative, Protocol},
     gateway::ReservedBytes,
-    ports::ProgramFailure,
+    ports::{Pending, ProgramFailure},
     supervision::Occupied,
 };
 
@@ -76,6 +76,15 @@ impl Job {
             bytes,
             place: None,
             overdue: None,
+        }
+    }
+
+    /// A message that was read from the ledger.
+    pub(crate) fn stored(pending: Pending) -> Self {
+        let sequence = Some(pending.sequence);
+        Self {
+            attempts: pending.attempts,
+            ..Self::new(pending.envelope, sequence, None, Instant::now())
         }
     }
 }
@@ -205,7 +214,7 @@ impl Core {
     }
 
     /// Whether a durable message is parked here.
-    fn holds(&self, job: &Job) -> bool {
+    pub(crate) fn holds(&self, job: &Job) -> bool {
         let Some(parked) = self.parked.get(&job.envelope.conversation) else {
             return false;
         };

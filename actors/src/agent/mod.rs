@@ -8,6 +8,7 @@ mod drain;
 mod effect;
 mod held;
 mod message;
+mod order;
 mod shared;
 mod trial;
 

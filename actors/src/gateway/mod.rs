@@ -44,6 +44,6 @@ pub use home::Home;
 pub use observers::Observer;
 pub use order::{Accepted, Refusal, RequestError};
 pub use recent::{RecentMessages, RecentWork};
-pub use remote::{OutboxPause, Stored, Storing, from_outbox};
+pub use remote::{OutboxPause, Stored, Storing, Succession, from_outbox};
 pub(crate) use repeated::replied;
 pub use routes::{AgentPort, Handover, PortStatus, Routes};

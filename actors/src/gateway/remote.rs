@@ -18,6 +18,7 @@ mod page;
 mod path;
 mod refusal;
 mod sequence;
+mod succession;
 mod tokens;
 
 use std::{
@@ -42,6 +43,7 @@ use outbox::Outboxes;
 pub use outbox::{OutboxPause, from_outbox};
 pub(super) use path::{Posted, RemotePath, Target};
 use sequence::Unsent;
+pub use succession::Succession;
 pub(super) use tokens::{ArrivedTokens, is_about_issuer, issued_by_its_node};
 
 use super::{

@@ -177,9 +177,12 @@ pub trait Ledger: Send + Sync + 'static {
 
     /// [`Self::accept`] for a message of another node, which may send its last ones again after any time: these are
     /// duplicates also when their ids are no longer remembered.
+    ///
+    /// Fails with [`LedgerError::Busy`] if the message that this one `follows` is not stored.
     fn accept_from(
         &self,
         from: &Name,
+        follows: Option<MessageId>,
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>>;

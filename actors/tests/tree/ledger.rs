@@ -39,6 +39,8 @@ pub(crate) struct Memory {
     pub(crate) is_full: AtomicBool,
     /// If set, the disk is full once the next message is accepted.
     pub(crate) fills_with_next: AtomicBool,
+    /// If set, the next message of another node is refused, but not at once.
+    pub(crate) fails_next_late: AtomicBool,
 }
 
 impl Memory {
@@ -58,6 +60,7 @@ impl Default for Memory {
             removals: Arc::new(Semaphore::new(1)),
             is_full: AtomicBool::new(false),
             fills_with_next: AtomicBool::new(false),
+            fails_next_late: AtomicBool::new(false),
         }
     }
 }
@@ -131,9 +134,18 @@ impl Ledger for Memory {
     fn accept_from(
         &self,
         _from: &caxton_capabilities::Name,
+        follows: Option<MessageId>,
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
+        let is_late_failure = self.fails_next_late.swap(false, Ordering::Relaxed);
+        let is_missing = |id| !self.content.lock().unwrap().known.contains(&id);
+        if is_late_failure || follows.is_some_and(is_missing) {
+            return Box::pin(async {
+                tokio::task::yield_now().await;
+                Err(LedgerError::Busy)
+            });
+        }
         self.accept(agent, envelope)
     }
 

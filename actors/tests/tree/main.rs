@@ -9,6 +9,7 @@ mod faults;
 mod held;
 mod idle;
 mod ledger;
+mod order;
 mod outage;
 mod registry;
 mod remote;

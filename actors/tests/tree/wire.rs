@@ -10,7 +10,7 @@ use std::{
 };
 
 use caxton_actors::{
-    gateway::Gateway,
+    gateway::{Gateway, Succession},
     ports::{
         AgentRecord, RemoteAgents,
         remote::{
@@ -155,7 +155,7 @@ impl RemoteGateways for Side {
             for message in messages {
                 let storing = self
                     .gateway(node)
-                    .and_then(|gateway| gateway.store(&self.own, message));
+                    .and_then(|gateway| Succession::default().store(&gateway, &self.own, message));
                 results.push(match storing {
                     Ok(storing) => storing.stored().await.deliver(),
                     Err(error) => Err(error),

@@ -59,8 +59,8 @@ pub enum Violation {
     WrongSum,
     /// A message that the first agent has forwarded did not reach the second.
     NotForwarded(Message),
-    /// The second agent has handled other messages of this conversation, or in another order.
-    Diverged(u32),
+    /// The second agent has handled this message where the first has another one of its conversation, or none.
+    Diverged(Message),
 }
 
 impl Journal {
@@ -144,17 +144,11 @@ impl History {
             .map(|message| message.0)
             .collect::<BTreeSet<_>>()
         {
-            let first = self
-                .first
-                .messages()
+            let mut first = (self.first.messages())
                 .filter(|message| message.0 == conversation && forwarded.contains(message));
-            if !first.eq(self
-                .second
-                .messages()
-                .filter(|message| message.0 == conversation))
-            {
-                violations.push(Violation::Diverged(conversation));
-            }
+            let mut second = (self.second.messages()).filter(|message| message.0 == conversation);
+            let other = second.find(|message| first.next() != Some(*message));
+            violations.extend(other.map(Violation::Diverged));
         }
         violations
     }
@@ -219,8 +213,8 @@ mod tests {
         );
         check(&[Replied(2)], &[0], &[0], &[FalseReply((0, 0))]);
         check(&[Acknowledged], &[0], &[], &[NotForwarded((0, 0))]);
-        check(&[Unknown, Unknown], &[0, 1], &[1, 0], &[Diverged(0)]);
-        check(&[Unknown], &[], &[0], &[Diverged(0)]);
+        check(&[Unknown, Unknown], &[0, 1], &[1, 0], &[Diverged((0, 1))]);
+        check(&[Unknown], &[], &[0], &[Diverged((0, 0))]);
         let first = Journal {
             count: 1,
             ..Journal::default()

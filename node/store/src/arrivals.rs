@@ -4,11 +4,14 @@
 //! have deleted its id. Only the last messages of a node can be in that state, so their fingerprints are kept in a ring, in
 //! rows of `meta` (docs/spec/store.md).
 
-use caxton_actors::{envelope::Envelope, ports::Acceptance};
-use caxton_capabilities::{Digest, Name, hex::hex};
+use caxton_actors::{
+    envelope::Envelope,
+    ports::{Acceptance, LedgerError},
+};
+use caxton_capabilities::{Digest, MessageId, Name, hex::hex};
 
 use super::{
-    tables::{MessageRow, decode, encode, is_outbox_key, pending_key},
+    tables::{MessageRow, decode, encode, is_outbox_key, message_key, pending_key},
     transaction::{Applied, Group, StoredMessage},
 };
 
@@ -25,11 +28,13 @@ pub(super) struct Arrival {
     /// The name of the row with the number of the node's messages, and the prefix of its other rows.
     node: String,
     fingerprint: String,
+    /// The message that was sent before it, and whose result its sender does not know yet.
+    follows: Option<MessageId>,
 }
 
 impl Arrival {
     /// The id alone would also match a later message with the same idempotency key.
-    pub(super) fn of(from: &Name, envelope: &Envelope) -> Self {
+    pub(super) fn of(from: &Name, envelope: &Envelope, follows: Option<MessageId>) -> Self {
         let ids = [
             envelope.id.uuid().as_u128(),
             envelope.conversation.uuid().as_u128(),
@@ -39,6 +44,7 @@ impl Arrival {
         Self {
             node: format!("{ARRIVED}{from}"),
             fingerprint: hex(digest.0.get(..FINGERPRINT_BYTES).unwrap_or_default()),
+            follows,
         }
     }
 
@@ -60,6 +66,12 @@ impl Group<'_> {
                 sequence: decode("meta", row.value())?,
                 duplicate: true,
             });
+        }
+        // The disk was full for a moment, or the entry with that message was not committed.
+        if let Some(before) = arrival.follows
+            && self.message(&message_key(before))?.is_none()
+        {
+            return Err(LedgerError::Busy.into());
         }
         let count: u64 = match self.meta.get(&arrival.node)? {
             Some(row) => decode("meta", row.value())?,

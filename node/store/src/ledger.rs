@@ -53,6 +53,7 @@ impl Ledger for StoredLedger {
     fn accept_from(
         &self,
         from: &Name,
+        follows: Option<MessageId>,
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
@@ -60,7 +61,7 @@ impl Ledger for StoredLedger {
             Ok(new) => {
                 let (bytes, arrival) = (
                     SMALL_BYTES + new.envelope.len(),
-                    Arrival::of(from, &envelope),
+                    Arrival::of(from, &envelope, follows),
                 );
                 self.submit(bytes, WAITING_NEW_MAX, move |group| {
                     group.accept_arrival(&new, &arrival)

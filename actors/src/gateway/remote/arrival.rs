@@ -80,12 +80,6 @@ impl Storing {
 }
 
 impl Stored {
-    /// The receiver of the message.
-    #[must_use]
-    pub fn receiver(&self) -> &Principal {
-        &self.prepared.envelope.receiver
-    }
-
     /// Delivers the message, unless it was stored before. Messages MUST be delivered in the order in which they arrived.
     ///
     /// # Errors
@@ -196,11 +190,14 @@ impl Gateway {
         delivered.map_err(|refusal| NotDelivered::refused(&refusal))
     }
 
-    /// Admits a durable message of another node and begins to store it, in the order of the calls.
-    ///
-    /// # Errors
-    /// The message was refused, as its sender receives it.
-    pub fn store(&self, from: &Name, message: RemoteMessage) -> Result<Storing, NotDelivered> {
+    /// Admits a durable message of another node and begins to store it, in the order of the calls. It is refused unless the one
+    /// that it `follows` is stored, so that it does not overtake.
+    pub(super) fn store(
+        &self,
+        from: &Name,
+        message: RemoteMessage,
+        follows: Option<MessageId>,
+    ) -> Result<Storing, NotDelivered> {
         let receiver = &message.envelope.receiver;
         if self.holds(receiver) {
             // The other node may not know of it yet.
@@ -217,7 +214,7 @@ impl Gateway {
         let (agent, envelope) = prepared.stored().ok_or_else(malformed)?;
         let ledger = prepared.home().ok_or_else(malformed)?.ledger();
         let source = self.source_of(from, &envelope.sender);
-        let mut accepted = ledger.accept_from(&source, agent, envelope);
+        let mut accepted = ledger.accept_from(&source, follows, agent, envelope);
         match (&mut accepted).now_or_never() {
             // Reported at once, so that the next message is not stored before this one.
             Some(Err(LedgerError::AgentRemoved)) => {

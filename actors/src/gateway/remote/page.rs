@@ -1,7 +1,7 @@
 //! Delivers one page of an outbox: finds the node of each receiver, sends the messages, and clears those that were stored.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     sync::Arc,
     time::Duration,
 };
@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
 use super::{
-    Target, denied, in_transit, is_about_issuer,
+    Succession, Target, denied, in_transit, is_about_issuer,
     outbox::{Outbox, Pass, without_token},
     refusal::NextAttempt,
 };
@@ -240,19 +240,10 @@ impl Gateway {
         own: &Name,
         messages: Vec<RemoteMessage>,
     ) -> Vec<Result<(), NotDelivered>> {
-        let (mut refused, count) = (HashSet::new(), messages.len());
+        let (mut succession, count) = (Succession::default(), messages.len());
         let mut begun = Vec::with_capacity(count);
         for message in messages {
-            let receiver = message.envelope.receiver.clone();
-            let storing = if refused.contains(&receiver) {
-                Err(NotDelivered::overtaking())
-            } else {
-                self.store(own, message)
-            };
-            if storing.is_err() {
-                refused.insert(receiver);
-            }
-            begun.push(storing);
+            begun.push(succession.store(self, own, message));
         }
         // In a task, so that a stored message is delivered even if this outbox ends meanwhile.
         let delivering = self.0.tasks.spawn(async move {

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt, sync::Arc};
 
 use caxton_actors::{
-    gateway::{Gateway, Storing},
+    gateway::{Gateway, Storing, Succession},
     ports::remote::{NotDelivered, RemoteMessage},
 };
 use caxton_capabilities::{Address, Name, Principal};
@@ -167,7 +167,7 @@ impl LaneService {
 
     /// Messages are stored together, and delivered in their order.
     async fn durable_messages(&self, from: &Name, mut lane: Inbound) {
-        let (mut received, mut refused) = (Received::default(), HashSet::new());
+        let (mut received, mut succession) = (Received::default(), Succession::default());
         let (mut storing, mut parts) = (FuturesOrdered::new(), Parts::default());
         let mut is_open = true;
         loop {
@@ -179,7 +179,7 @@ impl LaneService {
                     };
                     let begun = match parts.add(&arrival.contents, self.content_max()) {
                         Ok(Some(message)) => {
-                            let begun = self.store(from, &message, &mut received, &mut refused).await;
+                            let begun = self.store(from, &message, &mut received, &mut succession).await;
                             begun.map(Some)
                         }
                         Ok(None) => Ok(None),
@@ -193,27 +193,19 @@ impl LaneService {
                         Err(error) => answer(arrival, Err(error)),
                     }
                 }
-                Some((stored, arrival)) = storing.next() => {
-                    let receiver = stored.receiver().clone();
-                    let delivered = stored.deliver();
-                    if delivered.is_err() {
-                        refused.insert(receiver);
-                    }
-                    answer(arrival, delivered);
-                }
+                Some((stored, arrival)) = storing.next() => answer(arrival, stored.deliver()),
                 else => return,
             }
         }
     }
 
-    /// Begins to store a durable message. After one was refused, later ones to the same receiver are refused too, until the
-    /// sender begins again: otherwise they would overtake it.
+    /// Begins to store a durable message.
     async fn store(
         &self,
         from: &Name,
         contents: &[u8],
         received: &mut Received,
-        refused: &mut HashSet<Principal>,
+        succession: &mut Succession,
     ) -> Result<Storing, NotDelivered> {
         let Some((&MESSAGE, message)) = contents.split_first() else {
             return Err(Malformed.into());
@@ -223,17 +215,14 @@ impl LaneService {
             tokens,
             begins,
         } = self.message(from, message, received).await?;
-        let receiver = message.envelope.receiver.clone();
+        let receiver = &message.envelope.receiver;
         if begins {
-            refused.remove(&receiver);
-        } else if refused.contains(&receiver) {
-            return Err(NotDelivered::overtaking());
+            succession.begin(receiver);
         }
-        let storing = tokens.and_then(|()| self.gateway.store(from, message));
-        if storing.is_err() {
-            refused.insert(receiver);
+        match tokens {
+            Ok(()) => succession.store(&self.gateway, from, message),
+            Err(error) => Err(succession.refuse(receiver, error)),
         }
-        storing
     }
 
     /// Reads a message and verifies its tokens.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{Ledger as _, Mark},
+    ports::{Ledger as _, LedgerError, Mark},
 };
 use caxton_capabilities::{ConversationId, Name};
 use caxton_store::{MessageState, Options, Store};
@@ -16,7 +16,10 @@ use crate::sample::{agent, id, message, open_with, settlement};
 /// Accepts and settles a message. Returns whether it was a duplicate.
 async fn arrive(store: &Store, from: &str, envelope: Arc<Envelope>) -> bool {
     let (from, done): (Name, _) = (from.parse().unwrap(), Mark::Done(envelope.id));
-    let accepted = store.accept_from(&from, agent(0), envelope).await.unwrap();
+    let accepted = store
+        .accept_from(&from, None, agent(0), envelope)
+        .await
+        .unwrap();
     if !accepted.duplicate {
         store.settle(settlement(0, done)).await.unwrap();
     }
@@ -50,4 +53,23 @@ async fn last_messages_of_a_node_are_duplicates_after_their_ids_were_deleted() {
         ..Envelope::clone(&message(1))
     };
     assert!(!arrive(&store, "node-1", Arc::new(with_the_same_key)).await);
+}
+
+#[tokio::test]
+async fn message_is_stored_only_after_the_one_that_it_follows() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open_with(folder.path(), Options::default());
+    let from: Name = "node-1".parse().unwrap();
+    let accept = |number, follows| store.accept_from(&from, follows, agent(0), message(number));
+    let refused = accept(2, Some(id(1))).await;
+    assert!(matches!(refused, Err(LedgerError::Busy)), "{refused:?}");
+    assert_eq!(store.message_state(id(2)).unwrap(), MessageState::Unknown);
+    for accepted in join_all([accept(1, None), accept(2, Some(id(1)))]).await {
+        assert!(!accepted.unwrap().duplicate);
+    }
+    store
+        .settle(settlement(0, Mark::Done(id(2))))
+        .await
+        .unwrap();
+    accept(3, Some(id(2))).await.unwrap();
 }

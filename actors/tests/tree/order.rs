@@ -1,0 +1,168 @@
+//! The order of durable messages that other nodes send at the same time.
+
+use std::sync::{Arc, Mutex, atomic::Ordering};
+
+use caxton_actors::{
+    envelope::{Delivery, Envelope, TraceParent},
+    gateway::{Stored, Succession},
+    ports::{Ids as _, ProgramFailure, Reaction, remote::RemoteMessage},
+};
+use caxton_capabilities::ConversationId;
+
+use crate::{
+    remote::{cluster, until},
+    stage::Stage,
+    wire::name,
+};
+
+const RECORDER: &str = "acme/recorder";
+
+/// A node with an agent that records the contents of its messages, and fails at its first attempt with `trap`.
+struct Receiver {
+    stage: Stage,
+    handled: Arc<Mutex<Vec<String>>>,
+}
+
+impl Receiver {
+    async fn new() -> Self {
+        let (_wire, _one, stage) = cluster().await;
+        let handled: Arc<Mutex<Vec<String>>> = Arc::default();
+        let kept = Arc::clone(&handled);
+        stage.play(RECORDER, move |message| {
+            let (mut kept, text) = (
+                kept.lock().unwrap(),
+                String::from_utf8_lossy(&message.content).into_owned(),
+            );
+            let fails = text == "trap" && !kept.contains(&text);
+            kept.push(text);
+            if fails {
+                return Err(ProgramFailure {
+                    kind: "trap",
+                    reason: "unreachable".into(),
+                    own: None,
+                    lasting: false,
+                    exception: None,
+                });
+            }
+            Ok(Reaction::default())
+        });
+        stage.deploy(RECORDER, &[]).await;
+        // The health check of the deployment.
+        handled.lock().unwrap().clear();
+        let receiver = Self { stage, handled };
+        // An agent that starts reads all messages from the ledger.
+        let first = receiver.message(receiver.stage.world.conversation(), "start");
+        receiver.store(&first).await.deliver().unwrap();
+        receiver.expect(&["start"]).await;
+        receiver
+    }
+
+    fn message(&self, conversation: ConversationId, content: &str) -> RemoteMessage {
+        let (order, world) = (
+            self.stage.order(RECORDER, content, Delivery::AtLeastOnce),
+            &self.stage.world,
+        );
+        let envelope = Envelope {
+            id: world.message(),
+            performative: order.performative,
+            sender: order.sender,
+            receiver: order.receiver,
+            conversation,
+            protocol: None,
+            reply_with: None,
+            in_reply_to: None,
+            reply_by: None,
+            content_type: order.content_type,
+            content: order.content,
+            delivery: Delivery::AtLeastOnce,
+            tokens: Vec::new(),
+            behalf: Vec::new(),
+            handed_on: None,
+            trace: TraceParent {
+                trace: world.trace(),
+                span: 0,
+            },
+        };
+        RemoteMessage {
+            envelope: Arc::new(envelope),
+            token: None,
+            own: None,
+            cause: None,
+            is_hurried: true,
+            waiting: None,
+        }
+    }
+
+    async fn store(&self, message: &RemoteMessage) -> Stored {
+        let gateway = &self.stage.tree.gateway;
+        let storing = Succession::default().store(gateway, &name("node-1"), message.clone());
+        storing.unwrap().stored().await
+    }
+
+    /// Checks what the agent has handled since the last call.
+    async fn expect(&self, contents: &[&str]) {
+        until(|| self.handled.lock().unwrap().len() >= contents.len()).await;
+        assert_eq!(std::mem::take(&mut *self.handled.lock().unwrap()), contents);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_that_was_repeated_is_handled_before_the_next_although_its_delivery_is_late() {
+    let node = Receiver::new().await;
+    let [one, other] = [(); 2].map(|()| node.stage.world.conversation());
+    let (first, second) = (node.message(one, "first"), node.message(one, "second"));
+    let late = node.store(&first).await;
+    // The next leader of the sender repeats it.
+    node.store(&first).await.deliver().unwrap();
+    node.store(&node.message(other, "other"))
+        .await
+        .deliver()
+        .unwrap();
+    node.expect(&["other"]).await;
+    node.store(&second).await.deliver().unwrap();
+    node.expect(&["first", "second"]).await;
+    late.deliver().unwrap();
+    node.store(&node.message(one, "third"))
+        .await
+        .deliver()
+        .unwrap();
+    node.expect(&["third"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn overtaken_message_that_fails_is_retried_before_the_next() {
+    let node = Receiver::new().await;
+    let conversation = node.stage.world.conversation();
+    let late = node.store(&node.message(conversation, "trap")).await;
+    node.store(&node.message(conversation, "second"))
+        .await
+        .deliver()
+        .unwrap();
+    late.deliver().unwrap();
+    node.store(&node.message(conversation, "third"))
+        .await
+        .deliver()
+        .unwrap();
+    node.expect(&["trap", "trap", "second", "third"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_is_refused_if_the_one_before_it_turns_out_not_to_be_stored() {
+    let node = Receiver::new().await;
+    let (gateway, conversation) = (&node.stage.tree.gateway, node.stage.world.conversation());
+    let messages = ["first", "second"].map(|content| node.message(conversation, content));
+    let mut succession = Succession::default();
+    node.stage
+        .ledger
+        .fails_next_late
+        .store(true, Ordering::Relaxed);
+    for is_stored in [false, true] {
+        succession.begin(&RECORDER.parse().unwrap());
+        let store = |message| succession.store(gateway, &name("node-1"), message);
+        for storing in messages.clone().map(store) {
+            let result = storing.unwrap().stored().await.deliver();
+            assert_eq!(result.is_ok(), is_stored, "{result:?}");
+        }
+    }
+    node.expect(&["first", "second"]).await;
+}
