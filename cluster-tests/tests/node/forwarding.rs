@@ -304,11 +304,13 @@ async fn trace_and_logs_cover_the_cluster() -> Result<()> {
         to: "default/vault".to_owned(),
         ..asked
     };
-    until("the second node finds the vault", async || {
-        let refused = two.send(&asked, None).await.err();
-        Ok(refused.filter(|refused| refused.code == "CX0403"))
-    })
-    .await?;
+    for operator in [two, three] {
+        until("the node finds the vault", async || {
+            let refused = operator.send(&asked, None).await.err();
+            Ok(refused.filter(|refused| refused.code == "CX0403"))
+        })
+        .await?;
+    }
     let signed = signed(&two.client, &asked).await?;
     two.send(&signed, None).await?;
     let again = three.send(&signed, None).await.unwrap_err();
