@@ -17,7 +17,7 @@ use crate::{
     conversation::{Act, Awaited, Conversations, Illegal, Overdue, State},
     envelope::{Delivery, Envelope, Performative, Protocol},
     gateway::ReservedBytes,
-    ports::{Pending, ProgramFailure},
+    ports::ProgramFailure,
     supervision::Occupied,
 };
 
@@ -76,15 +76,6 @@ impl Job {
             bytes,
             place: None,
             overdue: None,
-        }
-    }
-
-    /// A message that was read from the ledger.
-    pub(crate) fn stored(pending: Pending) -> Self {
-        let sequence = Some(pending.sequence);
-        Self {
-            attempts: pending.attempts,
-            ..Self::new(pending.envelope, sequence, None, Instant::now())
         }
     }
 }

@@ -2,8 +2,21 @@
 //! be late: meanwhile its sender repeats the message through another node, is told that it is stored, and sends the next one.
 
 use ractor::ActorProcessingErr;
+use tokio::time::Instant;
 
 use super::{actor::AgentState, core::Job};
+use crate::ports::Pending;
+
+impl Job {
+    /// A message that was read from the ledger.
+    pub(super) fn stored(pending: Pending) -> Self {
+        let sequence = Some(pending.sequence);
+        Self {
+            attempts: pending.attempts,
+            ..Self::new(pending.envelope, sequence, None, Instant::now())
+        }
+    }
+}
 
 impl AgentState {
     /// Runs the messages that `job` has overtaken, if they have its sender and conversation. They are duplicates when they arrive.
