@@ -10,6 +10,7 @@
 //! - `path`: the way of a message to another node or ledger
 //! - `refusal`: refusals as gateways send them to each other
 //! - `sequence`: keeps messages from overtaking durable ones
+//! - `succession`: keeps the order of the durable messages that arrive together
 
 mod arrival;
 mod origins;

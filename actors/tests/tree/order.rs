@@ -3,16 +3,19 @@
 use std::sync::{Arc, Mutex, atomic::Ordering};
 
 use caxton_actors::{
-    envelope::{Delivery, Envelope, TraceParent},
+    envelope::Delivery,
     gateway::{Stored, Succession},
-    ports::{Ids as _, ProgramFailure, Reaction, remote::RemoteMessage},
+    ports::{
+        Ids as _, ProgramFailure, Reaction,
+        remote::{NotDelivered, RemoteMessage},
+    },
 };
 use caxton_capabilities::ConversationId;
 
 use crate::{
     remote::{cluster, until},
     stage::Stage,
-    wire::name,
+    wire::{name, without_tokens},
 };
 
 const RECORDER: &str = "acme/recorder";
@@ -58,39 +61,9 @@ impl Receiver {
     }
 
     fn message(&self, conversation: ConversationId, content: &str) -> RemoteMessage {
-        let (order, world) = (
-            self.stage.order(RECORDER, content, Delivery::AtLeastOnce),
-            &self.stage.world,
-        );
-        let envelope = Envelope {
-            id: world.message(),
-            performative: order.performative,
-            sender: order.sender,
-            receiver: order.receiver,
-            conversation,
-            protocol: None,
-            reply_with: None,
-            in_reply_to: None,
-            reply_by: None,
-            content_type: order.content_type,
-            content: order.content,
-            delivery: Delivery::AtLeastOnce,
-            tokens: Vec::new(),
-            behalf: Vec::new(),
-            handed_on: None,
-            trace: TraceParent {
-                trace: world.trace(),
-                span: 0,
-            },
-        };
-        RemoteMessage {
-            envelope: Arc::new(envelope),
-            token: None,
-            own: None,
-            cause: None,
-            is_hurried: true,
-            waiting: None,
-        }
+        let mut order = self.stage.order(RECORDER, content, Delivery::AtLeastOnce);
+        order.conversation = Some(conversation);
+        without_tokens(&self.stage, order)
     }
 
     async fn store(&self, message: &RemoteMessage) -> Stored {
@@ -165,4 +138,46 @@ async fn message_is_refused_if_the_one_before_it_turns_out_not_to_be_stored() {
         }
     }
     node.expect(&["first", "second"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_message_of_another_sender_is_not_run_early() {
+    let node = Receiver::new().await;
+    let conversation = node.stage.world.conversation();
+    let mut other = node.message(conversation, "other");
+    Arc::make_mut(&mut other.envelope).sender = "operator:ann".parse().unwrap();
+    let late = node.store(&other).await;
+    let own = node.message(conversation, "own");
+    node.store(&own).await.deliver().unwrap();
+    node.expect(&["own"]).await;
+    late.deliver().unwrap();
+    node.expect(&["other"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_after_a_refused_one_are_refused_until_the_sender_begins_again() {
+    let node = Receiver::new().await;
+    let (gateway, from) = (&node.stage.tree.gateway, name("node-1"));
+    let next = node.message(node.stage.world.conversation(), "next");
+    let (receiver, mut succession) = (&next.envelope.receiver, Succession::default());
+    let denied = NotDelivered::denied(&"the token is revoked");
+    assert_eq!(succession.refuse(receiver, denied.clone()), denied);
+    let refused = succession.store(gateway, &from, next.clone());
+    assert_eq!(refused.unwrap_err(), NotDelivered::overtaking());
+    assert_eq!(
+        succession.refuse(receiver, denied),
+        NotDelivered::overtaking()
+    );
+
+    succession.begin(receiver);
+    let too_large = node.message(next.envelope.conversation, &"x".repeat(2 << 20));
+    let refused = succession.store(gateway, &from, too_large);
+    assert_ne!(refused.unwrap_err(), NotDelivered::overtaking());
+    let refused = succession.store(gateway, &from, next.clone());
+    assert_eq!(refused.unwrap_err(), NotDelivered::overtaking());
+
+    succession.begin(receiver);
+    let storing = succession.store(gateway, &from, next.clone());
+    storing.unwrap().stored().await.deliver().unwrap();
+    node.expect(&["next"]).await;
 }

@@ -6,12 +6,9 @@ use std::{
 };
 
 use caxton_actors::{
-    envelope::{Delivery, Envelope, Performative, Step, TraceParent},
+    envelope::{Delivery, Envelope, Performative, Step},
     gateway::{Refusal, RequestError},
-    ports::{
-        Ids as _, Ledger as _, Reaction,
-        remote::{RemoteMessage, outbox_of},
-    },
+    ports::{Ids as _, Ledger as _, Reaction, remote::outbox_of},
     registry::RegistryError,
 };
 use caxton_capabilities::{Address, MessageId, Narrowing, Principal, Revoked, Standing, Token};
@@ -20,7 +17,7 @@ use uuid::Builder;
 
 use crate::{
     stage::{Stage, draft},
-    wire::{Wire, name},
+    wire::{Wire, name, without_tokens},
 };
 
 pub(crate) const ASKER: &str = "acme/asker";
@@ -423,37 +420,9 @@ async fn node_cannot_send_as_an_agent_of_another_node() {
     let _received = asker(&one).await;
     let third = Stage::with_ids_after(2_000_000).await;
     wire.connect("node-3", &third);
-    let id = third.world.message();
-    let order = one.order(HELPER, "hello", Delivery::AtMostOnce);
-    let forged = Envelope {
-        id,
-        performative: Performative::Inform,
-        sender: ASKER.parse().unwrap(),
-        receiver: order.receiver,
-        conversation: third.world.conversation(),
-        protocol: None,
-        reply_with: None,
-        in_reply_to: None,
-        reply_by: None,
-        content_type: order.content_type,
-        content: order.content,
-        delivery: Delivery::AtMostOnce,
-        tokens: Vec::new(),
-        behalf: Vec::new(),
-        handed_on: None,
-        trace: TraceParent {
-            trace: third.world.trace(),
-            span: 0,
-        },
-    };
-    let message = RemoteMessage {
-        envelope: Arc::new(forged),
-        token: None,
-        own: None,
-        cause: None,
-        is_hurried: true,
-        waiting: None,
-    };
+    let mut forged = one.order(HELPER, "hello", Delivery::AtMostOnce);
+    forged.sender = ASKER.parse().unwrap();
+    let message = without_tokens(&third, forged);
     let refused = two.tree.gateway.receive(&name("node-3"), message, false);
     assert!(
         refused

@@ -10,9 +10,11 @@ use std::{
 };
 
 use caxton_actors::{
+    envelope::{Envelope, TraceParent},
     gateway::{Gateway, Succession},
+    new_message::NewMessage,
     ports::{
-        AgentRecord, RemoteAgents,
+        AgentRecord, Ids as _, RemoteAgents,
         remote::{
             AgentDirectory, DirectoryError, NotDelivered, OtherNodes, PostResult, RemoteGateways,
             RemoteMessage, RepeatedRequest, delegates,
@@ -47,6 +49,40 @@ struct Side {
 
 pub(crate) fn name(text: &str) -> Name {
     text.parse().unwrap()
+}
+
+/// A message as the node of `stage` sends it to another one.
+pub(crate) fn without_tokens(stage: &Stage, message: NewMessage) -> RemoteMessage {
+    let world = &stage.world;
+    let envelope = Envelope {
+        id: world.message(),
+        performative: message.performative,
+        sender: message.sender,
+        receiver: message.receiver,
+        conversation: message.conversation.unwrap_or_else(|| world.conversation()),
+        protocol: None,
+        reply_with: None,
+        in_reply_to: None,
+        reply_by: None,
+        content_type: message.content_type,
+        content: message.content,
+        delivery: message.delivery.unwrap(),
+        tokens: Vec::new(),
+        behalf: Vec::new(),
+        handed_on: None,
+        trace: TraceParent {
+            trace: world.trace(),
+            span: 0,
+        },
+    };
+    RemoteMessage {
+        envelope: Arc::new(envelope),
+        token: None,
+        own: None,
+        cause: None,
+        is_hurried: true,
+        waiting: None,
+    }
 }
 
 impl Side {
