@@ -21,6 +21,7 @@ use super::{
     core::{ArrivalDecision, Core, Job, Overtaken, RetryPolicy},
     held::held,
     message::AgentMessage,
+    order::Reading,
     shared::OwnedState,
 };
 use crate::{
@@ -33,9 +34,6 @@ use crate::{
     },
     supervision::Admitted,
 };
-
-/// Durable messages read from the ledger at a time.
-const PAGE: usize = 64;
 
 /// The arguments of an agent's actor.
 #[derive(Clone)]
@@ -73,10 +71,7 @@ pub(crate) struct AgentState {
     pub(super) timers: JoinSet<()>,
     /// Conversations with messages that were left because the node drains, each with the sequence of the last durable one.
     pub(super) left: HashMap<ConversationId, u64>,
-    /// Whether the ledger may have messages that have not passed this actor.
-    pub(super) has_unread: bool,
-    /// No message up to this sequence is still on its way from the ledger to this actor.
-    pub(super) arrived: u64,
+    pub(super) reading: Reading,
     /// Conversations whose last durable message was checked against its protocol, and then left to the next leader.
     pub(super) interrupted: HashSet<ConversationId>,
     alarm: Alarm,
@@ -101,12 +96,12 @@ impl Actor for AgentActor {
         arguments: AgentArguments,
     ) -> Result<OwnedState, ActorProcessingErr> {
         let version = arguments.port.version();
-        let core = restored(&arguments, &version).map_err(|error| {
-            arguments.port.status.note_outage(Some(&error));
+        let port = &arguments.port;
+        let read = restored(&arguments, &version).and_then(|core| Ok((core, port.miss_all()?)));
+        let (core, last_pending) = read.map_err(|error| {
+            port.status.note_outage(Some(&error));
             outage(error.into())
         })?;
-        // From here on, senders that cannot reach this actor set `behind`, and it reads their messages from the ledger.
-        arguments.port.behind.store(true, Ordering::Release);
         let state = AgentState {
             arguments,
             core,
@@ -114,8 +109,7 @@ impl Actor for AgentActor {
             instance: None,
             timers: JoinSet::new(),
             left: HashMap::new(),
-            has_unread: false,
-            arrived: 0,
+            reading: Reading::new(last_pending),
             interrupted: HashSet::new(),
             alarm: Alarm::default(),
         };
@@ -192,12 +186,17 @@ impl AgentState {
             // They are older than this message.
             self.leave_parked();
         }
-        // Messages that did not reach the actor were accepted before this one.
-        let behind = &self.arguments.port.behind;
-        if behind.load(Ordering::Acquire) && behind.swap(false, Ordering::AcqRel) {
-            Box::pin(self.catch_up()).await?;
+        let look_for_overdue = matches!(message, AgentMessage::ReplyDue(_));
+        if look_for_overdue {
+            self.alarm.rang();
         }
-        let look_for_overdue = matches!(message, AgentMessage::ReplyDue);
+        // Messages of the former leader may come first. The agent is nudged when it has them.
+        if self.arguments.port.home.is_loading() && !matches!(message, AgentMessage::Deliver(_)) {
+            return Ok(());
+        }
+        if let Some(last) = self.reading.due_before(&message) {
+            Box::pin(self.catch_up(last)).await?;
+        }
         match message {
             AgentMessage::Deliver(mut job) => {
                 job.place = Some(place);
@@ -229,22 +228,18 @@ impl AgentState {
                     Box::pin(self.unpark(conversation)).await?;
                 }
             }
-            AgentMessage::CatchUp
+            AgentMessage::CatchUp(_)
             | AgentMessage::Adopt
-            | AgentMessage::ReplyDue
+            | AgentMessage::ReplyDue(_)
             | AgentMessage::Drain
             | AgentMessage::Continue => {}
         }
         // Answers queued before the alarm are in time: both use the same mailbox.
         if look_for_overdue {
-            self.alarm.rang();
             Box::pin(self.report_overdue()).await?;
         }
         self.leave_parked();
-        let port = &self.arguments.port;
-        if !self.core.has_parked() && !port.behind.load(Ordering::Acquire) {
-            port.backlog.clear();
-        }
+        self.look_for_missed();
         self.set_alarm();
         while self.timers.try_join_next().is_some() {}
         Ok(())
@@ -294,46 +289,10 @@ impl AgentState {
         })
     }
 
-    /// Runs the pending messages of the ledger, in order. Those that also arrive in the mailbox are then duplicates.
-    async fn catch_up(&mut self) -> Result<(), ActorProcessingErr> {
-        let mut read = 0;
-        self.has_unread = true;
-        while !self.is_handed_over() {
-            let ledger = self.arguments.port.home.ledger();
-            let page = ledger.pending(self.arguments.port.id, read, PAGE)?;
-            let last = page.len() < PAGE;
-            for pending in page {
-                read = pending.sequence;
-                let job = Job::stored(pending);
-                let conversation = job.envelope.conversation;
-                self.run_carried(|carried| {
-                    carried.envelope.conversation == conversation && carried.follows < Some(read)
-                })
-                .await?;
-                if self.is_left(&job) {
-                    continue;
-                }
-                if self.arguments.port.home.partition().is_some() && self.core.is_new(&job) {
-                    self.arguments.gateway.record_taken_over(&job.envelope);
-                }
-                let decision = self.core.recovered(job, self.now_ms());
-                self.act(decision).await?;
-                self.unpark(conversation).await?;
-            }
-            if last {
-                self.has_unread = false;
-                return self.run_carried(|_| true).await;
-            }
-            // Messages that are parked already are only read.
-            tokio::task::yield_now().await;
-        }
-        Ok(())
-    }
-
     fn set_alarm(&mut self) {
         let (due, gateway) = (self.core.next_due(), &self.arguments.gateway);
         self.alarm
-            .set(due, || unix_ms(gateway.now()), &self.arguments.port.mailbox);
+            .set(due, || unix_ms(gateway.now()), &self.arguments.port);
     }
 
     /// Reports each missing answer to the program, as a `failure` of the node.
@@ -357,7 +316,10 @@ impl AgentState {
     }
 
     /// Runs the messages that waited behind another one of their conversation.
-    async fn unpark(&mut self, conversation: ConversationId) -> Result<(), ActorProcessingErr> {
+    pub(super) async fn unpark(
+        &mut self,
+        conversation: ConversationId,
+    ) -> Result<(), ActorProcessingErr> {
         while !self.is_draining()
             && let Some(decision) = self.core.unparked(conversation, self.now_ms())
         {

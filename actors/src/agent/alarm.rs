@@ -2,12 +2,12 @@
 //!
 //! The core decides what is overdue; the actor then sets the alarm again.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::task::JoinSet;
 
 use super::message::AgentMessage;
-use crate::supervision::BoundedRef;
+use crate::gateway::AgentPort;
 
 /// The longest sleep: wall time may jump, so it is checked again.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -22,12 +22,12 @@ pub(super) struct Alarm {
 }
 
 impl Alarm {
-    /// Wakes the actor behind `mailbox` once `due_ms` has passed; `None` stops the timer.
+    /// Wakes the actor behind `port` once `due_ms` has passed; `None` stops the timer.
     pub(super) fn set(
         &mut self,
         due_ms: Option<u64>,
         now_ms: impl FnOnce() -> u64,
-        mailbox: &BoundedRef<AgentMessage>,
+        port: &Arc<AgentPort>,
     ) {
         if self.set_for == due_ms {
             return;
@@ -37,10 +37,11 @@ impl Alarm {
         let Some(due_ms) = due_ms else { return };
         // An answer in the last millisecond is in time.
         let wait = Duration::from_millis(due_ms.saturating_add(1).saturating_sub(now_ms()));
-        let mailbox = mailbox.clone();
+        let port = Arc::clone(port);
         self.sleeper.spawn(async move {
             tokio::time::sleep(wait.min(SLEEP_MAX)).await;
-            while mailbox.try_send_control(AgentMessage::ReplyDue).is_err() {
+            let due = || AgentMessage::ReplyDue(port.missed.last());
+            while port.mailbox.try_send_control(due()).is_err() {
                 tokio::time::sleep(RESEND_EVERY).await;
             }
         });

@@ -50,6 +50,8 @@ pub(crate) struct Job {
     pub(crate) attempts: u32,
     /// Set if another leader has left it: the last durable message before it in its conversation.
     pub(crate) follows: Option<u64>,
+    /// The last durable message that had not reached the mailbox when this one did.
+    pub(crate) missed: u64,
     /// The epoch of the trust it was accepted under; 0 if unknown.
     pub(crate) epoch: u64,
     pub(crate) since: Instant,
@@ -71,6 +73,7 @@ impl Job {
             sequence,
             attempts: 0,
             follows: None,
+            missed: 0,
             epoch: 0,
             since,
             bytes,

@@ -66,8 +66,8 @@ impl AgentState {
     /// The sequence of the last durable message that was left before this one in its conversation.
     pub(super) fn last_before(&self, job: &Job) -> u64 {
         let left = self.left.get(&job.envelope.conversation).copied();
-        let unread = self.has_unread.then_some(u64::MAX);
-        job.follows.or(unread).or(left).unwrap_or_default()
+        let missed = self.reading.with_start(job.missed);
+        job.follows.unwrap_or(missed.max(left.unwrap_or_default()))
     }
 
     /// Leaves the messages that wait for a retry, those behind them and those of a former leader, if the node drains.

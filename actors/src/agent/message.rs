@@ -10,12 +10,12 @@ use super::core::Job;
 pub(crate) enum AgentMessage {
     /// A message for the agent.
     Deliver(Box<Job>),
-    /// Durable messages are pending in the ledger.
-    CatchUp,
+    /// The durable messages up to this sequence may not have reached the mailbox.
+    CatchUp(u64),
     /// The retry delay of a parked conversation is over.
     RetryDue(ConversationId),
-    /// An awaited answer may be overdue.
-    ReplyDue,
+    /// An awaited answer may be overdue, unless it is among the durable messages up to this sequence.
+    ReplyDue(u64),
     /// A new version was deployed.
     Adopt,
     /// The node drains.
@@ -24,13 +24,27 @@ pub(crate) enum AgentMessage {
     Continue,
 }
 
+impl AgentMessage {
+    /// The sequence up to which the messages that did not reach the mailbox come before this one.
+    pub(super) fn missed(&self) -> u64 {
+        match self {
+            Self::Deliver(job) => match job.sequence {
+                Some(sequence) => job.missed.min(sequence.saturating_sub(1)),
+                None => job.missed,
+            },
+            Self::CatchUp(missed) | Self::ReplyDue(missed) => *missed,
+            Self::RetryDue(_) | Self::Adopt | Self::Drain | Self::Continue => 0,
+        }
+    }
+}
+
 impl fmt::Debug for AgentMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Deliver(_) => "Deliver",
-            Self::CatchUp => "CatchUp",
+            Self::CatchUp(_) => "CatchUp",
             Self::RetryDue(_) => "RetryDue",
-            Self::ReplyDue => "ReplyDue",
+            Self::ReplyDue(_) => "ReplyDue",
             Self::Adopt => "Adopt",
             Self::Drain => "Drain",
             Self::Continue => "Continue",

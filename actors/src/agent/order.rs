@@ -1,11 +1,51 @@
-//! Keeps durable messages in the order of the ledger. Each is put into the mailbox by the task that has stored it, and that task can
-//! be late: meanwhile its sender repeats the message through another node, is told that it is stored, and sends the next one.
+//! Merges the messages in the ledger with those in the mailbox, in the order in which they were accepted. The agent reads a durable
+//! message from the ledger in two cases:
+//! - It has missed the message, because its mailbox was full or its actor did not run.
+//! - The task that has stored the message is late: meanwhile the sender has repeated it through another node, was told that it is
+//!   stored, and has sent the next one.
 
 use ractor::ActorProcessingErr;
 use tokio::time::Instant;
 
-use super::{actor::AgentState, core::Job};
+use super::{actor::AgentState, core::Job, message::AgentMessage};
 use crate::ports::Pending;
+
+/// Durable messages read from the ledger at a time.
+const PAGE: usize = 64;
+
+/// How far an actor has read the ledger.
+#[derive(Debug)]
+pub(super) struct Reading {
+    /// The last message that was pending when the actor started.
+    at_start: u64,
+    has_begun: bool,
+    /// No message up to this sequence is still on its way from the ledger to the actor.
+    arrived: u64,
+    /// The sequence in the last `CatchUp` that the actor has sent to itself.
+    reminded: u64,
+}
+
+impl Reading {
+    pub(super) const fn new(at_start: u64) -> Self {
+        Self {
+            at_start,
+            has_begun: false,
+            arrived: 0,
+            reminded: 0,
+        }
+    }
+
+    /// `missed`, including the messages from before the start, which its sender may not have known of.
+    pub(super) fn with_start(&self, missed: u64) -> u64 {
+        missed.max(self.at_start)
+    }
+
+    /// The sequence up to which the ledger must be read before `message` is handled.
+    pub(super) fn due_before(&self, message: &AgentMessage) -> Option<u64> {
+        let last = self.with_start(message.missed());
+        (last > self.arrived || !self.has_begun).then_some(last)
+    }
+}
 
 impl Job {
     /// A message that was read from the ledger.
@@ -19,6 +59,60 @@ impl Job {
 }
 
 impl AgentState {
+    /// Runs the pending messages up to the sequence `last`, merged with those of the former leader. Those that also arrive in the
+    /// mailbox are then duplicates.
+    pub(super) async fn catch_up(&mut self, last: u64) -> Result<(), ActorProcessingErr> {
+        while self.reading.arrived < last && !self.is_handed_over() {
+            let port = &self.arguments.port;
+            let ledger = port.home.ledger();
+            let mut page = ledger.pending(port.id, self.reading.arrived, PAGE)?;
+            page.retain(|pending| pending.sequence <= last);
+            let read = page.get(PAGE - 1).map_or(last, |pending| pending.sequence);
+            for pending in page {
+                self.run_stored(Job::stored(pending)).await?;
+            }
+            self.reading.arrived = read;
+            if read < last {
+                // Messages that are parked already are only read.
+                tokio::task::yield_now().await;
+            }
+        }
+        self.reading.has_begun = true;
+        self.run_carried(|_| true).await
+    }
+
+    async fn run_stored(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
+        let conversation = job.envelope.conversation;
+        self.run_carried(|carried| {
+            carried.envelope.conversation == conversation && carried.follows < job.sequence
+        })
+        .await?;
+        if self.is_left(&job) {
+            return Ok(());
+        }
+        if self.arguments.port.home.partition().is_some() && self.core.is_new(&job) {
+            self.arguments.gateway.record_taken_over(&job.envelope);
+        }
+        let decision = self.core.recovered(job, self.now_ms());
+        self.act(decision).await?;
+        self.unpark(conversation).await
+    }
+
+    /// Puts a `CatchUp` at the end of the mailbox if messages were missed, whose own may have found it full.
+    pub(super) fn look_for_missed(&mut self) {
+        let (port, reading) = (&self.arguments.port, &mut self.reading);
+        let missed = port.missed.last();
+        if missed <= reading.arrived {
+            if !self.core.has_parked() {
+                port.backlog.clear();
+            }
+        } else if reading.reminded <= reading.arrived {
+            reading.reminded = missed;
+            // Without a slot: it is the only one. If the actor ends, the next one reads the ledger.
+            let _ending = port.mailbox.send_unmetered(AgentMessage::CatchUp(missed));
+        }
+    }
+
     /// Runs the messages that `job` has overtaken, if they have its sender and conversation. They are duplicates when they arrive.
     ///
     /// Others are not run early: they could overtake a message of their own sender that is not durable.
@@ -27,7 +121,7 @@ impl AgentState {
         job: &Job,
         sequence: u64,
     ) -> Result<(), ActorProcessingErr> {
-        let (mut read, mut arrived) = (self.arrived, sequence);
+        let (mut read, mut arrived) = (self.reading.arrived, sequence);
         while read + 1 < sequence && !self.is_draining() {
             let port = &self.arguments.port;
             let next = port.home.ledger().pending(port.id, read, 1)?.pop();
@@ -47,7 +141,7 @@ impl AgentState {
                 arrived = arrived.min(read - 1);
             }
         }
-        self.arrived = self.arrived.max(arrived);
+        self.reading.arrived = self.reading.arrived.max(arrived);
         Ok(())
     }
 }

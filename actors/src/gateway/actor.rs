@@ -1,13 +1,11 @@
 //! The gateway's own actor: periodic work that no sender triggers.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::handle::Gateway;
 use crate::{
-    agent::AgentMessage,
     supervision::{Admitted, BoundedRef},
     ticker::Ticker,
 };
@@ -48,10 +46,7 @@ impl Actor for GatewayActor {
     ) -> Result<(), ActorProcessingErr> {
         let (GatewayMessage::Tick, _place) = message.into_parts();
         for port in gateway.routes().all() {
-            if port.behind.load(Ordering::Acquire) && port.is_up() {
-                // A full mailbox is harmless: the agent checks `behind` before each message.
-                let _full = port.mailbox.try_send_control(AgentMessage::CatchUp);
-            }
+            port.nudge_if_untold();
         }
         Ok(())
     }

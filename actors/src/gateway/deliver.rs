@@ -1,9 +1,6 @@
 //! Delivers one message: authorize, route, admit, store if durable, deliver.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::SystemTime,
-};
+use std::{sync::Arc, time::SystemTime};
 
 use caxton_capabilities::{
     Address, AgentId, Allowed, MessageId, Permit, Principal, TokenId, Verified,
@@ -298,13 +295,14 @@ impl Gateway {
             self.record(&envelope, Step::DeadLettered { reason });
             return Err(Refusal::UnknownReceiver(envelope.receiver.clone()));
         }
+        let sequence = acceptance.map(|acceptance| acceptance.sequence);
         match to {
             Destination::Runtime => {
                 self.record_at(now, &envelope, Step::Answered);
                 Ok(())
             }
             Destination::Backlog(port) => {
-                port.nudge();
+                port.miss(sequence.unwrap_or_default());
                 Ok(())
             }
             Destination::Remote(path) => {
@@ -326,9 +324,9 @@ impl Gateway {
                 Ok(())
             }
             Destination::Agent { port, place, bytes } => {
-                let sequence = acceptance.map(|acceptance| acceptance.sequence);
                 let mut job = Job::new(envelope, sequence, Some(bytes), Instant::now());
                 job.epoch = permit.epoch();
+                job.missed = port.missed.last();
                 let message = AgentMessage::Deliver(Box::new(job));
                 if is_awaited
                     && sequence.is_none()
@@ -339,18 +337,20 @@ impl Gateway {
                 }
                 let before = sequence.and_then(|_| port.mailbox.incarnation());
                 let Err(gone) = place.send(message) else {
-                    if sequence.is_some() && port.mailbox.incarnation() != before {
+                    if let Some(sequence) = sequence
+                        && port.mailbox.incarnation() != before
+                    {
                         // The message may be in the mailbox of an incarnation that has ended.
-                        port.behind.store(true, Ordering::Release);
+                        port.miss(sequence);
                     }
                     return Ok(());
                 };
                 let AgentMessage::Deliver(job) = gone.0 else {
                     return Ok(());
                 };
-                if job.sequence.is_some() {
+                if let Some(sequence) = sequence {
                     // The next incarnation reads it from the ledger.
-                    port.behind.store(true, Ordering::Release);
+                    port.miss(sequence);
                     return Ok(());
                 }
                 if let Some(partition) = port.home.partition().filter(|_| port.home.is_closed()) {

@@ -97,6 +97,11 @@ impl Home {
         self.is_open.load(Ordering::Acquire) && !self.is_closed()
     }
 
+    /// Whether its agents are loaded, and have not received what the former leader has left.
+    pub(crate) fn is_loading(&self) -> bool {
+        !self.is_open.load(Ordering::Acquire) && !self.is_closed()
+    }
+
     pub(super) fn set_open(&self) {
         self.is_open.store(true, Ordering::Release);
     }

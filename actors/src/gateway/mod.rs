@@ -19,6 +19,7 @@ mod final_answer;
 mod handle;
 mod home;
 mod meter;
+mod missed;
 mod observers;
 mod order;
 mod partitions;

@@ -18,7 +18,8 @@ use caxton_capabilities::{
 use tokio::sync::Notify;
 
 use super::{
-    Home, accepts::Terms, admission::TenantBudget, backlog::Backlog, recent::RecentMessages,
+    Home, accepts::Terms, admission::TenantBudget, backlog::Backlog, missed::Missed,
+    recent::RecentMessages,
 };
 use crate::{
     agent::{AgentMessage, Job, SharedState, Turn},
@@ -130,8 +131,8 @@ pub struct AgentPort {
     pub home: Arc<Home>,
     pub(crate) mailbox: BoundedRef<AgentMessage>,
     pub(crate) budget: TenantBudget,
-    /// Set if durable messages did not reach the actor, which must then read them from the ledger.
-    pub(crate) behind: AtomicBool,
+    /// The durable messages that did not reach the actor, which must read them from the ledger.
+    pub(crate) missed: Missed,
     /// Those of them that had no place in the mailbox.
     pub(crate) backlog: Backlog,
     /// Notified if a new version is deployed or the agent is to stop.
@@ -177,7 +178,7 @@ impl AgentPort {
             status: PortStatus::default(),
             mailbox,
             budget,
-            behind: AtomicBool::new(false),
+            missed: Missed::default(),
             backlog: Backlog::default(),
             changed: Notify::new(),
             carried: Mutex::default(),
@@ -256,13 +257,6 @@ impl AgentPort {
     /// Takes the agent's state, to handle a message on the task of its sender. `None` if the actor must handle it.
     pub(super) fn begin(&self) -> Option<Turn> {
         Turn::begin(self.state.load_full()?, &self.mailbox)
-    }
-
-    /// Makes the agent read the messages that were stored for it without passing its mailbox.
-    pub(crate) fn nudge(&self) {
-        self.behind.store(true, Ordering::Release);
-        // A full mailbox is harmless: the agent checks `behind` before each message.
-        let _full = self.mailbox.try_send_control(AgentMessage::CatchUp);
     }
 
     pub(crate) fn carried(&self) -> MutexGuard<'_, VecDeque<Job>> {

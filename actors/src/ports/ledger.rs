@@ -205,6 +205,12 @@ pub trait Ledger: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<Pending>, LedgerError>;
 
+    /// The sequence of the last pending message of `agent`; 0 if it has none.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError>;
+
     /// A request with an idempotency key; `None` if it was never accepted, or is no longer remembered.
     ///
     /// # Errors

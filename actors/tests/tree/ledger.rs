@@ -190,6 +190,12 @@ impl Ledger for Memory {
             .collect())
     }
 
+    fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
+        let content = self.content.lock().unwrap();
+        let mut of_agent = content.pending.range((agent, 0)..=(agent, u64::MAX));
+        Ok(of_agent.next_back().map_or(0, |(_, last)| last.sequence))
+    }
+
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {
         let content = self.content.lock().unwrap();
         Ok(content.requests.get(&request).cloned())

@@ -9,6 +9,7 @@ mod faults;
 mod held;
 mod idle;
 mod ledger;
+mod missed;
 mod order;
 mod outage;
 mod registry;

@@ -217,7 +217,7 @@ fn trust() -> Trust {
 }
 
 /// Issues every requested token, valid from now.
-struct Issuing(Arc<World>);
+pub(crate) struct Issuing(pub(crate) Arc<World>);
 
 impl TokenAuthority for Issuing {
     fn issue(&self, agent: &Address, version: &Version) -> Result<Vec<u8>, String> {
@@ -266,6 +266,12 @@ impl Stage {
             refused: Mutex::default(),
         };
         Self::on(Arc::new(world), Arc::default(), Arc::default()).await
+    }
+
+    /// Another node, which has the same programs.
+    pub(crate) async fn beside(&self) -> Self {
+        let (world, cast) = (Arc::clone(&self.world), Arc::clone(&self.cast));
+        Self::on(world, Arc::default(), cast).await
     }
 
     async fn on(world: Arc<World>, ledger: Arc<Memory>, cast: Arc<Cast>) -> Self {

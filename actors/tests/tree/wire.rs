@@ -203,6 +203,12 @@ impl RemoteGateways for Side {
 }
 
 impl Wire {
+    /// The directory as the node `own` uses it.
+    pub(crate) fn directory(self: &Arc<Self>, own: &str) -> Arc<dyn AgentDirectory> {
+        let (own, wire) = (name(own), Arc::clone(self));
+        Arc::new(Side { own, wire })
+    }
+
     pub(crate) fn connect(self: &Arc<Self>, own: &str, stage: &Stage) {
         let side = Side {
             own: name(own),

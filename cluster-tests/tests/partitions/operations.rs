@@ -186,13 +186,6 @@ fn waiting_messages_of_both_kinds_keep_their_order_over_a_drain() -> Result<()> 
         site.until_healthy().await?;
         let machine = machine_of(site, "journal").await?;
         let (there, mut conversation, mut ids) = (site.operator(machine)?, None, Vec::new());
-        // An agent that starts handles its durable messages first.
-        let first = durable("default/journal", "inform", "first");
-        let first = there.send(&first, None).await?.conversation;
-        until("the agent has started", async || {
-            Ok(there.lines("default/journal", &first).await?.pop())
-        })
-        .await?;
         // The first two keep the agent busy while the others arrive.
         let contents = (0..12).map(|n| format!("{}{n}", if n < 2 { "~" } else { "" }));
         let contents: Vec<String> = contents.collect();

@@ -90,6 +90,10 @@ impl Ledger for StoredLedger {
         self.read(|reader| reader.pending(agent, after, limit))
     }
 
+    fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
+        self.read(|reader| reader.last_pending(agent))
+    }
+
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {
         self.read(|reader| reader.keyed_request(request))
     }

@@ -146,6 +146,16 @@ impl Reader<'_> {
         Ok(found)
     }
 
+    /// The sequence of the last unsettled message of `agent`; 0 if it has none.
+    pub(super) fn last_pending(&self, agent: AgentId) -> Result<u64, ReadError> {
+        let agent = agent_key(agent);
+        let (first, last) = (pending_key(&agent, 0), pending_key(&agent, u64::MAX));
+        let keys = (Bound::Included(first), Bound::Included(last));
+        let waiting = self.select(|tables| tables.pending.excerpt(keys, Order::Descending, 1))?;
+        let row = waiting.rows()?.next().transpose()?;
+        Ok(row.map_or(0, |(key, _)| split_pending_key(&key).1))
+    }
+
     /// The state of a message.
     pub(super) fn message_state(&self, id: MessageId) -> Result<MessageState, ReadError> {
         let Some(row) = self.message(id)? else {

@@ -177,6 +177,8 @@ fn compare(store: &Store, model: &Model) {
             .map(|(sequence, number, attempts)| (sequence, id(number), attempts))
             .collect();
         assert_eq!(pending, expected);
+        let last = expected.last().map_or(0, |(sequence, ..)| *sequence);
+        assert_eq!(store.last_pending(agent(of)).unwrap(), last);
         assert_eq!(store.usage(agent(of)).unwrap(), model.usage(of));
         let own: Vec<_> = model
             .keys
