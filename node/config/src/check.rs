@@ -12,11 +12,12 @@ use caxton_capabilities::Name;
 use super::{
     api_access::{ApiLimits, Jwt, Networks, jwt_of, limits_of},
     documented, limits,
+    lists::{Labels, Seeds},
     resolve::{Origin, Resolver, Summary},
     sections::{
         Agents, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, ExportForm, JwtSettings,
         LimitSettings, Log, MeshSettings, MessageAudit, Messages, Metrics, Mode, NodeSettings,
-        Security, Seeds, Store, TlsSettings, Top, Trace,
+        Security, Store, TlsSettings, Top, Trace,
     },
 };
 
@@ -107,7 +108,7 @@ pub struct Node {
     /// Whether the data is deleted when the node stops.
     pub ephemeral: bool,
     /// The labels by which agents are placed.
-    pub labels: crate::Labels,
+    pub labels: Labels,
     /// The node's own certificate, if an operator issued it.
     pub certificate: Option<Tls>,
 }

@@ -40,6 +40,7 @@ mod documented;
 pub mod fuzz;
 pub mod identities;
 mod limits;
+mod lists;
 pub mod live;
 mod load;
 mod network;
@@ -61,6 +62,7 @@ pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, Networ
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
 pub use identities::{Identities, ParseIdentitiesError};
+pub use lists::{Labels, ParseLabelsError, ParseSeedsError, Seeds};
 pub use live::{Changes, Settings};
 pub use load::{ConfigError, Flags, Loaded, load, load_from_system, validate};
 pub use network::Network;
@@ -68,9 +70,8 @@ pub use problem::{Position, Problem};
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Cluster, Compile, ExportForm, Labels, Log, LogFormat, LogLevel,
-    MessageAudit, Messages, Metrics, Mode, ParseLabelsError, ParseSeedsError, Security, Seeds,
-    Store, Trace,
+    Agents, AgentsMax, Cluster, Compile, ExportForm, Log, LogFormat, LogLevel, MessageAudit,
+    Messages, Metrics, Mode, Security, Store, Trace,
 };
 
 pub use units::show_bytes;

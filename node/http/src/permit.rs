@@ -2,31 +2,25 @@
 //! the [`Permitted`] that it returns gives access to the node's parts. A handler that skips the check does not
 //! compile.
 
-use std::{
-    ops::Deref,
-    path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+mod facts;
+
+use std::{ops::Deref, sync::Arc};
 
 use arc_swap::ArcSwap;
 use axum::{body::Bytes, extract::State};
-use caxton_actors::{gateway::Routes, ports::Ids as _};
+use caxton_actors::gateway::Routes;
 use caxton_api::codes;
 use caxton_capabilities::{
     Address, AgentId, Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, Principal,
-    Refusal, ResourceId, RuleName, TenantId, TraceId,
+    Refusal, ResourceId, RuleName, TenantId,
 };
-use caxton_config::{Config, MessageAudit};
-use caxton_control::{
-    access::{
-        document::Access,
-        manifests::{DeployerManifest, NotSigned},
-        service::InForce,
-    },
-    checks::{Check, Facts, judge},
+use caxton_config::MessageAudit;
+use caxton_control::access::{
+    document::Access,
+    manifests::{DeployerManifest, NotSigned},
+    service::InForce,
 };
-use caxton_files::full_disk::{RESERVE_BYTES, SpaceCheck};
+use caxton_files::full_disk::SpaceCheck;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::Instant,
@@ -43,17 +37,12 @@ use super::{
     request_events,
     signatures::Signatures,
 };
-use crate::{
-    app::{About, App},
-    report::observe,
-};
+use crate::app::App;
 
 /// Most streams at the same time: each uses a connection and a queue of at most 1,024 events.
 const STREAMS_MAX: usize = 64;
 /// The rule in the audit log for the local owner, to whom no policy applies.
 const LOCAL_RULE: &str = "builtin/local";
-/// How long the free space of the disk is taken as unchanged, in nanoseconds. Meanwhile messages write a few megabytes.
-const SPACE_NS: u64 = 100_000_000;
 /// Retry time when the limit of streams is reached, in seconds.
 const STREAM_RETRY_S: u64 = 5;
 
@@ -416,94 +405,5 @@ impl HandlerContext {
                 let detail = format!("limit of {STREAMS_MAX} open streams reached");
                 Failure::new(codes::BUSY, detail).retry_after(STREAM_RETRY_S)
             })
-    }
-
-    /// The OpenAPI document.
-    pub(super) fn document(&self) -> Bytes {
-        self.document.clone()
-    }
-
-    /// Facts about the node that every authenticated caller may read.
-    pub(super) fn about(&self) -> &About {
-        &self.app.about
-    }
-
-    /// Root certificates that clients must trust, PEM.
-    pub(super) fn trusted_roots(&self) -> String {
-        self.app.identity.roots().pem
-    }
-
-    /// The configuration.
-    pub(super) fn config(&self) -> &Config {
-        &self.app.config
-    }
-
-    /// The results of the readiness checks, which are public.
-    pub(super) fn checks(&self) -> Vec<Check> {
-        judge(&self.facts())
-    }
-
-    /// The facts that the checks are based on.
-    pub(super) fn facts(&self) -> Facts {
-        observe(&self.app, self.credentials.logins().as_deref())
-    }
-
-    /// The rate limits as configured now. After a change of the configuration all counters start at zero.
-    pub(super) fn limits(&self) -> Arc<Limits> {
-        let config = &self.app.config.api.limits;
-        let held = self.limits.load_full();
-        if held.config() == config {
-            return held;
-        }
-        let next = Arc::new(Limits::new(config));
-        self.limits.store(Arc::clone(&next));
-        next
-    }
-
-    /// The owner of the node, for whom it was founded.
-    pub(super) fn owner(&self) -> Name {
-        self.app.access.owner().clone()
-    }
-
-    /// The roles of the caller.
-    pub(super) fn roles(&self, caller: &Caller) -> Vec<String> {
-        let in_force = self.app.access.in_force();
-        let operators = &in_force.access.operators;
-        let row = operators.get(&caller.key_owner.operator);
-        row.map_or_else(Vec::new, |row| {
-            row.roles.iter().map(ToString::to_string).collect()
-        })
-    }
-
-    /// A new trace id.
-    pub(super) fn fresh_trace(&self) -> TraceId {
-        self.app.environment.trace()
-    }
-
-    /// The wall-clock time.
-    pub(super) fn now(&self) -> SystemTime {
-        self.app.environment.now()
-    }
-
-    /// Nanoseconds since the start. They never go back, even if the wall clock is set back.
-    pub(super) fn now_ns(&self) -> u64 {
-        u64::try_from(self.begun.elapsed().as_nanos()).unwrap_or(u64::MAX)
-    }
-
-    /// Whether more messages would use the disk space that operators need.
-    pub(super) fn is_disk_full(&self) -> bool {
-        let (data, period) = (Path::new(&self.app.about.data), self.now_ns() / SPACE_NS);
-        self.space.has_less(data, RESERVE_BYTES / 2, period)
-    }
-
-    /// Whether this node was removed from its cluster, or its certificate was revoked.
-    pub(super) fn is_excluded(&self) -> bool {
-        let cluster = self.app.cluster.as_ref();
-        cluster.is_some_and(|cluster| cluster.failing_checks.is_excluded())
-    }
-
-    /// How long a body may pause while it is received.
-    pub(super) fn body_pause(&self) -> Duration {
-        self.app.config.api.header_timeout
     }
 }
