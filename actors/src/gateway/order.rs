@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use caxton_capabilities::{ConversationId, Denied, MessageId, Name, Principal, TraceId};
 use serde::{Deserialize, Serialize};
 
-use super::{admission::BusyWith, core::NoRoute};
+use super::{accepts::UNSIGNED, admission::BusyWith, core::NoRoute};
 use crate::ports::{LedgerError, PartitionId};
 
 /// An accepted message.
@@ -88,6 +88,14 @@ pub enum Refusal {
         /// Whether a leader may have stored the message before it was lost.
         may_be_stored: bool,
     },
+    /// The message is signed, and this node has learned of the receiver's node only after it verified the signature.
+    #[error("the signature must be verified by the node that runs `{receiver}` now{}", if *may_be_stored { "; the message may have been stored" } else { "" })]
+    NotVerified {
+        /// The receiver.
+        receiver: Principal,
+        /// Whether this node may have stored the message while it ran the receiver.
+        may_be_stored: bool,
+    },
     /// The first request with this idempotency key was another message.
     #[error("the idempotency key was used for a message with another receiver or content")]
     KeyReused,
@@ -115,6 +123,18 @@ impl Refusal {
         Self::DeniedRemotely("the message is malformed".into())
     }
 
+    /// The refusal of a signed message, which other nodes receive without its signature.
+    #[must_use]
+    pub fn of_signed(self, receiver: &Principal, may_be_stored: bool) -> Self {
+        match self {
+            Self::DeniedRemotely(text) if text.ends_with(UNSIGNED) => Self::NotVerified {
+                receiver: receiver.clone(),
+                may_be_stored,
+            },
+            refusal => refusal,
+        }
+    }
+
     /// A stable word for traces and metrics.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
@@ -131,6 +151,7 @@ impl Refusal {
             | Self::NotKnownYet(_)
             | Self::Moved(_)
             | Self::NoLeader { .. }
+            | Self::NotVerified { .. }
             | Self::Forgotten => "unreachable",
         }
     }

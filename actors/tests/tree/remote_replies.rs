@@ -288,3 +288,21 @@ async fn reaction_is_repeated_if_its_node_refuses_its_message_only_for_the_momen
     until(|| !one.ledger.pending(outbox, 0, 1).unwrap().is_empty()).await;
     assert!(received.lock().unwrap().is_empty(), "nothing was refused");
 }
+
+#[tokio::test(start_paused = true)]
+async fn signed_message_that_reaches_the_receiver_through_another_node_is_to_be_repeated() {
+    let (_wire, one, two) = cluster().await;
+    let mut deployment = Stage::deployment(HELPER, 2, &[]);
+    deployment.accepts.signed = true;
+    two.tree.registry.deploy(deployment, false).await.unwrap();
+    let mut signed = one.order(HELPER, "pay", Delivery::AtMostOnce);
+    signed.is_signed = true;
+    let receiver = signed.receiver.clone();
+    let refusal = one.tree.gateway.send(signed).await.unwrap_err();
+    assert_eq!(
+        refusal.of_signed(&receiver, false).to_string(),
+        format!("the signature must be verified by the node that runs `{receiver}` now")
+    );
+    let denied = Refusal::DeniedRemotely("no policy permits it".into());
+    assert_eq!(denied.of_signed(&receiver, false).kind(), "denied");
+}

@@ -145,11 +145,18 @@ impl From<Refusal> for Failure {
             Refusal::NoLeader {
                 may_be_stored: true,
                 ..
+            }
+            | Refusal::NotVerified {
+                may_be_stored: true,
+                ..
             } => Self::new(codes::NO_ANSWER, text)
                 .remedy("repeat the request; with an idempotency key it is handled only once"),
             Refusal::NoLeader { .. } => Self::new(codes::NOT_READY, text)
                 .retry_after(RETRY_AFTER_S)
                 .command("caxton cluster status"),
+            Refusal::NotVerified { .. } => Self::new(codes::NOT_READY, text)
+                .retry_after(RETRY_AFTER_S)
+                .remedy("repeat the request"),
             Refusal::Unreachable { .. } | Refusal::NotKnownYet(_) | Refusal::Moved(_) => {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }

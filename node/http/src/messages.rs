@@ -179,6 +179,11 @@ async fn send_here(
             Earlier::Answered(_) | Earlier::None => {}
         }
     }
+    let signed_for = outgoing.is_signed.then(|| outgoing.receiver.clone());
+    let refused = |refusal: Refusal| match &signed_for {
+        Some(agent) => refused(&node, &receiver, refusal.of_signed(agent, false)),
+        None => refused(&node, &receiver, refusal),
+    };
     let Some(wait) = wait else {
         let gateway = &node.tree.gateway;
         let accepted = if is_queued {
@@ -186,7 +191,7 @@ async fn send_here(
         } else {
             gateway.send(outgoing).await
         };
-        let accepted = accepted.map_err(|refusal| refused(&node, &receiver, refusal))?;
+        let accepted = accepted.map_err(refused)?;
         refuse_other(&node, &accepted, keyed.as_ref())?;
         let mut sent = sent(&accepted);
         if is_queued && accepted.partition.is_none() && gateway.partition_of(&receiver).is_some() {
@@ -208,7 +213,7 @@ async fn send_here(
                 },
             ))
         }
-        Err(RequestError::Refused(refusal)) => Err(refused(&node, &receiver, refusal)),
+        Err(RequestError::Refused(refusal)) => Err(refused(refusal)),
         // The partition has handled the first request, and no longer stores its reply.
         Err(RequestError::NoAnswer {
             accepted, waited, ..

@@ -274,6 +274,7 @@ fn refused(refusal: Refusal) -> AgentError {
         | Refusal::NotKnownYet(_)
         | Refusal::Moved(_)
         | Refusal::NoLeader { .. }
+        | Refusal::NotVerified { .. }
         | Refusal::KeyReused
         | Refusal::Forgotten
         | Refusal::Unreachable { .. } => AgentError::Failed(text),

@@ -203,6 +203,9 @@ impl Gateway {
             match failed {
                 // A refusal says that the message has no effect, which an earlier attempt may have.
                 Failed::Finally(Refusal::Busy { .. }) if may_be_stored => {}
+                Failed::Finally(refusal) if is_signed => {
+                    return Err(refusal.of_signed(&envelope.receiver, may_be_stored));
+                }
                 Failed::Finally(refusal) => return Err(refusal),
                 Failed::Unknown => may_be_stored = true,
                 Failed::Unsent => {}

@@ -149,6 +149,7 @@ impl Refusal {
             Self::Draining
             | Self::Unreachable { .. }
             | Self::NotKnownYet(_)
+            | Self::NotVerified { .. }
             | Self::NoLeader { .. } => UNAVAILABLE,
         }
     }
