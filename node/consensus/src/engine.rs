@@ -75,7 +75,7 @@ pub(crate) fn config(
         // SAFETY of data: a restarted leader would lead again in its old term and give the ids of entries that it lost,
         // but that may be committed elsewhere, to new ones.
         enable_leader_restore: Some(false),
-        // A follower whose log became shorter has lost its disk. Accepting it under its old id loses entries.
+        // A follower whose log became shorter has lost its disk. Accepting it under its old id loses entries. `Instance` has an exception.
         allow_log_reversion: Some(false),
         // `Instance` turns the clock on when a second member comes: a group of one costs nothing while idle.
         enable_tick: false,

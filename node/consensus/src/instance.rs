@@ -167,7 +167,10 @@ impl Instance {
     pub(crate) async fn start(parts: &Parts) -> Result<Self, OpenGroupError> {
         let settings = &parts.settings;
         let config = engine::config(settings.heartbeat, &settings.election);
-        let config = config.map_err(|error| OpenGroupError::Settings(error.to_string()))?;
+        let mut config = config.map_err(|error| OpenGroupError::Settings(error.to_string()))?;
+        // A restored member takes part under its old id only if it finds no leader: then the others need it. A leader that is
+        // still in its term would never send it the entries that it has acknowledged before.
+        config.allow_log_reversion = Some(true);
         let blocking = parts.clone();
         let loaded = spawn_blocking(move || {
             let (found, saved) = blocking.load()?;

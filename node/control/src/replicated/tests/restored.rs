@@ -128,6 +128,46 @@ async fn voter_with_a_restored_disk_gets_a_new_id() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_that_kept_running_goes_on_with_a_restored_voter() {
+    let cluster = Cluster::new(3);
+    let [a, b, c] = three(&cluster).await;
+    let leader = Arc::clone(&until_leader(&[&a, &b, &c]).await.parts.name);
+    let mut nodes = vec![a, b, c];
+    nodes.sort_by_key(|node| node.parts.name == leader);
+    let [lost, restored, leader] = <[_; 3]>::try_from(nodes).ok().unwrap();
+    let name = Arc::clone(&restored.parts.name);
+    cluster.stop(restored).await;
+    copy(&cluster.folder(&name), &cluster.folder("backup"));
+    let restored = cluster.start(&name).await;
+    cluster.connect(&[&restored]);
+    until_voters(&restored, 3).await;
+    cluster.stop(lost).await;
+    let commit = async |text: &str| {
+        let change = || write("access", text.as_bytes());
+        eventually("the group commits", || async {
+            leader.commit(change()).await.is_ok()
+        })
+        .await;
+    };
+    commit("acknowledged").await;
+
+    cluster.stop(restored).await;
+    eventually("the leader misses its majority", || {
+        std::future::ready(leader.leadership().is_none())
+    })
+    .await;
+    std::fs::remove_dir_all(cluster.folder(&name)).unwrap();
+    copy(&cluster.folder("backup"), &cluster.folder(&name));
+    let restored = cluster.start(&name).await;
+    cluster.connect(&[&restored]);
+    commit("later").await;
+    until_text(&restored, "access", "later").await;
+    for node in [leader, restored] {
+        node.stop().await;
+    }
+}
+
 /// Makes a backup of `a`.
 async fn save(cluster: &Cluster, a: Arc<ControlState>) -> Arc<ControlState> {
     cluster.stop(a).await;
