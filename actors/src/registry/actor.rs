@@ -17,7 +17,7 @@ use super::{
     operation::{After, Answer, Finished, Runner},
     page::PageOf,
     renewal::{RENEW_AGAIN_EVERY, RENEW_EVERY},
-    revived::STOP_REVIVED_EVERY,
+    revived::{STOP_REVIVED_EVERY, is_revived},
     room::room,
     token::refused,
 };
@@ -365,7 +365,7 @@ impl RegistryState {
             return;
         }
         let revived: Vec<Address> = (self.records.values())
-            .filter(|record| record.desired == Desired::Running && removed.contains(&record.id))
+            .filter(|record| record.desired == Desired::Running && is_revived(record, &removed))
             .map(|record| record.address.clone())
             .collect();
         for address in revived {

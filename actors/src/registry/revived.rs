@@ -15,6 +15,11 @@ use crate::ports::{AgentRecord, Desired};
 /// How often the registry looks for revived agents: one runs at most this long after the node has caught up.
 pub(super) const STOP_REVIVED_EVERY: Duration = Duration::from_secs(1);
 
+/// Whether an agent is among those that were `removed` from this node. One that was unpinned keeps its id in its partition.
+pub(super) fn is_revived(record: &AgentRecord, removed: &HashSet<AgentId>) -> bool {
+    record.partition.is_none() && removed.contains(&record.id)
+}
+
 impl Runner {
     /// The agents that the cluster has removed from this node.
     pub(super) fn removed(&self) -> Arc<HashSet<AgentId>> {
@@ -24,7 +29,7 @@ impl Runner {
 
     /// Refuses to run a revived agent.
     pub(super) fn refuse_revived(&self, record: &AgentRecord) -> Result<(), RegistryError> {
-        if self.removed().contains(&record.id) {
+        if is_revived(record, &self.removed()) {
             return Err(RegistryError::Stopped(
                 "the agent was removed from the cluster, and this copy is from a backup: remove it, then deploy it again",
             ));

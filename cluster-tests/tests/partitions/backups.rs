@@ -7,6 +7,7 @@ use caxton_api::{paths, types::SendMessage};
 use caxton_cluster_tests::{
     Home,
     chaos::{Clients, PAIRS, journal},
+    guest,
     operator::{Operator, durable, until},
 };
 use caxton_history::{History, Outcome};
@@ -250,6 +251,55 @@ fn intact_node_agrees_with_two_restored_ones() -> Result<()> {
         site.operator(2)?.run("later-0", "demo:echo").await?;
         let request = durable("default/later-0", "request", "x");
         assert_eq!(site.operator(0)?.ask(request).await?, "x");
+        Ok(())
+    })
+}
+
+#[test]
+fn node_restored_from_before_an_unpin_runs_no_second_agent() -> Result<()> {
+    on_site(async |site| {
+        let operator = site.operator(0)?;
+        let program = operator.upload(guest::journal('A', "")?).await?;
+        for agent in ["kept", "deleted"] {
+            let flags = ["--name", agent, "--node", "node-2"];
+            site.run(0, &[&["agent", "deploy", &program], &flags[..]].concat())?;
+        }
+        let (data, saved) = (site.data(1)?, site.path(1, "saved")?);
+        site.end(1, Signal::TERM)?;
+        let copied = Command::new("cp").arg("-a").args([&data, &saved]).status();
+        ensure!(copied?.success());
+        site.start(1)?;
+        site.until_healthy().await?;
+        for agent in ["kept", "deleted"] {
+            operator.control(paths::AGENT_UNPIN, agent).await?;
+        }
+        site.run(0, &["agent", "delete", "deleted", "--yes"])?;
+        let later = durable("default/kept", "inform", "later");
+        let conversation = operator.send(&later, None).await?.conversation;
+
+        site.end(1, Signal::TERM)?;
+        fs::remove_dir_all(&data)?;
+        fs::rename(&saved, &data)?;
+        site.start(1)?;
+        site.until_healthy().await?;
+        // The restored node must run the agent of the partition, too.
+        for node in ["node-1", "node-3"] {
+            site.run(0, &["cluster", "drain", node])?;
+        }
+        let restored = site.operator(1)?;
+        until("the restored node runs the unpinned agent", async || {
+            let agent = restored.agent("kept").await.ok();
+            let is_there = agent.is_some_and(|agent| agent.node == "node-2");
+            let lines = restored.lines("default/kept", &conversation).await;
+            Ok((is_there && lines.is_ok_and(|lines| lines == ["laterA"])).then_some(()))
+        })
+        .await?;
+        until("the deleted agent is stopped", async || {
+            Ok((restored.agent("deleted").await?.state == "stopped").then_some(()))
+        })
+        .await?;
+        // Agents that were removed from the node are stopped at the same time.
+        assert_eq!(restored.agent("kept").await?.state, "running");
         Ok(())
     })
 }

@@ -118,6 +118,7 @@ impl Partitions {
             .connect_leaders(parts.own.clone(), Arc::new(Submitter(Arc::clone(service))));
         parts.cluster.partition_calls.register(&partitions);
         service.start(&(Arc::clone(&partitions) as Arc<dyn Host>));
+        service.spawn(Arc::clone(&partitions).discard_moved());
         let gateway = parts.gateway.clone();
         service.spawn(async move { gateway.run_common_outbox(gateway.node_home()).await });
         Ok(partitions)

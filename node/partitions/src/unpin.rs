@@ -1,13 +1,18 @@
 //! Moves a pinned agent into a partition, and receives agents there.
 //!
 //! The agent is staged in both ledgers while it moves. Its entry in the directory decides which of them keeps it, also after a
-//! crash of either node.
+//! crash of either node, and after the node was restored from a copy in which the agent is still pinned.
 
 use std::{cell::Cell, sync::Arc, time::Duration};
 
-use caxton_actors::ports::{AgentRecord, Ledger as _, LedgerError, PartitionId};
+use caxton_actors::ports::{
+    AgentRecord, Ledger as _, LedgerError, PartitionId, remote::AgentDirectory as _,
+};
 use caxton_capabilities::{Address, AgentId, Name};
-use caxton_control::replicated::{AgentRow, Change};
+use caxton_control::{
+    directory::OwnEntries,
+    replicated::{AgentRow, Change},
+};
 use caxton_store::{AgentPart, StoredLedger};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -103,9 +108,15 @@ impl Partitions {
             if port.is_some_and(|port| port.home.partition() == Some(partition)) {
                 return Ok(());
             }
-            led.loaded
-                .get()
-                .inspect(|(_, entries)| entries.compare_now());
+            if let Some((home, entries)) = led.loaded.get() {
+                entries.compare_now();
+                // It was not loaded while this node had a restored copy of it.
+                if self.parts.gateway.routes().get(agent).is_none() {
+                    let mut records = led.ledger.agents().map_err(refusal)?;
+                    records.retain(|record| record.address == *agent);
+                    let _tried_again = led.start(home, records).await;
+                }
+            }
             sleep(Duration::from_millis(10)).await;
         }
         Err(NOT_LEADING.to_owned())
@@ -286,10 +297,49 @@ impl Partitions {
             )
             .await?;
         }
+        // So that a restored disk does not revive the agent after its removal from the partition.
+        let entries = OwnEntries(Arc::clone(&self.parts.directory));
+        let _recorded_later = entries.leave(record).await;
         if is_staged {
             store.discard(record.id).await?;
         }
         Ok(true)
+    }
+
+    /// Discards the pinned agents that have moved into a partition: a restored disk has brought them back. Never returns.
+    pub(crate) async fn discard_moved(self: Arc<Self>) {
+        let (gateway, mut revision) = (&self.parts.gateway, self.service.cluster().revision());
+        self.parts.registry.loaded().await;
+        loop {
+            revision.mark_unchanged();
+            let mut pinned = gateway.routes().in_home(gateway.node_home());
+            pinned.retain(|port| {
+                let (entry, _) = self.entry(&port.address);
+                entry.is_some_and(|entry| entry.id == port.id && entry.partition.is_some())
+            });
+            for port in &pinned {
+                if let Err(error) = self.discard_pinned(&port.address).await {
+                    tracing::debug!(agent = %port.address, %error, "an outdated copy of an agent is not discarded yet");
+                }
+            }
+            sleep(RETRY_AFTER).await;
+            if pinned.is_empty() && revision.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    async fn discard_pinned(self: &Arc<Self>, agent: &Address) -> Result<(), PartitionError> {
+        let registry = &self.parts.registry;
+        let record = registry.withdraw(agent.clone(), || true).await?;
+        tracing::warn!(%agent, "this node discards its copy of an agent, which is from a backup: the agent was unpinned since, and runs in its partition");
+        let staged = self.parts.store.stage(record.id).await;
+        // In a task, because it waits for a leader of the partition.
+        let partitions = Arc::clone(self);
+        self.service.spawn(async move {
+            partitions.settle(&record).await;
+        });
+        Ok(staged?)
     }
 
     /// Settles the moves that a stop of this node has interrupted.
