@@ -83,10 +83,15 @@ impl AgentState {
             .map(|message| self.refusal_of(message))
             .collect();
         // The answers come last, because the acceptances of the others are taken in order.
-        let durable = (prepared.iter().filter_map(Prepared::stored))
+        let durable: Vec<_> = (prepared.iter().filter_map(Prepared::stored))
             .chain(answers.iter().flatten().filter_map(FinalAnswer::outgoing))
             .collect();
         let gateway = &self.arguments.gateway;
+        // An outbox can read the durable ones as soon as they are stored.
+        let on_their_way: Vec<_> = (prepared.iter())
+            .filter(|ready| !durable.is_empty() && ready.durable_for().is_none())
+            .map(|ready| gateway.on_its_way(&ready.envelope))
+            .collect();
         gateway.note_label(&job.envelope);
         let replies = prepared
             .iter()
@@ -133,6 +138,7 @@ impl AgentState {
                 refused.push(refused_message(envelope, &refusal));
             }
         }
+        drop(on_their_way);
         for (message, answer) in unsent.iter().zip(&answers) {
             gateway.record_unsent(message, cause);
             if let Some(answer) = answer {

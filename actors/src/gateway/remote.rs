@@ -9,7 +9,7 @@
 //! - `outbox`: reads durable messages; `page`: delivers them
 //! - `path`: the way of a message to another node or ledger
 //! - `refusal`: refusals as gateways send them to each other
-//! - `sequence`: keeps messages from overtaking durable ones
+//! - `sequence`: keeps messages from overtaking durable ones; `unanswered`: the other way round
 //! - `succession`: keeps the order of the durable messages that arrive together
 
 mod arrival;
@@ -21,6 +21,7 @@ mod refusal;
 mod sequence;
 mod succession;
 mod tokens;
+mod unanswered;
 
 use std::{
     fmt,
@@ -46,6 +47,7 @@ pub(super) use path::{Posted, RemotePath, Target};
 use sequence::Unsent;
 pub use succession::Succession;
 pub(super) use tokens::{ArrivedTokens, is_about_issuer, issued_by_its_node};
+use unanswered::Unanswered;
 
 use super::{
     handle::Gateway,
@@ -74,6 +76,7 @@ pub(super) struct Remote {
     origins: Origins,
     outboxes: Outboxes,
     unsent: Unsent,
+    unanswered: Unanswered,
 }
 
 impl fmt::Debug for Remote {
@@ -89,6 +92,7 @@ impl Remote {
             origins: Origins::new(),
             outboxes: Outboxes::default(),
             unsent: Unsent::new(),
+            unanswered: Unanswered::default(),
         }
     }
 }
@@ -267,7 +271,9 @@ impl Gateway {
         cause: Option<MessageId>,
     ) {
         let (gateway, sent, node) = (self.clone(), Arc::clone(envelope), path.to.clone());
+        let on_its_way = self.on_its_way(envelope);
         let done = move |result: Result<(), NotDelivered>| {
+            drop(on_its_way);
             if let Err(error) = result {
                 // Without an answer of the other node the message may have been handled.
                 let performative = if matches!(error, NotDelivered::Unknown(_)) {

@@ -306,3 +306,28 @@ async fn signed_message_that_reaches_the_receiver_through_another_node_is_to_be_
     let denied = Refusal::DeniedRemotely("no policy permits it".into());
     assert_eq!(denied.of_signed(&receiver, false).kind(), "denied");
 }
+
+#[tokio::test(start_paused = true)]
+async fn durable_message_waits_for_an_earlier_one_that_is_not() {
+    let (wire, one, two) = cluster().await;
+    let handled: Arc<Mutex<Vec<Delivery>>> = Arc::default();
+    let kept = Arc::clone(&handled);
+    two.play(HELPER, move |message| {
+        kept.lock().unwrap().push(message.delivery);
+        Ok(Reaction::default())
+    });
+    restart_helper(&two).await;
+    asker(&one).await;
+    let (gateway, mut outbox) = (one.tree.gateway.clone(), JoinSet::new());
+    outbox.spawn(async move { gateway.run_outbox(name("node-2")).await });
+    wire.is_slow.store(true, Ordering::Relaxed);
+    let conversation = Some(one.world.conversation());
+    let sent = [Delivery::AtMostOnce, Delivery::AtLeastOnce];
+    for delivery in sent {
+        let mut order = one.order(ASKER, "hello", delivery);
+        order.conversation = conversation;
+        one.tree.gateway.send(order).await.unwrap();
+    }
+    until(|| handled.lock().unwrap().len() == sent.len()).await;
+    assert_eq!(*handled.lock().unwrap(), sent);
+}

@@ -23,8 +23,12 @@ use caxton_actors::{
 };
 use caxton_capabilities::{Address, AgentKeys, HolderPublic, KeyId, Name, TenantId};
 use futures_util::future::BoxFuture;
+use tokio_util::task::TaskTracker;
 
 use crate::stage::Stage;
+
+/// The delay of a slow wire.
+const SLOW: Duration = Duration::from_millis(200);
 
 /// The directory and the connections of a simulated cluster.
 #[derive(Default)]
@@ -36,6 +40,9 @@ pub(crate) struct Wire {
     pub(crate) is_cut: AtomicBool,
     /// Messages arrive, but not the answers to them.
     pub(crate) is_lossy: AtomicBool,
+    /// Messages that are not durable take [`SLOW`].
+    pub(crate) is_slow: AtomicBool,
+    delayed: TaskTracker,
     /// Bytes of the contents that were delivered at once, at most.
     pub(crate) delivered_bytes_max: AtomicUsize,
 }
@@ -151,6 +158,13 @@ impl AgentDirectory for Side {
 impl RemoteGateways for Side {
     fn post(&self, node: &Name, message: RemoteMessage, done: PostResult) {
         let gateway = self.gateway(node);
+        if self.wire.is_slow.load(Ordering::Relaxed) {
+            let own = self.own.clone();
+            return drop(self.wire.delayed.spawn(async move {
+                tokio::time::sleep(SLOW).await;
+                done(gateway.and_then(|gateway| gateway.receive(&own, message, false)));
+            }));
+        }
         let mut result = gateway.and_then(|gateway| gateway.receive(&self.own, message, false));
         if self.wire.is_lossy.load(Ordering::Relaxed) {
             result = Err(NotDelivered::Unknown("the connection was lost".to_owned()));

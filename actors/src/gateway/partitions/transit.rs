@@ -24,8 +24,9 @@ use crate::{
 /// How long a message waits for a leader: an election takes about two seconds.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long messages to a new leader wait for the answers of the former one, which may have crashed.
-const ANSWERS_WAIT: Duration = Duration::from_millis(100);
+/// Messages to a new leader wait for the answers of the former one until that was silent for this long. After a crash, the election
+/// takes longer.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Pauses between two attempts. They double: a handover takes milliseconds, an election seconds.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
@@ -62,6 +63,8 @@ pub(super) struct Transit {
     /// The node to which the last messages went, and how many of them it has not answered.
     last: Option<Name>,
     unanswered: usize,
+    /// When it last answered, or began to owe an answer.
+    heard: Option<Instant>,
     /// Whether a task sends the waiting messages.
     is_flushing: bool,
 }
@@ -76,7 +79,25 @@ impl Transit {
         if self.last.as_ref() != Some(leader) {
             (self.last, self.unanswered) = (Some(leader.clone()), 0);
         }
+        if self.unanswered == 0 {
+            self.heard = Some(Instant::now());
+        }
         self.unanswered += messages;
+    }
+
+    /// Whether the waiting messages can be sent to `leader`.
+    fn may_flush(&self, leader: &Name, now: Instant) -> bool {
+        self.is_clear_for(leader) || self.heard.is_none_or(|heard| now - heard > SILENCE_MAX)
+    }
+
+    /// Notes an answer of `node`. Returns `false` if later messages have gone to another leader since.
+    fn note_answer(&mut self, node: &Name) -> bool {
+        let is_last = self.last.as_ref() == Some(node);
+        if is_last {
+            self.unanswered = self.unanswered.saturating_sub(1);
+            self.heard = Some(Instant::now());
+        }
+        is_last
     }
 
     fn take_expired(&mut self, now: Instant) -> Vec<Travelling> {
@@ -171,10 +192,10 @@ impl Gateway {
         let to = leader.clone();
         let done = move |result: Result<(), NotDelivered>| {
             let mut transit = slot.transit();
-            if transit.last.as_ref() == Some(&to) {
-                transit.unanswered = transit.unanswered.saturating_sub(1);
-            }
-            if result.as_ref().is_err_and(NotDelivered::is_for_other_node) {
+            // A message that was overtaken is not sent again.
+            if transit.note_answer(&to)
+                && result.as_ref().is_err_and(NotDelivered::is_for_other_node)
+            {
                 return gateway.hold(&slot, transit, number, message);
             }
             if !transit.is_flushing && transit.unanswered == 0 {
@@ -189,7 +210,7 @@ impl Gateway {
     /// Sends the waiting messages, until there are none.
     async fn flush(self, slot: Arc<Slot>) {
         let mut leaders = slot.leader.subscribe();
-        let (mut pause, mut blocked_since) = (PAUSES.0, None);
+        let mut pause = PAUSES.0;
         loop {
             let leader = self.running_leader_of(slot.id);
             let now = Instant::now();
@@ -198,11 +219,8 @@ impl Gateway {
                 let stops = self.is_draining().then(|| now + WAIT_MAX);
                 let expired =
                     transit.take_expired(stops.filter(|_| leader.is_none()).unwrap_or(now));
-                let is_blocked = |leader: &Name| !transit.is_clear_for(leader);
-                blocked_since =
-                    (leader.as_ref().is_some_and(is_blocked)).then(|| blocked_since.unwrap_or(now));
-                let may_send = blocked_since.is_none_or(|since| now - since > ANSWERS_WAIT);
-                let due = leader.filter(|_| may_send).map(|leader| {
+                let leader = leader.filter(|leader| transit.may_flush(leader, now));
+                let due = leader.map(|leader| {
                     let messages = std::mem::take(&mut transit.waiting);
                     transit.bytes = 0;
                     transit.note_sent(&leader, messages.len());
@@ -233,5 +251,25 @@ impl Gateway {
                 Err(_same) => PAUSES.1.min(pause * 2),
             };
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn next_leader_waits_while_the_former_one_answers() {
+        let [former, next] = ["node-1", "node-2"].map(|name| name.parse::<Name>().unwrap());
+        let mut transit = Transit::default();
+        transit.note_sent(&former, 3);
+        for _ in 0..2 {
+            tokio::time::advance(SILENCE_MAX).await;
+            assert!(!transit.may_flush(&next, Instant::now()));
+            assert!(transit.note_answer(&former));
+        }
+        assert!(transit.may_flush(&next, Instant::now() + 2 * SILENCE_MAX));
+        transit.note_sent(&next, 1);
+        assert!(!transit.note_answer(&former), "it was overtaken");
     }
 }

@@ -68,6 +68,8 @@ impl Gateway {
             return false;
         };
         let delivering = batches.into_iter().map(async |(node, batch)| {
+            let envelopes = batch.sent.iter().map(|sent| &*sent.envelope).collect();
+            self.0.remote.unanswered.until_none_before(envelopes).await;
             let results = self.deliver_batch(others, &node, batch.messages, &batch.sent);
             (results.await, node, batch.sent)
         });

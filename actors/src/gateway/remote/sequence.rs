@@ -1,7 +1,8 @@
 //! Keeps the order of a conversation whose messages have both delivery modes.
 //!
 //! A durable message goes through an outbox, any other directly, which is faster. So a message that follows a durable one
-//! goes through the outbox too, while that one has not been offered to the other node.
+//! goes through the outbox too, while that one has not been offered to the other node. The other way round, the outbox waits
+//! for the answers to earlier messages that are not durable: see `unanswered`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
