@@ -40,7 +40,7 @@ use crate::{
 /// How long a node may take to answer. Then its items are missing.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest response of a node: a page of 1,000 lines of 64 KiB each has as much.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The parameters of lists that matter here.
 #[derive(Debug, Default, Deserialize)]
@@ -94,6 +94,9 @@ impl Forwarding {
         request: Request,
         next: Next,
     ) -> Answer<Response> {
+        if merge == Merge::List(List::Agents) && !self.others().0.is_empty() {
+            return self.list_agents(request, next).await;
+        }
         let is_known = trace_id(request.uri()).is_none_or(|id| id.parse::<TraceId>().is_ok());
         let is_search = merge == Merge::Trace && request.method() == Method::GET && !is_known;
         if !is_search || self.others().0.is_empty() {
@@ -125,7 +128,12 @@ impl Forwarding {
     }
 
     /// Runs a request here and on all other nodes.
-    async fn ask_all(&self, merge: Merge, mut request: Request, next: Next) -> Answer<Response> {
+    pub(super) async fn ask_all(
+        &self,
+        merge: Merge,
+        mut request: Request,
+        next: Next,
+    ) -> Answer<Response> {
         let (asked, mut missing) = self.others();
         if *request.method() == Method::HEAD || (asked.is_empty() && missing.is_empty()) {
             return Ok(next.run(request).await);

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use caxton_actors::{gateway::Gateway, ports::PartitionId};
-use caxton_capabilities::{Address, Name};
+use caxton_capabilities::{Address, Name, TenantId};
 use caxton_control::{
     cluster::{api_calls::is_authority, start::Cluster, state::SignedState},
     directory::{member_of, placements},
@@ -92,6 +92,12 @@ impl Locations {
             None => self.gateway.partition_of(agent),
         };
         self.partitions.as_deref().zip(partition)
+    }
+
+    /// The agents in partitions, of one tenant or of all.
+    pub(super) fn agents_of(&self, tenant: Option<&TenantId>) -> Vec<Address> {
+        let partitions = self.partitions.as_ref();
+        partitions.map_or_else(Vec::new, |all| all.agents_of(tenant))
     }
 
     /// Whether a node that is down may have agents: pinned ones, or those of a partition that no other node has taken over.

@@ -12,10 +12,12 @@
 //! - `exchanges`, `serve`: requests that other nodes forwarded to this one
 //! - `programs`: fetches a program from another node
 //! - `everywhere`: asks all nodes; `merge`, `trace_parts`, `streams`: make one response of theirs
+//! - `agent_list`: asks again while a partition is handed over
 //! - `other_streams`: keeps the streams of the other nodes open
 //! - `batches`: actions on the dead letters of one node after the other
 //! - `wire`, `parts`: the bytes of calls, and bodies that need several of them
 
+mod agent_list;
 mod batches;
 mod everywhere;
 mod exchanges;

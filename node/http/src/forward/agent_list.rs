@@ -1,0 +1,113 @@
+//! The list of agents while a partition is handed over: for some milliseconds neither node has its agents, so the nodes are asked
+//! again.
+
+use std::{collections::HashSet, time::Duration};
+
+use axum::{
+    body::{Body, to_bytes},
+    extract::{Query, Request},
+    middleware::Next,
+    response::Response,
+};
+use caxton_api::types::Page;
+use caxton_capabilities::TenantId;
+use serde::Deserialize;
+use tokio::time::sleep;
+
+use super::{
+    everywhere::RESPONSE_BYTES_MAX,
+    forwarding::Forwarding,
+    merge::{List, Merge, agent_key},
+};
+use crate::problem::{Answer, Failure};
+
+/// The pauses before the nodes are asked again. An agent that is being deployed is missing for longer.
+const PAUSES_MS: [u64; 3] = [50, 100, 200];
+
+/// The parameters that select agents.
+#[derive(Debug, Deserialize)]
+struct Selection {
+    tenant: Option<TenantId>,
+    state: Option<String>,
+    cursor: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Listed {
+    tenant: String,
+    name: String,
+}
+
+impl Forwarding {
+    /// The agents of all nodes.
+    pub(super) async fn list_agents(&self, request: Request, next: Next) -> Answer<Response> {
+        let selection = Query::<Selection>::try_from_uri(request.uri()).ok();
+        // The directory does not have the states of agents.
+        let selection = selection.filter(|selection| selection.state.is_none());
+        let Some(Query(selection)) = selection else {
+            return self.ask_all(Merge::List(List::Agents), request, next).await;
+        };
+        let ((head, _), mut pauses) = (request.into_parts(), PAUSES_MS.into_iter());
+        loop {
+            let request = Request::from_parts(head.clone(), Body::empty());
+            let asked = self.ask_all(Merge::List(List::Agents), request, next.clone());
+            let (head, body) = asked.await?.into_parts();
+            let body = to_bytes(body, RESPONSE_BYTES_MAX).await;
+            let body =
+                body.map_err(|error| Failure::internal("the response cannot be merged", &error))?;
+            let page = serde_json::from_slice::<Page<Listed>>(&body).ok();
+            let has_gap = page.is_some_and(|page| {
+                let agents = self.locations().agents_of(selection.tenant.as_ref());
+                let agents = agents.iter().map(ToString::to_string);
+                page.missing_nodes.is_empty() && omits(&page, selection.cursor.as_deref(), agents)
+            });
+            match pauses.next().filter(|_| has_gap) {
+                Some(pause) => sleep(Duration::from_millis(pause)).await,
+                None => return Ok(Response::from_parts(head, body.into())),
+            }
+        }
+    }
+}
+
+/// Whether the page behind `cursor` lacks one of the `agents` that belong on it.
+fn omits(page: &Page<Listed>, cursor: Option<&str>, agents: impl Iterator<Item = String>) -> bool {
+    let key = |agent: &Listed| agent_key(&format!("{}/{}", agent.tenant, agent.name));
+    let listed: HashSet<String> = page.items.iter().map(key).collect();
+    let (after, last) = (cursor.map(agent_key), page.next.as_deref().map(agent_key));
+    agents.map(|agent| agent_key(&agent)).any(|agent| {
+        after.as_ref().is_none_or(|after| agent > *after)
+            && last.as_ref().is_none_or(|last| agent <= *last)
+            && !listed.contains(&agent)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_agents_between_the_cursors_are_expected() {
+        let listed = |name: &str| Listed {
+            tenant: "acme".to_owned(),
+            name: name.to_owned(),
+        };
+        let cases = [
+            (None, None, "acme/b", false),
+            (None, None, "acme/c", true),
+            (None, None, "acme/a", true),
+            (Some("acme/a"), None, "acme/a", false),
+            (None, None, "acme-2/a", true),
+            (None, Some("acme/d"), "acme-2/a", false),
+            (Some("acme/a"), Some("acme/d"), "acme/c", true),
+        ];
+        for (cursor, next, agent, expected) in cases {
+            let page = Page {
+                items: vec![listed("b"), listed("d")],
+                next: next.map(str::to_owned),
+                ..Page::default()
+            };
+            let found = omits(&page, cursor, [agent.to_owned()].into_iter());
+            assert_eq!(found, expected, "{cursor:?} {next:?} {agent}");
+        }
+    }
+}
