@@ -240,7 +240,10 @@ async fn deploy_here(
     {
         let plan = node.tree.registry.deploy(deployment.clone(), true).await?;
         if plan.outcome == PlanResult::Created {
-            let detail = "this node is drained and accepts no new agents: deploy to another node, or end the drain with caxton cluster drain --undo";
+            let name = &node.about.name;
+            let detail = format!(
+                "node `{name}` is drained and accepts no new agents: deploy to another node, or end the drain with caxton cluster drain {name} --undo"
+            );
             return Err(Failure::new(codes::CONFLICT, detail));
         }
     }

@@ -81,7 +81,8 @@ pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
     let mut report = CopiesReport::default();
     let advice = |reason: &str| {
         // What follows is the advice for a log without other copies.
-        let reason = reason.split("; restore ").next().unwrap_or(reason);
+        let reason = reason.split(" restore the whole ").next().unwrap_or(reason);
+        let reason = reason.trim_end_matches([';', ':']);
         format!("{reason}; start the node: it receives new copies from the others")
     };
     let Views {
