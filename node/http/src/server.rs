@@ -51,11 +51,18 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Dropping the future closes all connections at once.
 pub fn serve(app: Arc<App>, listener: TcpListener) -> BoxFuture<'static, ()> {
     let local = local_socket::bind(Path::new(&app.about.data));
+    let cluster = app.cluster.as_ref();
+    let held_calls = cluster.map(|cluster| cluster.api_calls.hold_calls());
     // Boxed, so that the handlers are compiled once, here, and not where the future is polled.
-    Box::pin(serve_until_stopped(app, listener, local))
+    Box::pin(serve_until_stopped(app, listener, local, held_calls))
 }
 
-async fn serve_until_stopped(app: Arc<App>, listener: TcpListener, local: Option<LocalSocket>) {
+async fn serve_until_stopped(
+    app: Arc<App>,
+    listener: TcpListener,
+    local: Option<LocalSocket>,
+    held_calls: impl Send,
+) {
     let plane = Arc::new(HandlerContext::new(
         Arc::clone(&app),
         openapi::openapi_json(),
@@ -73,6 +80,7 @@ async fn serve_until_stopped(app: Arc<App>, listener: TcpListener, local: Option
     }
     // Serves requests that other nodes forward, until this function returns.
     let _api = ApiService::start(&app, &plane, router(&plane));
+    drop(held_calls);
     let connections = TaskTracker::new();
     let end = CancellationToken::new();
     let _end_all = end.clone().drop_guard();

@@ -8,6 +8,7 @@ use std::{
 
 use caxton_mesh::Caller;
 use futures_util::future::BoxFuture;
+use tokio::sync::RwLock;
 
 use super::{ca::VOTERS, decode_exact};
 use crate::replicated::ControlState;
@@ -33,21 +34,31 @@ pub trait ApiCalls: Send + Sync + 'static {
 
 /// The registered [`ApiCalls`]. Until there is one, and after it was dropped, calls are refused.
 #[derive(Clone, Default)]
-pub struct ApiCallsSlot(Arc<OnceLock<Weak<dyn ApiCalls>>>);
+pub struct ApiCallsSlot {
+    calls: Arc<OnceLock<Weak<dyn ApiCalls>>>,
+    /// Locked while calls wait for the registration.
+    registering: Arc<RwLock<()>>,
+}
 
 impl fmt::Debug for ApiCallsSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("ApiCallsSlot")
-            .field(&self.0.get().is_some())
+            .field(&self.calls.get().is_some())
             .finish()
     }
 }
 
 impl ApiCallsSlot {
+    /// Lets calls wait until the result is dropped: the node reports that it is ready before it has registered.
+    #[must_use]
+    pub fn hold_calls(&self) -> impl Send + use<> {
+        Arc::clone(&self.registering).try_write_owned()
+    }
+
     /// Registers what serves the calls, once. It stops serving when its last owner drops it.
     pub fn register<T: ApiCalls>(&self, calls: &Arc<T>) {
         let calls: Weak<T> = Arc::downgrade(calls);
-        let _only_once = self.0.set(calls);
+        let _only_once = self.calls.set(calls);
     }
 
     /// Answers a call.
@@ -57,7 +68,10 @@ impl ApiCallsSlot {
         kind: u16,
         body: Vec<u8>,
     ) -> Result<Vec<u8>, String> {
-        let calls = self.0.get().and_then(Weak::upgrade);
+        if self.calls.get().is_none() {
+            drop(self.registering.read().await);
+        }
+        let calls = self.calls.get().and_then(Weak::upgrade);
         let calls = calls.ok_or("the node is starting or stopping")?;
         calls.serve(from, kind, body).await
     }
@@ -122,9 +136,13 @@ mod tests {
         };
         let slot = ApiCallsSlot::default();
         assert!(slot.serve(&from, API, vec![1]).await.is_err());
-        let echo = Arc::new(Echo);
-        slot.register(&echo);
-        assert_eq!(slot.serve(&from, API, vec![1]).await, Ok(vec![1, 0, 11]));
+        let (echo, held) = (Arc::new(Echo), slot.hold_calls());
+        let register = async {
+            slot.register(&echo);
+            drop(held);
+        };
+        let (answer, ()) = tokio::join!(biased; slot.serve(&from, API, vec![1]), register);
+        assert_eq!(answer, Ok(vec![1, 0, 11]));
         drop(echo);
         assert!(slot.serve(&from, API, vec![1]).await.is_err());
     }
