@@ -24,9 +24,13 @@ impl AgentState {
         self.arguments.port.home.is_closed()
     }
 
-    /// Leaves what is only in memory to the next leader, if there is one: waiting messages, and open conversations.
+    /// Leaves what is only in memory to the next leader: waiting messages, and open conversations. Without one, the senders of the
+    /// messages are told.
     pub(super) async fn hand_over(&mut self) {
         if !self.is_handed_over() {
+            for job in self.core.take_parked() {
+                self.leave(&job);
+            }
             return;
         }
         self.leave_parked();

@@ -6,10 +6,10 @@ use std::{
 };
 
 use caxton_actors::{
-    envelope::{Delivery, Step},
+    envelope::{Delivery, Performative, Step},
     gateway::{Gateway, RequestError},
     new_message::NewMessage,
-    ports::{Ids as _, ProgramFailure, Reaction},
+    ports::{Desired, Ids as _, ProgramFailure, Reaction},
 };
 use caxton_capabilities::Principal;
 use tokio::time::Instant;
@@ -139,4 +139,29 @@ async fn client_does_not_wait_for_the_answer_to_a_message_left_to_the_next_start
         "{answer:?}"
     );
     assert!(begun.elapsed() < Duration::from_secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_refuses_the_messages_that_wait_behind_a_retry() {
+    let (stage, agent) = (Stage::new().await, "acme/failing");
+    stage.play(agent, |message| match &*message.content {
+        b"trap" => Err(ProgramFailure {
+            kind: "trap",
+            reason: "unreachable".into(),
+            own: None,
+            lasting: false,
+            exception: None,
+        }),
+        _ => Ok(Reaction::default()),
+    });
+    stage.deploy(agent, &[]).await;
+    let gateway = &stage.tree.gateway;
+    let failing = gateway.send(stage.order(agent, "trap", Delivery::AtLeastOnce));
+    let mut next = stage.order(agent, "next", Delivery::AtMostOnce);
+    next.conversation = Some(failing.await.unwrap().conversation);
+    let stop = (stage.tree.registry).set_desired(agent.parse().unwrap(), Desired::Stopped);
+    let (answered, stopped) =
+        tokio::join!(biased; gateway.request(next, Duration::from_secs(5)), stop);
+    stopped.unwrap();
+    assert_eq!(answered.unwrap().1.performative, Performative::Refuse);
 }
