@@ -265,9 +265,9 @@ fn node_restored_from_before_an_unpin_runs_no_second_agent() -> Result<()> {
             site.run(0, &[&["agent", "deploy", &program], &flags[..]].concat())?;
         }
         let (data, saved) = (site.data(1)?, site.path(1, "saved")?);
+        let copy = |from, to| Command::new("cp").arg("-a").args([from, to]).status();
         site.end(1, Signal::TERM)?;
-        let copied = Command::new("cp").arg("-a").args([&data, &saved]).status();
-        ensure!(copied?.success());
+        ensure!(copy(&data, &saved)?.success());
         site.start(1)?;
         site.until_healthy().await?;
         for agent in ["kept", "deleted"] {
@@ -279,7 +279,7 @@ fn node_restored_from_before_an_unpin_runs_no_second_agent() -> Result<()> {
 
         site.end(1, Signal::TERM)?;
         fs::remove_dir_all(&data)?;
-        fs::rename(&saved, &data)?;
+        ensure!(copy(&saved, &data)?.success());
         site.start(1)?;
         site.until_healthy().await?;
         // The restored node must run the agent of the partition, too.
