@@ -153,6 +153,7 @@ impl Gateway {
             return;
         };
         let slot = self.slot(partition);
+        self.recall_unsent(home);
         home.set_open();
         slot.end_transit_if_idle();
         slot.leader.send_modify(|_same| {});

@@ -9,7 +9,7 @@ use caxton_actors::{
     envelope::{Delivery, Envelope, Performative},
     gateway::Home,
     new_message::NewMessage,
-    ports::{Carried, CarriedMessage, Ids as _, Ledger as _, PartitionId, Reaction},
+    ports::{COMMON_OUTBOX, Carried, CarriedMessage, Ids as _, Ledger as _, PartitionId, Reaction},
 };
 use caxton_capabilities::{ConversationId, Principal};
 use futures_util::FutureExt as _;
@@ -190,6 +190,19 @@ async fn messages_that_find_the_mailbox_full_follow_those_in_it() {
     node.expect(&contents).await;
 }
 
+/// Loads the agents in the ledger of `former` on `next`, as those of a partition.
+async fn partition_on(next: &Stage, former: &Stage) -> Arc<Home> {
+    let home = Arc::new(Home::of_partition(
+        PartitionId(1),
+        former.ledger.clone(),
+        Arc::new(Issuing(Arc::clone(&next.world))),
+        Arc::<Wire>::default().directory("node-2"),
+    ));
+    let records = former.ledger.agents().unwrap();
+    next.tree.registry.load(&home, records).await.unwrap();
+    home
+}
+
 #[tokio::test(start_paused = true)]
 async fn new_leader_handles_nothing_before_it_has_the_messages_of_the_former_one() {
     let former = Recording::new().await;
@@ -209,17 +222,44 @@ async fn new_leader_handles_nothing_before_it_has_the_messages_of_the_former_one
     });
 
     let next = former.stage.beside().await;
-    let home = Arc::new(Home::of_partition(
-        PartitionId(1),
-        ledger.clone(),
-        Arc::new(Issuing(Arc::clone(&next.world))),
-        Arc::<Wire>::default().directory("node-2"),
-    ));
-    next.tree.registry.load(&home, records).await.unwrap();
+    let home = partition_on(&next, &former.stage).await;
     // The gateway wakes agents with pending messages several times a second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     next.tree.gateway.deliver_carried(&home, carried.into());
     next.tree.gateway.open(&home);
     let contents = ["0", "durable 1", "2", "durable 3", "4"];
     former.expect(&contents).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_follows_those_that_the_former_leader_has_left_in_the_outbox() {
+    let (node, wire) = (Recording::new().await, Arc::<Wire>::default());
+    wire.connect("node-1", &node.stage);
+    let world = Arc::clone(&node.stage.world);
+    node.stage.play(ASKER, move |cause| {
+        let mut reaction = Reaction::default();
+        if cause.performative == Performative::Inform && cause.sender != Principal::Node {
+            let mut next = draft(world.message(), Performative::Inform, RECORDER);
+            (next.content, next.delivery) = (b"1"[..].into(), Some(Delivery::AtMostOnce));
+            reaction.sent.push(next);
+        }
+        Ok(reaction)
+    });
+    let former = node.stage.beside().await;
+    former.deploy(ASKER, &[]).await;
+    former.tree.stop(Duration::from_secs(1)).await;
+    let (ledger, records) = (&former.ledger, former.ledger.agents().unwrap());
+    let mut go = node.message("durable go");
+    go.receiver = ASKER.parse().unwrap();
+    let go = without_tokens(&node.stage, go).envelope;
+    ledger.accept(records[0].id, go).await.unwrap();
+    let left = node.envelope("durable 0");
+    ledger.accept(COMMON_OUTBOX, left).await.unwrap();
+
+    let home = partition_on(&node.stage, &former).await;
+    node.stage.tree.gateway.open(&home);
+    until(|| ledger.pending(records[0].id, 0, 1).unwrap().is_empty()).await;
+    let waiting = ledger.pending(COMMON_OUTBOX, 0, 9).unwrap();
+    let waiting: Vec<_> = waiting.iter().map(|one| &*one.envelope.content).collect();
+    assert_eq!(waiting, [&b"durable 0"[..], b"1"]);
 }

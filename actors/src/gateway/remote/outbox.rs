@@ -35,6 +35,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(10));
 /// The pause for each page of the outbox: a page takes a tenth of that to read.
 const PAGE_PAUSE: Duration = Duration::from_millis(5);
+/// Pages and bytes that a new leader reads before its agents run: some ten milliseconds.
+const RECALLED_MAX: (usize, usize) = (128, 32 << 20);
 /// Bytes of the length before a stored token.
 const LENGTH_BYTES: usize = 4;
 
@@ -180,6 +182,23 @@ impl Gateway {
         match (to, home.partition()) {
             (Target::Node(node), None) => self.0.remote.outboxes.wake(node),
             _ => home.outbox.notify_one(),
+        }
+    }
+
+    /// Remembers the messages that a former leader has left in the outbox of a partition, so that later ones follow them.
+    pub(in crate::gateway) fn recall_unsent(&self, home: &Arc<Home>) {
+        let (outbox, mut after, mut bytes) = (Outbox::new(home, None), 0, 0);
+        for _ in 0..RECALLED_MAX.0 {
+            // The outbox reports an error when it reads the page itself.
+            let page = outbox.next_page(after).unwrap_or_default();
+            for pending in &page {
+                self.0.remote.unsent.add(&pending.envelope, None, false);
+                after = pending.sequence;
+                bytes += pending.envelope.content.len();
+            }
+            if page.is_empty() || bytes >= RECALLED_MAX.1 {
+                return;
+            }
         }
     }
 

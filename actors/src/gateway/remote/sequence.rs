@@ -28,7 +28,7 @@ struct Last {
     is_on_node: bool,
 }
 
-/// The last durable message to each receiver, by conversation. A node that restarts forgets them.
+/// The last durable message to each receiver, by conversation. A node that restarts forgets those of its pinned agents.
 pub(super) struct Unsent {
     last: Recent<ConversationId, Vec<Last>>,
     /// A node that has never used an outbox looks nothing up.
