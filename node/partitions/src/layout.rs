@@ -66,6 +66,17 @@ impl Layout {
             .count()
     }
 
+    /// Whether a partition is on nodes that do not meet its constraint, or is still leaving one. An empty partition can be anywhere.
+    pub(crate) fn is_misplaced(&self, partition: PartitionId) -> bool {
+        self.partitions.get(&partition).is_some_and(|row| {
+            let is_outside = |copy: &CopyRow| {
+                let disk = self.disks.get(&copy.node);
+                disk.is_some_and(|disk| !row.constraint.admits(&copy.node, disk))
+            };
+            row.copies.iter().all(is_outside) || row.leaving.iter().any(is_outside)
+        })
+    }
+
     /// The node that should lead a partition.
     pub fn preferred_leader(&self, partition: PartitionId) -> Option<&Name> {
         Some(&self.partitions.get(&partition)?.copies.first()?.node)

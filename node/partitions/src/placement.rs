@@ -20,6 +20,9 @@ use crate::{
 /// How long a deployment waits until a node that has just started or joined has published its disk.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(3);
 
+/// How long a deployment waits until its partition has moved to the nodes that it asks for.
+const MOVED_WITHIN: Duration = Duration::from_secs(10);
+
 /// Where an agent may run.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
@@ -115,6 +118,25 @@ impl Partitions {
         placement: &Placement,
     ) -> Result<PartitionId, PartitionError> {
         self.check(&placement.constraint).await?;
+        let partition = self.choose(agent, placement).await?;
+        let deadline = Instant::now() + MOVED_WITHIN;
+        // SECURITY: labels keep an agent on trusted nodes.
+        while self.service.layout().is_misplaced(partition) {
+            if Instant::now() > deadline {
+                return Err(PartitionError::Unavailable(format!(
+                    "partition {partition} has not moved to the matching nodes yet"
+                )));
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+        Ok(partition)
+    }
+
+    async fn choose(
+        &self,
+        agent: &Address,
+        placement: &Placement,
+    ) -> Result<PartitionId, PartitionError> {
         let create = async |creation| {
             let created = self.service.partition(creation).await;
             created.map_err(|reason| {

@@ -225,3 +225,31 @@ fn only_a_partition_without_agents_leaves_its_only_permitted_node() {
         assert_eq!(planner.revise().is_empty(), agents == 1);
     }
 }
+
+#[test]
+fn partition_is_misplaced_until_it_has_left_the_nodes_without_its_labels() {
+    let mut planner = Planner {
+        layout: Layout::default(),
+        members: BTreeMap::new(),
+        reports: Reports::default(),
+    };
+    join(&mut planner, 1);
+    join(&mut planner, 2);
+    let constraint = Constraint {
+        labels: planner.layout.disks[&name(1)].labels.clone(),
+        ..Constraint::default()
+    };
+    let id = PartitionId(65);
+    let row = planner.create(constraint, None).unwrap();
+    planner.layout.partitions.insert(id, row);
+    let step = |planner: &mut Planner| {
+        settle(planner);
+        planner.revise();
+        planner.layout.is_misplaced(id)
+    };
+    assert!(!step(&mut planner));
+    planner.layout.disks.get_mut(&name(1)).unwrap().is_leaving = true;
+    assert_eq!([(); 2].map(|()| step(&mut planner)), [true, true]);
+    join(&mut planner, 3);
+    assert_eq!([(); 2].map(|()| step(&mut planner)), [true, false]);
+}
