@@ -182,6 +182,10 @@ security:
 # Agents that still run after it are killed and named in the log. Systemd's TimeoutStopSec must be longer.
 #shutdown_grace: 10s
 
+# Where programs run: `none` in the node's process, or `process` in a confined worker process for each tenant, which an
+# escape from WebAssembly cannot leave (docs/protection.md).
+#isolation: none
+
 log:
   # `error` (a person must act), `warn`, `info` (changes of state, requests to the API), `debug` (also accepted
   # messages, health requests and failed connections) or `trace`.
@@ -320,6 +324,25 @@ store:
 
   # How long message ids are remembered, so that duplicates are not delivered, 1m to 30d.
   #dedupe_window: 24h
+
+encryption:
+  # File with the key-encryption key, outside the data folder: 64 hexadecimal digits, as `openssl rand -hex 32` prints
+  # them. With it the node encrypts its data folder, existing data too, and does not start without it any more.
+  #key_file:
+
+  # The key that `key_file` replaces. It is needed until the node has logged that the data key was rotated.
+  #previous_key_file:
+
+  # The age at which the node creates a new data key and encrypts its files again, 1s to 365d.
+  #rotate_after: 90d
+
+workers:
+  # With `isolation: process`: an existing control group with the memory controller, in which the node may create one
+  # for each worker. Without it only the limits of each program bound the memory of a worker.
+  #cgroup:
+
+  # The memory limit of each of these groups, 32MiB to 1TiB. A worker that exceeds it is killed and replaced.
+  #memory_bytes_max: 4GiB
 
 trace:
   # Steps of messages that are kept for `caxton message trace`, 0 to 16777216. The oldest is deleted first.

@@ -61,15 +61,14 @@ use crate::{
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The process: the compile process of a node, the completion for a shell, or one command.
+/// The process: the compile process or a worker of a node, the completion for a shell, or one command.
 #[must_use]
 pub fn main() -> ExitCode {
-    // The compile process sandboxes itself, so it starts before anything opens or reads files.
-    if std::env::args_os()
-        .nth(1)
-        .is_some_and(|first| first == node::COMPILE)
-    {
-        return node::compile();
+    // These processes sandbox themselves, so they start before anything opens or reads files.
+    match std::env::args_os().nth(1) {
+        Some(first) if first == node::COMPILE => return node::compile(),
+        Some(first) if first == node::WORKER => return node::worker(),
+        Some(_) | None => {}
     }
     // Prints completions and exits if a shell asks for them (`COMPLETE=bash caxton`).
     clap_complete::CompleteEnv::with_factory(command_tree).complete();

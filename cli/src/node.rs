@@ -1,11 +1,17 @@
 //! Calls into the crate `caxton-node`, which no other file of the command line names: starting and measuring a node, reading
-//! its configuration, and the hidden compile process. `caxton config`, `caxton store` and `caxton security` use what is
+//! its configuration, and the hidden compile and worker processes. `caxton config`, `caxton store` and `caxton security` use what is
 //! re-exported here; all other commands use the REST API.
 
 mod ready;
 
 use std::{
-    error::Error, io::Write, net::SocketAddr, path::Path, process::ExitCode, time::Duration,
+    error::Error,
+    io::Write,
+    net::SocketAddr,
+    path::Path,
+    process::ExitCode,
+    sync::Arc,
+    time::{Duration, SystemTime},
 };
 
 pub use caxton_node::{
@@ -14,11 +20,13 @@ pub use caxton_node::{
     secret_file, security, text,
 };
 use caxton_node::{
-    Ready, RunError,
+    Ready, RunError, Vault,
     config::{ConfigError, Loaded},
+    encryption,
 };
 pub(crate) use caxton_node::{
-    config, damaged_files, demo_digest, demo_imports, demo_names, released_demo_digest, store,
+    config, damaged_files, data_file, demo_digest, demo_imports, demo_names, is_encrypted,
+    released_demo_digest, store,
 };
 use zeroize::Zeroizing;
 
@@ -39,6 +47,58 @@ pub const COMPILE: &str = "__compile";
 #[must_use]
 pub fn compile() -> ExitCode {
     caxton_node::compile_child()
+}
+
+/// The argument with which a node starts this program as the worker of a tenant.
+pub const WORKER: &str = "__worker";
+
+/// Runs the programs of a tenant for the node that started this process.
+#[must_use]
+pub fn worker() -> ExitCode {
+    caxton_node::run_worker(None)
+}
+
+/// Unlocks an encrypted data folder with the configured key, for as long as the result is kept.
+pub(crate) fn unlock(config: &config::Config) -> Result<Option<Arc<Vault>>, CliError> {
+    encryption::unlock(&config.encryption, &config.node.data).map_err(|error| locked(&error))
+}
+
+fn locked(error: &dyn Error) -> CliError {
+    let what = "the data folder cannot be unlocked";
+    let error = CliError::new(&explain::STORE, Exit::Failed, what).because(error);
+    error.fix("check encryption.key_file in the configuration, or CAXTON_ENCRYPTION_KEY_FILE")
+}
+
+/// Makes the folder of a new node an encrypted one, if a key is configured. Unlocks one that is encrypted already.
+pub(crate) fn encrypt_new_folder(
+    data: &Path,
+    now: SystemTime,
+) -> Result<Option<Arc<Vault>>, CliError> {
+    // The command needs no configuration, and the start of the node reports an invalid one.
+    let Ok(Loaded { config, .. }) = config::load_from_system(&flags_of(data)) else {
+        return Ok(None);
+    };
+    encryption::begin_new(&config.encryption, data, now).map_err(|error| locked(&error))
+}
+
+fn flags_of(data: &Path) -> config::Flags {
+    config::Flags {
+        data: Some(data.to_owned()),
+        ..config::Flags::default()
+    }
+}
+
+/// [`unlock`] for a command that is given only a folder. The configuration is read only if that is encrypted.
+pub(crate) fn unlock_folder(data: &Path) -> Result<Option<Arc<Vault>>, CliError> {
+    if !is_encrypted(data) {
+        return Ok(None);
+    }
+    let flags = flags_of(data);
+    unlock(
+        &config::load_from_system(&flags)
+            .map_err(|error| refused(&error))?
+            .config,
+    )
 }
 
 /// The number of agents that a node can run with this `vm.max_map_count`.

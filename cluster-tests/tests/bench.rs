@@ -47,6 +47,10 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "durable requests, three copies",
         "slowest durable request during a drain",
         "idle node with 64 partitions",
+        "process isolation: request and reply",
+        "process isolation: durable messages",
+        "encryption: durable messages",
+        "encryption: a tenant's first agent",
     ] {
         let figure = named(paired)?;
         ensure!(
@@ -58,6 +62,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
     named("GET /whoami, 64 connections")?;
     named("40 agents: memory of each")?;
     named("memory of a node at rest")?;
+    named("process isolation: memory of a tenant")?;
     Ok(())
 }
 

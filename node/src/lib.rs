@@ -6,6 +6,7 @@
 //! | `parts` | creates these parts from the configuration; the errors of a start |
 //! | `open_store`, `clock` | what a start may have to wait for: a large store, a wrong clock |
 //! | `ephemeral`, `ownership`, `drafts` | the data folder: removed with an ephemeral node, readable for the node's user, and without drafts of a killed one |
+//! | [`encryption`] | unlocks the data folder, encrypts existing files and rotates their key |
 //! | `signals`, `reload` | signals, and settings that change while the node runs |
 //! | [`config`] | settings, for the command line |
 //! | `logging`, `ready` | the log, and the facts that a start reports |
@@ -23,6 +24,7 @@ pub mod config {
     pub use caxton_control::identity::unusable_certificates;
 }
 mod drafts;
+pub mod encryption;
 mod ephemeral;
 mod logging;
 mod naming;
@@ -39,8 +41,12 @@ mod tests;
 
 use std::{io, pin::pin, time::Duration};
 
-pub use caxton_files::{secret_file, text};
-pub use caxton_sandbox::{agents_by_map_count, compile_child};
+pub use caxton_files::{
+    data_file,
+    encryption::{Vault, is_encrypted},
+    secret_file, text,
+};
+pub use caxton_sandbox::{agents_by_map_count, compile_child, run_worker};
 /// The names of the built-in demo programs.
 pub fn demo_names() -> impl Iterator<Item = &'static str> {
     caxton_runtime::demos::Demo::names()

@@ -47,12 +47,13 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     drafts::remove_drafts,
+    encryption,
     ephemeral::Scratch,
     naming::named,
     open_store::open_store,
     parts::{
         StartNodeError, access_service, agents_max, compiler, data_folder, engine, history,
-        identity, listen, mesh_socket, prepare_clock, store_options,
+        identity, listen, mesh_socket, prepare_clock, store_options, workers,
     },
     ready::{Ready, ready},
     remote::Remote,
@@ -79,10 +80,17 @@ impl Node {
         let begun = Environment::instant();
         let environment = Arc::new(Environment::new());
         let mut notes = Vec::new();
+        // The name of a member is in its files. That of a development node chooses its folder instead.
+        let is_production = config.node.mode == Mode::Production;
+        let early =
+            is_production.then(|| encryption::unlock(&config.encryption, &config.node.data));
+        let early = early.transpose()?;
         let config = named(config, environment.now());
+        drop(early);
         let folder = data_folder(&config, &environment)?;
-        clocks::watch::restore(&folder, &environment);
         let scratch = config.node.ephemeral.then(|| Scratch::new(&folder));
+        let vault = encryption::begin(&config.encryption, &folder, environment.now())?;
+        clocks::watch::restore(&folder, &environment);
 
         let store = open_store(&folder, store_options(&config), &environment).await?;
         let store = Arc::new(store);
@@ -106,6 +114,7 @@ impl Node {
             compiler,
             Arc::clone(&store),
             config.limits.clone(),
+            workers(&config)?,
         ));
         wasm.check_limits(&BTreeMap::new())?;
         config
@@ -292,6 +301,7 @@ impl Node {
             config: Arc::new(Settings::new(config)),
             tree,
             store,
+            vault,
             wasm,
             audit,
             traces,
@@ -331,6 +341,10 @@ impl Node {
         ));
         for exporter in exporters {
             app.tasks.spawn(exporter.run(app.stop.clone()));
+        }
+        if let Some(vault) = app.vault.clone() {
+            app.tasks
+                .spawn(encryption::maintain(Arc::clone(&app), vault));
         }
         spawn_maintenance(&app);
         phase.send_replace(Phase::Ready);

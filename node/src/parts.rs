@@ -10,7 +10,7 @@ use std::{
 };
 
 use caxton_actors::{ports::Ledger as _, supervision::StartError};
-use caxton_config::{AgentsMax, Config, Mode, Secret, show_bytes};
+use caxton_config::{AgentsMax, Config, Isolation, Mode, Secret, show_bytes};
 use caxton_control::{
     access::service::{AccessParts, AccessService, ChangeAccessError},
     audit::{StartAuditError, export::StartExportError},
@@ -30,8 +30,8 @@ use caxton_control::{
 };
 use caxton_pki::{SpiffeId, TrustDomain};
 use caxton_sandbox::{
-    CompileLimits, Compiler, CompilerConfig, Engine, EngineConfig, EngineError, LimitError,
-    OpenCompilerError, agents_by_map_count,
+    Cgroup, CgroupError, CompileLimits, Compiler, CompilerConfig, Engine, EngineConfig,
+    EngineError, LimitError, OpenCompilerError, WorkersConfig, agents_by_map_count,
 };
 use caxton_store::{
     OpenStoreError, Options, Store,
@@ -40,7 +40,7 @@ use caxton_store::{
 use rustix::process::{Resource, getrlimit};
 use tokio::{net::TcpListener, sync::watch};
 
-use crate::{clock, ephemeral};
+use crate::{clock, encryption::EncryptionError, ephemeral};
 
 /// The trust domain of development nodes.
 const DEVELOPMENT_DOMAIN: &str = "dev.caxton";
@@ -62,6 +62,12 @@ pub enum StartNodeError {
         /// The cause.
         source: io::Error,
     },
+    /// The data folder cannot be unlocked.
+    #[error(transparent)]
+    Encryption(#[from] EncryptionError),
+    /// The control group for workers cannot be used.
+    #[error(transparent)]
+    Cgroup(#[from] CgroupError),
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] OpenStoreError),
@@ -449,4 +455,19 @@ pub(crate) fn compiler(config: &Config, folder: &Path) -> Result<Compiler, Start
         queue: config.compile.queue_max,
         limits,
     })?)
+}
+
+/// How workers are started; `None` if programs run in this process.
+pub(crate) fn workers(config: &Config) -> Result<Option<WorkersConfig>, StartNodeError> {
+    if config.isolation == Isolation::None {
+        return Ok(None);
+    }
+    let limit = config.workers.memory_bytes_max;
+    let cgroup = config.workers.cgroup.as_deref();
+    Ok(Some(WorkersConfig {
+        // Not its path: after an upgrade of the package that names another version, with another protocol.
+        exe: "/proc/self/exe".into(),
+        args: vec!["__worker".into()],
+        cgroup: cgroup.map(|path| Cgroup::open(path, limit)).transpose()?,
+    }))
 }

@@ -11,7 +11,7 @@ use crate::host::Host;
 use crate::limits::Limits;
 
 /// Keys that one listing may return, as defined in `wit/agent.wit`.
-const LIST_MAX: usize = 1_000;
+pub(crate) const LIST_MAX: usize = 1_000;
 
 /// Smallest page of committed keys, so that a short listing over many deleted keys needs few calls.
 const PAGE_MIN: usize = 32;
@@ -78,6 +78,15 @@ pub(crate) enum QueueError {
     Refused(AgentError),
 }
 
+impl From<QueueError> for AgentError {
+    fn from(error: QueueError) -> Self {
+        match error {
+            QueueError::Over(over) => over.into(),
+            QueueError::Refused(refused) => refused,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct ReactionDraft {
     reaction: Reaction,
@@ -110,6 +119,16 @@ impl ReactionDraft {
         host: &dyn Host,
         message: Outgoing,
     ) -> Result<(), QueueError> {
+        self.add_with(limits, message, |message| host.admit(message))
+    }
+
+    /// As [`Self::add`], with another source of the id.
+    pub(crate) fn add_with(
+        &mut self,
+        limits: &Limits,
+        message: Outgoing,
+        admit: impl FnOnce(&Outgoing) -> Result<String, AgentError>,
+    ) -> Result<(), QueueError> {
         let bytes = message.bytes();
         let count = self.reaction.sent.len().saturating_add(1);
         let total = self.sent_bytes.saturating_add(bytes);
@@ -117,7 +136,7 @@ impl ReactionDraft {
             .and_then(|()| Over::check("outgoing_messages", count, limits.outgoing_messages))
             .and_then(|()| Over::check("outgoing_bytes", total, limits.outgoing_bytes))
             .map_err(QueueError::Over)?;
-        let id = host.admit(&message).map_err(QueueError::Refused)?;
+        let id = admit(&message).map_err(QueueError::Refused)?;
         self.sent_bytes = total;
         self.reaction.sent.push((id, message));
         Ok(())

@@ -115,16 +115,33 @@ impl Engine {
     /// The pool or a thread could not be created; nothing is left running.
     pub fn new(config: EngineConfig) -> Result<Self, EngineError> {
         let capacity = Capacity::for_agents(config.agents_max);
+        let mut wasm = tunables();
+        wasm.allocation_strategy(pool(&capacity));
+        Self::start(&wasm, capacity, config.slow_lane_threads)
+    }
+
+    /// The engine of a worker. It has no pool, whose mappings would cost each tenant megabytes; the node counts its instances.
+    pub(crate) fn of_worker(slow_lane_threads: usize) -> Result<Self, EngineError> {
+        Self::start(
+            &tunables(),
+            Capacity::for_agents(usize::MAX),
+            slow_lane_threads,
+        )
+    }
+
+    fn start(
+        wasm: &Config,
+        capacity: Capacity,
+        slow_lane_threads: usize,
+    ) -> Result<Self, EngineError> {
         let pool_error = |source| EngineError::Pool {
             agents_max: capacity.agents.max,
             source,
         };
-        let mut wasm = tunables();
-        wasm.allocation_strategy(pool(&capacity));
-        let wasm = wasmtime::Engine::new(&wasm).map_err(pool_error)?;
+        let wasm = wasmtime::Engine::new(wasm).map_err(pool_error)?;
         let linker = link::linker(&wasm).map_err(pool_error)?;
         let thread_error = |what| move |source| EngineError::Thread { what, source };
-        let lane = SlowLane::start(config.slow_lane_threads).map_err(thread_error("slow lane"))?;
+        let lane = SlowLane::start(slow_lane_threads).map_err(thread_error("slow lane"))?;
         let ticker = Ticker::start(wasm.weak()).map_err(thread_error("epoch ticker"))?;
         Ok(Self {
             inner: Arc::new(Inner {

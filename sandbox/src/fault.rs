@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::bindings::AgentError;
-use crate::draft::Over;
+use crate::draft::{Over, QueueError};
 
 /// A reaction or a start failed. Nothing that the reaction sent or wrote has an effect.
 ///
@@ -73,6 +73,18 @@ pub enum Fault {
     /// The engine was stopped. The instance has ended.
     #[error("the engine was stopped")]
     Stopped,
+    /// The worker process ended during the reaction, perhaps because of this program. The instance has ended.
+    #[error("the worker process of the tenant was lost: {detail}")]
+    WorkerLost {
+        /// Its exit status, or why the node killed it.
+        detail: String,
+    },
+    /// The node cannot start a worker process. A later attempt may succeed.
+    #[error("cannot start a worker process for the tenant: {detail}")]
+    NoWorker {
+        /// The reason.
+        detail: String,
+    },
 }
 
 impl Fault {
@@ -112,6 +124,8 @@ impl Fault {
             Self::Start { .. } => "start",
             Self::AtCapacity { .. } => "at-capacity",
             Self::Stopped => "stopped",
+            Self::WorkerLost { .. } => "worker-lost",
+            Self::NoWorker { .. } => "no-worker",
         }
     }
 }
@@ -131,6 +145,15 @@ impl From<Over> for Fault {
             limit: over.limit,
             value: over.value,
             max: over.max,
+        }
+    }
+}
+
+impl From<QueueError> for Fault {
+    fn from(error: QueueError) -> Self {
+        match error {
+            QueueError::Over(over) => over.into(),
+            QueueError::Refused(refused) => Self::Agent(refused),
         }
     }
 }

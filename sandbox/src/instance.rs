@@ -11,7 +11,7 @@ use wasmtime::Store;
 use crate::bindings::{Agent, Message};
 use crate::capacity::AgentPermit;
 use crate::clock;
-use crate::draft::{Over, QueueError, Reaction};
+use crate::draft::{Over, Reaction};
 use crate::fault::Fault;
 use crate::program::Program;
 use crate::state::State;
@@ -33,15 +33,27 @@ pub struct Usage {
 
 /// The result of delivering one message.
 #[derive(Debug)]
-pub struct Delivered {
+pub struct Delivered<I = Instance> {
     /// The instance, for the next message. `None` if it has ended and a new one must be started.
-    pub instance: Option<Instance>,
+    pub instance: Option<I>,
     /// Whether the instance ended because it was due to be replaced, not because of a failure.
     pub recycle: bool,
     /// The reaction, or the failure.
     pub result: Result<Reaction, Fault>,
     /// The resources used.
     pub usage: Usage,
+}
+
+impl<I> Delivered<I> {
+    /// The same result, with its instance converted.
+    pub fn map<J>(self, convert: impl FnOnce(I) -> J) -> Delivered<J> {
+        Delivered {
+            instance: self.instance.map(convert),
+            recycle: self.recycle,
+            result: self.result,
+            usage: self.usage,
+        }
+    }
 }
 
 /// One running copy of a program.
@@ -97,11 +109,13 @@ impl State {
     /// Adds the returned messages to the draft and completes the reaction.
     fn conclude(&mut self, returned: Vec<crate::bindings::Outgoing>) -> Result<Reaction, Fault> {
         for message in returned {
-            let added = self.draft.add(&self.limits, &*self.host, message);
-            added.map_err(|error| match error {
-                QueueError::Over(over) => Fault::from(over),
-                QueueError::Refused(refused) => Fault::Agent(refused),
-            })?;
+            if self.is_in_worker {
+                // The node admits it with the answer, which saves a round trip.
+                self.draft
+                    .add_with(&self.limits, message, |_| Ok(String::new()))?;
+            } else {
+                self.draft.add(&self.limits, &*self.host, message)?;
+            }
         }
         Ok(std::mem::take(&mut self.draft).finish())
     }
@@ -141,6 +155,17 @@ impl Instance {
             handled: 0,
             last_was_long: false,
         }
+    }
+
+    /// Leaves the admission of returned messages to the node. They have no id.
+    pub(crate) fn in_worker(mut self) -> Self {
+        self.live.store.data_mut().is_in_worker = true;
+        self
+    }
+
+    /// Its limit `wall`.
+    pub(crate) fn wall(&self) -> Duration {
+        self.live.store.data().limits.wall
     }
 
     /// Current linear memory, in bytes.

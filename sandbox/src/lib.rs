@@ -17,6 +17,7 @@
 //! | `program`, `instance` | loading, starting, delivering |
 //! | `state`, `link`, `draft` | one reaction: its resources, host calls and effects |
 //! | `wasi/` | clocks, random numbers, environment and output |
+//! | `worker/` | the same in a confined process for each tenant |
 //! | `fault`, `backtrace` | why a reaction failed, and in which functions |
 //! | `lane`, `ticker`, `clock` | scheduling, interruption and time measurement |
 //!
@@ -24,10 +25,8 @@
 //! one for each message gets slower with more threads; the price is that a program's memory outlives a
 //! message, so the instance is replaced after a number of messages and at a share of its memory. **Epochs, not
 //! fuel**: a tick each millisecond costs programs less and bounds real time; the price is that two runs of
-//! one program are not interrupted at the same instruction. **The node's process**, for now: a program that escapes
-//! through a bug in the compiler is inside the node; worker processes could be added behind this crate's
-//! interface.
-#![deny(unsafe_code)] // Not `forbid`: program.rs and lane.rs each need one exception.
+//! one program are not interrupted at the same instruction.
+#![deny(unsafe_code)] // Not `forbid`: loading code, scheduling and workers need exceptions.
 
 mod artifact;
 mod backtrace;
@@ -51,6 +50,7 @@ mod program;
 mod state;
 mod ticker;
 mod wasi;
+mod worker;
 
 pub use bindings::{AgentError, Delivery, Level, Message, Narrowing, Outgoing, Performative};
 pub use capacity::{Capacity, Needs, Room, agents_by_map_count};
@@ -66,3 +66,7 @@ pub use host::Host;
 pub use instance::{Delivered, Instance, Usage};
 pub use limits::{LIMITS, LimitError, LimitInfo, Limits};
 pub use program::{LoadError, Program};
+pub use worker::{
+    Artifacts, Cgroup, CgroupError, Escape, IsolatedInstance, IsolatedStart, Workers,
+    WorkersConfig, run_worker,
+};

@@ -212,6 +212,15 @@ const ORDER: &[(&str, &str)] = &[
 ];
 
 impl Limits {
+    /// The limits with these values, in the order of [`LIMITS`].
+    pub(crate) fn of_values(values: Vec<u64>) -> Self {
+        let mut limits = Self::default();
+        for (info, value) in LIMITS.iter().zip(values) {
+            limits.put(info.name, value);
+        }
+        limits
+    }
+
     /// The defaults, replaced by `overrides` (name, and number in the limit's unit).
     ///
     /// # Errors

@@ -8,12 +8,12 @@ use crate::bindings::{
     Agent, AgentError, Level, Narrowing, Outgoing, authority, kv, log, messaging, secrets, tools,
     types,
 };
-use crate::draft::{Over, QueueError};
+use crate::draft::Over;
 use crate::state::State;
 use crate::wasi;
 
 /// Limit of names that `find` returns, as defined in `wit/agent.wit`.
-const FOUND_MAX: usize = 64;
+pub(crate) const FOUND_MAX: usize = 64;
 
 /// A linker with the imports of the world and the part of WASI that all programs share.
 pub(crate) fn linker(engine: &wasmtime::Engine) -> Result<Linker<State>> {
@@ -46,10 +46,7 @@ impl messaging::Host for State {
     fn send(&mut self, message: Outgoing) -> Result<Result<String, AgentError>> {
         self.charge()?;
         let queued = self.draft.queue(&self.limits, &*self.host, message);
-        Ok(queued.map_err(|error| match error {
-            QueueError::Over(over) => over.into(),
-            QueueError::Refused(refused) => refused,
-        }))
+        Ok(queued.map_err(AgentError::from))
     }
 
     fn find(&mut self, service: String) -> Result<Vec<String>> {

@@ -83,13 +83,18 @@ impl std::fmt::Debug for Program {
 
 impl Program {
     pub(crate) fn load(engine: &Engine, path: &Path) -> Result<Self, LoadError> {
-        let permit = engine.inner.rooms.enter_program();
-        let permit = permit.map_err(|max| LoadError::AtCapacity { max })?;
-        let bytes = std::fs::read(path).map_err(|source| LoadError::Read {
+        let bytes = caxton_files::data_file::read(path).map_err(|source| LoadError::Read {
             path: path.to_owned(),
             source,
         })?;
-        let artifact = Artifact::read(&bytes).map_err(|ReadError| LoadError::Damaged {
+        Self::of_bytes(engine, &bytes, path)
+    }
+
+    /// Loads the content of an artifact. Errors name it by `path`.
+    pub(crate) fn of_bytes(engine: &Engine, bytes: &[u8], path: &Path) -> Result<Self, LoadError> {
+        let permit = engine.inner.rooms.enter_program();
+        let permit = permit.map_err(|max| LoadError::AtCapacity { max })?;
+        let artifact = Artifact::read(bytes).map_err(|ReadError| LoadError::Damaged {
             path: path.to_owned(),
         })?;
         let unfit = |source| LoadError::Unfit {
@@ -109,6 +114,14 @@ impl Program {
                 _permit: permit,
             }),
         })
+    }
+
+    /// Creates the images of its memories now, which the first instance would do otherwise.
+    pub(crate) fn prepare_memory(&self) -> Result<(), String> {
+        let component = self.shared.pre.instance_pre().component();
+        component
+            .initialize_copy_on_write_image()
+            .map_err(|error| format!("{error:#}"))
     }
 
     /// SHA-256 of the program's bytes as deployed.

@@ -44,6 +44,8 @@ pub(crate) struct State {
     pub(crate) deadline: Instant,
     /// Host calls of the reaction.
     pub(crate) calls: u32,
+    /// Whether the host is in another process.
+    pub(crate) is_in_worker: bool,
     /// The reason why the sandbox stopped the program, if it did.
     stopped_for: Option<Fault>,
 }
@@ -63,6 +65,7 @@ impl State {
             memory: MemoryUse::default(),
             clock: Arc::new(PollClock::new()),
             calls: 0,
+            is_in_worker: false,
             stopped_for: None,
             wasi: None,
             host,

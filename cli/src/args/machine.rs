@@ -82,6 +82,18 @@ that nothing was lost. Contents are exported as length and SHA-256. A finished m
         #[command(flatten)]
         flags: NodeFlags,
     },
+    /// Print the content of a file from an encrypted data folder
+    #[command(
+        after_help = "The key is `encryption.key_file` of the configuration, or CAXTON_ENCRYPTION_KEY_FILE. The node may be running."
+    )]
+    Decrypt {
+        /// The file, in its data folder
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: PathBuf,
+        /// Configuration file of the node
+        #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+        config: Option<PathBuf>,
+    },
 }
 
 /// `caxton config …`.
@@ -205,6 +217,8 @@ pub enum BenchPart {
     Cluster,
     /// Durable requests with three copies, a drain, and an idle node with 64 partitions
     Partitions,
+    /// Process isolation and encryption at rest, each next to a node without it
+    Isolation,
 }
 
 /// `caxton doctor`.

@@ -126,6 +126,7 @@ fn check(app: &App, args: &VerifyAudit) -> Result<Exit, CliError> {
         (Some(export), _) => of_export(export, head.as_deref().unwrap_or_default(), &terms)?,
         (None, folder) => {
             let folder = folder.as_deref().unwrap_or(Path::new("."));
+            let _unlocked = crate::node::unlock_folder(&folder.join(".."))?;
             let terms = Terms {
                 older: head.as_deref(),
                 ..terms

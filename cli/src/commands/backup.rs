@@ -176,6 +176,7 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
     let progress = app.terminal.progress();
     progress.step("  taking the backup …");
     if let Some(data) = &args.data {
+        let _unlocked = crate::node::unlock_folder(data)?;
         let _handover = Handover::of(data);
         backup::of_folder(data, &mut writer).map_err(|error| match error {
             ArchiveError::Io(error) => unwritable(&error),

@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 10] = [
+const ALL: [BenchPart; 11] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -45,6 +45,7 @@ const ALL: [BenchPart; 10] = [
     BenchPart::Neighbour,
     BenchPart::Cluster,
     BenchPart::Partitions,
+    BenchPart::Isolation,
 ];
 /// Number of node starts measured.
 const STARTS: usize = 7;
@@ -121,6 +122,9 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
                 progress.step("  watching an idle node with partitions …");
                 figures.extend(idle::with_partitions(PROCESS_TIMES * args.time).await?);
             }
+            BenchPart::Isolation => {
+                figures.extend(inside(&args, &progress, Part::Isolation).await?)
+            }
             BenchPart::Agents => {
                 for count in &args.agents {
                     figures.extend(inside(&args, &progress, Part::Agents(*count)).await?);
@@ -170,6 +174,7 @@ fn word(part: Part) -> String {
         Part::Neighbour => "neighbours".to_owned(),
         Part::Cluster => "cluster".to_owned(),
         Part::Partitions => "partitions".to_owned(),
+        Part::Isolation => "isolation and encryption".to_owned(),
         Part::Agents(count) => format!("{count} agents"),
     }
 }

@@ -1,11 +1,14 @@
 //! `caxton store …`: verifies and exports the data folder of a stopped node, with the code of the node; see [`crate::node`].
 
-use std::io::{BufWriter, Write};
+use std::{
+    io::{self, BufWriter, Write},
+    path::{Path, PathBuf},
+};
 
 use serde::Serialize;
 use serde_json::json;
 
-use super::App;
+use super::{App, files};
 use crate::{
     args::{NodeFlags, StoreCommand},
     error::CliError,
@@ -13,6 +16,7 @@ use crate::{
     explain,
     node::{
         self, Handover,
+        data_file::{Access, DataFile},
         store::{self, ExportError, OpenStoreError},
     },
     render::{Format, document::API_VERSION, shapes},
@@ -22,6 +26,7 @@ pub(super) fn run(app: &App, command: &StoreCommand) -> Result<Exit, CliError> {
     match command {
         StoreCommand::Check { flags } => check(app, flags),
         StoreCommand::Export { flags } => export(app, flags),
+        StoreCommand::Decrypt { file, config } => decrypt(app, file, config.clone()),
     }
 }
 
@@ -31,6 +36,7 @@ pub(super) fn run(app: &App, command: &StoreCommand) -> Result<Exit, CliError> {
 /// There is no store, a node has it open, or it is damaged as a whole.
 fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     let loaded = node::load(flags)?;
+    let _unlocked = node::unlock(&loaded.config)?;
     let folder = loaded.config.node.data;
     let _handover = Handover::of(&folder);
     let shown = folder.display().to_string();
@@ -103,6 +109,37 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     Ok(if sound { Exit::Ok } else { Exit::Findings })
 }
 
+/// Prints the content of a file in a data folder.
+///
+/// # Errors
+/// The file cannot be read, or no configured key unlocks its folder.
+fn decrypt(app: &App, file: &Path, config: Option<PathBuf>) -> Result<Exit, CliError> {
+    let unreadable = |error: io::Error| files::unreadable(file, &error);
+    let path = std::path::absolute(file).map_err(unreadable)?;
+    let data = path.ancestors().find(|folder| node::is_encrypted(folder));
+    let flags = data.map(|data| node::config::Flags {
+        config,
+        data: Some(data.to_owned()),
+        ..node::config::Flags::default()
+    });
+    let loaded = flags
+        .as_ref()
+        .map(node::config::load_from_system)
+        .transpose();
+    let loaded = loaded.map_err(|error| node::refused(&error))?;
+    let _unlocked = loaded
+        .map(|loaded| node::unlock(&loaded.config))
+        .transpose()?;
+    let mut content = DataFile::open(&path, Access::Read).map_err(unreadable)?;
+    let mut part = vec![0; 64 << 10];
+    while let read @ 1.. = io::Read::read(&mut content, &mut part).map_err(unreadable)? {
+        app.terminal
+            .raw_part(part.get(..read).unwrap_or_default())?;
+    }
+    app.terminal.raw_end()?;
+    Ok(Exit::Ok)
+}
+
 /// A row of the export as a document.
 #[derive(Serialize)]
 struct StoreDocument {
@@ -123,6 +160,7 @@ fn export(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
         return Err(CliError::new(&explain::USAGE, Exit::Usage, what));
     }
     let loaded = node::load(flags)?;
+    let _unlocked = node::unlock(&loaded.config)?;
     let folder = loaded.config.node.data;
     let _handover = Handover::of(&folder);
     let mut out = BufWriter::new(app.terminal.out());
@@ -136,7 +174,7 @@ fn export(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
                 &mut out,
                 app.terminal.out_is_terminal(),
             );
-            return filtered.clone().map_err(std::io::Error::other);
+            return filtered.clone().map_err(io::Error::other);
         }
         serde_json::to_writer(&mut out, &document)?;
         writeln!(out)

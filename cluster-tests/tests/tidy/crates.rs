@@ -8,13 +8,13 @@ use crate::{ROOT, all_sources, code};
 pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("capabilities", &[]),
     ("capabilities/policy", &["caxton-capabilities"]),
-    ("sandbox", &["caxton-capabilities"]),
+    ("sandbox", &["caxton-capabilities", "caxton-files"]),
     ("actors", &["caxton-capabilities"]),
     ("node/api", &[]),
     ("node/pki", &[]),
     ("node/mesh", &["caxton-pki"]),
     ("node/pkcs11", &["caxton-pki"]),
-    ("node/audit", &[]),
+    ("node/audit", &["caxton-files"]),
     ("node/jwt", &[]),
     ("node/files", &[]),
     (

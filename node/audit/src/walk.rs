@@ -1,10 +1,11 @@
 //! The lines of a folder, across all its segments. Nothing is verified here.
 
 use std::{
-    fs::File,
     io::{self, BufReader},
     path::{Path, PathBuf},
 };
+
+use caxton_files::{Access, DataFile};
 
 use crate::segment::{Lines, SegmentError, file_name, list};
 
@@ -31,7 +32,7 @@ pub(crate) struct Walk {
     /// Segments that were not begun, the next one last.
     later: Vec<u64>,
     /// The segment that is read, with its first sequence.
-    current: Option<(u64, Lines<BufReader<File>>)>,
+    current: Option<(u64, Lines<BufReader<DataFile>>)>,
     next: u64,
 }
 
@@ -119,8 +120,8 @@ impl Walk {
             sequence: first,
             source,
         };
-        let file =
-            File::open(self.folder.join(file_name(first))).map_err(|error| failed(error.into()))?;
+        let file = DataFile::open(&self.folder.join(file_name(first)), Access::Read)
+            .map_err(|error| failed(error.into()))?;
         let lines = Lines::open(BufReader::with_capacity(64 << 10, file), first).map_err(failed)?;
         self.current = Some((first, lines));
         Ok(true)

@@ -11,13 +11,14 @@ use caxton_capabilities::Name;
 
 use super::{
     api_access::{ApiLimits, Jwt, Networks, jwt_of, limits_of},
+    contradictions::{check_compile, check_encryption, check_messages, check_security},
     documented, limits,
     lists::{Labels, Seeds},
     resolve::{Origin, Resolver, Summary},
     sections::{
-        Agents, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, ExportForm, JwtSettings,
-        LimitSettings, Log, MeshSettings, MessageAudit, Messages, Metrics, Mode, NodeSettings,
-        Security, Store, TlsSettings, Top, Trace,
+        Agents, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Encryption, ExportForm,
+        Isolation, JwtSettings, LimitSettings, Log, MeshSettings, MessageAudit, Messages, Metrics,
+        Mode, NodeSettings, Security, Store, TlsSettings, Top, Trace, Workers,
     },
 };
 
@@ -53,6 +54,12 @@ pub struct Config {
     pub compile: Compile,
     /// The store on disk.
     pub store: Store,
+    /// Encryption of the data folder.
+    pub encryption: Encryption,
+    /// Where programs run.
+    pub isolation: Isolation,
+    /// The worker processes in which they can run.
+    pub workers: Workers,
     /// Message traces and agent logs.
     pub trace: Trace,
     /// When the audit event of a permitted message is written.
@@ -187,6 +194,8 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let limits = limits::read(from);
     let compile = Compile::read(from);
     let store = Store::read(from);
+    let encryption = Encryption::read(from);
+    let workers = Workers::read(from);
     let trace = Trace::read(from);
     let audit = AuditSettings::read(from);
     let audit_export = AuditExport::read(from);
@@ -198,6 +207,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     }
     if let Some(compile) = &compile {
         check_compile(from, compile);
+    }
+    if let Some(encryption) = &encryption {
+        check_encryption(from, encryption);
     }
     let names = ["api.tls.certificate", "api.tls.key", "api.tls.ca"];
     let tls = tls.map(|tls| check_tls(from, tls, names));
@@ -220,6 +232,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         mesh: mesh_of(from, mesh?),
         cluster: cluster?,
         security: security?,
+        encryption: encryption?,
+        isolation: top.as_ref()?.isolation,
+        workers: workers?,
         shutdown_grace: top?.shutdown_grace,
         log: log?,
         messages: messages?,
@@ -234,33 +249,6 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         metrics: metrics?,
         summary: from.summary(),
     })
-}
-
-fn check_messages(from: &mut Resolver<'_>, messages: &Messages) {
-    if messages.backoff_first > messages.backoff_max {
-        from.contradiction(
-            &["messages.backoff_first", "messages.backoff_max"],
-            "`messages.backoff_first` must not be above `messages.backoff_max`",
-            "lower the first or raise the second",
-        );
-    }
-    if messages.bytes_max > messages.tenant_in_flight_bytes_max {
-        from.contradiction(
-            &["messages.tenant_in_flight_bytes_max", "messages.bytes_max"],
-            "`messages.tenant_in_flight_bytes_max` must not be below `messages.bytes_max`",
-            "a tenant could not send the largest message: raise the first or lower the second",
-        );
-    }
-}
-
-fn check_compile(from: &mut Resolver<'_>, compile: &Compile) {
-    if compile.cpu_max > compile.wall_max {
-        from.contradiction(
-            &["compile.cpu_max", "compile.wall_max"],
-            "`compile.cpu_max` must not be above `compile.wall_max`",
-            "lower the first or raise the second",
-        );
-    }
 }
 
 /// A certificate and its key must be set together. `names` are the settings of certificate, key and CA.
@@ -340,23 +328,6 @@ fn check_exposure(from: &mut Resolver<'_>, mode: Mode, listen: SocketAddr, mesh:
             &["mesh.advertise", "mesh.listen"],
             format!("other nodes cannot connect to `{}`", mesh.listen),
             "set `mesh.advertise` to the address at which other nodes reach this one",
-        );
-    }
-}
-
-fn check_security(from: &mut Resolver<'_>, security: &Security) {
-    if security.renew_before >= security.certificate_lifetime {
-        from.contradiction(
-            &["security.renew_before", "security.certificate_lifetime"],
-            "`security.renew_before` must be below `security.certificate_lifetime`",
-            "otherwise each certificate is renewed as soon as it is issued",
-        );
-    }
-    if security.check_interval >= security.renew_before {
-        from.contradiction(
-            &["security.check_interval", "security.renew_before"],
-            "`security.check_interval` must be below `security.renew_before`",
-            "otherwise a certificate could expire between two checks",
         );
     }
 }

@@ -17,6 +17,7 @@
 //! | [`documented`] | names of settings in the published security architecture |
 //! | [`resolve`] | precedence of the sources, and the origin of each value |
 //! | [`check`] | sections to [`Config`], and checks between settings |
+//! | [`contradictions`] | checks between the settings of one section |
 //! | [`certificates`] | whether the configured certificates are valid now |
 //! | [`identities`], [`network`], [`secret`] | operators by token claims, IP networks, secrets in memory |
 //! | [`live`] | the settings of a running node, some of which a reload replaces |
@@ -34,6 +35,7 @@
 mod api_access;
 mod certificates;
 mod check;
+mod contradictions;
 mod documented;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
@@ -70,8 +72,8 @@ pub use problem::{Position, Problem};
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Cluster, Compile, ExportForm, Log, LogFormat, LogLevel, MessageAudit,
-    Messages, Metrics, Mode, Security, Store, Trace,
+    Agents, AgentsMax, Cluster, Compile, Encryption, ExportForm, Isolation, Log, LogFormat,
+    LogLevel, MessageAudit, Messages, Metrics, Mode, Security, Store, Trace, Workers,
 };
 
 pub use units::show_bytes;

@@ -195,6 +195,7 @@ section! {
 section! {
     /// The settings outside any section.
     pub(super) struct Top in "" {
+        isolation: Isolation = "none", word;
         shutdown_grace: Duration = "10s", duration(secs(1), mins(10));
     }
 }
@@ -340,6 +341,38 @@ section! {
 }
 
 section! {
+    /// Encryption of the data folder.
+    pub struct Encryption in "encryption." {
+        /// The file with the key-encryption key; without it nothing is encrypted.
+        key_file: Option<PathBuf> = "", path;
+        /// The file with the key that `key_file` replaces.
+        previous_key_file: Option<PathBuf> = "", path;
+        /// The age at which the data key is rotated.
+        rotate_after: Duration = "90d", duration(secs(1), hours(24 * 365));
+    }
+}
+
+words! {
+    /// Where programs run.
+    enum Isolation {
+        /// In the node's process.
+        None = "none",
+        /// In a worker process for each tenant.
+        Process = "process",
+    }
+}
+
+section! {
+    /// The worker processes of `isolation: process`.
+    pub struct Workers in "workers." {
+        /// The control group in which each worker gets its own.
+        cgroup: Option<PathBuf> = "", path;
+        /// The memory limit of that group.
+        memory_bytes_max: u64 = "4GiB", bytes(32 * MIB, 1024 * GIB);
+    }
+}
+
+section! {
     /// Message traces and agent logs.
     pub struct Trace in "trace." {
         /// Hops that are kept; the oldest is deleted first.
@@ -449,6 +482,8 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Agents::KEYS,
         Compile::KEYS,
         Store::KEYS,
+        Encryption::KEYS,
+        Workers::KEYS,
         Trace::KEYS,
         AuditSettings::KEYS,
         AuditExport::KEYS,

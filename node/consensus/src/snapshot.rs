@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use caxton_files::{FileError, durable};
+use caxton_files::{FileError, durable, encryption::damaged_at};
 use flate2::Crc;
 use serde::{Deserialize, Serialize};
 
@@ -92,6 +92,9 @@ pub(crate) fn read(folder: &Path) -> Result<Option<Saved>, SnapshotError> {
     let path = path(folder);
     let file = match durable::read(&path, SNAPSHOT_BYTES_MAX + FRAME_BYTES_MAX) {
         Err(error) if error.source.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(error) if damaged_at(&error.source).is_some() => {
+            return Err(SnapshotError::Damaged(path));
+        }
         file => file?,
     };
     match decode(&file) {

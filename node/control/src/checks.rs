@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! connections .. ports, clocks, MTU and seeds, for authenticated callers only
+//! encryption ... encryption at rest: what is not encrypted yet, and the rotation of its key
 //! facts ........ the observed state of the running node, which the management API collects
 //! validity ..... what expires: certificates, revocation lists, policies, keys
 //! ```
@@ -13,6 +14,7 @@
 //! address.
 
 pub mod connections;
+mod encryption;
 pub mod facts;
 mod validity;
 
@@ -164,6 +166,13 @@ pub struct ControlGroup {
 pub fn judge(facts: &Facts) -> Vec<Check> {
     let mut checks = vec![lifecycle(facts.phase), store(facts.is_store_writable)];
     checks.extend(facts.disk.map(disk));
+    checks.extend(facts.encryption.as_ref().map(encryption::check));
+    checks.extend(facts.has_workers.then(|| {
+        Check::pass(
+            "workers",
+            "programs run in a worker process for each tenant",
+        )
+    }));
     checks.push(audit_log(facts.is_audit_writable, facts.audit_queue));
     checks.extend(Kind::ALL.iter().filter_map(|kind| {
         let own = facts.validities.iter().filter(|one| one.kind == *kind);

@@ -3,15 +3,15 @@
 
 use std::{
     fs,
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
     ops::Deref,
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
+    os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
 };
 
 use zeroize::Zeroizing;
 
-use crate::text;
+use crate::{Access, DataFile, data_file, text};
 
 /// A file or folder cannot be accessed.
 #[derive(Debug, thiserror::Error)]
@@ -121,7 +121,7 @@ impl Draft {
     /// # Errors
     /// The previous file is unchanged, unless only flushing its folder failed.
     pub fn publish(self) -> Result<(), FileError> {
-        fs::rename(&self.draft, &self.path).map_err(at(&self.path))?;
+        data_file::rename(&self.draft, &self.path).map_err(at(&self.path))?;
         // Without flushing the folder, a power failure may restore the old file.
         sync_folder(&parent(&self.path))
     }
@@ -144,9 +144,8 @@ pub fn write_new(path: &Path, contents: &[u8], mode: u32) -> Result<(), FileErro
 }
 
 fn create(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
-    let mut options = fs::OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(contents)?;
+    let file = DataFile::open(path, Access::CreateNew(mode))?;
+    file.write_all_at(contents, 0)?;
     file.sync_all()
 }
 
@@ -156,8 +155,8 @@ fn create(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
 /// The file cannot be read, or is longer.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let read = || {
-        let file = fs::File::open(path)?;
-        let length = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+        let file = DataFile::open(path, Access::Read)?;
+        let length = usize::try_from(file.size()?).unwrap_or(usize::MAX);
         // A growing buffer would leave copies of a key in memory. A pipe has no length, but no key comes from one.
         let mut bytes = Zeroizing::new(Vec::with_capacity(length.min(bytes_max) + 1));
         let bound = u64::try_from(bytes_max).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! Small files of a node: settings, keys, certificates and markers.
+//! Files of a node: settings, keys, certificates and markers, and the encryption of its data.
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -6,13 +6,18 @@
 //! | [`secret_file`] | permissions of files with secrets |
 //! | [`durable`] | files and folders that are complete after a power failure |
 //! | [`full_disk`] | recognizing a full disk |
+//! | [`data_file`] | files in the data folder, which may be encrypted |
+//! | [`encryption`] | the keys and the format of those files |
 //!
-//! The store writes its own files: they are large and have their own formats.
+//! The store and the audit log have their own formats, and write them through [`DataFile`].
 #![forbid(unsafe_code)]
 
+pub mod data_file;
 pub mod durable;
+pub mod encryption;
 pub mod full_disk;
 pub mod secret_file;
 pub mod text;
 
+pub use data_file::{Access, DataFile};
 pub use durable::{Draft, FileError};

@@ -19,6 +19,9 @@ pub enum TextError {
     /// A UTF-16 byte-order mark followed by invalid UTF-16.
     #[error("the text has a UTF-16 byte-order mark, but is damaged or truncated: save it as UTF-8")]
     DamagedUtf16,
+    /// A file from the data folder of a node with encryption at rest.
+    #[error("the file is encrypted: `caxton store decrypt FILE` prints its content")]
+    Encrypted,
     /// A code page such as Windows-1252, or binary data.
     #[error("line {line} is not UTF-8: save the text as UTF-8")]
     NotUtf8 {
@@ -37,6 +40,7 @@ pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest)?,
+        _ if crate::encryption::sectors::has_header(bytes) => return Err(TextError::Encrypted),
         _ if is_unmarked_utf16(bytes) => return Err(TextError::UnmarkedUtf16),
         _ => utf8(bytes)?,
     };

@@ -54,6 +54,8 @@ pub struct App {
     pub config: Arc<Settings>,
     pub tree: Tree,
     pub store: Arc<Store>,
+    /// The keys of the data folder, if it is encrypted.
+    pub vault: Option<Arc<caxton_files::encryption::Vault>>,
     pub wasm: Arc<Wasm>,
     /// The audit log.
     pub audit: Arc<Audit>,

@@ -79,6 +79,8 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
         other_members: app.cluster.as_deref().map(other_members),
         control_group: app.cluster.as_deref().and_then(control_group),
         validities,
+        has_workers: app.config.isolation == caxton_config::Isolation::Process,
+        encryption: app.vault.as_ref().map(|vault| vault.status()),
         is_without_jwt_keys: jwt_keys == Some(KeysHeld::Missing),
     }
 }

@@ -27,6 +27,9 @@ pub(crate) fn unloaded(error: RunError) -> ProgramFailure {
 
 /// Converts a fault for the actors. The reason contains the start of an error text that the program returned.
 pub(crate) fn fault_of(fault: &sandbox::Fault) -> ProgramFailure {
+    if matches!(fault, sandbox::Fault::NoWorker { .. }) {
+        return ProgramFailure::unavailable(fault.to_string());
+    }
     let own = match fault {
         sandbox::Fault::Agent(AgentError::Invalid(_)) => Some(true),
         sandbox::Fault::Agent(_) => Some(false),

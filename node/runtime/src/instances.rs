@@ -6,7 +6,7 @@ use caxton_actors::{
     envelope::{Delivery, Envelope},
     ports::{Delivered, Instance, ProgramFailure, Programs, StartOrder, Usage, Version},
 };
-use caxton_sandbox::{self as sandbox, Host};
+use caxton_sandbox::Host;
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     host::ProgramHost,
     imports::AgentHost,
     messages::message_of,
+    runnable::Started,
 };
 
 impl Programs for ProgramHost {
@@ -61,7 +62,12 @@ impl Programs for ProgramHost {
             let host = Arc::new(AgentHost::new(&order, node));
             let host_again: Arc<dyn Host> = Arc::clone(&host) as Arc<dyn Host>;
             let instance = program
-                .start(Arc::new(limits), environment, host_again)
+                .start(
+                    order.address.tenant.as_str(),
+                    Arc::new(limits),
+                    environment,
+                    host_again,
+                )
                 .await
                 .map_err(|fault| fault_of(&fault))?;
             Ok(Box::new(Running { instance, host }) as Box<dyn Instance>)
@@ -71,7 +77,7 @@ impl Programs for ProgramHost {
 
 /// A running instance.
 struct Running {
-    instance: sandbox::Instance,
+    instance: Started,
     host: Arc<AgentHost>,
 }
 

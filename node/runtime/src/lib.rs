@@ -3,6 +3,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | [`programs`] | programs: stored by hash, compiled once, loaded when an agent needs them |
+//! | `compiled`, [`runnable`] | their compiled form; programs and instances in this process or in a worker |
 //! | `instances` | starts instances of programs, and delivers messages to them |
 //! | `imports` | the functions that a program can call on its node: the imports of its contract |
 //! | `messages`, `failures` | convert messages and errors between programs and actors |
@@ -15,6 +16,7 @@
 #![expect(missing_docs, reason = "a name that needs no comment has none")]
 
 pub mod authority;
+mod compiled;
 pub mod demos;
 mod failures;
 pub mod garbage;
@@ -24,3 +26,4 @@ mod instances;
 mod messages;
 pub mod programs;
 pub mod refusals;
+pub mod runnable;

@@ -10,12 +10,17 @@ use std::{
 use arc_swap::ArcSwap;
 use caxton_actors::ports::Digest;
 use caxton_sandbox::{
-    Capacity, CompileError, Compiler, Engine, LIMITS, LimitError, Limits, LoadError, Program,
+    Capacity, CompileError, Compiler, Engine, LIMITS, LimitError, Limits, LoadError, Workers,
+    WorkersConfig,
 };
 use caxton_store::{ProgramError, Store};
 use tokio::sync::OnceCell;
 
-use crate::demos::{DEMOS, Demo};
+use crate::{
+    compiled::CompiledPrograms,
+    demos::{DEMOS, Demo},
+    runnable::Runnable,
+};
 
 /// Loaded programs in the cache; loading one again takes less than 2 ms.
 const LOADED_MAX: usize = 512;
@@ -96,9 +101,12 @@ pub struct Wasm {
     engine: Engine,
     compiler: Compiler,
     store: Arc<Store>,
+    compiled: CompiledPrograms,
+    /// `None` if programs run in this process.
+    workers: Option<Arc<Workers>>,
     /// Limits of this node that differ from the sandbox's defaults.
     defaults: ArcSwap<BTreeMap<String, u64>>,
-    loaded: Mutex<HashMap<Digest, Arc<OnceCell<Program>>>>,
+    loaded: Mutex<HashMap<Digest, Arc<OnceCell<Runnable>>>>,
 }
 
 impl fmt::Debug for Wasm {
@@ -115,8 +123,17 @@ impl Wasm {
         compiler: Compiler,
         store: Arc<Store>,
         defaults: BTreeMap<String, u64>,
+        workers: Option<WorkersConfig>,
     ) -> Self {
+        let compiled = CompiledPrograms {
+            compiler: compiler.clone(),
+            store: Arc::clone(&store),
+        };
+        let workers =
+            workers.map(|config| Workers::new(config, engine.clone(), Arc::new(compiled.clone())));
         Self {
+            compiled,
+            workers: workers.map(Arc::new),
             engine,
             compiler,
             store,
@@ -289,7 +306,7 @@ impl Wasm {
     ///
     /// # Errors
     /// See [`RunError`].
-    pub async fn program(&self, digest: Digest) -> Result<Program, RunError> {
+    pub async fn program(&self, digest: Digest) -> Result<Runnable, RunError> {
         let cell = {
             let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
             if loaded.len() >= LOADED_MAX && !loaded.contains_key(&digest) {
@@ -300,40 +317,40 @@ impl Wasm {
         cell.get_or_try_init(|| self.load(digest)).await.cloned()
     }
 
-    async fn load(&self, digest: Digest) -> Result<Program, RunError> {
-        let compiled = match self.compiler.find_compiled(digest).await? {
-            Some(compiled) => compiled,
-            None => self.compile_again(digest).await?,
-        };
+    async fn load(&self, digest: Digest) -> Result<Runnable, RunError> {
+        let compiled = self.compiled.find(digest).await?;
+        if let Some(workers) = &self.workers {
+            return Ok(Runnable::Isolated(Arc::new(compiled), Arc::clone(workers)));
+        }
         let engine = self.engine.clone();
         let load = move || engine.load(&compiled.artifact);
         match tokio::task::spawn_blocking(load)
             .await
             .map_err(|_stopping| RunError::Stopping)?
         {
-            Ok(program) => Ok(program),
+            Ok(program) => Ok(Runnable::Loaded(program)),
             // The cache may be damaged or outdated: the program itself is stored separately.
             Err(error) => {
                 tracing::warn!(program = %digest, %error, "cannot load a compiled program: compiling it again");
-                let compiled = self.compile_again(digest).await?;
+                let compiled = self.compiled.compile_again(digest).await?;
                 let engine = self.engine.clone();
                 let load = move || engine.load(&compiled.artifact);
                 let loaded = tokio::task::spawn_blocking(load).await;
-                Ok(loaded.map_err(|_stopping| RunError::Stopping)??)
+                Ok(Runnable::Loaded(
+                    loaded.map_err(|_stopping| RunError::Stopping)??,
+                ))
             }
         }
     }
 
-    async fn compile_again(&self, digest: Digest) -> Result<caxton_sandbox::Compiled, RunError> {
-        let store = Arc::clone(&self.store);
-        let bytes = tokio::task::spawn_blocking(move || store.program(digest))
-            .await
-            .map_err(|_stopping| RunError::Stopping)??;
-        Ok(self.compiler.compile(bytes.into()).await?)
+    /// The process id of a tenant's worker, if it has one.
+    pub fn worker(&self, tenant: &str) -> Option<u32> {
+        self.workers.as_ref()?.process(tenant)
     }
 
-    /// Stops the engine's threads, which ends running instances.
+    /// Stops the engine's threads and the workers, which ends running instances.
     pub fn stop(&self) {
         self.engine.clone().stop();
+        self.workers.iter().for_each(|workers| workers.stop());
     }
 }

@@ -10,6 +10,7 @@
 //! cluster ...... durable messages, and messages between two nodes
 //! durable ...... durable messages beside the entries of a log
 //! partitions ... durable requests with three copies, and handovers
+//! isolation .... the cost of process isolation and of encryption
 //! neighbour .... a tenant beside another one that uses all the CPU time it gets
 //! ```
 //!
@@ -20,6 +21,7 @@ mod authority;
 mod cluster;
 mod durable;
 mod figure;
+mod isolation;
 mod latency;
 mod limits;
 mod neighbour;
@@ -58,6 +60,8 @@ pub enum Part {
     Cluster,
     /// Durable requests to agents with three copies, and the delay of a handover.
     Partitions,
+    /// A node with process isolation and one with encryption, beside one without.
+    Isolation,
 }
 
 /// A measurement could not be taken.
@@ -136,6 +140,7 @@ async fn measure(config: Config, part: Part, time: Duration) -> Result<Vec<Figur
         Part::Neighbour => neighbour::measure(&rig, time).await,
         Part::Cluster => cluster::measure(&rig, &config, time).await,
         Part::Partitions => partitions::measure(&rig, &config, time).await,
+        Part::Isolation => isolation::measure(&rig, &config, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
     };
     rig.stop().await;

@@ -11,7 +11,7 @@ use caxton_actors::{
 };
 use caxton_capabilities::{Address, Principal};
 use caxton_config::Config;
-use caxton_runtime::demos::Demo;
+use caxton_runtime::{demos::Demo, runnable::Runnable};
 use caxton_sandbox::{Host, Instance, Limits};
 use tokio::time::Instant;
 
@@ -129,6 +129,9 @@ impl Rig {
             .program(resolved.digest)
             .await
             .map_err(|error| BenchError::Demo(error.to_string()))?;
+        let Runnable::Loaded(program) = program else {
+            return Err(BenchError::Demo("programs run in workers".to_owned()));
+        };
         let host: Arc<dyn Host> = Arc::new(Silent);
         program
             .start(Arc::new(Limits::default()), Arc::default(), host)

@@ -1,21 +1,20 @@
 //! The file `node.redb`: creates it atomically, opens it, and explains errors. `replay` adds what is only in the log.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io,
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    os::unix::fs::DirBuilderExt as _,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
 };
 
 use caxton_actors::ports::LedgerError;
-use caxton_files::durable;
-use redb::{
-    Builder, Database, DatabaseError, ReadableDatabase as _, StorageError, backends::FileBackend,
-};
+use caxton_files::{Access, DataFile, durable};
+use redb::{Builder, Database, DatabaseError, ReadableDatabase as _, StorageError};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{
+    backend::DataBackend,
     medium::{LOG_FOLDER, Medium, Verify},
     recent::create_tables,
     tables::{
@@ -140,16 +139,9 @@ pub(super) fn create(folder: &Path, path: &Path) -> Result<(), OpenStoreError> {
         path: draft.clone(),
         source,
     };
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(FILE_MODE)
-        .open(&draft)
-        .map_err(wrong)?;
-    let database = FileBackend::new(file)
-        .and_then(|backend| Builder::new().create_with_backend(backend))
+    let file = DataFile::open(&draft, Access::Truncate(FILE_MODE)).map_err(wrong)?;
+    let database = Builder::new()
+        .create_with_backend(DataBackend(file))
         .map_err(|error| explain(&draft, error))?;
     initialize(&database).map_err(|error| explain(&draft, DatabaseError::Storage(error)))?;
     drop(database);

@@ -13,6 +13,7 @@
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has two versions.
 //! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
 //! - `read`: reads them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
+//!   `backend`: a database in a file that may be encrypted;
 //!   `opening`: progress while it is opened; `flush`: repeats failed flushes; `checksums`: detects blocks that changed on
 //!   the disk; `saved_checksums`: keeps these checksums across restarts.
 //! - `programs`: programs as files named by their hash; `check`: the offline verification; `overlay`: keeps it and
@@ -32,6 +33,7 @@
 mod agent_keys;
 mod agent_row;
 mod arrivals;
+mod backend;
 mod changes;
 mod check;
 mod checksums;

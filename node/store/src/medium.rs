@@ -1,17 +1,18 @@
 //! Where the parts of a store are: the database file with its checksums, the log, and the disk of both.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io,
+    fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
+use caxton_files::{Access, DataFile};
 use redb::{Builder, Database, DatabaseError, StorageBackend, StorageError, backends::FileBackend};
 
 use super::{
+    backend::DataBackend,
     checksums::Checksums,
     file,
     flush::{FlushedBackend, Unflushed},
@@ -129,9 +130,9 @@ impl FileMedium {
     }
 
     /// Loads the checksums that an earlier process saved. Returns what remains to be verified.
-    fn load_checksums(&self, file: &File) -> io::Result<Verify> {
+    fn load_checksums(&self, file: &DataFile) -> io::Result<Verify> {
         self.checksums.clear();
-        if file.metadata()?.len() > self.whole_bytes_max {
+        if file.size()? > self.whole_bytes_max {
             match SavedChecksums::load(&self.sums_path(), file) {
                 Ok(Some((saved, head, blocks))) => {
                     self.checksums.load(saved, head, blocks);
@@ -180,8 +181,8 @@ impl FileMedium {
 
 impl Medium for FileMedium {
     fn open(&self, verify: Verify) -> Result<Database, DatabaseError> {
-        let file = OpenOptions::new().read(true).write(true).open(&self.path)?;
-        if file.metadata()?.len() == 0 {
+        let file = DataFile::open(&self.path, Access::Write)?;
+        if file.size()? == 0 {
             // redb would create a new database in it and hide the loss.
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file is empty").into());
         }
@@ -201,7 +202,10 @@ impl Medium for FileMedium {
         let opened = if self.is_read_only {
             self.open_on(Overlay::new(file)?, verify)
         } else {
-            self.open_on(FileBackend::new(file)?, verify)
+            match file.direct().map(fs::File::try_clone) {
+                Some(direct) => self.open_on(FileBackend::new(direct?)?, verify),
+                None => self.open_on(DataBackend(file), verify),
+            }
         };
         if let Some(progress) = &self.progress {
             progress.finish();

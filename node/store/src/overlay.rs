@@ -5,13 +5,15 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    fs::File,
     io,
     os::unix::fs::FileExt as _,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use caxton_files::DataFile;
 use redb::StorageBackend;
+
+use crate::backend::database_len;
 
 const BLOCK_BYTES: usize = 4_096;
 
@@ -21,7 +23,7 @@ pub(super) struct Overlay(Mutex<Content>);
 
 #[derive(Debug)]
 struct Content {
-    file: File,
+    file: DataFile,
     len: u64,
     /// The start of the file that was never cut off. Zeros follow.
     file_len: u64,
@@ -41,7 +43,7 @@ fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize)> {
 }
 
 /// Fills `out` from the file, and with zeros behind `file_len`.
-fn read_file(file: &File, file_len: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
+fn read_file(file: &DataFile, file_len: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
     let stored = usize::try_from(file_len.saturating_sub(offset)).unwrap_or(usize::MAX);
     let (stored, zeros) = out.split_at_mut(stored.min(out.len()));
     zeros.fill(0);
@@ -63,8 +65,8 @@ impl Content {
 }
 
 impl Overlay {
-    pub(super) fn new(file: File) -> io::Result<Self> {
-        let len = file.metadata()?.len();
+    pub(super) fn new(file: DataFile) -> io::Result<Self> {
+        let len = database_len(&file)?;
         Ok(Self(Mutex::new(Content {
             file,
             len,
@@ -138,7 +140,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let original: Vec<u8> = (1..=250).cycle().take(10_000).collect();
         std::fs::write(file.path(), &original).unwrap();
-        let overlay = Overlay::new(file.reopen().unwrap()).unwrap();
+        let overlay =
+            Overlay::new(DataFile::open(file.path(), caxton_files::Access::Read).unwrap()).unwrap();
         let mut expected = original.clone();
         overlay.write(4_000, &[7; 4_300]).unwrap();
         expected[4_000..8_300].fill(7);

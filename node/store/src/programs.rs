@@ -8,8 +8,8 @@
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    io,
+    os::unix::fs::{DirBuilderExt as _, FileExt as _},
     path::{Path, PathBuf},
     sync::{
         Mutex, PoisonError,
@@ -20,7 +20,8 @@ use std::{
 
 use caxton_actors::ports::Digest;
 use caxton_files::{
-    durable,
+    Access, DataFile, data_file, durable,
+    encryption::damaged_at,
     full_disk::{RESERVE_BYTES, has_less},
 };
 use sha2::{Digest as _, Sha256};
@@ -118,24 +119,21 @@ impl ProgramFolder {
         if has_less(&self.folder, needed) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(FILE_MODE)
-            .open(draft)?;
-        file.write_all(bytes)?;
+        let file = DataFile::open(draft, Access::CreateNew(FILE_MODE))?;
+        file.write_all_at(bytes, 0)?;
         file.set_modified(now)?;
         file.sync_all()?;
-        fs::rename(draft, path)?;
+        data_file::rename(draft, path)?;
         durable::sync_folder(&self.folder).map_err(|error| error.source)
     }
 
     /// The content of a program.
     pub(super) fn get(&self, wanted: Digest) -> Result<Vec<u8>, ProgramError> {
         let path = self.path(wanted);
-        match fs::read(&path) {
+        match data_file::read(&path) {
             Ok(bytes) if digest(&bytes) == wanted => Ok(bytes),
             Ok(_) => Err(ProgramError::Damaged { path }),
+            Err(error) if damaged_at(&error).is_some() => Err(ProgramError::Damaged { path }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Err(ProgramError::Unknown(wanted))
             }
@@ -162,9 +160,9 @@ impl ProgramFolder {
     /// The size of a program.
     pub(super) fn bytes(&self, digest: Digest) -> Result<u64, ProgramError> {
         let path = self.path(digest);
-        let found = fs::metadata(&path);
+        let found = DataFile::open(&path, Access::Read);
         found
-            .map(|file| file.len())
+            .and_then(|file| file.size())
             .map_err(|source| ProgramError::Io { path, source })
     }
 
@@ -200,7 +198,7 @@ impl ProgramFolder {
 
     fn remove(&self, digest: Digest) -> Result<bool, ProgramError> {
         let path = self.path(digest);
-        let removed = fs::remove_file(&path).and_then(|()| File::open(&self.folder)?.sync_all());
+        let removed = data_file::remove(&path).and_then(|()| File::open(&self.folder)?.sync_all());
         match removed {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

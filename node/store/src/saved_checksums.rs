@@ -10,13 +10,9 @@
 //!
 //! Otherwise, or without this file, the database is verified completely. So the file can be deleted at any time.
 
-use std::{
-    collections::BTreeSet,
-    fs::{self, File, OpenOptions},
-    io,
-    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
-    path::Path,
-};
+use std::{collections::BTreeSet, fs, io, os::unix::fs::FileExt as _, path::Path};
+
+use caxton_files::{Access, DataFile};
 
 use super::{checksums::checksum, file::FILE_MODE};
 
@@ -71,20 +67,14 @@ fn mixed(number: usize, sum: u32) -> u64 {
 /// The file, open for writing.
 #[derive(Debug)]
 pub(super) struct SavedChecksums {
-    file: File,
+    file: DataFile,
     boot: [u8; 16],
 }
 
 impl SavedChecksums {
     /// Creates an empty file.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(FILE_MODE)
-            .open(path)?;
+        let file = DataFile::open(path, Access::Truncate(FILE_MODE))?;
         Ok(Self {
             file,
             boot: boot()?,
@@ -92,10 +82,13 @@ impl SavedChecksums {
     }
 
     /// Loads the checksums that an earlier process saved; `None` if they do not match `database`.
-    pub(super) fn load(path: &Path, database: &File) -> io::Result<Option<(Self, Head, Vec<u32>)>> {
+    pub(super) fn load(
+        path: &Path,
+        database: &DataFile,
+    ) -> io::Result<Option<(Self, Head, Vec<u32>)>> {
         let boot = boot()?;
-        let file = OpenOptions::new().read(true).write(true).open(path)?;
-        let bytes = fs::read(path)?;
+        let file = DataFile::open(path, Access::Write)?;
+        let bytes = file.read_all()?;
         let Some((first, rest)) = bytes.split_at_checked(PAGE_BYTES) else {
             return Ok(None);
         };

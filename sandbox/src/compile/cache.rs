@@ -4,13 +4,13 @@
 //!
 //! The folder is bounded: least recently used programs are evicted and compiled again if needed.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File};
 use std::hash::{Hash, Hasher};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use caxton_files::{Access, DataFile, data_file};
 use sha2::{Digest as _, Sha256};
 
 use crate::artifact::{About, Artifact, FORMAT};
@@ -153,7 +153,7 @@ impl Cache {
     /// The file and description of a cached program; `None` if it is missing or damaged.
     pub(crate) fn find(&self, digest: Digest) -> Option<(PathBuf, About)> {
         let path = self.path(digest);
-        let bytes = fs::read(&path).ok()?;
+        let bytes = data_file::read(&path).ok()?;
         match Artifact::read(&bytes) {
             Ok(artifact) if artifact.about.digest == digest => {
                 // Records the time of use. If that fails, the program may be evicted earlier.
@@ -169,7 +169,7 @@ impl Cache {
 
     /// Removes a program; `false` if it was not cached.
     pub(crate) fn forget(&self, digest: Digest) -> std::io::Result<bool> {
-        match fs::remove_file(self.path(digest)) {
+        match data_file::remove(&self.path(digest)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
@@ -183,7 +183,7 @@ impl Cache {
         let own = format!("{}.{}.{number}.part", digest.to_hex(), std::process::id());
         let part = self.folder.join(own);
         let written = write_whole(&part, &Artifact { about, code }.write())
-            .and_then(|()| fs::rename(&part, &path))
+            .and_then(|()| data_file::rename(&part, &path))
             .and_then(|()| File::open(&self.folder)?.sync_all());
         if written.is_err() {
             // A file that cannot be removed now is removed when the folder is opened again.
@@ -196,11 +196,7 @@ impl Cache {
 }
 
 fn write_whole(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    file.write_all(bytes)?;
+    let file = DataFile::open(path, Access::CreateNew(0o600))?;
+    file.write_all_at(bytes, 0)?;
     file.sync_all()
 }

@@ -46,9 +46,14 @@ pub(crate) fn set_limits(cpu_s: u64, address_space: u64) -> std::io::Result<()> 
 /// Drops access to files, network and most system calls, as far as the kernel supports it.
 pub(crate) fn confine() -> Confined {
     Confined {
-        landlock: landlock().is_ok_and(|status| status == RulesetStatus::FullyEnforced),
+        landlock: apply_landlock(),
         seccomp: seccomp().is_some(),
     }
+}
+
+/// Drops access to files and network. Returns whether the kernel enforces all of it.
+pub(crate) fn apply_landlock() -> bool {
+    landlock().is_ok_and(|status| status == RulesetStatus::FullyEnforced)
 }
 
 fn landlock() -> Result<RulesetStatus, RulesetError> {
@@ -96,12 +101,14 @@ const ALLOWED: &[libc::c_long] = &[
     libc::SYS_exit_group,
 ];
 
+/// The rule that the bits `mask` of an argument have this value.
+pub(crate) fn equals(argument: u8, mask: u64, value: u64) -> Option<SeccompRule> {
+    let operator = SeccompCmpOp::MaskedEq(mask);
+    let condition = SeccompCondition::new(argument, SeccompCmpArgLen::Dword, operator, value);
+    SeccompRule::new(vec![condition.ok()?]).ok()
+}
+
 fn seccomp() -> Option<()> {
-    let equals = |argument, mask: u64, value: u64| {
-        let operator = SeccompCmpOp::MaskedEq(mask);
-        let condition = SeccompCondition::new(argument, SeccompCmpArgLen::Dword, operator, value);
-        SeccompRule::new(vec![condition.ok()?]).ok()
-    };
     let mut rules: Rules = ALLOWED.iter().map(|call| (*call, vec![])).collect();
     // `abort` signals a thread of the same process; other targets are denied.
     let own = u64::from(std::process::id());
@@ -119,9 +126,13 @@ fn seccomp() -> Option<()> {
     seccompiler::apply_filter(&allow_list).ok()
 }
 
-type Rules = std::collections::BTreeMap<i64, Vec<SeccompRule>>;
+pub(crate) type Rules = std::collections::BTreeMap<i64, Vec<SeccompRule>>;
 
-fn filter(rules: Rules, otherwise: SeccompAction, matched: SeccompAction) -> Option<BpfProgram> {
+pub(crate) fn filter(
+    rules: Rules,
+    otherwise: SeccompAction,
+    matched: SeccompAction,
+) -> Option<BpfProgram> {
     let arch = std::env::consts::ARCH.try_into().ok()?;
     let filter = SeccompFilter::new(rules, otherwise, matched, arch).ok()?;
     filter.try_into().ok()

@@ -10,7 +10,7 @@
 mod cache;
 mod check;
 mod child;
-mod confine;
+pub(crate) mod confine;
 #[cfg(any(test, fuzzing))]
 #[path = "../../fuzz/answer.rs"]
 pub(crate) mod fuzz_answer;
@@ -106,6 +106,16 @@ pub struct Compiled {
     pub confined: Option<Confined>,
     /// Time from the call to the result.
     pub took: Duration,
+}
+
+impl Compiled {
+    /// The content of the artifact, for a worker. Blocks.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn read(&self) -> std::io::Result<Vec<u8>> {
+        caxton_files::data_file::read(&self.artifact)
+    }
 }
 
 /// The compiler cannot be used.

@@ -22,6 +22,7 @@ const API_PORT: u16 = 8443;
 pub(super) fn run(app: &App, args: &InitCluster) -> Result<Exit, CliError> {
     let phrase = security::required_passphrase(app, &args.passphrase)?;
     let _handover = node::Handover::of(&args.data);
+    let _unlocked = node::encrypt_new_folder(&args.data, Timestamp::now().into())?;
     let founder =
         node::security::Founder::new(args.data.as_path(), args.name.as_str(), args.node.as_str());
     let terms = node::security::Terms {

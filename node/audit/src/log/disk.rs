@@ -1,11 +1,8 @@
 //! The few things that the log asks of the file system, in one place so that tests can make each of them fail.
 
-use std::{
-    fs::{self, File, OpenOptions},
-    io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
-    path::Path,
-};
+use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
+
+use caxton_files::{Access, DataFile, data_file};
 
 /// Readable and writable by their owner: an audit log names people.
 const MODE: u32 = 0o600;
@@ -51,27 +48,27 @@ impl Disk {
 
     /// Reports to a test which bytes the next flush makes durable.
     #[cfg(test)]
-    fn wrote(&self, file: &File, at: u64, bytes: usize) {
-        if let Some(faults) = &self.faults {
+    fn wrote(&self, file: &DataFile, at: u64, bytes: usize) {
+        if let Some((faults, file)) = self.faults.as_ref().zip(file.direct()) {
             faults.wrote(file, at, bytes);
         }
     }
 
     #[cfg(not(test))]
     #[expect(clippy::unused_self, reason = "in tests somebody keeps count")]
-    fn wrote(&self, _file: &File, _at: u64, _bytes: usize) {}
+    fn wrote(&self, _file: &DataFile, _at: u64, _bytes: usize) {}
 
     /// Reports to a test how a flush ended.
     #[cfg(test)]
-    fn flushed(&self, file: &File, is_done: bool) {
-        if let Some(faults) = &self.faults {
+    fn flushed(&self, file: &DataFile, is_done: bool) {
+        if let Some((faults, file)) = self.faults.as_ref().zip(file.direct()) {
             faults.flushed(file, is_done);
         }
     }
 
     #[cfg(not(test))]
     #[expect(clippy::unused_self, reason = "in tests somebody keeps count")]
-    fn flushed(&self, _file: &File, _is_done: bool) {}
+    fn flushed(&self, _file: &DataFile, _is_done: bool) {}
 
     fn ask(&self, call: Call) -> io::Result<()> {
         self.allow(call, 0).map(|_| ()).map_err(|(_, error)| error)
@@ -82,14 +79,13 @@ impl Disk {
         if fresh {
             self.ask(Call::Create)?;
         }
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(fresh)
-            .mode(MODE)
-            .open(path)?;
-        let len = file.metadata()?.len();
+        let access = if fresh {
+            Access::Truncate
+        } else {
+            Access::Create
+        };
+        let file = DataFile::open(path, access(MODE))?;
+        let len = file.size()?;
         Ok(AppendFile {
             file,
             len,
@@ -109,12 +105,12 @@ impl Disk {
 
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.ask(Call::Rename)?;
-        fs::rename(from, to)
+        data_file::rename(from, to)
     }
 
     pub(crate) fn remove(&self, path: &Path) -> io::Result<()> {
         self.ask(Call::Remove)?;
-        match fs::remove_file(path) {
+        match data_file::remove(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
@@ -130,7 +126,7 @@ impl Disk {
 /// A file and where it ends, as far as this process wrote it.
 #[derive(Debug)]
 pub(crate) struct AppendFile {
-    file: File,
+    file: DataFile,
     len: u64,
     disk: Disk,
 }
@@ -192,9 +188,5 @@ impl AppendFile {
             .and_then(|()| self.file.sync_data());
         self.disk.flushed(&self.file, flushed.is_ok());
         flushed
-    }
-
-    pub(crate) fn file(&self) -> &File {
-        &self.file
     }
 }

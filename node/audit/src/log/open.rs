@@ -13,6 +13,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use caxton_files::{Access, DataFile};
+
 use super::{
     BATCH_BYTES_MAX, CHECKPOINTS, CHECKPOINTS_BYTES_MAX, LOCK, Log, SEGMENT_BYTES, TREE,
     begin_segment,
@@ -300,7 +302,8 @@ fn make(disk: &Disk, folder: &Path, origin: &Origin, key: &AuditKey) -> Result<b
     };
     let firsts = list(folder)?;
     let segment = file_name(0);
-    let bare = firsts.is_empty() || firsts == [0] && length(&segment)? <= as_u64(header(0).len());
+    let content = || DataFile::open(&folder.join(&segment), Access::Read)?.size();
+    let bare = firsts.is_empty() || firsts == [0] && content()? <= as_u64(header(0).len());
     let zero = Checkpoint {
         origin: origin.clone(),
         size: 0,
@@ -397,7 +400,7 @@ fn read_lines(
     let Ok(mut walk) = Walk::open(folder, base) else {
         return Ok(None);
     };
-    let mut stored = BufReader::with_capacity(64 << 10, tree.file());
+    let mut stored = BufReader::with_capacity(64 << 10, File::open(folder.join(TREE))?);
     stored.seek(SeekFrom::Start(tree_bytes(base)))?;
     let mut tree_differs = false;
     while frontier.size() < checkpoint.size {

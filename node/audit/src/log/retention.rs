@@ -6,11 +6,12 @@
 //! in time is gone; their cursors meet tombstones.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, BufReader},
     path::Path,
 };
 
+use caxton_files::{Access, DataFile};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -241,7 +242,10 @@ impl Log {
         mut look: impl FnMut(u64, &[u8]) -> Result<bool, ExpireError>,
     ) -> Result<bool, ExpireError> {
         let broken = |sequence| ExpireError::Line { sequence };
-        let source = BufReader::new(File::open(self.folder.join(file_name(first)))?);
+        let source = BufReader::new(DataFile::open(
+            &self.folder.join(file_name(first)),
+            Access::Read,
+        )?);
         let mut lines = Lines::open(source, first).map_err(|_not_a_segment| broken(first))?;
         for sequence in first.. {
             match lines.next_bytes().map_err(|_not_a_line| broken(sequence))? {

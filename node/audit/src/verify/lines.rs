@@ -11,6 +11,8 @@ use std::{
     path::Path,
 };
 
+use caxton_files::encryption::damaged_at;
+
 use super::{
     Point,
     report::{Finding, Report, What},
@@ -312,6 +314,11 @@ impl<'a> Lines<'a> {
     fn stop(self, error: WalkError, size: u64) -> io::Result<()> {
         let signed = self.points.last().is_some_and(|point| size < point.size);
         let (what, sequence, detail) = match error {
+            WalkError::Segment {
+                source: SegmentError::Read(source),
+                sequence,
+                ..
+            } if damaged_at(&source).is_some() => (What::Edited, sequence, source.to_string()),
             WalkError::Folder(source)
             | WalkError::Segment {
                 source: SegmentError::Read(source),

@@ -56,6 +56,9 @@ fn example_file_states_the_defaults() {
     let optional = [
         "node.data",
         "node.labels",
+        "encryption.key_file",
+        "encryption.previous_key_file",
+        "workers.cgroup",
         "node.certificate_path",
         "node.private_key_path",
         "node.ca_certificate_path",

@@ -9,7 +9,7 @@ use std::{
 
 use super::document::ChangeRecord;
 use crate::identity::IdentityError;
-use caxton_files::{FileError, durable};
+use caxton_files::{FileError, data_file, durable};
 
 const FILE: &str = "frozen";
 
@@ -29,7 +29,7 @@ impl LocalFreeze {
             at_ms: 0,
             reason: format!("the file `{FILE}` cannot be read"),
         };
-        let record = match fs::read(&file) {
+        let record = match data_file::read(&file) {
             Ok(bytes) => {
                 Some(serde_json::from_slice(&bytes).unwrap_or_else(|_damaged| unreadable()))
             }

@@ -1,12 +1,11 @@
 //! The files of a node's audit log: its folder, its signing key, and the key with which the node cosigns other logs.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
 use caxton_audit::{AuditKey, KeyKind, Log, Opened, Origin};
-use zeroize::Zeroizing;
 
 use super::{Owner, StartAuditError};
 use caxton_files::durable;
@@ -19,6 +18,9 @@ const PUBLIC: &str = "audit.pub";
 /// The key with which this node cosigns the logs of other members, and its public half.
 const WITNESS: &str = "audit.witness.key";
 const WITNESS_PUBLIC: &str = "audit.witness.pub";
+
+/// The file of a key has one line.
+const KEY_BYTES_MAX: usize = 4_096;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
@@ -98,7 +100,8 @@ fn key(
             .and_then(|()| durable::write(&path, made.to_text().as_bytes(), 0o600))
             .map_err(|error| unreadable(io::Error::other(error.to_string())))?;
     }
-    let text = Zeroizing::new(fs::read_to_string(&path).map_err(unreadable)?);
+    let text =
+        durable::read_text(&path, KEY_BYTES_MAX).map_err(|error| unreadable(error.source))?;
     let key = AuditKey::from_text(text.trim()).map_err(|_bad| bad())?;
     if key.name() == name && key.kind() == kind {
         Ok(key)

@@ -44,6 +44,10 @@ pub struct Facts {
     pub validities: Vec<Validity>,
     /// Whether JSON Web Tokens are accepted, but there are no keys to verify them.
     pub is_without_jwt_keys: bool,
+    /// Whether programs run in worker processes.
+    pub has_workers: bool,
+    /// None if the data folder is not encrypted.
+    pub encryption: Option<caxton_files::encryption::Status>,
 }
 
 /// The validity of CA certificates in files that the configuration names. The API's certificate is observed in use

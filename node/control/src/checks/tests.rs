@@ -62,6 +62,8 @@ pub(crate) fn healthy() -> Facts {
             valid(Kind::ApiKey, 900, 1_100).named("ci"),
         ],
         is_without_jwt_keys: false,
+        has_workers: false,
+        encryption: None,
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use caxton_actors::ports::unix_ms;
-use caxton_files::{Draft, FileError, durable};
+use caxton_files::{Draft, FileError, data_file, durable};
 use caxton_mesh::{Credentials, PeerName, join::Admitted};
 use caxton_pki::{
     CertificateDer, CertificateSummary, MlDsa87Key, P384Key, Purpose, TrustBundle, pem,
@@ -373,7 +373,7 @@ pub(crate) fn read_state(
     now: SystemTime,
 ) -> Result<Option<SignedState>, IdentityError> {
     let path = data.join(PKI).join(STATE);
-    match fs::read(&path) {
+    match data_file::read(&path) {
         Ok(bytes) => {
             let remedy =
                 "copy this file from another member, or restore the data folder from a backup";

@@ -118,6 +118,8 @@ mod tests {
             control_group: None,
             validities: vec![key.named("ci")],
             is_without_jwt_keys: false,
+            has_workers: false,
+            encryption: None,
         }
     }
 

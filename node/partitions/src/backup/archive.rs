@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::File,
     io,
     os::unix::fs::FileExt as _,
 };
@@ -10,6 +9,7 @@ use std::{
 use caxton_actors::ports::{AgentRecord, Digest, LedgerError};
 use caxton_capabilities::{Address, AgentId};
 use caxton_control::replicated::Constraint;
+use caxton_files::DataFile;
 use caxton_store::{
     AgentPart, StoredLedger,
     copies::{Copies, CopyError},
@@ -94,7 +94,7 @@ pub struct Archive {
     pub(super) access: Vec<u8>,
     pub(super) ledgers: Vec<ArchivedLedger>,
     /// The offset and the length of each program in its file.
-    pub(super) programs: (File, BTreeMap<Digest, (u64, usize)>),
+    pub(super) programs: (DataFile, BTreeMap<Digest, (u64, usize)>),
     pub(super) _database: Copies,
 }
 

@@ -4,10 +4,12 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     fs::File,
-    io::{self, Read, Write as _},
+    io::{self, Read},
+    os::unix::fs::FileExt as _,
 };
 
 use caxton_actors::ports::{Digest, Ledger as _, PartitionId};
+use caxton_files::DataFile;
 use caxton_store::{
     StoredLedger,
     copies::{Copies, Head},
@@ -60,7 +62,7 @@ pub struct ArchiveReader {
     /// With the newest access document.
     header: Option<(Header, Vec<u8>)>,
     ledgers: Vec<ReadLedger>,
-    programs: File,
+    programs: DataFile,
     /// The offset and the length of each program in that file.
     places: BTreeMap<Digest, (u64, usize)>,
     program_bytes: u64,
@@ -68,15 +70,15 @@ pub struct ArchiveReader {
 }
 
 impl ArchiveReader {
-    /// Both files must be empty, and receive the contents unencrypted.
+    /// Both files must be empty, and receive the contents under keys that only this process has.
     pub fn new(rows: File, programs: File) -> Result<Self, ArchiveError> {
         Ok(Self {
             header: None,
             ledgers: Vec::new(),
-            programs,
+            programs: DataFile::temporary(programs)?,
             places: BTreeMap::new(),
             program_bytes: 0,
-            database: Copies::temporary(rows)?,
+            database: Copies::temporary(DataFile::temporary(rows)?)?,
         })
     }
 
@@ -104,7 +106,7 @@ impl ArchiveReader {
                     }
                 }
                 (Item::Program(digest), program) if Digest::of(program) == digest => {
-                    self.programs.write_all(program)?;
+                    self.programs.write_all_at(program, self.program_bytes)?;
                     self.places
                         .insert(digest, (self.program_bytes, program.len()));
                     self.program_bytes += program.len() as u64;

@@ -1,18 +1,16 @@
 //! The database of the copies in a file, whose pages are verified as those of the node's database are.
 
 use std::{
-    fs::File,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
 };
 
-use redb::{
-    Builder, DatabaseError,
-    backends::{FileBackend, InMemoryBackend},
-};
+use caxton_files::DataFile;
+use redb::{Builder, DatabaseError, backends::InMemoryBackend};
 
 use super::{Copies, CopyError};
 use crate::{
+    backend::DataBackend,
     file::{self, OpenStoreError, explain},
     medium::{FileMedium, Medium, Verify},
     options::Options,
@@ -82,13 +80,11 @@ impl Copies {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn temporary(file: File) -> Result<Self, CopyError> {
+    pub fn temporary(file: DataFile) -> Result<Self, CopyError> {
         let cache_bytes = Options::default().cache_bytes;
-        let database = FileBackend::new(file).and_then(|file| {
-            Builder::new()
-                .set_cache_size(cache_bytes)
-                .create_with_backend(file)
-        });
+        let database = Builder::new()
+            .set_cache_size(cache_bytes)
+            .create_with_backend(DataBackend(file));
         Ok(Self::new(database.map_err(file::storage)?)?)
     }
 }

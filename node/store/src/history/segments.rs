@@ -2,13 +2,12 @@
 //! total limit, the oldest is deleted.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs, io,
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
-use caxton_files::full_disk;
+use caxton_files::{Access, DataFile, data_file, full_disk};
 
 /// Number of files that share the limit, so an eighth is deleted at once.
 const FILES: u64 = 8;
@@ -23,7 +22,7 @@ pub(super) struct Segments {
     /// The files, oldest first, with their sizes.
     files: Vec<(u64, u64)>,
     /// The newest file, after the first write.
-    current: Option<File>,
+    current: Option<DataFile>,
 }
 
 impl Segments {
@@ -88,18 +87,14 @@ impl Segments {
         if self.current.is_none() {
             // Never append to a file of an earlier process, because its end may be incomplete.
             let number = self.files.last().map_or(0, |(number, _)| number + 1);
-            let file = OpenOptions::new()
-                .append(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(self.path(number))?;
+            let file = DataFile::open(&self.path(number), Access::CreateNew(0o600))?;
             self.files.push((number, 0));
             self.current = Some(file);
         }
         let (Some(file), Some((_, size))) = (&mut self.current, self.files.last_mut()) else {
             return Ok(());
         };
-        let written = file.write_all(bytes);
+        let written = file.write_all_at(bytes, *size);
         if written.is_ok() {
             *size += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
         } else if file.set_len(*size).is_err() {
@@ -117,7 +112,7 @@ impl Segments {
             if self.files.len() == 1 {
                 self.current = None;
             }
-            match fs::remove_file(self.path(oldest)) {
+            match data_file::remove(&self.path(oldest)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -191,10 +186,11 @@ mod tests {
         segments.append(b"one").unwrap();
         // A file that cannot grow simulates a full disk.
         let full = memfd_create("full", MemfdFlags::ALLOW_SEALING).unwrap();
-        let mut full = File::from(full);
-        full.write_all(b"one").unwrap();
+        let path = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&full));
+        let file = DataFile::open(Path::new(&path), Access::Write).unwrap();
+        file.write_all_at(b"one", 0).unwrap();
         fcntl_add_seals(&full, SealFlags::GROW).unwrap();
-        segments.current = Some(full);
+        segments.current = Some(file);
         for _ in 0..3 {
             assert!(segments.append(b"two").is_err());
         }

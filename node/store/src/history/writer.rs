@@ -2,7 +2,8 @@
 
 use std::{
     collections::HashSet,
-    fmt, fs, io,
+    fmt, fs,
+    io::{self, Read as _},
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::{
@@ -15,6 +16,7 @@ use std::{
 
 use caxton_actors::envelope::Hop;
 use caxton_capabilities::AgentId;
+use caxton_files::{Access, DataFile, encryption::damaged_at};
 
 use super::{
     queue::Queue,
@@ -230,10 +232,15 @@ fn read_lines(segments: &Segments) -> io::Result<Vec<LineRow>> {
 }
 
 fn read<T: Row>(path: &Path) -> io::Result<Vec<T>> {
-    let bytes = fs::read(path)?;
+    let mut bytes = Vec::new();
+    let read = DataFile::open(path, Access::Read).and_then(|mut file| file.read_to_end(&mut bytes));
+    let is_damaged = match read {
+        Err(error) if damaged_at(&error).is_some() => true,
+        read => read.map(|_| false)?,
+    };
     let mut reader = Reader::new(&bytes);
     let rows = std::iter::from_fn(|| reader.next()).collect();
-    if !reader.is_intact {
+    if is_damaged || !reader.is_intact {
         // A power failure or a full disk can damage the end of a file. The records behind it are lost.
         tracing::warn!(file = %path.display(), "the end of a file with traces or logs is damaged: the rest is skipped");
     }

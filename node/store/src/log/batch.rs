@@ -269,6 +269,16 @@ pub(super) fn find(content: &[u8], segment: u64, position: u64) -> Found<'_> {
     }
 }
 
+/// [`find`] for content in which every sector is one that was written. Its sectors have another size, but a last batch that is
+/// not valid can only be incomplete.
+pub(super) fn find_authenticated(content: &[u8], segment: u64, position: u64) -> Found<'_> {
+    let behind = usize::try_from(position).map_or(usize::MAX, |at| at.saturating_add(ALIGNMENT));
+    match find(content, segment, position) {
+        Found::Damage if !has_batch_from(content, segment, behind) => Found::End,
+        found => found,
+    }
+}
+
 /// Whether a batch starts at `from` or later. It proves that everything before it was flushed.
 fn has_batch_from(content: &[u8], segment: u64, from: usize) -> bool {
     let mut starts = (from..content.len()).step_by(ALIGNMENT);

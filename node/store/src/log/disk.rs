@@ -1,14 +1,13 @@
 //! The files of the log: a seam, so that tests use a disk that fails.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    fs, io,
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
 
-use caxton_files::durable;
+use caxton_files::{Access, DataFile, data_file, durable};
 
 use crate::file::FILE_MODE;
 
@@ -21,6 +20,10 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn segments(&self) -> io::Result<Vec<u64>>;
     /// The whole content of a segment.
     fn read(&self, segment: u64) -> io::Result<Vec<u8>>;
+    /// Whether [`Self::read`] fails for a segment that was changed after it was written.
+    fn is_authenticated(&self, _segment: u64) -> io::Result<bool> {
+        Ok(false)
+    }
     /// Creates a segment of `bytes` zeroes, or replaces an unfinished one. File and name are flushed.
     fn create(&self, segment: u64, bytes: u64) -> io::Result<()>;
     /// Writes to an existing segment.
@@ -36,7 +39,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
 pub(super) struct Folder {
     path: PathBuf,
     /// The segment that was written last.
-    open: Mutex<Option<(u64, File)>>,
+    open: Mutex<Option<(u64, DataFile)>>,
     _lock: durable::FolderLock,
 }
 
@@ -57,11 +60,15 @@ impl Folder {
     }
 
     /// Runs `work` with the file of a segment, which remains open for the next call.
-    fn with<T>(&self, segment: u64, work: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
+    fn with<T>(
+        &self,
+        segment: u64,
+        work: impl FnOnce(&DataFile) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let file = match open.take() {
             Some((number, file)) if number == segment => file,
-            _ => OpenOptions::new().write(true).open(self.path(segment))?,
+            _ => DataFile::open(&self.path(segment), Access::Write)?,
         };
         let (_, file) = open.insert((segment, file));
         work(file)
@@ -93,25 +100,27 @@ impl Disk for Folder {
     }
 
     fn read(&self, segment: u64) -> io::Result<Vec<u8>> {
-        fs::read(self.path(segment))
+        data_file::read(&self.path(segment))
+    }
+
+    fn is_authenticated(&self, segment: u64) -> io::Result<bool> {
+        Ok(DataFile::open(&self.path(segment), Access::Read)?.is_encrypted())
     }
 
     fn create(&self, segment: u64, bytes: u64) -> io::Result<()> {
         // Under another name until it is complete. Only one is created at a time, so a crash leaves at most one draft.
         let draft = self.path.join("next.draft");
         let fill = || {
-            let mut options = OpenOptions::new();
-            options.write(true).create(true).truncate(true);
-            let mut file = options.mode(FILE_MODE).open(&draft)?;
+            let file = DataFile::open(&draft, Access::Truncate(FILE_MODE))?;
             let mut rest = bytes;
             while rest > 0 {
                 let length =
                     usize::try_from(rest).map_or(ZEROES.len(), |rest| rest.min(ZEROES.len()));
-                file.write_all(ZEROES.get(..length).unwrap_or(&ZEROES))?;
+                file.write_all_at(ZEROES.get(..length).unwrap_or(&ZEROES), bytes - rest)?;
                 rest = rest.saturating_sub(length as u64);
             }
             file.sync_all()?;
-            fs::rename(&draft, self.path(segment))
+            data_file::rename(&draft, &self.path(segment))
         };
         fill().inspect_err(|_| {
             // On a full disk the next attempt needs the space.
@@ -125,11 +134,11 @@ impl Disk for Folder {
     }
 
     fn flush(&self, segment: u64) -> io::Result<()> {
-        self.with(segment, File::sync_data)
+        self.with(segment, DataFile::sync_data)
     }
 
     fn remove(&self, segment: u64) -> io::Result<()> {
-        match fs::remove_file(self.path(segment)) {
+        match data_file::remove(&self.path(segment)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }

@@ -2,9 +2,11 @@
 
 use std::{collections::BTreeMap, io};
 
+use caxton_files::encryption::damaged_at;
+
 use super::{
     Disk, GroupId, GroupLog, LogError,
-    batch::{Found, Stored, find},
+    batch::{Found, Stored, find, find_authenticated},
     tail::{Highest, Tails, cut, note},
     writer::{Segment, is_needed},
 };
@@ -35,6 +37,33 @@ pub(super) struct Opened {
     pub(super) next: u64,
 }
 
+/// The content of a segment.
+struct Content {
+    bytes: Vec<u8>,
+    is_authenticated: bool,
+}
+
+impl Content {
+    fn read(disk: &dyn Disk, number: u64) -> Result<Self, SegmentsError> {
+        let failed = |error| match damaged_at(&error) {
+            Some(at) => SegmentsError::Damaged(number, at),
+            None => SegmentsError::Io(number, error),
+        };
+        Ok(Self {
+            is_authenticated: disk.is_authenticated(number).map_err(failed)?,
+            bytes: disk.read(number).map_err(failed)?,
+        })
+    }
+
+    fn find(&self, number: u64, position: u64) -> Found<'_> {
+        if self.is_authenticated {
+            find_authenticated(&self.bytes, number, position)
+        } else {
+            find(&self.bytes, number, position)
+        }
+    }
+}
+
 /// The bounds of a verified segment.
 struct Scanned {
     /// Where the last batch starts.
@@ -45,19 +74,19 @@ struct Scanned {
 
 /// Reads the batches of a segment up to `end`, or up to the last complete one. Returns the damaged byte as an error.
 fn scan(
-    content: &[u8],
+    content: &Content,
     number: u64,
     end: Option<u64>,
     mut visit: impl FnMut(Stored<'_>),
 ) -> Result<Scanned, u64> {
     let mut scanned = Scanned { last: 0, end: 0 };
     while end.is_none_or(|end| scanned.end < end) {
-        match find(content, number, scanned.end) {
+        match content.find(number, scanned.end) {
             Found::Batch(records, next) => {
                 for record in records {
                     match record {
-                        Stored::Size(size) if size != content.len() as u64 => {
-                            return Err(size.min(content.len() as u64));
+                        Stored::Size(size) if size != content.bytes.len() as u64 => {
+                            return Err(size.min(content.bytes.len() as u64));
                         }
                         _ => visit(record),
                     }
@@ -112,7 +141,7 @@ pub(super) fn open(disk: &dyn Disk) -> Result<Opened, SegmentsError> {
             _ => {}
         });
         let scanned = scanned.map_err(|at| SegmentsError::Damaged(newest, at))?;
-        rewrite(disk, newest, &content, &scanned)
+        rewrite(disk, newest, &content.bytes, &scanned)
             .map_err(|error| SegmentsError::Io(newest, error))?;
         drop(content);
         kept.push((newest, scanned.end));
@@ -146,12 +175,10 @@ pub(super) fn open(disk: &dyn Disk) -> Result<Opened, SegmentsError> {
 }
 
 /// The newest segment with a complete first batch. Newer ones are prepared, or were never completely written.
-fn newest(disk: &dyn Disk, numbers: &[u64]) -> Result<Option<(u64, Vec<u8>)>, SegmentsError> {
+fn newest(disk: &dyn Disk, numbers: &[u64]) -> Result<Option<(u64, Content)>, SegmentsError> {
     for number in numbers.iter().rev().copied() {
-        let content = disk
-            .read(number)
-            .map_err(|error| SegmentsError::Io(number, error))?;
-        let is_written = match find(&content, number, 0) {
+        let content = Content::read(disk, number)?;
+        let is_written = match content.find(number, 0) {
             Found::Batch(..) => true,
             Found::End => false,
             Found::Damage => return Err(SegmentsError::Damaged(number, 0)),
@@ -180,9 +207,7 @@ fn read(
     end: u64,
     visit: impl FnMut(Stored<'_>),
 ) -> Result<(), SegmentsError> {
-    let content = disk
-        .read(number)
-        .map_err(|error| SegmentsError::Io(number, error))?;
+    let content = Content::read(disk, number)?;
     let scanned = scan(&content, number, Some(end), visit);
     scanned.map_err(|at| SegmentsError::Damaged(number, at))?;
     Ok(())

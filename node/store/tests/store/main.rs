@@ -9,6 +9,7 @@ mod agents;
 mod arrivals;
 mod crash;
 mod dead_letters;
+mod encrypted;
 mod files;
 mod full_disk;
 mod garbage;

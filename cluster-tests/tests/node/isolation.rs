@@ -1,0 +1,110 @@
+//! `isolation: process`: the workers of a node as an operator sees them.
+
+use std::{fs, path::Path};
+
+use anyhow::{Context as _, Result, ensure};
+use caxton_cluster_tests::{
+    Home,
+    guest::journal,
+    operator::{Operator, durable, until},
+};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::{BINARY, shell::succeed};
+
+/// The process of the worker that the node has started last for a tenant.
+fn worker(home: &Home, tenant: &str) -> Result<i32> {
+    let log = home.log()?;
+    let started = |line: &&str| {
+        line.contains("started a worker") && line.contains(&format!(r#""tenant":"{tenant}""#))
+    };
+    let line = log.lines().rfind(started).with_context(|| log.clone())?;
+    let rest = line.split(r#""process":"#).nth(1).context("no process")?;
+    Ok(rest.split([',', '}']).next().unwrap_or_default().parse()?)
+}
+
+/// Whether a process runs. One whose parent was killed may remain as a zombie.
+fn runs(process: i32) -> bool {
+    let status = fs::read_to_string(Path::new("/proc").join(process.to_string()).join("status"));
+    status.is_ok_and(|status| !status.contains("State:\tZ"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_tenant_has_a_worker_whose_loss_loses_no_durable_message() -> Result<()> {
+    let mut home = Home::new(BINARY)?;
+    home.set("CAXTON_ISOLATION", "process");
+    let node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    let ask_other =
+        "caxton message send --to other/tally --performative request --content a --wait";
+    succeed(
+        &home,
+        "caxton tenant create other; caxton agent deploy demo:tally --name other/tally",
+    )?;
+    succeed(&home, ask_other)?;
+    operator.run("tally", "demo:tally").await?;
+    let (first, other) = (worker(&home, "default")?, worker(&home, "other")?);
+    ensure!(
+        home.run(["doctor"])?
+            .text()
+            .contains("a worker process for each tenant")
+    );
+    let status = fs::read_to_string(format!("/proc/{first}/status"))?;
+    ensure!(
+        status.contains("Seccomp:\t2") && status.contains("caxton-worker"),
+        "{status}"
+    );
+
+    operator
+        .run("journal", &operator.upload(journal('A', "")?).await?)
+        .await?;
+    let second = worker(&home, "default")?;
+    assert_ne!(second, first);
+    until("the first worker ends", async || {
+        Ok((!runs(first)).then_some(()))
+    })
+    .await?;
+    assert_eq!(operator.ask(durable("tally", "request", "a")).await?, "1");
+
+    // Stopped first, so that the worker is lost while it has the message.
+    let process = Pid::from_raw(second).context("no process id")?;
+    kill_process(process, Signal::STOP)?;
+    let sent = operator
+        .send(&durable("tally", "request", "a"), None)
+        .await?;
+    kill_process(process, Signal::KILL)?;
+    until("the message is handled", async || {
+        Ok((operator.status(&sent.message).await?.state == "done").then_some(()))
+    })
+    .await?;
+    assert_eq!(operator.ask(durable("tally", "request", "a")).await?, "3");
+    ensure!(home.log()?.contains("lost a worker"));
+    succeed(&home, ask_other)?;
+    assert_eq!(worker(&home, "other")?, other);
+
+    let third = worker(&home, "default")?;
+    node.kill()?;
+    until("workers end with their node", async || {
+        Ok((!runs(third) && !runs(other)).then_some(()))
+    })
+    .await
+}
+
+#[test]
+fn demo_counts_the_same_words_in_workers() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    fs::write(
+        home.path().join("text"),
+        "one two two three three three\n".repeat(500),
+    )?;
+    let counts = |isolation| {
+        succeed(
+            &home,
+            &format!("CAXTON_ISOLATION={isolation} caxton demo text"),
+        )
+    };
+    assert_eq!(counts("process")?, counts("none")?);
+    Ok(())
+}

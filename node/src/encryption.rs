@@ -1,0 +1,161 @@
+//! Encryption at rest in a node: unlocks its data folder, and keeps the files under a current key while it runs.
+
+use std::{
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use caxton_audit::{Ending, EventType};
+use caxton_config::Encryption;
+use caxton_files::encryption::{Kek, KekError, Maintained, UnlockError, Vault, is_encrypted};
+use caxton_http::app::App;
+use caxton_store::Store;
+
+/// The longest time between two looks at the age of the key.
+const LOOK_EVERY: Duration = Duration::from_secs(60 * 60);
+/// The pause after a failure, such as a full disk.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+/// A data folder cannot be unlocked. Its files are unchanged.
+#[derive(Debug, thiserror::Error)]
+pub enum EncryptionError {
+    /// The folder is encrypted, but no key is configured.
+    #[error(
+        "data folder `{0}` is encrypted: set encryption.key_file (CAXTON_ENCRYPTION_KEY_FILE) to its key-encryption key"
+    )]
+    NoKey(PathBuf),
+    /// A configured key cannot be read.
+    #[error(transparent)]
+    Key(#[from] KekError),
+    /// The keys of the folder cannot be read or created.
+    #[error(transparent)]
+    Unlock(#[from] UnlockError),
+}
+
+/// Unlocks a data folder for this process, for as long as the result is kept. `None` if it is not encrypted. Nothing is written.
+///
+/// # Errors
+/// The folder is encrypted, and no configured key unlocks it.
+pub fn unlock(settings: &Encryption, folder: &Path) -> Result<Option<Arc<Vault>>, EncryptionError> {
+    if !is_encrypted(folder) {
+        Vault::refuse_lost_keyring(folder)?;
+        return Ok(None);
+    }
+    let file = settings.key_file.as_deref();
+    let kek = Kek::read(
+        file.ok_or_else(|| EncryptionError::NoKey(folder.to_owned()))?,
+        folder,
+    )?;
+    let vault = match (
+        Vault::unlock(folder, kek.clone(), None),
+        &settings.previous_key_file,
+    ) {
+        // Read only now: once it is no longer needed, its file may be deleted before its setting.
+        (Err(UnlockError::WrongKey(_)), Some(previous)) => {
+            Vault::unlock(folder, kek, Some(&Kek::read(previous, folder)?))
+        }
+        (unlocked, _) => unlocked,
+    };
+    Ok(Some(vault?))
+}
+
+/// [`unlock`] for a node that starts: with a configured key, the folder is encrypted from now on.
+pub(crate) fn begin(
+    settings: &Encryption,
+    folder: &Path,
+    now: SystemTime,
+) -> Result<Option<Arc<Vault>>, EncryptionError> {
+    // The start will fail, and must not change the folder of the node that runs.
+    if let Some(file) = settings
+        .key_file
+        .as_ref()
+        .filter(|_| !Store::is_in_use(folder))
+    {
+        Vault::create(folder, &Kek::read(file, folder)?, now)?;
+    }
+    unlock(settings, folder)
+}
+
+/// [`unlock`] for the folder in which a cluster is founded: with a configured key, its first files are encrypted too.
+///
+/// # Errors
+/// The key cannot be read, or the folder cannot be created.
+pub fn begin_new(
+    settings: &Encryption,
+    folder: &Path,
+    now: SystemTime,
+) -> Result<Option<Arc<Vault>>, EncryptionError> {
+    // The folder of a member will be refused, and must stay as it is.
+    if settings.key_file.is_none() || caxton_control::cluster::files::is_member(folder) {
+        return unlock(settings, folder);
+    }
+    caxton_files::durable::make_folder(folder).map_err(UnlockError::from)?;
+    begin(settings, folder, now)
+}
+
+/// Encrypts existing files and rotates the data key, until the node stops.
+pub(crate) async fn maintain(app: Arc<App>, vault: Arc<Vault>) {
+    let rotate_after = app.config.encryption.rotate_after;
+    let key = vault.status().key;
+    record(&app, "unlock", &format!("data key {key}"));
+    let mut trouble = None;
+    loop {
+        let (working, stop, now) = (Arc::clone(&vault), app.stop.clone(), app.environment.now());
+        let done = tokio::task::spawn_blocking(move || {
+            let mut step = || {
+                if stop.is_cancelled() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            };
+            working.maintain(now, rotate_after, &mut step)
+        });
+        let pause = match done.await {
+            Ok(Ok(done)) => {
+                report(&app, &vault, done);
+                trouble = None;
+                (rotate_after / 4).min(LOOK_EVERY)
+            }
+            _ if app.stop.is_cancelled() => return,
+            Ok(Err(_)) | Err(_) => {
+                let now = vault.status().trouble;
+                if now != trouble {
+                    tracing::warn!(
+                        error = now,
+                        "cannot encrypt a file of the data folder; the node tries again"
+                    );
+                }
+                trouble = now;
+                RETRY_AFTER.min(rotate_after)
+            }
+        };
+        let paused = app.stop.run_until_cancelled(tokio::time::sleep(pause));
+        if paused.await.is_none() {
+            return;
+        }
+    }
+}
+
+fn report(app: &App, vault: &Vault, done: Maintained) {
+    let (key, files) = (vault.status().key, done.encrypted_files);
+    if files > 0 {
+        tracing::info!(files, "encrypted the existing files of the data folder");
+        record(
+            app,
+            "encrypt",
+            &format!("{files} files with data key {key}"),
+        );
+    }
+    if done.has_rotated {
+        tracing::info!(key, "rotated the data key");
+        record(app, "rotate", &format!("data key {key}"));
+    }
+}
+
+fn record(app: &App, action: &str, words: &str) {
+    let event = app.audit.event(EventType::KeyUsed, action, "data-key");
+    app.audit.append(event.ended(Ending::Success, words));
+}

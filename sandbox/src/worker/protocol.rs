@@ -1,0 +1,119 @@
+//! What a node and a worker send each other, on three sockets.
+//!
+//! ```text
+//! standard input   node:   programs (Some…, then None), then (instance, Order)…
+//!                  worker: Ready, then (instance, Answer)…
+//! standard output  worker: (instance, Call); node: its result. For short reactions
+//! standard error   the same for long ones, so that a thread at idle priority never delays a short one
+//! ```
+
+use caxton_capabilities::Digest;
+
+use super::wire::{Wire, wire_as, wire_enum, wire_struct};
+use crate::{
+    AgentError, Delivery, Fault, LIMITS, Level, Limits, Message, Narrowing, Outgoing, Performative,
+    Usage,
+};
+
+/// Whether Landlock is enforced, or why the worker cannot run.
+pub(super) type Ready = Result<bool, String>;
+
+/// What the node wants of an instance. The worker answers the first two.
+#[derive(Debug)]
+pub(super) enum Order {
+    Start {
+        program: Digest,
+        limits: Limits,
+        environment: Vec<(String, String)>,
+    },
+    Deliver(Message),
+    /// Also ends a running reaction.
+    Remove,
+}
+
+/// The effects of a reaction that the node has not seen in a host call.
+#[derive(Debug, Default)]
+pub(super) struct Effects {
+    pub(super) returned: Vec<Outgoing>,
+    pub(super) writes: Vec<(String, Option<Vec<u8>>)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) result: Result<Effects, Fault>,
+    /// Whether the worker still has the instance.
+    pub(super) is_alive: bool,
+    pub(super) recycle: bool,
+    pub(super) usage: Usage,
+}
+
+impl Answer {
+    pub(super) fn failed(fault: Fault) -> Self {
+        Self {
+            result: Err(fault),
+            is_alive: false,
+            recycle: false,
+            usage: Usage::default(),
+        }
+    }
+}
+
+/// A method of [`crate::Host`] with its arguments. The node answers with a `Result<_, AgentError>`.
+#[derive(Debug)]
+pub(super) enum Call {
+    Log(Level, String),
+    Admit(Outgoing),
+    Narrow(Narrowing),
+    Delegate(String, Narrowing),
+    ActForSender,
+    Find(String),
+    Get(String),
+    Keys(String, Option<String>, usize),
+    Secret(String),
+    Tool(String, String),
+}
+
+/// The resources in [`Fault::AtCapacity`].
+const RESOURCES: [&str; 4] = ["agents", "memories", "tables", "mappings"];
+
+wire_as! {
+    Digest as Vec<u8>, |digest| digest.0.to_vec(), |bytes| bytes.try_into().ok().map(Self);
+    // The name of a limit or a resource, in a fault.
+    &'static str as String, |name| (*name).to_owned(),
+        |name| LIMITS.iter().map(|limit| limit.name).chain(RESOURCES).find(|known| *known == name);
+    Limits as Vec<u64>, |limits| LIMITS.iter().filter_map(|limit| limits.get(limit.name)).collect(),
+        |values| Some(Self::of_values(values));
+}
+
+wire_struct! {
+    Effects { returned, writes }
+    Answer { result, is_alive, recycle, usage }
+    Usage { cpu, wall, host_calls, memory_peak, memory }
+    Narrowing { rights, expires_in_ms, performatives, max_message_bytes, conversation_only }
+    Message {
+        id, performative, sender, receiver, conversation_id, protocol, reply_with, in_reply_to, reply_by,
+        content_type, content, delivery
+    }
+    Outgoing {
+        performative, receiver, conversation_id, protocol, reply_with, in_reply_to, reply_by, content_type, content,
+        delivery
+    }
+}
+
+wire_enum!(Order { 0 Start { program, limits, environment }, 1 Deliver(message), 2 Remove, });
+wire_enum!(Call {
+    0 Log(level, text), 1 Admit(message), 2 Narrow(limits), 3 Delegate(receiver, limits), 4 ActForSender,
+    5 Find(service), 6 Get(key), 7 Keys(prefix, after, limit), 8 Secret(name), 9 Tool(name, arguments),
+});
+wire_enum!(Level { 0 Debug, 1 Info, 2 Warn, 3 Error, });
+wire_enum!(Delivery { 0 AtMostOnce, 1 AtLeastOnce, });
+wire_enum!(Performative {
+    0 Request, 1 Query, 2 Inform, 3 Propose, 4 AcceptProposal, 5 RejectProposal, 6 Cfp, 7 Agree, 8 Refuse, 9 Failure,
+    10 NotUnderstood, 11 Subscribe, 12 Cancel,
+});
+wire_enum!(AgentError { 0 Denied(text), 1 NotFound(text), 2 Quota(text), 3 Invalid(text), 4 Failed(text), });
+wire_enum!(Fault {
+    0 Agent(error), 1 Trap { code, exception }, 2 Exit { status, exception }, 3 OutOfTime { limit, max },
+    4 OutOfMemory { max }, 5 OverLimit { limit, value, max }, 6 Start { detail }, 7 AtCapacity { what, max }, 8 Stopped,
+    9 WorkerLost { detail }, 10 NoWorker { detail },
+});

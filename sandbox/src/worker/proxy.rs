@@ -1,0 +1,121 @@
+//! The host of an instance in a worker: forwards each call to the node, and waits for its result.
+
+use std::io::{self, BufReader};
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
+
+use super::channel::{lock, read_frame, write_frame};
+use super::child::Escape;
+use super::protocol::Call;
+use super::wire::Wire;
+use crate::{AgentError, Host, Level, Narrowing, Outgoing};
+
+/// The sockets for host calls.
+#[derive(Debug)]
+pub(super) struct Calls {
+    /// The thread of short reactions, and its socket.
+    main: ThreadId,
+    short: Mutex<BufReader<UnixStream>>,
+    long: Mutex<BufReader<UnixStream>>,
+    escape: Option<Escape>,
+}
+
+impl Calls {
+    pub(super) fn new(short: UnixStream, long: UnixStream, escape: Option<Escape>) -> Self {
+        Self {
+            main: thread::current().id(),
+            short: Mutex::new(BufReader::new(short)),
+            long: Mutex::new(BufReader::new(long)),
+            escape,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Proxy {
+    pub(super) instance: u64,
+    pub(super) calls: Arc<Calls>,
+}
+
+impl Proxy {
+    fn call<T: Wire>(&self, call: Call) -> Result<T, AgentError> {
+        let calls = &*self.calls;
+        let is_short = thread::current().id() == calls.main;
+        let mut socket = lock(if is_short { &calls.short } else { &calls.long });
+        let sent = write_frame(socket.get_ref(), &(self.instance, call));
+        // The node has ended, or is about to end this worker.
+        let lost = |error: io::Error| Err(AgentError::Failed(error.to_string()));
+        sent.and_then(|()| read_frame(&mut *socket))
+            .unwrap_or_else(lost)
+    }
+}
+
+/// The node ends a worker that sends a longer list, so a program must not be able to cause one.
+fn bounded(limits: &Narrowing) -> Result<Narrowing, AgentError> {
+    let rights = limits.rights.as_ref().map_or(0, Vec::len);
+    let performatives = limits.performatives.as_ref().map_or(0, Vec::len);
+    if rights.max(performatives) > String::LIST_MAX {
+        return Err(AgentError::Invalid(format!(
+            "a narrowing has at most {} rights and performatives",
+            String::LIST_MAX
+        )));
+    }
+    Ok(limits.clone())
+}
+
+impl Host for Proxy {
+    fn log(&self, level: Level, text: String) {
+        let text = match self.calls.escape {
+            Some(escape) => escape(&text),
+            None => text,
+        };
+        let _written: Result<(), _> = self.call(Call::Log(level, text));
+    }
+
+    fn admit(&self, message: &Outgoing) -> Result<String, AgentError> {
+        self.call(Call::Admit(message.clone()))
+    }
+
+    fn narrow(&self, limits: &Narrowing) -> Result<(), AgentError> {
+        self.call(Call::Narrow(bounded(limits)?))
+    }
+
+    fn delegate(&self, receiver: &str, limits: &Narrowing) -> Result<(), AgentError> {
+        self.call(Call::Delegate(receiver.to_owned(), bounded(limits)?))
+    }
+
+    fn act_for_sender(&self) -> Result<(), AgentError> {
+        self.call(Call::ActForSender)
+    }
+
+    fn find(&self, service: &str) -> Vec<String> {
+        self.call(Call::Find(service.to_owned()))
+            .unwrap_or_default()
+    }
+
+    fn kv_get(&self, key: &str) -> Result<Option<Vec<u8>>, AgentError> {
+        self.call(Call::Get(key.to_owned()))
+    }
+
+    fn kv_keys(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<String>, AgentError> {
+        self.call(Call::Keys(
+            prefix.to_owned(),
+            after.map(str::to_owned),
+            limit,
+        ))
+    }
+
+    fn secret(&self, name: &str) -> Result<Vec<u8>, AgentError> {
+        self.call(Call::Secret(name.to_owned()))
+    }
+
+    fn tool(&self, name: &str, arguments: &str) -> Result<String, AgentError> {
+        self.call(Call::Tool(name.to_owned(), arguments.to_owned()))
+    }
+}
