@@ -4,7 +4,7 @@ use std::{fs, io, path::Path, time::Duration};
 
 use caxton_actors::envelope::Delivery;
 use caxton_capabilities::hex::hex;
-use caxton_config::{Config, Isolation};
+use caxton_config::{AgentsMax, Config, Isolation};
 use caxton_files::durable;
 use tokio::time::Instant;
 
@@ -81,6 +81,8 @@ pub(super) async fn measure(
 fn beside(config: &Config, name: &str) -> Config {
     let mut config = config.clone();
     config.node.data.push(name);
+    // The address space of one process has no room for three nodes of the default size.
+    config.agents.max = AgentsMax::Count(1_000);
     config
 }
 
