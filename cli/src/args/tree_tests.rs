@@ -127,6 +127,7 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "trace",
         "head",
         "export",
+        "decrypt",
         "verify",
         "lint",
         "test",
