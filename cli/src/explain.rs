@@ -62,7 +62,7 @@ own! {
         "A value in the configuration file, an environment variable or a flag is not valid. All problems found are listed. Nothing was started or written.");
     /// The store cannot be checked.
     STORE = ("CX1017", "the store cannot be checked", "stop the node that uses it, or name another folder with --data",
-        "The folder contains no store, a running node has the store open, or it cannot be read. Nothing was changed.");
+        "The folder contains no store, a running node has the store open, it cannot be read, or `encryption.key_file` is not its key. Nothing was changed.");
     /// An operation of a certificate authority in a folder failed.
     AUTHORITY = ("CX1018", "certificate authority error", "the reason names the cause; caxton security show --dir DIR shows the certificate authority",
         "A step of `caxton security` or `caxton cluster init` failed: an argument is not valid, the certificate authority refuses the operation, or a file already exists. Steps that were reported before the error took effect; others did not.");

@@ -1,6 +1,7 @@
 //! Encryption at rest in a node: unlocks its data folder, and keeps the files under a current key while it runs.
 
 use std::{
+    io,
     ops::ControlFlow,
     path::{Path, PathBuf},
     sync::Arc,
@@ -8,10 +9,11 @@ use std::{
 };
 
 use caxton_audit::{Ending, EventType};
-use caxton_config::Encryption;
+use caxton_config::{Config, Encryption, Problem};
 use caxton_files::encryption::{Kek, KekError, Maintained, UnlockError, Vault, is_encrypted};
 use caxton_http::app::App;
 use caxton_store::Store;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The longest time between two looks at the age of the key.
 const LOOK_EVERY: Duration = Duration::from_secs(60 * 60);
@@ -43,6 +45,7 @@ pub fn unlock(settings: &Encryption, folder: &Path) -> Result<Option<Arc<Vault>>
         Vault::refuse_lost_keyring(folder)?;
         return Ok(None);
     }
+    forbid_core_dumps();
     let file = settings.key_file.as_deref();
     let kek = Kek::read(
         file.ok_or_else(|| EncryptionError::NoKey(folder.to_owned()))?,
@@ -59,6 +62,34 @@ pub fn unlock(settings: &Encryption, folder: &Path) -> Result<Option<Arc<Vault>>
         (unlocked, _) => unlocked,
     };
     Ok(Some(vault?))
+}
+
+/// A core dump would write the keys, and plain content, to a disk.
+fn forbid_core_dumps() {
+    let limit = Rlimit {
+        current: Some(0),
+        ..getrlimit(Resource::Core)
+    };
+    let _lowering_cannot_fail = setrlimit(Resource::Core, limit);
+}
+
+/// Why a node could not use the configured key-encryption key. A file that the current user cannot read is no problem, because the
+/// node's user may be able to, and neither is a credential of systemd, which exists only while its service runs.
+#[must_use]
+pub fn unusable_key(config: &Config) -> Option<Problem> {
+    let file = config.encryption.key_file.as_deref();
+    let file = file.filter(|file| !file.starts_with("/run/credentials"))?;
+    let cause = match Kek::read(file, &config.node.data).err()? {
+        KekError::File(error) if error.source.kind() == io::ErrorKind::PermissionDenied => {
+            return None;
+        }
+        KekError::File(error) => format!("{error}: {}", error.source),
+        error => error.to_string(),
+    };
+    Some(Problem::new(
+        format!("`encryption.key_file`: {cause}"),
+        None,
+    ))
 }
 
 /// [`unlock`] for a node that starts: with a configured key, the folder is encrypted from now on.

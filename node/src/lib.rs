@@ -22,6 +22,8 @@ pub mod config {
     pub use caxton_config::*;
 
     pub use caxton_control::identity::unusable_certificates;
+
+    pub use crate::encryption::unusable_key;
 }
 mod drafts;
 pub mod encryption;

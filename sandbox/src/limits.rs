@@ -166,7 +166,7 @@ limits! {
         "a core's time; after 2 ms the reaction continues at idle priority";
     /// Calls of one reaction to the node.
     host_calls: u64 = 10_000, 1 => 1_000_000, "calls",
-        "0.2 to 1 microsecond of processor time a call, plus what the call itself does";
+        "0.2 to 1 microsecond of processor time a call (tens in a worker), plus what the call itself does";
     /// Bytes that one call, or a reaction's result, may make the node copy.
     copy_bytes: usize = MIB, KIB => 64 * MIB, "bytes",
         "memory of the node for the time of the call";

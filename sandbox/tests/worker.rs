@@ -300,6 +300,27 @@ async fn lost_worker_affects_only_its_tenant() {
 }
 
 #[tokio::test]
+async fn worker_ends_a_minute_after_its_last_instance() {
+    let workers = workers();
+    let instance = isolated(&workers, "acme", &good(), Limits::default())
+        .await
+        .0;
+    let process = workers.process("acme").unwrap();
+    let skip = async |seconds| {
+        tokio::time::pause();
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        tokio::time::resume();
+    };
+    skip(600).await;
+    drop(answers(instance).await);
+    skip(10).await;
+    assert_eq!(workers.process("acme"), Some(process));
+    skip(55).await;
+    assert_eq!(workers.process("acme"), None);
+    until(|| !exists(process)).await;
+}
+
+#[tokio::test]
 async fn worker_beyond_the_memory_of_its_control_group_is_killed() {
     let ordinary = tempfile::tempdir().unwrap();
     Cgroup::open(ordinary.path(), 64 << 20).unwrap_err();

@@ -125,6 +125,7 @@ fn validate(app: &App, file: &Path) -> Result<Exit, CliError> {
     let validated = config::validate(file).and_then(|loaded| {
         let mut problems = config::expired_certificates(&loaded.config, Timestamp::now().into());
         problems.extend(config::unusable_certificates(&loaded.config));
+        problems.extend(config::unusable_key(&loaded.config));
         if problems.is_empty() {
             Ok(loaded)
         } else {

@@ -36,7 +36,7 @@ pub(super) fn run(app: &App, command: &StoreCommand) -> Result<Exit, CliError> {
 /// There is no store, a node has it open, or it is damaged as a whole.
 fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     let loaded = node::load(flags)?;
-    let _unlocked = node::unlock(&loaded.config)?;
+    let unlocked = node::unlock(&loaded.config)?;
     let folder = loaded.config.node.data;
     let _handover = Handover::of(&folder);
     let shown = folder.display().to_string();
@@ -60,8 +60,10 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
         }
     };
     let copies = node::backup::check_copies(&folder);
+    let keys = unlocked.iter().flat_map(|vault| vault.damaged_keys());
     for finding in node::damaged_files(&folder)
         .into_iter()
+        .chain(keys.map(|path| format!("`{}` is damaged", path.display())))
         .chain(copies.clone().err())
     {
         report.findings.push(finding);

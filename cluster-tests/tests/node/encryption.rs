@@ -303,7 +303,7 @@ async fn encrypted_folder_needs_its_key_and_the_key_can_be_replaced() -> Result<
             .starts_with("cxk1_")
     );
     let decrypt = format!(
-        "cd {data}/programs; for file in *; do caxton store decrypt $file | sha256sum | grep ${{file%.wasm}}; done"
+        "cd {data}/programs; for file in *; do CAXTON_ENCRYPTION_KEY_FILE={old} caxton store decrypt $file | sha256sum | grep ${{file%.wasm}}; done"
     );
     shell::succeed(&home, &decrypt)?;
     let refused = home.run(["whoami", "--api-key-file", &api_key])?;
@@ -352,6 +352,74 @@ async fn encrypted_folder_needs_its_key_and_the_key_can_be_replaced() -> Result<
     ensure!(verified.expect(8)?.text().contains("is damaged"));
     fs::remove_file(format!("{data}/encryption.keys"))?;
     ensure!(refusal().contains("is missing"), "{}", refusal());
+    Ok(())
+}
+
+#[test]
+fn unusable_key_and_damaged_private_keys_are_found_before_a_start() -> Result<()> {
+    let mut home = Home::new(BINARY)?;
+    let key = key(&home, 'a')?;
+    for (file, cause) in [
+        ("absent.key", "No such file"),
+        ("node.yaml", "64 hexadecimal digits"),
+        (&"a".repeat(64), "is given directly"),
+        (&key, ""),
+        ("/run/credentials/caxton.service/data.key", ""),
+    ] {
+        let validate = format!(
+            "umask 077; echo 'encryption: {{key_file: {file}}}' >node.yaml; caxton config validate node.yaml"
+        );
+        let validated = shell::run(&home, &validate)?;
+        assert_eq!(
+            validated.code,
+            if cause.is_empty() { 0 } else { 8 },
+            "{file}"
+        );
+        ensure!(validated.stderr.contains(cause), "{}", validated.stderr);
+    }
+    home.set("CAXTON_ENCRYPTION_KEY_FILE", key);
+    let node = home.start_node(&[])?;
+    let data = data_of(&node)?;
+    node.stop()?;
+    let found = shell::succeed(
+        &home,
+        &format!("cd {data}; ls *.key pki/member-*/*.key.pem"),
+    )?;
+    ensure!(found.lines().count() >= 4, "{found}");
+    for name in found.lines() {
+        let path = Path::new(&data).join(name);
+        let intact = fs::read(&path)?;
+        let mut bytes = intact.clone();
+        bytes[520] ^= 1;
+        fs::write(&path, bytes)?;
+        let checked = home.run(["store", "check"])?.expect(8)?.text();
+        ensure!(
+            checked.contains(&format!("{name}` is damaged")),
+            "{checked}"
+        );
+        fs::write(&path, intact)?;
+    }
+    home.run(["store", "check"])?.expect(0)?;
+    Ok(())
+}
+
+#[test]
+fn encrypted_node_writes_no_core_dump() -> Result<()> {
+    let raise = [
+        "sh",
+        "-c",
+        r#"ulimit -S -c "$(ulimit -H -c)" && exec "$@""#,
+        "sh",
+    ];
+    let mut home = Home::new(BINARY)?.with_wrapper(raise.map(str::to_owned).into());
+    home.set("CAXTON_ENCRYPTION_KEY_FILE", key(&home, 'a')?);
+    let node = home.start_node(&[])?;
+    let limits = fs::read_to_string(format!("/proc/{}/limits", node.id()))?;
+    let limit = limits.split("Max core file size").nth(1);
+    assert_eq!(
+        limit.and_then(|rest| rest.split_whitespace().next()),
+        Some("0")
+    );
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use std::{
 use crate::encryption::{DataKeys, Vault, sectors, shared::SharedFile};
 
 /// The error for an encrypted file in a process without its keys.
-const LOCKED: &str = "the file is encrypted: `caxton store decrypt` reads it, at its original place in the data folder";
+const LOCKED: &str = "the file is encrypted: `caxton store decrypt` reads it, but only under its original name in a folder with its `encryption.keys`";
 
 /// How a file is opened. A new one gets the permissions in the variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

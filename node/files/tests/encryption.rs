@@ -239,6 +239,8 @@ fn key_of_two_rotations_ago_is_deleted() {
         fs::write(&path, &first).unwrap();
         assert_eq!(data_file::read(&path).is_ok(), is_readable);
     }
+    let error = data_file::read(&path).unwrap_err().to_string();
+    assert!(error.contains("needs data key 1,"), "{error}");
     // A clock that was years ahead must not postpone the next rotation.
     maintain(&vault, after(0));
     assert_eq!(vault.status().key, 4);

@@ -36,10 +36,15 @@ impl CompiledPrograms {
 impl Artifacts for CompiledPrograms {
     fn read(&self, program: Digest) -> BoxFuture<'_, Result<Vec<u8>, String>> {
         Box::pin(async move {
-            let compiled = self
-                .find(program)
-                .await
-                .map_err(|error| error.to_string())?;
+            let cached = self.compiler.find_compiled(program).await;
+            let compiled = if let Some(compiled) = cached.map_err(|error| error.to_string())? {
+                compiled
+            } else {
+                tracing::warn!(%program, "a new worker waits while a program is compiled again: compile.cache_bytes_max may be too low");
+                self.compile_again(program)
+                    .await
+                    .map_err(|error| error.to_string())?
+            };
             let read = spawn_blocking(move || compiled.read()).await;
             let read = read.map_err(|_stopping| RunError::Stopping.to_string())?;
             read.map_err(|error| format!("cannot read compiled program `{program}`: {error}"))

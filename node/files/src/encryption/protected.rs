@@ -50,6 +50,12 @@ pub(super) fn is_protected(relative: &Path) -> bool {
         || (path.starts_with("pki/member-") && path.contains(".key.pem"))
 }
 
+/// Whether a protected file is a private key, and not a draft of one.
+pub(super) fn is_key(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    [".key", ".key.pem"].iter().any(|end| name.ends_with(end))
+}
+
 /// The protected files of a data folder.
 pub(super) fn list(data: &Path) -> io::Result<Vec<PathBuf>> {
     let (mut folders, mut files) = (vec![(PathBuf::new(), 1)], Vec::new());

@@ -35,18 +35,37 @@ type Sector = [u8; SECTOR_BYTES];
 
 /// Content that fails its authentication.
 #[derive(Debug, thiserror::Error)]
-#[error("encrypted content at byte {0} is damaged, or was encrypted with a key of another node")]
-struct Damaged(u64);
+enum Damaged {
+    #[error(
+        "encrypted content at byte {0} is damaged, or was encrypted with a key of another node"
+    )]
+    Content(u64),
+    #[error(
+        "encrypted content at byte {0} needs data key {1}, which `encryption.keys` does not have: that file is from another time or node, or the content is damaged"
+    )]
+    Key(u64, u32),
+}
 
 /// The position of the damaged content in an encrypted file, if that is the cause of the error.
 #[must_use]
 pub fn damaged_at(error: &io::Error) -> Option<u64> {
     let cause: &(dyn Error + 'static) = error.get_ref()?;
-    cause.downcast_ref::<Damaged>().map(|damaged| damaged.0)
+    let (Damaged::Content(at) | Damaged::Key(at, _)) = cause.downcast_ref::<Damaged>()?;
+    Some(*at)
 }
 
 fn damaged(number: u64) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, Damaged(number * CONTENT))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        Damaged::Content(number * CONTENT),
+    )
+}
+
+fn without_key(number: u64, key: u32) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        Damaged::Key(number * CONTENT, key),
+    )
 }
 
 /// Whether these are the first bytes of an encrypted file. Some may be wrong: a damaged header must not pass as plain content.
@@ -158,7 +177,9 @@ impl Sectors {
         let (_, cipher) = match last {
             Some(last) if (last.0.key, last.0.salt) == (trailer.key, trailer.salt) => last,
             _ => {
-                let key = keys.find(trailer.key).ok_or_else(|| damaged(number))?;
+                let key = keys
+                    .find(trailer.key)
+                    .ok_or_else(|| without_key(number, trailer.key))?;
                 last.insert((trailer, self.cipher(key, &trailer.salt)?))
             }
         };

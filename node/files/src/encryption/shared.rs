@@ -238,3 +238,23 @@ impl SharedFile {
         Ok(std::mem::replace(&mut state.file, copy))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_that_its_owner_has_written_anew_is_not_encrypted_twice() {
+        let mut plain = tempfile::tempfile().unwrap();
+        io::Write::write_all(&mut plain, b"plain").unwrap();
+        let file = SharedFile::new(plain, DataKeys::temporary().unwrap()).unwrap();
+        assert!(file.is_plain().unwrap());
+        file.clear().unwrap();
+        file.encrypt_if_new().unwrap();
+        let copy = Arc::new(tempfile::tempfile().unwrap());
+        assert_eq!(
+            file.begin_copy(copy).unwrap_err().kind(),
+            io::ErrorKind::NotFound
+        );
+    }
+}

@@ -21,6 +21,9 @@ use crate::durable::{self, at};
 /// The unlocked folders, each with its path as it was given and without links. One is locked again when its [`Vault`] is dropped.
 static UNLOCKED: Mutex<Vec<([PathBuf; 2], Weak<Vault>)>> = Mutex::new(Vec::new());
 
+/// The largest private key has 7 KiB.
+const KEY_BYTES_MAX: usize = 64 << 10;
+
 /// Open files by device and inode.
 pub(super) type OpenFiles = HashMap<(u64, u64), Weak<SharedFile>>;
 
@@ -169,6 +172,18 @@ impl Vault {
             needs_previous_kek: pending.needs_previous_kek,
             trouble: pending.trouble.clone(),
         }
+    }
+
+    /// The private keys of the node that fail their authentication.
+    #[must_use]
+    pub fn damaged_keys(&self) -> Vec<PathBuf> {
+        let mut paths = protected::list(&self.folder).unwrap_or_default();
+        paths.retain(|path| {
+            let is_damaged = |error| sectors::damaged_at(&error).is_some();
+            protected::is_key(path)
+                && durable::read(path, KEY_BYTES_MAX).is_err_and(|error| is_damaged(error.source))
+        });
+        paths
     }
 
     /// The vault that encrypts the file with this path.
