@@ -26,10 +26,12 @@ COMPONENTIZE_PY=0.25.1
 WASM_TOOLS=1.262
 WIT_BINDGEN=0.63.0
 
-RUST_AGENTS=(echo tally ping pong counter-rust dispatcher)
+RUST_AGENTS=(echo tally ping pong counter-rust dispatcher relay script)
 ALL_AGENTS=("${RUST_AGENTS[@]}" counter-c counter-js counter-python)
 # Kept compressed, because language runtimes are large.
 COMPRESSED=" counter-js counter-python "
+# These have the SDK's features `calls` and `wasi`.
+CALLING=" relay script "
 
 die() { printf 'build.sh: %s\n' "$*" >&2; exit 1; }
 need() { command -v "$1" >/dev/null || die "\`$1\` is missing; install it with: $2"; }
@@ -108,15 +110,19 @@ build_python() {
   "$PY/wasm-tools" strip "$OUT/counter-python.wasm" -o "$OUT/counter-python.wasm"
 }
 
-# No agent may import anything but the contract: then it needs no WASI and gets no ambient authority.
+# An agent imports only the contract: then it needs no WASI and gets no ambient authority. Only the calling agents may
+# import calls, timers and topics, and also read their environment, the clock and random numbers.
 check_imports() {
-  local agent=$1 file="$OUT/$1.wasm" foreign
+  local agent=$1 file="$OUT/$1.wasm" allowed='caxton:agent/(types|log|messaging|kv|secrets|tools)' foreign
+  if [[ $CALLING == *" $agent "* ]]; then
+    allowed+='|caxton:agent/(calls|timers|topics)|wasi:(cli/environment|clocks/wall-clock|random/random)'
+  fi
   tools_python
   if [[ $(od -An -tx1 -j4 -N4 "$file" | tr -d ' ') == 0d000100 ]]; then cp "$file" "$OUT/$agent.component"
   else "$PY/wasm-tools" component new "$file" -o "$OUT/$agent.component" || die "$agent is no component of the world"; fi
   "$PY/wasm-tools" component wit "$OUT/$agent.component" >"$OUT/$agent.wit"
-  foreign=$(sed -n '/^world root {/,/^}/p' "$OUT/$agent.wit" | grep -E '^ +import ' | grep -vE ' caxton:agent/' || true)
-  [[ -z $foreign ]] || die "$agent imports more than the contract: $foreign"
+  foreign=$(sed -n '/^world root {/,/^}/p' "$OUT/$agent.wit" | grep -E '^ +import ' | grep -vE " ($allowed)@" || true)
+  [[ -z $foreign ]] || die "$agent imports more than it may: $foreign"
   grep -qE 'export caxton:agent/handler@' "$OUT/$agent.wit" || die "$agent exports no handler"
   rm -f "$OUT/$agent.wit"
 }
@@ -252,16 +258,19 @@ done
 
 if ((${#only[@]})); then AGENTS=("${only[@]}"); fi
 mkdir -p "$OUT" "$CACHE"
-rust=()
+rust=() calling=()
 for agent in "${AGENTS[@]}"; do
   case $agent in
     counter-c) build_c ;;
     counter-js) build_js ;;
     counter-python) build_python ;;
-    *) [[ " ${RUST_AGENTS[*]} " == *" $agent "* ]] || die "no agent \`$agent\`; there are ${ALL_AGENTS[*]}"; rust+=("$agent") ;;
+    *) [[ " ${RUST_AGENTS[*]} " == *" $agent "* ]] || die "no agent \`$agent\`; there are ${ALL_AGENTS[*]}"
+      if [[ $CALLING == *" $agent "* ]]; then calling+=("$agent"); else rust+=("$agent"); fi ;;
   esac
 done
 if ((${#rust[@]})); then build_rust "${rust[@]}"; fi
+# Separately, because cargo would give their features, and with them their imports, to all agents of the same build.
+if ((${#calling[@]})); then build_rust "${calling[@]}"; fi
 for agent in "${AGENTS[@]}"; do check_imports "$agent"; done
 case $MODE in
   check) check ;;

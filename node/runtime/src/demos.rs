@@ -67,6 +67,33 @@ const AGENT: &[&str] = &[
 ];
 /// The part of it that the C compiler keeps, because the program calls no function of the others.
 const TYPES: &[&str] = &["caxton:agent/types@0.1.0"];
+/// The world `calling-agent` without `authority`, and environment variables.
+const RELAY: &[&str] = &[
+    "caxton:agent/calls@0.1.0",
+    "caxton:agent/kv@0.1.0",
+    "caxton:agent/log@0.1.0",
+    "caxton:agent/messaging@0.1.0",
+    "caxton:agent/secrets@0.1.0",
+    "caxton:agent/timers@0.1.0",
+    "caxton:agent/tools@0.1.0",
+    "caxton:agent/topics@0.1.0",
+    "caxton:agent/types@0.1.0",
+    "wasi:cli/environment@0.2.12",
+];
+/// The same with random numbers.
+const SCRIPT: &[&str] = &[
+    "caxton:agent/calls@0.1.0",
+    "caxton:agent/kv@0.1.0",
+    "caxton:agent/log@0.1.0",
+    "caxton:agent/messaging@0.1.0",
+    "caxton:agent/secrets@0.1.0",
+    "caxton:agent/timers@0.1.0",
+    "caxton:agent/tools@0.1.0",
+    "caxton:agent/topics@0.1.0",
+    "caxton:agent/types@0.1.0",
+    "wasi:cli/environment@0.2.12",
+    "wasi:random/random@0.2.12",
+];
 
 /// A dispatcher holds a whole text: 8 MiB of content, once in the message and once in its keys.
 const WHOLE_TEXT: &[(&str, u64)] = &[
@@ -96,6 +123,8 @@ pub(crate) static DEMOS: &[Demo] = &[
     demo!("tally", "tally.wasm", false, AGENT, &[], &[], &[]),
     demo!("ping", "ping.wasm", false, AGENT, &[], &[], &[]),
     demo!("pong", "pong.wasm", false, AGENT, &[], &["pong"], &[]),
+    demo!("relay", "relay.wasm", false, RELAY, &[], &[], &[]),
+    demo!("script", "script.wasm", false, SCRIPT, &[], &[], &[]),
     demo!(
         "dispatcher",
         "dispatcher.wasm",

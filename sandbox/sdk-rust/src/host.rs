@@ -3,12 +3,14 @@
 //! In a compiled program the host is the node (the imports of `wit/agent.wit`). In native tests it is
 //! [`crate::fake::Node`].
 //!
-//! The functions about authority need the feature `authority`: a program imports every interface that [`Host`]
-//! calls, and each import must be granted and signed.
+//! Authority needs the feature `authority`, and calls, timers and subscriptions need `calls`: a program imports every
+//! interface that [`Host`] calls, and each import must be granted and signed.
 
 #[cfg(feature = "authority")]
 use crate::Narrowing;
 use crate::bindings::caxton::agent;
+#[cfg(feature = "calls")]
+use crate::{CallError, Due, Message, Timer};
 use crate::{Error, Level, Outgoing};
 
 /// A program's access to its node during one reaction.
@@ -85,37 +87,6 @@ impl Context {
     /// Logs at `warn`.
     pub fn warn(&self, text: &str) {
         self.log(Level::Warn, text);
-    }
-
-    /// Narrows the authority that later messages carry. It cannot be widened again in this reaction, and
-    /// the messages that [`crate::Agent::handle`] returns are narrowed too. See [`crate::authority`].
-    ///
-    /// # Errors
-    /// See [`Host::narrow`].
-    #[cfg(feature = "authority")]
-    pub fn narrow(&self, limits: &Narrowing) -> Result<(), Error> {
-        self.host.narrow(limits)
-    }
-
-    /// Delegates a part of this agent's authority with later messages to `receiver`, an agent of the same tenant. While
-    /// it handles such a message, it may use that part or delegate a part of it, up to five agents deep.
-    ///
-    /// # Errors
-    /// See [`Host::delegate`].
-    #[cfg(feature = "authority")]
-    pub fn delegate(&self, receiver: &str, limits: &Narrowing) -> Result<(), Error> {
-        self.host.delegate(receiver, limits)
-    }
-
-    /// Later messages carry the authority that the sender of the message being handled delegated, in place of
-    /// this agent's own. They are still sent in this agent's name, and policies must permit this agent and each
-    /// agent on whose behalf it acts.
-    ///
-    /// # Errors
-    /// See [`Host::act_for_sender`].
-    #[cfg(feature = "authority")]
-    pub fn act_for_sender(&self) -> Result<(), Error> {
-        self.host.act_for_sender()
     }
 }
 
@@ -224,6 +195,35 @@ impl Host for TheNode {
     fn act_for_sender(&self) -> Result<(), Error> {
         agent::authority::act_for_sender()
     }
+    #[cfg(feature = "calls")]
+    fn ask(&self, request: Outgoing) -> Result<Message, CallError> {
+        agent::calls::ask(&request).map_err(CallError::of_node)
+    }
+    #[cfg(feature = "calls")]
+    fn set_timer(&self, name: &str, due: Due, media: &str, content: &[u8]) -> Result<(), Error> {
+        agent::timers::set(name, due, media, content)
+    }
+    #[cfg(feature = "calls")]
+    fn cancel_timer(&self, name: &str) -> Result<bool, Error> {
+        agent::timers::cancel(name)
+    }
+    #[cfg(feature = "calls")]
+    fn list_timers(
+        &self,
+        prefix: &str,
+        start_after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Timer>, Error> {
+        agent::timers::list_timers(prefix, start_after, limit)
+    }
+    #[cfg(feature = "calls")]
+    fn subscribe(&self, topic: &str) -> Result<(), Error> {
+        agent::topics::subscribe(topic)
+    }
+    #[cfg(feature = "calls")]
+    fn unsubscribe(&self, topic: &str) -> Result<(), Error> {
+        agent::topics::unsubscribe(topic)
+    }
 }
 
 /// Installs a hook that writes panics to the agent's log. Without it a program only traps.
@@ -240,6 +240,8 @@ pub(crate) fn report_panics() {
 }
 
 // Below `report_panics`, because the demo programs contain the line of its call, and CI compares their bytes.
+#[cfg(feature = "calls")]
+pub(crate) mod calls;
 #[cfg(feature = "wasi")]
 mod wasi;
 
@@ -252,6 +254,52 @@ impl Context {
     /// Logs at `error`.
     pub fn error(&self, text: &str) {
         self.log(Level::Error, text);
+    }
+
+    /// Narrows the authority that later messages carry. It cannot be widened again in this reaction, and
+    /// the messages that [`crate::Agent::handle`] returns are narrowed too. See [`crate::authority`].
+    ///
+    /// # Errors
+    /// See [`Host::narrow`].
+    #[cfg(feature = "authority")]
+    pub fn narrow(&self, limits: &Narrowing) -> Result<(), Error> {
+        self.host.narrow(limits)
+    }
+
+    /// Delegates a part of this agent's authority with later messages to `receiver`, an agent of the same tenant. While
+    /// it handles such a message, it may use that part or delegate a part of it, up to five agents deep.
+    ///
+    /// # Errors
+    /// See [`Host::delegate`].
+    #[cfg(feature = "authority")]
+    pub fn delegate(&self, receiver: &str, limits: &Narrowing) -> Result<(), Error> {
+        self.host.delegate(receiver, limits)
+    }
+
+    /// Later messages carry the authority that the sender of the message being handled delegated, in place of
+    /// this agent's own. They are still sent in this agent's name, and policies must permit this agent and each
+    /// agent on whose behalf it acts.
+    ///
+    /// # Errors
+    /// See [`Host::act_for_sender`].
+    #[cfg(feature = "authority")]
+    pub fn act_for_sender(&self) -> Result<(), Error> {
+        self.host.act_for_sender()
+    }
+}
+
+impl Kv<'_> {
+    /// Up to `limit` keys with a prefix (1,000 at most), in byte order, after `start_after`: one step of a migration.
+    ///
+    /// # Errors
+    /// See [`Host::list_keys`].
+    pub fn page(
+        &self,
+        prefix: &str,
+        start_after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<String>, Error> {
+        self.host.list_keys(prefix, start_after, limit)
     }
 }
 
@@ -352,6 +400,72 @@ pub trait Host {
     fn act_for_sender(&self) -> Result<(), Error> {
         Err(not_offered())
     }
+
+    /// Sends a request at once and waits for its reply.
+    ///
+    /// # Errors
+    /// See [`CallError`]. A host without this and the next five functions denies every call.
+    #[cfg(feature = "calls")]
+    fn ask(&self, _request: Outgoing) -> Result<Message, CallError> {
+        Err(CallError::new("denied", "this host has no calls"))
+    }
+    /// Sets a timer, in place of one with the same name.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a malformed name or content type, or a time after the year 9999. [`Error::Quota`] above the
+    /// limits `timers` and `kv_value_bytes`.
+    #[cfg(feature = "calls")]
+    fn set_timer(
+        &self,
+        _name: &str,
+        _due: Due,
+        _content_type: &str,
+        _content: &[u8],
+    ) -> Result<(), Error> {
+        Err(unsupported("timers"))
+    }
+    /// Cancels a timer, and returns whether it existed.
+    ///
+    /// # Errors
+    /// The errors of the node.
+    #[cfg(feature = "calls")]
+    fn cancel_timer(&self, _name: &str) -> Result<bool, Error> {
+        Err(unsupported("timers"))
+    }
+    /// Up to `limit` timers whose names have a prefix, in byte order, after `start_after`.
+    ///
+    /// # Errors
+    /// The errors of the node.
+    #[cfg(feature = "calls")]
+    fn list_timers(
+        &self,
+        _prefix: &str,
+        _start_after: Option<&str>,
+        _limit: u32,
+    ) -> Result<Vec<Timer>, Error> {
+        Err(unsupported("timers"))
+    }
+    /// Subscribes to a topic.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a malformed name, [`Error::Quota`] above 64 topics.
+    #[cfg(feature = "calls")]
+    fn subscribe(&self, _topic: &str) -> Result<(), Error> {
+        Err(unsupported("topics"))
+    }
+    /// Ends a subscription, if it exists.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a malformed name or a topic of the deployment.
+    #[cfg(feature = "calls")]
+    fn unsubscribe(&self, _topic: &str) -> Result<(), Error> {
+        Err(unsupported("topics"))
+    }
+}
+
+#[cfg(feature = "calls")]
+fn unsupported(interface: &str) -> Error {
+    Error::Denied(format!("this host has no {interface}"))
 }
 
 #[cfg(feature = "authority")]

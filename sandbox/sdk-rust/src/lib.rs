@@ -20,9 +20,9 @@
 //! not at all if it returns `Err`, panics or exceeds a limit. A program's memory may be recycled between two
 //! messages: store durable state in [`Context::kv`].
 //!
-//! This file has the messages and the trait. [`Context`] has the functions that a node offers to a program
-//! (`host.rs`), and [`fake`] replaces the node in native tests. The feature `wasi` adds a clock, random numbers and
-//! environment variables, `authority` lets a program narrow or delegate its authority and act for others.
+//! This file has the messages and the trait. [`Context`] has the functions of a node (`host.rs`), and [`fake`] replaces
+//! the node in native tests. The feature `calls` adds calls of other agents, timers and subscriptions, `wasi` a clock,
+//! random numbers and environment variables, and `authority` lets a program narrow, delegate and act for others.
 
 #[cfg(feature = "authority")]
 pub mod authority;
@@ -35,7 +35,7 @@ mod host;
 /// The larger worlds need features: a program imports every function behind [`Host`], called or not.
 #[doc(hidden)]
 pub mod bindings {
-    #[cfg(not(any(feature = "authority", feature = "wasi")))]
+    #[cfg(not(any(feature = "authority", feature = "wasi", feature = "calls")))]
     wit_bindgen::generate!({
         path: "../wit",
         world: "agent",
@@ -44,7 +44,7 @@ pub mod bindings {
         default_bindings_module: "caxton_sdk::bindings",
         additional_derives: [PartialEq, Eq],
     });
-    #[cfg(all(feature = "authority", not(feature = "wasi")))]
+    #[cfg(all(feature = "authority", not(feature = "wasi"), not(feature = "calls")))]
     wit_bindgen::generate!({
         path: "../wit",
         world: "delegating-agent",
@@ -53,7 +53,7 @@ pub mod bindings {
         default_bindings_module: "caxton_sdk::bindings",
         additional_derives: [PartialEq, Eq],
     });
-    #[cfg(all(feature = "wasi", not(feature = "authority")))]
+    #[cfg(all(feature = "wasi", not(feature = "authority"), not(feature = "calls")))]
     wit_bindgen::generate!({
         path: ["../wit", "wit/wasi.wit"],
         world: "caxton:sdk/agent",
@@ -63,7 +63,7 @@ pub mod bindings {
         default_bindings_module: "caxton_sdk::bindings",
         additional_derives: [PartialEq, Eq],
     });
-    #[cfg(all(feature = "wasi", feature = "authority"))]
+    #[cfg(all(feature = "wasi", feature = "authority", not(feature = "calls")))]
     wit_bindgen::generate!({
         path: ["../wit", "wit/wasi.wit"],
         world: "caxton:sdk/delegating-agent",
@@ -73,7 +73,21 @@ pub mod bindings {
         default_bindings_module: "caxton_sdk::bindings",
         additional_derives: [PartialEq, Eq],
     });
+    #[cfg(feature = "calls")]
+    wit_bindgen::generate!({
+        path: ["../wit", "wit/wasi.wit"],
+        world: "caxton:sdk/calling-agent",
+        generate_all,
+        pub_export_macro: true,
+        export_macro_name: "export_agent",
+        default_bindings_module: "caxton_sdk::bindings",
+        additional_derives: [PartialEq, Eq],
+    });
 }
+
+// Below `bindings`, because the demo programs contain its line, and CI compares their bytes.
+mod labels;
+mod migration;
 
 #[cfg(feature = "authority")]
 pub use authority::Narrowing;
@@ -81,7 +95,10 @@ pub use bindings::caxton::agent::log::Level;
 pub use bindings::caxton::agent::types::{
     AgentError as Error, Delivery, Message, Outgoing, Performative,
 };
+#[cfg(feature = "calls")]
+pub use host::calls::{CallError, Due, Timer};
 pub use host::{Context, Host, Kv};
+pub use migration::MIGRATE_CONTENT_TYPE;
 
 /// The content type of health probes. The SDK answers them before the agent is called.
 pub const HEALTH_CONTENT_TYPE: &str = "application/vnd.caxton.health+json";
@@ -93,6 +110,31 @@ pub trait Agent {
     /// # Errors
     /// An `Err` undoes the reaction, and the sender receives `failure` (`not-understood` for [`Error::Invalid`]).
     fn handle(&mut self, message: Message, ctx: &mut Context) -> Result<Vec<Outgoing>, Error>;
+
+    /// The format of the program's keys, from 1. If a new version declares a higher format than the stored one, the
+    /// node calls [`Agent::migrate`] before that version handles a message.
+    fn state_format(&self, _ctx: &Context) -> u32 {
+        1
+    }
+
+    /// Runs one step of the conversion of the keys from the format `from` to [`Agent::state_format`].
+    ///
+    /// Returns `None` when it is done, or a cursor of 1 to 1,024 bytes, with which it is called again. Each step has the
+    /// limits of one reaction, works on a copy of the keys, and may change only keys.
+    ///
+    /// # Errors
+    /// An `Err` fails the deployment and leaves the keys unchanged. The default always fails.
+    fn migrate(
+        &mut self,
+        from: u32,
+        _cursor: Option<&str>,
+        ctx: &mut Context,
+    ) -> Result<Option<String>, Error> {
+        let to = self.state_format(ctx);
+        Err(Error::Failed(format!(
+            "the program declares state format {to}, but has no `migrate` for keys of format {from}"
+        )))
+    }
 }
 
 /// Makes a type that is [`Agent`] and [`Default`] the program of this module.
@@ -126,16 +168,19 @@ macro_rules! agent {
     };
 }
 
-/// Runs one reaction: answers a health probe, and passes any other message to the agent.
+/// Runs one reaction: answers a health probe, runs a step of a migration, or passes any other message to the agent.
 ///
 /// # Errors
-/// The errors of [`Agent::handle`].
+/// The errors of [`Agent::handle`] and [`Agent::migrate`].
 pub fn react(
     agent: &mut impl Agent,
     message: Message,
     ctx: &mut Context,
 ) -> Result<Vec<Outgoing>, Error> {
     host::report_panics();
+    if let Some(format) = migration::format_for(agent, &message, ctx) {
+        return migration::react(agent, format, message, ctx);
+    }
     if message.content_type == HEALTH_CONTENT_TYPE {
         // A health message that is itself an answer gets none, or two agents would answer each other for ever.
         let answer = message
