@@ -57,7 +57,8 @@ async function bundle(agent, jco, hasAuthority) {
   /** @param {string} level @param {{ code?: string, message: string }} log @param {(level: string, log: object) => void} report */
   const onLog = (level, log, report) => {
     if (log.code === 'UNRESOLVED_IMPORT') missing.push(/Could not resolve .*/.exec(log.message)?.[0] ?? log.message);
-    else report(level, log);
+    // src/component.js reads two exports that most agents lack.
+    else if (log.code !== 'IMPORT_IS_UNDEFINED' || !/`(stateFormat|migrate)`/.test(log.message)) report(level, log);
   };
   /** @type {Syntax[]} */
   let functions = [];

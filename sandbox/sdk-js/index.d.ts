@@ -38,16 +38,20 @@ export interface Received {
   delivery: Delivery;
 }
 
-export interface ReplyOptions {
+export interface ContentOptions {
   /** The default is `text/plain`. */
   contentType?: string;
+}
+
+export interface ReplyOptions extends ContentOptions {
   /** A reply has the protocol of its message by default. `none` for no protocol, also where one would be inherited. */
   protocol?: 'request' | 'query' | 'contract-net' | 'none';
   /** The mark that the answer must carry in `inReplyTo`. */
   replyWith?: string;
   /**
    * The timeout for an answer in milliseconds, at most a year. If the agent declares the conversation's protocol and no
-   * answer arrives, the node sends it a `failure` whose content has the `error` `no-reply`.
+   * answer arrives, the node sends it a `failure` whose content has the `error` `no-reply`. `ask` throws a
+   * `CallError` of that kind instead.
    */
   replyWithin?: number;
   /** The default is the delivery of the message being handled. */
@@ -63,7 +67,7 @@ export interface OutgoingOptions extends ReplyOptions {
 
 /** A message to send. The node fills in what is `undefined`. */
 export class Outgoing {
-  /** `receiver` is `agent` (same tenant), `tenant/agent`, or the sender of a received message. */
+  /** `receiver` is `agent` (same tenant), `tenant/agent`, `topic:NAME`, or the sender of a received message. */
   constructor(performative: Performative, receiver: string, content?: Content, options?: OutgoingOptions);
   performative: Performative;
   receiver: string;
@@ -89,6 +93,14 @@ export class Message {
   readonly replyToken: string;
   /** Whether the performative is an answer and not a request. */
   readonly isAnswer: boolean;
+  /** The name of the timer that this message delivers. Only if the sender is `node`. */
+  readonly timer: string | undefined;
+  /** The name of the schedule that this message delivers; the text is its time in RFC 3339. Only if the sender is `node`. */
+  readonly schedule: string | undefined;
+  /** The topic of a publication. The sender is the publisher. */
+  readonly topic: string | undefined;
+  /** One part of the reply. Parts leave with their reaction, in order; an ordinary `reply` ends them. */
+  part(content: Content, options?: ContentOptions): Outgoing;
   /** An answer to the sender in the same conversation. */
   reply(performative: Performative, content?: Content, options?: ReplyOptions): Outgoing;
   /**
@@ -109,13 +121,63 @@ export function subConversation(parent: string, part: string): string;
 export type Returned = Outgoing | Outgoing[] | undefined | void;
 
 /** An agent: the default export of its module. It cannot be `async`, and a promise fails its reaction. */
-export type Program = ((message: Message) => Returned) | { handle(message: Message): Returned };
+export type Handler = (((message: Message) => Returned) | { handle(message: Message): Returned }) & Versioned;
+
+/** A handler, or the module that exports it by default. */
+export type Program = Handler | ({ default: Handler } & Versioned);
+
+/** The format of an agent's keys: two exports of its module, or two properties of its handler. */
+export interface Versioned {
+  /** The default is 1. A deployment with a higher format than the stored one calls `migrate`. */
+  stateFormat?: number;
+  migrate?: Migrate;
+}
+
+/**
+ * One step of a migration from the stored format. It may change only keys, within the limits of one reaction. It returns
+ * nothing when it is done, or a cursor of 1 to 1,024 bytes, which the next step receives.
+ */
+export type Migrate = (from: number, cursor: string | undefined) => string | undefined | null | void;
 
 /** The content type of health probes. The SDK answers them before the agent is called. */
 export const HEALTH_CONTENT_TYPE: string;
 
 /** Queues a message and returns its id. Most programs return their messages instead. */
 export function send(message: Outgoing): string;
+
+/**
+ * Sends a `request` to an agent at once and waits for its reply: its first answer that is not `agree`, also `refuse` or
+ * `failure`. Throws `CallError` if there is none. The request stands if the reaction fails. A repeated durable reaction
+ * receives the same replies and must ask the same, so a request must not contain the time or random numbers.
+ */
+export function ask(receiver: string, content?: Content, options?: OutgoingOptions): Message;
+/** The same with any performative. */
+export function ask(request: Outgoing): Message;
+
+/** A timer that is set. */
+export interface Timer {
+  name: string;
+  due: Date;
+}
+
+/**
+ * Sets a durable timer that is due `delay` milliseconds after the reaction, in place of one with the same name. A name has
+ * 1 to 100 bytes without control characters. The timer arrives as a message, see `Message.timer`.
+ */
+export function after(delay: number, name: string, content?: Content, options?: ContentOptions): void;
+/** As `after`, for a date or milliseconds since the Unix epoch. A past time is due at once. */
+export function at(time: Date | number, name: string, content?: Content, options?: ContentOptions): void;
+/** Cancels a timer and returns whether it existed. */
+export function cancelTimer(name: string): boolean;
+/** All timers whose names have a prefix, in byte order, without a limit. */
+export function timers(prefix?: string): Timer[];
+
+/** Queues an `inform` for all subscribers of a topic of the tenant, and returns its id. */
+export function publish(topic: string, content?: Content, options?: ContentOptions & { delivery?: Delivery }): string;
+/** Subscribes durably, to 64 topics at most. A name has 1 to 64 of `a-z 0-9 . _ -`, the first a letter or digit. */
+export function subscribe(topic: string): void;
+/** Ends a subscription, if it exists. Throws `Invalid` for a topic of the deployment. */
+export function unsubscribe(topic: string): void;
 
 /** Running agents of the same tenant that offer a service, sorted, 64 at most. */
 export function find(service: string): string[];
@@ -181,3 +243,14 @@ export class Quota extends ContractError {}
 export class Invalid extends ContractError {}
 /** Any other failure. */
 export class Failed extends ContractError {}
+/** A call has no reply. If it is not caught, the sender receives `failure` with `KIND: REASON`. */
+export class CallError extends Failed {
+  constructor(kind: string, reason?: string);
+  /**
+   * After `no-reply`, `unreachable` and `reply-refused` the request may have been handled, or may still be. After all
+   * others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`, `stopped`, `busy`,
+   * `too-large`, `quota`, `invalid`, or the fault of the receiver, such as `agent-error` or `trap`.
+   */
+  kind: string;
+  reason: string;
+}

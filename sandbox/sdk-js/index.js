@@ -9,15 +9,17 @@
 //
 // - src/messages.js: the messages that an agent receives and sends.
 // - src/errors.js: the errors of the contract.
-// - src/program.js: how a message reaches the agent's function.
+// - src/program.js: how a message reaches the agent's function, and a migration its `migrate`.
 // - src/host.js: what a node offers to a program.
 // - src/logs.js: the agent's log, and the text of an exception in it.
 // - src/text.js: UTF-8.
 // - src/component.js, src/globals.js: the node that runs a compiled program. fake/ replaces it in tests.
 // - build.js: the command `caxton-build`, which compiles an agent.
 
-export { Denied, Failed, Invalid, NotFound, Quota } from './src/errors.js';
-export { authority, env, find, kv, send } from './src/host.js';
+export { CallError, Denied, Failed, Invalid, NotFound, Quota } from './src/errors.js';
+export { ask, authority, env, find, kv, send } from './src/host.js';
+export { after, at, cancelTimer, timers } from './src/host.js';
+export { publish, subscribe, unsubscribe } from './src/host.js';
 export { log } from './src/logs.js';
 export { HEALTH_CONTENT_TYPE, Message, Outgoing, subConversation } from './src/messages.js';
 export { decode, encode } from './src/text.js';

@@ -1,8 +1,15 @@
 // A fake node to test agents with plain `node --test`.
 //
-// - node.js: the node: keys, log, sent messages and a node's default limits. It checks no rights.
+// - node.js: the node: keys, log, sent messages, clock and migrations. It checks no rights.
+// - reaction.js: the host of one reaction.
+// - limits.js: a node's default limits, and its checks of keys and messages.
+// - messages.js: messages as a node delivers them.
+// - calls.js: scripted replies to `ask`, and the stored replies of a durable message.
+// - timers.js, topics.js: timers and subscriptions.
 // - conversations.js: the interaction protocols that a node enforces.
 // - authority.js: records how an agent uses its authority. A test can deny such calls.
 
+export { Diverged } from './calls.js';
 export { Refused } from './conversations.js';
-export { Node, message } from './node.js';
+export { message, publication, schedule } from './messages.js';
+export { Node } from './node.js';

@@ -2,23 +2,32 @@
 
 import './globals.js';
 
+import { ask } from 'caxton:agent/calls@0.1.0';
 import * as kv from 'caxton:agent/kv@0.1.0';
 import { write } from 'caxton:agent/log@0.1.0';
 import * as messaging from 'caxton:agent/messaging@0.1.0';
+import * as timers from 'caxton:agent/timers@0.1.0';
+import * as topics from 'caxton:agent/topics@0.1.0';
 import { getEnvironment } from 'wasi:cli/environment@0.2.12';
 import { exit } from 'wasi:cli/exit@0.2.12';
 import { getStderr } from 'wasi:cli/stderr@0.2.12';
 
 // build.js resolves both: the imports about authority are absent from most programs.
 import * as authority from 'caxton-authority';
-import program from 'caxton-program';
+import program, * as exported from 'caxton-program';
 
 import { ContractError, Denied, errorOf } from './errors.js';
 import { Message } from './messages.js';
-import { handlerOf, react } from './program.js';
+import { agentOf, react } from './program.js';
 import { encode, wellFormed } from './text.js';
 
-const handle = handlerOf(program);
+// Each export is named, so that the bundler still drops the unused ones.
+const agent = agentOf({
+  [Symbol.toStringTag]: 'Module',
+  default: program,
+  stateFormat: exported.stateFormat,
+  migrate: exported.migrate,
+});
 
 /**
  * Makes an import throw the errors of errors.js.
@@ -34,7 +43,7 @@ const called =
     try {
       return call(...values);
     } catch (/** @type {any} */ error) {
-      throw error?.payload?.tag ? errorOf(error.payload) : error;
+      throw error?.payload ? errorOf(error.payload) : error;
     }
   };
 
@@ -57,13 +66,19 @@ const node = {
   narrow: called(authority.narrow),
   delegate: called(authority.delegate),
   actForSender: called(authority.actForSender),
+  ask: called(ask),
+  setTimer: called(timers.set),
+  cancelTimer: called(timers.cancel),
+  listTimers: called(timers.listTimers),
+  subscribe: called(topics.subscribe),
+  unsubscribe: called(topics.unsubscribe),
 };
 
 export const handler = {
   /** @param {import('../index.js').Received} received */
   handleMessage(received) {
     try {
-      return react(handle, new Message(received), node);
+      return react(agent, new Message(received), node);
     } catch (exception) {
       if (exception instanceof ContractError) throw { tag: exception.tag, val: wellFormed(String(exception.message)) };
       // `react` has reported it. If it left this function, the engine would add the lines of a panic of its own.

@@ -17,6 +17,21 @@ declare module 'caxton:agent/kv@0.1.0' {
   export function listKeys(prefix: string, startAfter: string | undefined, limit: number): string[];
 }
 
+declare module 'caxton:agent/calls@0.1.0' {
+  export const ask: import('./host.js').Host['ask'];
+}
+
+declare module 'caxton:agent/timers@0.1.0' {
+  export const set: import('./host.js').Host['setTimer'];
+  export const cancel: import('./host.js').Host['cancelTimer'];
+  export const listTimers: import('./host.js').Host['listTimers'];
+}
+
+declare module 'caxton:agent/topics@0.1.0' {
+  export function subscribe(topic: string): void;
+  export function unsubscribe(topic: string): void;
+}
+
 declare module 'wasi:random/random@0.2.12' {
   export function getRandomBytes(length: number): Uint8Array;
 }
@@ -40,6 +55,8 @@ declare module 'caxton-authority' {
 }
 
 declare module 'caxton-program' {
-  const program: import('../index.js').Program;
+  const program: import('../index.js').Handler;
   export default program;
+  export const stateFormat: number | undefined;
+  export const migrate: import('../index.js').Migrate | undefined;
 }

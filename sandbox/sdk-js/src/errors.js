@@ -22,13 +22,24 @@ export class Invalid extends ContractError {
 }
 export class Failed extends ContractError {}
 
+/** A call has no reply. Uncaught, it fails the reaction as `Failed` does. */
+export class CallError extends Failed {
+  /** @param {string} kind @param {string} [reason] */
+  constructor(kind, reason = '') {
+    super(`${kind}: ${reason}`);
+    this.kind = kind;
+    this.reason = reason;
+  }
+}
+
 const ALL = [Denied, NotFound, Quota, Invalid, Failed];
 
 /**
- * The error for an error of the contract.
- * @param {{ tag: string, val: string }} payload
+ * The error for an `agent-error` or a `call-error` of the contract.
+ * @param {{ tag: string, val: string } | { kind: string, reason: string }} payload
  */
-export function errorOf({ tag, val }) {
-  const Kind = ALL.find((Kind) => new Kind().tag === tag) ?? Failed;
-  return new Kind(val);
+export function errorOf(payload) {
+  if ('kind' in payload) return new CallError(payload.kind, payload.reason);
+  const Kind = ALL.find((Kind) => new Kind().tag === payload.tag) ?? Failed;
+  return new Kind(payload.val);
 }

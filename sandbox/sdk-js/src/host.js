@@ -1,12 +1,12 @@
 // What a node offers to a program, and the host behind it: the node in a compiled program, `Node` of fake/ in tests.
 
-import { checked, milliseconds } from './messages.js';
-import { toBytes, toText } from './text.js';
+import { Message, Outgoing, TOPIC_RECEIVER, checked, milliseconds } from './messages.js';
+import { nameOf, toBytes, toText } from './text.js';
 
 /**
  * The imports of the contract. Each function may throw the errors of errors.js.
  * @typedef {object} Host
- * @property {(message: import('./messages.js').Outgoing) => string} send
+ * @property {(message: Outgoing) => string} send
  * @property {(service: string) => string[]} find
  * @property {(key: string) => Uint8Array | undefined} get
  * @property {(key: string, value: Uint8Array) => void} set
@@ -18,6 +18,15 @@ import { toBytes, toText } from './text.js';
  * @property {(limits: Limits) => void} narrow
  * @property {(receiver: string, limits: Limits) => void} delegate
  * @property {() => void} actForSender
+ * @property {(request: Outgoing) => import('../index.js').Received} ask
+ * @property {(name: string, due: Due, contentType: string, content: Uint8Array) => void} setTimer
+ * @property {(name: string) => boolean} cancelTimer
+ * @property {(prefix: string, startAfter: string | undefined, limit: number) => ListedTimer[]} listTimers
+ * @property {(topic: string) => void} subscribe
+ * @property {(topic: string) => void} unsubscribe
+ *
+ * @typedef {{ tag: 'after-ms' | 'at-ms', val: number }} Due
+ * @typedef {{ name: string, dueMs: number }} ListedTimer
  *
  * @typedef {'debug' | 'info' | 'warn' | 'error'} Level
  *
@@ -30,7 +39,7 @@ import { toBytes, toText } from './text.js';
  * @property {boolean} conversationOnly
  */
 
-/** The most keys that one call of the contract returns. */
+/** The most keys or timers that one call of the contract returns. */
 const PAGE = 1000;
 
 /**
@@ -67,7 +76,7 @@ export function reacting(host, run) {
   }
 }
 
-/** @param {import('./messages.js').Outgoing} message */
+/** @param {Outgoing} message */
 export const send = (message) => current().send(checked(message));
 
 /** @param {string} service */
@@ -81,16 +90,83 @@ export const kv = {
   /** @param {string} key */
   delete: (key) => current().delete(toText(key, 'key')),
   keys(prefix = '') {
-    /** @type {string[]} */
-    const keys = [];
     toText(prefix, 'prefix');
-    for (;;) {
-      const page = current().listKeys(prefix, keys.at(-1), PAGE);
-      keys.push(...page);
-      if (page.length < PAGE) return keys;
-    }
+    return allPages((/** @type {string | undefined} */ last) => current().listKeys(prefix, last, PAGE));
   },
 };
+
+/**
+ * The entries of all pages of a listing.
+ * @template T
+ * @param {(last: T | undefined) => T[]} pageAfter
+ */
+function allPages(pageAfter) {
+  /** @type {T[]} */
+  const entries = [];
+  for (;;) {
+    const page = pageAfter(entries.at(-1));
+    entries.push(...page);
+    if (page.length < PAGE) return entries;
+  }
+}
+
+/**
+ * @param {string | Outgoing} receiver
+ * @param {string | Uint8Array} [content]
+ * @param {import('../index.js').OutgoingOptions} [options]
+ */
+export function ask(receiver, content, options) {
+  const isWhole = receiver instanceof Outgoing;
+  if (isWhole && (content !== undefined || options !== undefined)) {
+    throw new TypeError('`ask` takes a receiver with content and options, or only an `Outgoing`');
+  }
+  return new Message(current().ask(isWhole ? checked(receiver) : new Outgoing('request', receiver, content, options)));
+}
+
+/** @type {typeof import('../index.js').after} */
+export function after(delay, name, content, options) {
+  if (typeof delay !== 'number') throw new TypeError(`delay: expected milliseconds, not ${nameOf(delay)}`);
+  setTimer(name, { tag: 'after-ms', val: milliseconds(delay) }, content, options);
+}
+
+/** @type {typeof import('../index.js').at} */
+export function at(time, name, content, options) {
+  const ms = time instanceof Date ? time.getTime() : time;
+  if (typeof ms !== 'number') throw new TypeError(`time: expected a Date or milliseconds, not ${nameOf(time)}`);
+  if (Number.isNaN(ms)) throw new RangeError('time: invalid date');
+  setTimer(name, { tag: 'at-ms', val: milliseconds(Math.max(ms, 0)) }, content, options);
+}
+
+/**
+ * @param {string} name
+ * @param {Due} due
+ * @param {string | Uint8Array} [content]
+ * @param {import('../index.js').ContentOptions} [options]
+ */
+function setTimer(name, due, content = '', { contentType = 'text/plain', ...unknown } = {}) {
+  const [wrong] = Object.keys(unknown);
+  if (wrong) throw new TypeError(`unknown option \`${wrong}\`; expected contentType`);
+  current().setTimer(toText(name, 'name'), due, toText(contentType, 'contentType'), toBytes(content));
+}
+
+/** @param {string} name */
+export const cancelTimer = (name) => current().cancelTimer(toText(name, 'name'));
+
+export function timers(prefix = '') {
+  toText(prefix, 'prefix');
+  const pageAfter = (/** @type {ListedTimer | undefined} */ last) => current().listTimers(prefix, last?.name, PAGE);
+  return allPages(pageAfter).map(({ name, dueMs }) => ({ name, due: new Date(dueMs) }));
+}
+
+/** @type {typeof import('../index.js').publish} */
+export const publish = (topic, content, options) =>
+  send(new Outgoing('inform', TOPIC_RECEIVER + toText(topic, 'topic'), content, options));
+
+/** @param {string} topic */
+export const subscribe = (topic) => current().subscribe(toText(topic, 'topic'));
+
+/** @param {string} topic */
+export const unsubscribe = (topic) => current().unsubscribe(toText(topic, 'topic'));
 
 /** @type {Readonly<Record<string, string | undefined>>} */
 export const env = new Proxy(/** @type {Record<string, string>} */ ({}), {

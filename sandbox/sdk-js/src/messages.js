@@ -5,6 +5,16 @@ import { decode, encode, nameOf, toBytes, toText } from './text.js';
 /** @typedef {import('../index.js').Performative} Performative */
 
 export const HEALTH_CONTENT_TYPE = 'application/vnd.caxton.health+json';
+export const MIGRATE_CONTENT_TYPE = 'application/vnd.caxton.migrate+json';
+
+// The `replyWith` of a part, and the prefixes of those that name a timer, a schedule and a topic.
+export const PART_MARK = 'caxton:part';
+export const TIMER_MARK = 'caxton:timer:';
+export const SCHEDULE_MARK = 'caxton:schedule:';
+export const TOPIC_MARK = 'caxton:topic:';
+
+/** The prefix of a receiver that is a topic. */
+export const TOPIC_RECEIVER = 'topic:';
 
 /** The node reads a `replyBy` up to this as a duration from now. */
 const YEAR_MS = 365 * 24 * 60 * 60 * 1000;
@@ -100,6 +110,19 @@ export class Message {
     return ANSWERS.includes(this.performative);
   }
 
+  // SECURITY: any sender can choose a `replyWith`, so only the node's names a timer or a schedule.
+  get timer() {
+    return this.sender === 'node' ? nameAfter(TIMER_MARK, this.replyWith) : undefined;
+  }
+
+  get schedule() {
+    return this.sender === 'node' ? nameAfter(SCHEDULE_MARK, this.replyWith) : undefined;
+  }
+
+  get topic() {
+    return nameAfter(TOPIC_MARK, this.replyWith);
+  }
+
   /**
    * @param {Performative} performative
    * @param {string | Uint8Array} [content]
@@ -109,6 +132,11 @@ export class Message {
     const answer = new Outgoing(performative, this.sender, content, { ...options, inReplyTo: this.replyToken });
     answer.protocol ??= this.protocol;
     return answer;
+  }
+
+  /** @param {string | Uint8Array} content @param {import('../index.js').ContentOptions} [options] */
+  part(content, options = {}) {
+    return this.reply('agree', content, { ...options, replyWith: PART_MARK });
   }
 
   /** @param {string} reason */
@@ -122,6 +150,9 @@ export class Message {
     return subConversation(this.conversationId, part);
   }
 }
+
+/** @param {string} mark @param {string | undefined} label */
+const nameAfter = (mark, label) => (label?.startsWith(mark) ? label.slice(mark.length) : undefined);
 
 /**
  * A 128-bit FNV-1a hash of both texts as an id: a prefix and 26 digits of Crockford's base 32.

@@ -1,13 +1,17 @@
-// One reaction of an agent.
+// One reaction of an agent: to a health probe, a step of a migration, or any other message.
 
-import { ContractError } from './errors.js';
+import { ContractError, Failed } from './errors.js';
 import { isReacting, reacting } from './host.js';
 import { describe } from './logs.js';
-import { HEALTH_CONTENT_TYPE, outgoing } from './messages.js';
-import { nameOf } from './text.js';
+import { HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE, outgoing } from './messages.js';
+import { encode, nameOf, toText } from './text.js';
 
 /** The reason why a program has no asynchronous code. */
 export const NO_JOBS = 'the engine runs no promise jobs, so their writes and exceptions would be lost';
+
+/** The contract's limits for the format of keys and for the cursor of a migration. */
+const FORMAT_MAX = 2 ** 32 - 1;
+const CURSOR_BYTES_MAX = 1024;
 
 /**
  * The error for the first promise of the current reaction.
@@ -21,11 +25,36 @@ export function refusePromise() {
 }
 
 /**
+ * The declarations of a program.
+ * @typedef {object} Agent
+ * @property {(message: any) => unknown} handle
+ * @property {number} stateFormat
+ * @property {((from: number, cursor: string | undefined) => unknown) | undefined} migrate
+ */
+
+/**
+ * The declarations of a handler or of a module. A module's exports precede the properties of its handler.
+ * @param {any} program
+ * @returns {Agent}
+ */
+export function agentOf(program) {
+  const isModule = program?.[Symbol.toStringTag] === 'Module' && 'default' in program;
+  const handler = isModule ? program.default : program;
+  const handle = handlerOf(handler);
+  const stateFormat = program.stateFormat ?? handler.stateFormat ?? 1;
+  if (!Number.isInteger(stateFormat) || stateFormat < 1 || stateFormat > FORMAT_MAX) {
+    throw new TypeError(`stateFormat: expected a whole number from 1 to ${FORMAT_MAX}`);
+  }
+  const owner = program.migrate === undefined ? handler : program;
+  return { handle, stateFormat, migrate: typeof owner.migrate === 'function' ? owner.migrate.bind(owner) : undefined };
+}
+
+/**
  * The function of an agent.
- * @param {import('../index.js').Program} program
+ * @param {import('../index.js').Handler} program
  * @returns {(message: any) => unknown}
  */
-export function handlerOf(program) {
+function handlerOf(program) {
   if (typeof program === 'function') {
     if (!/^class[\s{]/.test(String(program))) return program;
     throw new TypeError('an agent cannot be a class: export an instance of it that has the method `handle`');
@@ -35,22 +64,28 @@ export function handlerOf(program) {
 }
 
 /**
- * Runs one reaction: answers a health probe, and passes any other message to the agent. An exception that is no error of
- * the contract is reported with its place, and thrown again.
- * @param {(message: any) => unknown} handle
+ * Runs one reaction: answers a health probe, passes a step of a migration to `migrate`, and any other message to the
+ * handler. An exception that is no error of the contract is reported with its place, and thrown again.
+ * @param {Agent} agent
  * @param {import('./messages.js').Message} message
  * @param {import('./host.js').Host} host
  */
-export function react(handle, message, host) {
+export function react(agent, message, host) {
   if (message.contentType === HEALTH_CONTENT_TYPE) {
     // A health message that is itself an answer gets none, or two agents would answer each other for ever.
-    return message.isAnswer ? [] : [message.reply('inform', '{"status":"ok"}', { contentType: HEALTH_CONTENT_TYPE })];
+    if (message.isAnswer) return [];
+    const health = agent.stateFormat === 1 ? { status: 'ok' } : { status: 'ok', state_format: agent.stateFormat };
+    return [message.reply('inform', JSON.stringify(health), { contentType: HEALTH_CONTENT_TYPE })];
   }
+  const { handle } = agent;
+  // SECURITY: only the node starts a migration. Another sender could run it again on migrated keys.
+  const isMigration =
+    message.sender === 'node' && message.performative === 'request' && message.contentType === MIGRATE_CONTENT_TYPE;
   return reacting(host, () => {
     const outer = promiseError;
     promiseError = undefined;
     try {
-      const answers = outgoing(handle(message));
+      const answers = outgoing(isMigration ? migrateStep(agent, message) : handle(message));
       if (promiseError) throw promiseError;
       return answers;
     } catch (exception) {
@@ -60,4 +95,23 @@ export function react(handle, message, host) {
       promiseError = outer;
     }
   });
+}
+
+/**
+ * Runs one step of a migration. The request has `{"from":1,"to":2}`, and from the second step on a line feed and the cursor.
+ * @param {Agent} agent
+ * @param {import('./messages.js').Message} request
+ */
+function migrateStep({ migrate }, request) {
+  const [formats, ...lines] = request.text.split('\n');
+  const { from, to } = JSON.parse(formats);
+  if (!migrate) throw new Failed(`the program has no \`migrate\` to convert its keys from format ${from} to ${to}`);
+  const next = migrate(from, lines.length > 0 ? lines.join('\n') : undefined);
+  const options = { contentType: MIGRATE_CONTENT_TYPE };
+  if (next === undefined || next === null) return request.reply('inform', '', options);
+  const cursor = encode(toText(next, 'the cursor of `migrate`'));
+  if (cursor.length === 0 || cursor.length > CURSOR_BYTES_MAX) {
+    throw new RangeError(`the cursor of \`migrate\`: expected 1 to ${CURSOR_BYTES_MAX} bytes, not ${cursor.length}`);
+  }
+  return request.reply('agree', cursor, options);
 }

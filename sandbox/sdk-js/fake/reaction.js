@@ -1,0 +1,262 @@
+// One reaction on the fake node. It changes copies, which the node adopts if the reaction succeeds.
+
+import { promiseHooks } from 'node:v8';
+
+import { CallError, Denied, Quota } from '../src/errors.js';
+import { Message } from '../src/messages.js';
+import { agentOf, react, refusePromise } from '../src/program.js';
+import { encode, toBytes, wellFormed } from '../src/text.js';
+import {
+  CALLS_MAX,
+  MESSAGES_MAX,
+  MESSAGE_BYTES_MAX,
+  SENT_BYTES_MAX,
+  VALUE_BYTES_MAX,
+  WRITE_BYTES_MAX,
+} from './limits.js';
+import { checkKey, checkLimit, checkMessage, pageOf, sorted } from './limits.js';
+import { copyOf } from './messages.js';
+
+const ONLY_KEYS = 'a migration may change only keys';
+
+/**
+ * Runs a reaction that fails if it creates a promise, as on a node. Each call of an `async` function creates one.
+ * @param {() => Outgoing[]} run
+ */
+function refusingPromises(run) {
+  /** @type {Promise<unknown>[]} */
+  const promises = [];
+  const stop = promiseHooks.onInit((promise) => {
+    promises.push(promise);
+    refusePromise();
+  });
+  try {
+    return run();
+  } finally {
+    stop();
+    // Node.js does run their jobs. The reaction has failed already, and their rejections would fail another test.
+    for (const promise of promises) promise.catch(() => {});
+  }
+}
+
+/**
+ * @typedef {import('../src/host.js').Host} Host
+ * @typedef {import('../index.js').Outgoing} Outgoing
+ *
+ * The state that a reaction may change.
+ * @typedef {object} Draft
+ * @property {Map<string, Uint8Array>} kv
+ * @property {import('./timers.js').Timers} timers
+ * @property {import('./topics.js').Topics} topics
+ * @property {import('./calls.js').Calls} calls
+ * @property {import('./authority.js').Authority} authority
+ */
+
+/**
+ * The host of one reaction. It copies all bytes on their way in and out, as the boundary of a compiled program does.
+ * @implements {Host}
+ */
+export class Reaction {
+  /** @type {Outgoing[]} */
+  sent = [];
+  #calls = 0;
+  /** The bytes of the last write of each key: a node counts no earlier one. @type {Map<string, number>} */
+  #writes = new Map();
+  #writeBytes = 0;
+  /** The messages and requests so far, and the bytes of their content. */
+  #messages = 0;
+  #messageBytes = 0;
+
+  /**
+   * @param {import('./node.js').Node} node
+   * @param {import('../index.js').Message} received
+   * @param {Draft} draft
+   * @param {boolean} isMigration
+   */
+  constructor(node, received, { kv, timers, topics, calls, authority }, isMigration) {
+    this.kv = kv;
+    this.timers = timers;
+    this.topics = topics;
+    this.calls = calls;
+    this.isMigration = isMigration;
+    this.node = node;
+    this.received = received;
+    this.authority = authority;
+  }
+
+  /** Calls the program and queues the messages that it returns. @param {import('../index.js').Program} program */
+  run(program) {
+    const received = new Message({ ...this.received, content: new Uint8Array(this.received.content) });
+    try {
+      const answers = refusingPromises(() => react(agentOf(program), received, this));
+      answers.forEach((answer) => this.#queue(answer));
+    } finally {
+      // A node ends the program at this limit, so catching the error does not help.
+      this.#checkCalls();
+      this.calls.checkDivergence();
+    }
+    this.calls.checkComplete();
+  }
+
+  /** Counts a call to the node. */
+  #count() {
+    this.#calls += 1;
+    this.#checkCalls();
+  }
+
+  /** Counts a call that changes more than keys. */
+  #countEffect() {
+    this.#count();
+    if (this.isMigration) throw new Denied(ONLY_KEYS);
+  }
+
+  #checkCalls() {
+    checkLimit('host_calls', Math.min(this.#calls, CALLS_MAX + 1), CALLS_MAX);
+  }
+
+  /** @param {string} key @param {number} valueBytes */
+  #countWrite(key, valueBytes) {
+    const bytes = encode(key).length + valueBytes;
+    const total = this.#writeBytes - (this.#writes.get(key) ?? 0) + bytes;
+    checkLimit('kv_write_bytes', total, WRITE_BYTES_MAX);
+    this.#writes.set(key, bytes);
+    this.#writeBytes = total;
+  }
+
+  /** @param {Outgoing} message */
+  send(message) {
+    this.#countEffect();
+    return this.#queue(message);
+  }
+
+  /** @param {Outgoing} message */
+  #queue(message) {
+    this.#admit(message);
+    this.sent.push(copyOf(message));
+    return `msg_${String(this.node.sent.length + this.sent.length).padStart(26, '0')}`;
+  }
+
+  /** Checks and counts a message or a request. @param {Outgoing} message */
+  #admit(message) {
+    checkMessage(message, this.received);
+    this.authority.called({ name: 'send', receiver: message.receiver });
+    if (this.#messages === MESSAGES_MAX) throw new Quota(`a reaction sends at most ${MESSAGES_MAX} messages`);
+    const bytes = this.#messageBytes + toBytes(message.content).length;
+    if (bytes > SENT_BYTES_MAX) throw new Quota(`the messages of a reaction are larger than ${SENT_BYTES_MAX} bytes`);
+    this.#messages += 1;
+    this.#messageBytes = bytes;
+  }
+
+  /** @param {Outgoing} request */
+  ask(request) {
+    this.#count();
+    return this.calls.ask(request, () => {
+      if (this.isMigration) throw new Denied(ONLY_KEYS);
+      if (request.content.length > MESSAGE_BYTES_MAX) {
+        throw new CallError('too-large', `content: larger than ${MESSAGE_BYTES_MAX} bytes`);
+      }
+      this.#admit(request);
+    });
+  }
+
+  /** @type {Host['setTimer']} */
+  setTimer(name, { tag, val }, contentType, content) {
+    this.#countEffect();
+    const dueMs = tag === 'after-ms' ? this.node.now.getTime() + val : val;
+    this.timers.set(name, dueMs, { contentType, content }, this.received);
+  }
+
+  /** @param {string} name */
+  cancelTimer(name) {
+    this.#countEffect();
+    return this.timers.cancel(name);
+  }
+
+  /** @type {Host['listTimers']} */
+  listTimers(prefix, startAfter, limit) {
+    this.#count();
+    return this.timers.list(prefix, startAfter, limit);
+  }
+
+  /** @param {string} topic */
+  subscribe(topic) {
+    this.#countEffect();
+    this.topics.subscribe(topic);
+  }
+
+  /** @param {string} topic */
+  unsubscribe(topic) {
+    this.#countEffect();
+    this.topics.unsubscribe(topic);
+  }
+
+  /** @param {string} service */
+  find(service) {
+    this.#count();
+    return sorted(this.node.services[service] ?? []).slice(0, 64);
+  }
+
+  /** @param {string} key */
+  get(key) {
+    this.#count();
+    checkKey(key);
+    const value = this.kv.get(key);
+    return value && new Uint8Array(toBytes(value));
+  }
+
+  /** @param {string} key @param {Uint8Array} value */
+  set(key, value) {
+    this.#count();
+    checkKey(key);
+    if (value.length > VALUE_BYTES_MAX)
+      throw new Quota(`the value of \`${key}\` is larger than ${VALUE_BYTES_MAX} bytes`);
+    this.#countWrite(key, value.length);
+    this.kv.set(key, new Uint8Array(value));
+  }
+
+  /** @param {string} key */
+  delete(key) {
+    this.#count();
+    checkKey(key);
+    this.#countWrite(key, 0);
+    this.kv.delete(key);
+  }
+
+  /** @param {string} prefix @param {string | undefined} startAfter @param {number} limit */
+  listKeys(prefix, startAfter, limit) {
+    this.#count();
+    return pageOf(this.kv.keys(), prefix, startAfter, limit);
+  }
+
+  /** @param {string} level @param {string} text */
+  writeLog(level, text) {
+    this.#count();
+    this.node.log.push(`${level}: ${text}`);
+  }
+
+  /** @param {string} exception */
+  report(exception) {
+    this.node.log.push(`error: ${wellFormed(exception)}`);
+  }
+
+  environment() {
+    return this.node.environment;
+  }
+
+  /** @param {any} limits */
+  narrow(limits) {
+    this.#count();
+    this.authority.called({ name: 'narrow', limits });
+  }
+
+  /** @param {string} receiver @param {any} limits */
+  delegate(receiver, limits) {
+    this.#count();
+    this.authority.called({ name: 'delegate', receiver, limits });
+  }
+
+  actForSender() {
+    this.#count();
+    this.authority.called({ name: 'actForSender' });
+  }
+}

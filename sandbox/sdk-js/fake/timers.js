@@ -1,0 +1,77 @@
+// The timers of the agent under test.
+
+import { Invalid, Quota } from '../src/errors.js';
+import { TIMER_MARK } from '../src/messages.js';
+import { VALUE_BYTES_MAX, checkContentType, checkLimit, isLabel, pageOf } from './limits.js';
+import { message, newId } from './messages.js';
+
+/** A node's default limit. */
+export const TIMERS_MAX = 10_000;
+const NAME_BYTES_MAX = 100;
+const DUE_MS_MAX = Date.UTC(10_000, 0) - 1;
+
+/** @typedef {import('../index.js').Message} Message */
+
+export class Timers {
+  /** By name, in the order in which they were set. */
+  #timers;
+
+  /** @param {Iterable<[string, { dueMs: number, message: Message }]>} [timers] */
+  constructor(timers) {
+    this.#timers = new Map(timers);
+  }
+
+  /** The timers that a reaction to a message sees: without the one that the message delivers. @param {Message} received */
+  without({ timer, id }) {
+    const copy = new Timers(this.#timers);
+    if (timer !== undefined && this.#timers.get(timer)?.message.id === id) copy.cancel(timer);
+    return copy;
+  }
+
+  /**
+   * @param {string} name
+   * @param {number} dueMs
+   * @param {{ contentType: string, content: Uint8Array }} payload
+   * @param {Message} cause
+   */
+  set(name, dueMs, { contentType, content }, { receiver, conversationId }) {
+    checkName(name);
+    checkContentType(contentType);
+    if (dueMs > DUE_MS_MAX) throw new Invalid(`timer \`${name}\` is due after the year 9999`);
+    if (content.length > VALUE_BYTES_MAX) {
+      throw new Quota(`the content of timer \`${name}\` is larger than ${VALUE_BYTES_MAX} bytes`);
+    }
+    if (!this.#timers.delete(name)) checkLimit('timers', this.#timers.size + 1, TIMERS_MAX);
+    const fields = { id: newId(), sender: 'node', receiver, conversationId, contentType, replyWith: TIMER_MARK + name };
+    const delivered = message(new Uint8Array(content), 'inform', { ...fields, delivery: 'at-least-once' });
+    this.#timers.set(name, { dueMs, message: delivered });
+  }
+
+  /** @param {string} name */
+  cancel(name) {
+    checkName(name);
+    return this.#timers.delete(name);
+  }
+
+  /** @param {string} prefix @param {string | undefined} startAfter @param {number} limit */
+  list(prefix, startAfter, limit) {
+    const names = pageOf(this.#timers.keys(), prefix, startAfter, limit);
+    return names.map((name) => ({ name, dueMs: Number(this.#timers.get(name)?.dueMs) }));
+  }
+
+  /** The earliest timer that is due by a time. @param {number} timeMs */
+  firstDue(timeMs) {
+    let first;
+    for (const timer of this.#timers.values()) {
+      if (timer.dueMs <= timeMs && timer.dueMs < (first?.dueMs ?? Infinity)) first = timer;
+    }
+    return first;
+  }
+}
+
+/** @param {string} name */
+function checkName(name) {
+  if (!isLabel(name, NAME_BYTES_MAX)) {
+    throw new Invalid(`timer name: expected 1 to ${NAME_BYTES_MAX} bytes without control characters`);
+  }
+}
