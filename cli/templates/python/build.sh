@@ -22,5 +22,5 @@ packages=$($python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 entry=$(mktemp -d)
 trap 'rm -rf "$entry"' EXIT
 printf 'import caxton\nfrom app import Handler\n' >"$entry/caxton_entry.py"
-RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w agent componentize -p . -p sdk -p "$packages" -p "$entry" \
-  caxton_entry -o "{{name}}.wasm"
+RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w calling-agent componentize -p . -p sdk -p "$packages" \
+  -p "$entry" caxton_entry -o "{{name}}.wasm"

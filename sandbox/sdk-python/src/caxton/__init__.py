@@ -12,8 +12,8 @@ program's memory may be discarded between two messages: store durable state in `
 
 - `messages`: the messages that an agent receives and sends.
 - `errors`: the errors of the contract.
-- `program`: `agent`, and how a message reaches the decorated function.
-- `host`: what a node offers to a program (`kv`, `send`, `find`).
+- `program`: `agent`, and how a message reaches the decorated function, and a migration its `migrate`.
+- `host`: what a node offers to a program (`kv`, `send`, `find`, `ask`, timers, topics).
 - `logs`: the agent's log.
 - `authority`: narrowing and delegating the agent's authority.
 - `component`: the node that runs a compiled program. `fake` replaces it in tests.
@@ -22,8 +22,8 @@ program's memory may be discarded between two messages: store durable state in `
 from os import environ as env
 
 from . import authority
-from .errors import Denied, Error, Failed, Invalid, NotFound, Quota
-from .host import find, kv, send
+from .errors import CallError, Denied, Error, Failed, Invalid, NotFound, Quota
+from .host import Timer, after, ask, at, cancel_timer, find, kv, publish, send, subscribe, timers, unsubscribe
 from .logs import log
 from .messages import HEALTH_CONTENT_TYPE, Delivery, Message, Outgoing, Performative, sub_conversation
 from .program import agent
@@ -34,6 +34,7 @@ _import_component()
 
 __all__ = [
     "HEALTH_CONTENT_TYPE",
+    "CallError",
     "Delivery",
     "Denied",
     "Error",
@@ -44,12 +45,21 @@ __all__ = [
     "Outgoing",
     "Performative",
     "Quota",
+    "Timer",
+    "after",
     "agent",
+    "ask",
+    "at",
     "authority",
+    "cancel_timer",
     "env",
     "find",
     "kv",
     "log",
+    "publish",
     "send",
     "sub_conversation",
+    "subscribe",
+    "timers",
+    "unsubscribe",
 ]

@@ -4,7 +4,7 @@ An agent has a token with its rights. Its messages carry the whole token, unless
 a receiver use a part of it with `act_for_sender`. Each call applies to messages sent after it, returned ones included,
 until the reaction ends. None of them adds rights.
 
-A program that uses this module is built for the world `delegating-agent`.
+A program that uses this module is built for the world `calling-agent`, as a new project is, or `delegating-agent`.
 """
 
 from collections.abc import Sequence

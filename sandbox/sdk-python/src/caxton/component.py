@@ -14,13 +14,19 @@ from wit_world.imports import kv, log, messaging, types
 
 from . import errors
 from .authority import Narrowing
+from .host import Due, Timer, time_of
 from .messages import Delivery, Message, Outgoing, Performative, to_bytes, well_formed
-from .program import Returned, UnseededGenerators, react
+from .program import Instance, UnseededGenerators, react
 
 try:
     from wit_world.imports import authority
 except ImportError:
     authority = None  # The world `agent` has no such import.
+
+try:
+    from wit_world.imports import calls, timers, topics
+except ImportError:
+    calls = timers = topics = None  # Only the world `calling-agent` has them.
 
 # The standard library imports these modules at their first use, when a program has no files.
 _ENCODINGS = "ascii latin_1 iso8859_15 cp1252 utf_8_sig utf_16 utf_16_be utf_16_le utf_32 utf_32_be utf_32_le"
@@ -41,7 +47,7 @@ _DELIVERIES = {delivery: types.Delivery[delivery.name] for delivery in Delivery}
 _LEVELS = {level.name.lower(): level for level in log.Level}
 
 
-def handler(program: Callable[[Message], Returned]) -> type:
+def handler(program: Instance) -> type:
     """The class that componentize-py exports."""
 
     class Handler:
@@ -54,10 +60,9 @@ def handler(program: Callable[[Message], Returned]) -> type:
     return Handler
 
 
-def _handle(program: Callable[[Message], Returned], received: Any) -> list[Any]:
+def _handle(program: Instance, received: Any) -> list[Any]:
     _GENERATORS.reseed()
-    fields = {**vars(received), "performative": Performative[received.performative.name]}
-    message = Message(**{**fields, "delivery": Delivery[received.delivery.name]})
+    message = _message(received)
     try:
         answers = react(program, message, _NODE)
     except errors.Error as error:
@@ -67,6 +72,11 @@ def _handle(program: Callable[[Message], Returned], received: Any) -> list[Any]:
         # `react` has reported it. If it left this function, the runtime would add the lines of a panic of its own.
         os._exit(1)
     return [_outgoing(answer) for answer in answers]
+
+
+def _message(received: Any) -> Message:
+    fields = {**vars(received), "performative": Performative[received.performative.name]}
+    return Message(**{**fields, "delivery": Delivery[received.delivery.name]})
 
 
 def _outgoing(message: Outgoing) -> Any:
@@ -132,11 +142,41 @@ class Node:
     def act_for_sender(self) -> None:
         _call(_authority().act_for_sender)
 
+    def ask(self, request: Outgoing) -> Message:
+        try:
+            return _message(_imported(calls, "calls").ask(_outgoing(request)))
+        except Err as error:
+            raise errors.CallError(error.value.kind, error.value.reason) from None
+
+    def set_timer(self, name: str, due: Due, content_type: str, content: bytes) -> None:
+        interface = _imported(timers, "timers")
+        case, ms = due
+        made = interface.Due_AfterMs if case == "after-ms" else interface.Due_AtMs
+        _call(interface.set, name, made(ms), content_type, content)
+
+    def cancel_timer(self, name: str) -> bool:
+        return _call(_imported(timers, "timers").cancel, name)
+
+    def list_timers(self, prefix: str, start_after: str | None, limit: int) -> list[Timer]:
+        page = _call(_imported(timers, "timers").list_timers, prefix, start_after, limit)
+        return [Timer(timer.name, time_of(timer.due_ms)) for timer in page]
+
+    def subscribe(self, topic: str) -> None:
+        _call(_imported(topics, "topics").subscribe, topic)
+
+    def unsubscribe(self, topic: str) -> None:
+        _call(_imported(topics, "topics").unsubscribe, topic)
+
+
+def _imported(interface: Any, name: str, world: str = "calling-agent") -> Any:
+    """An interface that not every world has."""
+    if interface is None:
+        raise errors.Denied(f"this program was built without `{name}`: build it for the world `{world}`")
+    return interface
+
 
 def _authority() -> Any:
-    if authority is None:
-        raise errors.Denied("this program was built without `authority`: build it for the world `delegating-agent`")
-    return authority
+    return _imported(authority, "authority", "delegating-agent")
 
 
 def _narrowing(limits: Narrowing) -> Any:

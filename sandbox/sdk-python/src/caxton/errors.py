@@ -27,3 +27,20 @@ class Invalid(Error):
 
 class Failed(Error):
     """Any other failure."""
+
+
+class CallError(Failed):
+    """A call has no reply. If it is not caught, the sender receives `failure` with `KIND: REASON`.
+
+    After the kinds `no-reply`, `unreachable` and `reply-refused` the request may have been handled, or may still be.
+    After all others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`, `stopped`,
+    `busy`, `too-large`, `quota`, `invalid`, or the fault of the receiver, such as `agent-error` or `trap`.
+    """
+
+    def __init__(self, kind: str, reason: str = "") -> None:
+        super().__init__(kind, reason)
+        self.kind = kind
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"{self.kind}: {self.reason}"

@@ -1,19 +1,52 @@
-"""What a node offers to a program: `kv`, `send` and `find`, and the protocol `Host` behind them.
+"""What a node offers to a program: keys, messages, calls, timers and topics, and the protocol `Host` behind them.
 
 In a compiled program the host is the node (`component`). In tests it is `fake.Node`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Protocol
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Literal, Protocol, TypeVar, overload
 
-from .messages import Outgoing, to_bytes, to_text
+from .messages import TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds, to_bytes, to_text
 
 if TYPE_CHECKING:
     from .authority import Narrowing
 
 _PAGE = 1_000
-"""The most keys that one call of the contract returns."""
+"""The most keys or timers that one call of the contract returns."""
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+T = TypeVar("T")
+
+Due = tuple[Literal["after-ms", "at-ms"], int]
+"""The contract's form of the time of a timer."""
+
+
+@dataclass(frozen=True)
+class Timer:
+    """A timer that is set."""
+
+    name: str
+    due: datetime
+    """In UTC."""
+
+
+def time_of(epoch_ms: int) -> datetime:
+    """Milliseconds since the Unix epoch as a time in UTC."""
+    return EPOCH + timedelta(milliseconds=epoch_ms)
+
+
+def epoch_ms_of(time: datetime | float) -> int:
+    """A time (a number of seconds since the Unix epoch) in milliseconds since the epoch, rounded up; 0 at least."""
+    if not isinstance(time, datetime):
+        return milliseconds(max(time, 0))
+    if time.utcoffset() is None:
+        # It would mean UTC on a node, and local time in a test.
+        raise ValueError("a time needs a time zone, such as `datetime.UTC`")
+    return milliseconds(max(time - EPOCH, timedelta(0)))
 
 
 class Host(Protocol):
@@ -30,6 +63,12 @@ class Host(Protocol):
     def narrow(self, limits: "Narrowing") -> None: ...
     def delegate(self, receiver: str, limits: "Narrowing") -> None: ...
     def act_for_sender(self) -> None: ...
+    def ask(self, request: Outgoing) -> Message: ...
+    def set_timer(self, name: str, due: Due, content_type: str, content: bytes) -> None: ...
+    def cancel_timer(self, name: str) -> bool: ...
+    def list_timers(self, prefix: str, start_after: str | None, limit: int) -> list[Timer]: ...
+    def subscribe(self, topic: str) -> None: ...
+    def unsubscribe(self, topic: str) -> None: ...
 
 
 _hosts: list[Host] = []
@@ -70,6 +109,91 @@ def find(service: str) -> list[str]:
     return current().find(to_text(service, "service"))
 
 
+@overload
+def ask(receiver: Outgoing, /) -> Message: ...
+@overload
+def ask(
+    receiver: str,
+    content: str | bytes = b"",
+    *,
+    content_type: str = "text/plain",
+    reply_within: float | timedelta | None = None,
+    delivery: Delivery | str | None = None,
+) -> Message: ...
+def ask(
+    receiver: str | Outgoing,
+    content: str | bytes = b"",
+    *,
+    content_type: str = "text/plain",
+    reply_within: float | timedelta | None = None,
+    delivery: Delivery | str | None = None,
+) -> Message:
+    """Sends a `request`, or a whole `Outgoing`, to an agent at once and waits for its reply: its first answer that is
+    not `agree`, also `refuse` or `failure`. Raises `CallError` if there is none.
+
+    The request stands if the reaction fails. A repeated durable reaction receives the same replies and must ask the
+    same, so a request must not contain the time or random numbers.
+    """
+    if not isinstance(receiver, Outgoing):
+        receiver = Outgoing("request", receiver, content, content_type, delivery=delivery, reply_within=reply_within)
+    elif (content, content_type, reply_within, delivery) != (b"", "text/plain", None, None):
+        raise TypeError("`ask` takes a receiver with content and options, or only an `Outgoing`")
+    return current().ask(receiver)
+
+
+def after(delay: float | timedelta, name: str, content: str | bytes = b"", *, content_type: str = "text/plain") -> None:
+    """Sets a durable timer that is due `delay` seconds after the reaction, in place of one with the same name. A name
+    has 1 to 100 bytes without control characters. The timer arrives as a message, see `Message.timer`."""
+    _set_timer(name, ("after-ms", milliseconds(delay)), content_type, content)
+
+
+def at(time: datetime | float, name: str, content: str | bytes = b"", *, content_type: str = "text/plain") -> None:
+    """As `after`, for a time with a time zone or seconds since the Unix epoch. A past time is due at once."""
+    _set_timer(name, ("at-ms", epoch_ms_of(time)), content_type, content)
+
+
+def _set_timer(name: str, due: Due, content_type: str, content: str | bytes) -> None:
+    current().set_timer(to_text(name, "name"), due, to_text(content_type, "content_type"), to_bytes(content))
+
+
+def cancel_timer(name: str) -> bool:
+    """Cancels a timer and returns whether it existed."""
+    return current().cancel_timer(to_text(name, "name"))
+
+
+def timers(prefix: str = "") -> list[Timer]:
+    """All timers whose names have a prefix, in byte order, without a limit."""
+    to_text(prefix, "prefix")
+    return _all_pages(lambda last: current().list_timers(prefix, last.name if last else None, _PAGE))
+
+
+def publish(
+    topic: str, content: str | bytes = b"", *, content_type: str = "text/plain", delivery: Delivery | str | None = None
+) -> str:
+    """Queues an `inform` for all subscribers of a topic of the tenant, and returns its id."""
+    return send(Outgoing("inform", TOPIC_RECEIVER + to_text(topic, "topic"), content, content_type, delivery=delivery))
+
+
+def subscribe(topic: str) -> None:
+    """Subscribes durably, to 64 topics at most. A name has 1 to 64 of `a-z 0-9 . _ -`, the first a letter or digit."""
+    current().subscribe(to_text(topic, "topic"))
+
+
+def unsubscribe(topic: str) -> None:
+    """Ends a subscription, if it exists. Raises `Invalid` for a topic of the deployment."""
+    current().unsubscribe(to_text(topic, "topic"))
+
+
+def _all_pages(page_after: Callable[[T | None], list[T]]) -> list[T]:
+    """The entries of all pages of a listing."""
+    entries: list[T] = []
+    while True:
+        page = page_after(entries[-1] if entries else None)
+        entries += page
+        if len(page) < _PAGE:
+            return entries
+
+
 class Kv:
     """Durable keys, by default of up to 256 bytes with values of up to 64 KiB. Reads see the writes of the same
     reaction."""
@@ -88,13 +212,8 @@ class Kv:
 
     def keys(self, prefix: str = "") -> list[str]:
         """All keys with a prefix, in byte order, without a limit."""
-        keys: list[str] = []
         to_text(prefix, "prefix")
-        while True:
-            page = current().list_keys(prefix, keys[-1] if keys else None, _PAGE)
-            keys += page
-            if len(page) < _PAGE:
-                return keys
+        return _all_pages(lambda last: current().list_keys(prefix, last, _PAGE))
 
 
 kv = Kv()

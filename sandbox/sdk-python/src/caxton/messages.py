@@ -10,6 +10,17 @@ from typing import TYPE_CHECKING
 HEALTH_CONTENT_TYPE = "application/vnd.caxton.health+json"
 """The content type of health probes. The SDK answers them before the agent is called."""
 
+MIGRATE_CONTENT_TYPE = "application/vnd.caxton.migrate+json"
+
+# The `reply_with` of a part, and the prefixes of those that name a timer, a schedule and a topic.
+PART_MARK = "caxton:part"
+TIMER_MARK = "caxton:timer:"
+SCHEDULE_MARK = "caxton:schedule:"
+TOPIC_MARK = "caxton:topic:"
+
+TOPIC_RECEIVER = "topic:"
+"""The prefix of a receiver that is a topic."""
+
 _YEAR_MS = 365 * 24 * 60 * 60 * 1_000
 """The node reads a `reply_by` up to this as a duration from now."""
 
@@ -63,7 +74,7 @@ def to_bytes(content: str | bytes) -> bytes:
 
 
 def to_text(text: str, name: str) -> str:
-    """The text for an import. Any other value would end the program with a panic of the runtime, which names no place."""
+    """The text for an import. Any other value would end the program with a runtime panic that names no place."""
     if not isinstance(text, str):
         raise TypeError(f"{name}: expected str, not {type(text).__name__}")
     if found := _SURROGATE.search(text):
@@ -82,7 +93,7 @@ class Outgoing:
 
     performative: Performative | str
     receiver: str
-    """`agent` (same tenant), `tenant/agent`, or the sender of a received message."""
+    """`agent` (same tenant), `tenant/agent`, `topic:NAME`, or the sender of a received message."""
     content: str | bytes = b""
     content_type: str = "text/plain"
     conversation_id: str | None = None
@@ -97,7 +108,8 @@ class Outgoing:
     """`None`: that of the message being handled."""
     reply_within: InitVar[float | timedelta | None] = None
     """The timeout for an answer in seconds, at most a year. If the agent declares the conversation's protocol and no
-    answer arrives, the node sends it a `failure` whose content has the `error` `no-reply`."""
+    answer arrives, the node sends it a `failure` whose content has the `error` `no-reply`. `ask` raises a `CallError`
+    of that kind instead."""
 
     def __post_init__(self, reply_within: float | timedelta | None) -> None:
         self.performative = Performative(self.performative)
@@ -154,6 +166,31 @@ class Message:
     def is_answer(self) -> bool:
         """Whether the performative is an answer and not a request."""
         return self.performative in _ANSWERS
+
+    @property
+    def timer(self) -> str | None:
+        """The name of the timer that this message delivers. Only if the sender is `node`."""
+        # SECURITY: any sender can choose a `reply_with`, so only the node's names a timer or a schedule.
+        return self._name_after(TIMER_MARK) if self.sender == "node" else None
+
+    @property
+    def schedule(self) -> str | None:
+        """The name of the schedule that this message delivers; the text is its time in RFC 3339. Only if the sender is
+        `node`."""
+        return self._name_after(SCHEDULE_MARK) if self.sender == "node" else None
+
+    @property
+    def topic(self) -> str | None:
+        """The topic of a publication. The sender is the publisher."""
+        return self._name_after(TOPIC_MARK)
+
+    def _name_after(self, mark: str) -> str | None:
+        label = self.reply_with or ""
+        return label.removeprefix(mark) if label.startswith(mark) else None
+
+    def part(self, content: str | bytes, *, content_type: str = "text/plain") -> Outgoing:
+        """One part of the reply. Parts leave with their reaction, in order; an ordinary `reply` ends them."""
+        return self.reply("agree", content, content_type=content_type, reply_with=PART_MARK)
 
     def reply(
         self,

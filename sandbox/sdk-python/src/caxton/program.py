@@ -3,19 +3,28 @@
 import gc
 import importlib
 import inspect
+import json
 import random
 import sys
 from collections.abc import Callable, Iterable
 from types import ModuleType
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, TypeVar, overload
 from weakref import WeakValueDictionary
 
-from .errors import Error
+from .errors import Error, Failed
 from .host import Host, reacting
 from .logs import describe
-from .messages import HEALTH_CONTENT_TYPE, Message, Outgoing, outgoing
+from .messages import HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE, Message, Outgoing, outgoing, to_text
 
 Returned = Outgoing | Iterable[Outgoing] | None
+
+Migrate = Callable[[int, str | None], str | None]
+"""One step of a migration: `migrate(from_format, cursor)`. It may change only keys, within the limits of one reaction.
+It returns `None` when it is done, or a cursor of 1 to 1,024 bytes, which the next step receives."""
+
+# The contract's limits for the format of keys and for the cursor of a migration.
+_FORMAT_MAX = 2**32 - 1
+_CURSOR_BYTES_MAX = 1_024
 
 
 class Agent(Protocol):
@@ -29,19 +38,36 @@ Program = Callable[[Message], Returned] | Agent | type[Agent]
 P = TypeVar("P", bound=Program)
 
 
-def agent(program: P) -> P:
+@overload
+def agent(program: P, *, state_format: int | None = None, migrate: Migrate | None = None) -> P: ...
+@overload
+def agent(*, state_format: int | None = None, migrate: Migrate | None = None) -> Callable[[P], P]: ...
+def agent(
+    program: P | None = None, *, state_format: int | None = None, migrate: Migrate | None = None
+) -> P | Callable[[P], P]:
     """Makes a function of one message, or a class with the method `handle`, the program of its module.
 
     A class is instantiated when the first message arrives. It may keep what is cheap to lose.
+
+    `state_format` is the format of the agent's keys, 1 by default. A deployment with a higher format than the stored
+    one calls `migrate`, see `Migrate`. A class may have both as an attribute and a method instead.
     """
+    if program is None:
+        return lambda decorated: agent(decorated, state_format=state_format, migrate=migrate)
     if not callable(program):
         raise TypeError("`agent` decorates a function or a class")
     if inspect.iscoroutinefunction(getattr(program, "handle", program)):
         raise TypeError("an agent cannot be `async`: it handles one message at a time")
 
+    if state_format is not None:
+        setattr(program, "state_format", state_format)
+    if migrate is not None:
+        setattr(program, "migrate", staticmethod(migrate) if isinstance(program, type) else migrate)
+    instance = Instance(program)
+
     if component := import_component():
         # componentize-py looks for a class with the name of the exported interface in the module that it is given.
-        setattr(sys.modules[program.__module__], "Handler", component.handler(Instance(program)))
+        setattr(sys.modules[program.__module__], "Handler", component.handler(instance))
     return program
 
 
@@ -66,7 +92,7 @@ class UnseededGenerators:
         # By id, because a subclass may be unhashable.
         older = {id(found): found for found in gc.get_objects() if issubclass(type(found), random.Random)}
         self._generators = WeakValueDictionary(older)
-        self._methods = {"seed": random.Random.seed, "setstate": random.Random.setstate}
+        self._methods: dict[str, Any] = {"seed": random.Random.seed, "setstate": random.Random.setstate}
 
         def seed(generator: random.Random, a: Any = None, version: int = 2) -> None:
             self._methods["seed"](generator, a, version)
@@ -99,27 +125,51 @@ class Instance:
 
     def __init__(self, program: Program) -> None:
         self._program = program
-        self._handle: Callable[[Message], Returned] | None = None
+        self._made: Any = None
+        self.state_format: int = getattr(program, "state_format", 1)
+        if type(self.state_format) is not int or not 1 <= self.state_format <= _FORMAT_MAX:
+            raise ValueError(f"state_format: expected a whole number from 1 to {_FORMAT_MAX}")
 
     def __call__(self, message: Message) -> Returned:
-        if self._handle is None:
-            made: Any = self._program() if isinstance(self._program, type) else self._program
-            self._handle = getattr(made, "handle", made)
-        return cast(Callable[[Message], Returned], self._handle)(message)
+        if self._made is None:
+            self._made = self._program() if isinstance(self._program, type) else self._program
+        # SECURITY: only the node starts a migration. Another sender could run it again on migrated keys.
+        if (message.sender, message.performative, message.content_type) == ("node", "request", MIGRATE_CONTENT_TYPE):
+            return _migrate_step(getattr(self._made, "migrate", None), message)
+        return getattr(self._made, "handle", self._made)(message)
 
 
-def react(handle: Callable[[Message], Returned], message: Message, host: Host) -> list[Outgoing]:
+def _migrate_step(migrate: Migrate | None, request: Message) -> Outgoing:
+    """Runs one step of a migration. The request has `{"from":1,"to":2}`, and from the second step on a line feed and
+    the cursor."""
+    line, _, cursor = request.text.partition("\n")
+    formats = json.loads(line)
+    if migrate is None:
+        raise Failed(
+            f"the program has no `migrate` to convert its keys from format {formats['from']} to {formats['to']}"
+        )
+    following = migrate(formats["from"], cursor or None)
+    if following is None:
+        return request.reply("inform", content_type=MIGRATE_CONTENT_TYPE)
+    content = to_text(following, "the cursor of `migrate`").encode()
+    if not 1 <= len(content) <= _CURSOR_BYTES_MAX:
+        raise ValueError(f"the cursor of `migrate`: expected 1 to {_CURSOR_BYTES_MAX} bytes, not {len(content)}")
+    return request.reply("agree", content, content_type=MIGRATE_CONTENT_TYPE)
+
+
+def react(instance: Instance, message: Message, host: Host) -> list[Outgoing]:
     """Runs one reaction: answers a health probe, and passes any other message to the agent.
 
     An exception that is no error of the contract is logged with its place, and raised again.
     """
     if message.content_type == HEALTH_CONTENT_TYPE:
         # A health message that is itself an answer gets none, or two agents would answer each other for ever.
-        answer = message.reply("inform", '{"status":"ok"}', content_type=HEALTH_CONTENT_TYPE)
+        declared = "" if instance.state_format == 1 else f',"state_format":{instance.state_format}'
+        answer = message.reply("inform", f'{{"status":"ok"{declared}}}', content_type=HEALTH_CONTENT_TYPE)
         return [] if message.is_answer else [answer]
     with reacting(host):
         try:
-            return outgoing(handle(message))
+            return outgoing(instance(message))
         except Error:
             raise
         except (Exception, SystemExit) as exception:

@@ -6,13 +6,20 @@
         [answer] = Node().deliver(greet, message("hi"))
         assert answer.text == "hello"
 
-- `node`: the node: keys, log, sent messages and a node's default limits. It checks no rights.
+- `node`: the node: keys, log, sent messages, clock and migrations. It checks no rights.
+- `reaction`: the host of one reaction.
+- `limits`: a node's default limits, and its checks of keys and messages.
+- `messages`: messages as a node delivers them.
+- `calls`: scripted replies to `ask`, and the stored replies of a durable message.
+- `timers`, `topics`: timers and subscriptions.
 - `conversations`: the interaction protocols that a node enforces.
 - `authority`: records how an agent uses its authority. A test can deny such calls.
 """
 
 from .authority import Call
+from .calls import Diverged, Responder
 from .conversations import Refused
-from .node import Node, message
+from .messages import message, publication, schedule
+from .node import Node
 
-__all__ = ["Call", "Node", "Refused", "message"]
+__all__ = ["Call", "Diverged", "Node", "Refused", "Responder", "message", "publication", "schedule"]

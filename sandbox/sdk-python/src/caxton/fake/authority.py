@@ -17,8 +17,8 @@ _RIGHTS_MAX = 32
 
 @dataclass(frozen=True)
 class Call:
-    """A recorded call: `narrow`, `delegate`, `act_for_sender`, or `send` for each message, returned ones included. A
-    message carries the authority that the calls before it chose."""
+    """A recorded call: `narrow`, `delegate`, `act_for_sender`, or `send` for each message, requests and returned ones
+    included. A message carries the authority that the calls before it chose."""
 
     name: str
     receiver: str | None = None

@@ -1,71 +1,40 @@
 """The fake node of one agent."""
 
-import os
-import re
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
-from unittest.mock import patch
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 
-from ..authority import Narrowing
-from ..errors import Error, Invalid, Quota
-from ..messages import Delivery, Message, Outgoing, Performative, to_bytes
-from ..program import Instance, Program, react
+from ..errors import Error
+from ..host import Timer, epoch_ms_of, time_of
+from ..messages import MIGRATE_CONTENT_TYPE, PART_MARK, TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds
+from ..program import Instance, Program
 from .authority import Authority, Call, Rule
-from .conversations import PROTOCOLS, Conversations, Refused
+from .calls import Calls, Responder, StoredCall
+from .conversations import Conversations, Refused
+from .messages import address_of, message
+from .reaction import Draft, Reaction
+from .timers import TIMERS_MAX, Timers
+from .topics import Topics
 
-# A node's default limits.
-_KEY_BYTES_MAX = 256
-_VALUE_BYTES_MAX = 64 << 10
-_WRITE_BYTES_MAX = 1 << 20
-_CALLS_MAX = 10_000
-_MESSAGE_BYTES_MAX = 256 << 10
-_MESSAGES_MAX = 100
-_SENT_BYTES_MAX = 1 << 20
-_LABEL_BYTES_MAX = 128
-
-_CONVERSATION = re.compile(r"cnv_[0-7][0-9a-hjkmnp-tv-z]{25}")
-_NAME = "[a-z0-9][a-z0-9-]{1,62}[a-z0-9]"
-_RECEIVER = re.compile(rf"node|operator:.+|({_NAME}/)?{_NAME}")
-_CONTENT_TYPE = re.compile(r"(?=.{1,127}$)[\w!#$%&'*+.^`|~-]+/[\w!#$%&'*+.^`|~-]+ *(;[ -~]*)?", re.ASCII)
+_STEPS_MAX = 10_000
+"""A migration with more steps is taken for an endless one."""
 
 
-def message(
-    content: str | bytes = b"",
-    performative: Performative | str = "request",
-    *,
-    id: str = "msg_00000000000000000000000001",
-    sender: str = "acme/tester",
-    receiver: str = "acme/agent",
-    conversation_id: str = "cnv_00000000000000000000000001",
-    protocol: str | None = None,
-    reply_with: str | None = None,
-    in_reply_to: str | None = None,
-    reply_by: int | None = None,
-    content_type: str = "text/plain",
-    delivery: Delivery | str = Delivery.AT_MOST_ONCE,
-) -> Message:
-    """A message as a node delivers it."""
-    return Message(
-        id=id,
-        performative=Performative(performative),
-        sender=sender,
-        receiver=receiver,
-        conversation_id=conversation_id,
-        protocol=protocol,
-        reply_with=reply_with,
-        in_reply_to=in_reply_to,
-        reply_by=reply_by,
-        content_type=content_type,
-        content=to_bytes(content),
-        delivery=Delivery(delivery),
-    )
+@dataclass
+class _Attempt:
+    """The delivery of a message, with the calls of its earlier reactions."""
+
+    received: Message
+    delegated: bool = False
+    stored: list[StoredCall] = field(default_factory=list)
 
 
 class Node:
     """A node with one agent in memory.
 
     `services` are the agents that `find` returns, `environment` the agent's only variables, `protocols` the protocols
-    that the agent declares, and `rule` may raise `Denied` for a call about authority.
+    that the agent declares, `topics` the topics of its deployment, and `now` the start of the clock for timers, by
+    default the present. `rule` may raise `Denied` for a call about authority.
     """
 
     def __init__(
@@ -74,6 +43,8 @@ class Node:
         services: Mapping[str, Iterable[str]] | None = None,
         environment: Mapping[str, str] | None = None,
         protocols: Iterable[str] = (),
+        topics: Iterable[str] = (),
+        now: datetime | None = None,
         rule: Rule | None = None,
     ) -> None:
         self.services = {service: sorted(agents) for service, agents in (services or {}).items()}
@@ -89,7 +60,41 @@ class Node:
         """The messages that the node refused because they are illegal in their conversation, with the reason."""
         self.calls: list[Call] = []
         """The calls of the last reaction about authority, including denied ones."""
+        self.asked: list[Outgoing] = []
+        """The requests of `ask` in all reactions, failed ones included. One with a stored reply is not sent again."""
         self._conversations = Conversations(tuple(protocols))
+        self._timers = Timers({})
+        self._topics = Topics(frozenset(topics))
+        self._now_ms = epoch_ms_of(now or datetime.now(UTC))
+        self._responders: dict[str, Responder] = {}
+        self._failed: list[_Attempt] = []
+        """The durable messages that a node would repeat, the latest last."""
+
+    @property
+    def now(self) -> datetime:
+        """The clock for timers. Only `advance` moves it, and `time` and `datetime` do not follow it."""
+        return time_of(self._now_ms)
+
+    @property
+    def timers(self) -> list[Timer]:
+        """The timers that are set, sorted by name."""
+        return self._timers.page("", None, TIMERS_MAX)
+
+    @property
+    def subscriptions(self) -> list[str]:
+        """The subscribed topics with those of the deployment, sorted."""
+        return sorted(self._topics.subscribed)
+
+    @property
+    def published(self) -> list[Outgoing]:
+        """The messages of `sent` whose receiver is `topic:NAME`."""
+        return [message for message in self.sent if _is_publication(message)]
+
+    def on_ask(self, receiver: str, responder: Responder) -> None:
+        """Scripts the replies of a receiver to `ask`, see `Responder`. Any other receiver is an `unknown-receiver`."""
+        # The last entry wins among `agent` and `tenant/agent`.
+        self._responders.pop(receiver, None)
+        self._responders[receiver] = responder
 
     def deliver(self, program: Program, received: Message, *, delegated: bool = False) -> list[Outgoing]:
         """Runs one reaction and returns its messages. An exception of the agent undoes its writes and is raised.
@@ -99,24 +104,88 @@ class Node:
         may be discarded between two.
         """
         conversations = self._conversations.copy()
-        conversations.step(
-            received.conversation_id, received.sender, received.protocol, received.performative, is_sent=False
-        )
-        self.calls = []
-        reaction = _Reaction(self, received, Authority(self.calls, self.rule, delegated))
+        if not _is_part(received) and received.topic is None:
+            conversations.step(
+                received.conversation_id, received.sender, received.protocol, received.performative, is_sent=False
+            )
+        # All fields are compared, because the messages of `message` share one id by default.
+        stored = next((failed.stored for failed in self._failed if failed.received == received), [])
+        self._failed = [failed for failed in self._failed if failed.received != received]
+        attempt = _Attempt(replace(received), delegated, stored)
+        draft = self._draft(attempt, self.kv)
+        reaction = Reaction(self, received, draft)
         try:
-            with patch.dict(os.environ, self.environment, clear=True):
-                reaction.run(program)
+            reaction.run(program)
         except (Exception, SystemExit) as exception:
             # A node retries a durable message after a fault. Otherwise it answers for the program.
-            if received.delivery != Delivery.AT_LEAST_ONCE or isinstance(exception, Error):
+            if received.delivery == Delivery.AT_LEAST_ONCE and not isinstance(exception, Error):
+                self._failed.append(attempt)
+            else:
                 self._conversations.end(received.conversation_id, received.sender)
+                self._timers = self._timers.without(received)
             raise
-        self.kv = reaction.kv
+        self.kv, self._timers, self._topics = draft.kv, draft.timers, draft.topics
         self._conversations = conversations
         sent = [message for message in reaction.sent if self._route(message, received)]
         self.sent += sent
         return sent
+
+    def redeliver(self, program: Program) -> list[Outgoing]:
+        """Repeats the last durable message whose reaction ended with a fault, as `deliver` does for an equal message.
+
+        The agent receives the stored replies to its durable requests. Raises `Diverged` if it asks something else, or
+        less.
+        """
+        if not self._failed:
+            raise RuntimeError("no message to repeat: a node repeats only a durable message, and only after a fault")
+        return self.deliver(program, self._failed[-1].received, delegated=self._failed[-1].delegated)
+
+    def advance(self, duration: float | timedelta, program: Program) -> list[Outgoing]:
+        """Moves the clock by seconds, delivers the due timers in order, and returns the messages of their reactions.
+
+        An exception stops the clock at its timer, which stays set if a node would retry it.
+        """
+        end_ms = self._now_ms + milliseconds(duration)
+        sent: list[Outgoing] = []
+        simultaneous = 0
+        while timer := self._timers.first_due(end_ms):
+            simultaneous = 1 if timer.due_ms > self._now_ms else simultaneous + 1
+            if simultaneous > TIMERS_MAX:
+                raise RuntimeError(f"timer `{timer.message.timer}` is set without delay endlessly")
+            self._now_ms = max(self._now_ms, timer.due_ms)
+            sent += self.deliver(program, timer.message)
+        self._now_ms = end_ms
+        return sent
+
+    def migrate(self, program: Program, from_format: int) -> int:
+        """Runs all steps of the migration from a format on a copy of the keys, and returns their number. An exception
+        changes nothing."""
+        to_format = Instance(program).state_format
+        if not 1 <= from_format < to_format:
+            raise ValueError(f"no migration from format {from_format} to the program's format {to_format}")
+        formats = f'{{"from":{from_format},"to":{to_format}}}'
+        kv, content = self.kv, formats
+        for steps in range(1, _STEPS_MAX + 1):
+            request = message(content, sender="node", content_type=MIGRATE_CONTENT_TYPE)
+            reaction = Reaction(self, request, self._draft(_Attempt(request), kv), is_migration=True)
+            reaction.run(program)
+            [reply] = reaction.sent
+            kv = reaction.kv
+            if reply.performative == "inform":
+                self.kv = kv
+                return steps
+            content = f"{formats}\n{reply.text}"
+        raise RuntimeError(f"the migration is unfinished after {_STEPS_MAX} steps")
+
+    def _draft(self, attempt: _Attempt, kv: Mapping[str, bytes]) -> Draft:
+        self.calls = []
+        return Draft(
+            kv=dict(kv),
+            timers=self._timers.without(attempt.received),
+            topics=self._topics.copy(),
+            calls=Calls(self._responders, self.asked, attempt.received, attempt.stored),
+            authority=Authority(self.calls, self.rule, attempt.delegated),
+        )
 
     def keys(self) -> list[str]:
         """The existing keys, sorted."""
@@ -124,10 +193,10 @@ class Node:
 
     def _route(self, message: Outgoing, cause: Message) -> bool:
         """Whether the message is legal in its conversation. A refusal does not undo the reaction."""
+        if _is_part(message) or _is_publication(message):
+            return True
         conversation = message.conversation_id or cause.conversation_id
-        tenant = cause.receiver.partition("/")[0]
-        is_local = not re.search("[/:]", message.receiver) and message.receiver != "node"
-        peer = f"{tenant}/{message.receiver}" if is_local else message.receiver
+        peer = address_of(message.receiver, cause.receiver)
         is_apart = conversation != cause.conversation_id or message.protocol == "none"
         protocol = None if message.protocol == "none" else message.protocol
         if not is_apart and protocol is None and peer == cause.sender:
@@ -142,133 +211,10 @@ class Node:
         return True
 
 
-class _Reaction:
-    """The host of one reaction."""
-
-    def __init__(self, node: Node, received: Message, authority: Authority) -> None:
-        self.kv = dict(node.kv)
-        self.sent: list[Outgoing] = []
-        self._node = node
-        self._received = received
-        self._authority = authority
-        self._calls = 0
-        self._writes: dict[str, int] = {}
-        """The bytes of the last write of each key: a node counts no earlier one."""
-        self._write_bytes = 0
-
-    def run(self, program: Program) -> None:
-        """Calls the program with a copy of the message, and queues the messages that it returns."""
-        try:
-            for answer in react(Instance(program), replace(self._received), self):
-                self._queue(answer)
-        finally:
-            # A node ends the program at this limit, so catching the error does not help.
-            self._check_calls()
-
-    def _count(self) -> None:
-        """Counts a call to the node."""
-        self._calls += 1
-        self._check_calls()
-
-    def _check_calls(self) -> None:
-        _check_limit("host_calls", min(self._calls, _CALLS_MAX + 1), _CALLS_MAX)
-
-    def _count_write(self, key: str, value_bytes: int) -> None:
-        size = len(key.encode()) + value_bytes
-        total = self._write_bytes - self._writes.get(key, 0) + size
-        _check_limit("kv_write_bytes", total, _WRITE_BYTES_MAX)
-        self._writes[key] = size
-        self._write_bytes = total
-
-    def send(self, message: Outgoing) -> str:
-        self._count()
-        return self._queue(message)
-
-    def _queue(self, message: Outgoing) -> str:
-        _check_message(message, self._received)
-        self._authority.called(Call("send", message.receiver))
-        if len(self.sent) == _MESSAGES_MAX:
-            raise Quota(f"a reaction sends at most {_MESSAGES_MAX} messages")
-        if sum(len(to_bytes(sent.content)) for sent in (*self.sent, message)) > _SENT_BYTES_MAX:
-            raise Quota(f"the messages of a reaction are larger than {_SENT_BYTES_MAX} bytes")
-        self.sent.append(replace(message))
-        return f"msg_{len(self._node.sent) + len(self.sent):026}"
-
-    def find(self, service: str) -> list[str]:
-        self._count()
-        return self._node.services.get(service, [])[:64]
-
-    def get(self, key: str) -> bytes | None:
-        self._count()
-        _check_key(key)
-        return self.kv.get(key)
-
-    def set(self, key: str, value: bytes) -> None:
-        self._count()
-        _check_key(key)
-        if len(value) > _VALUE_BYTES_MAX:
-            raise Quota(f"the value of `{key}` is larger than {_VALUE_BYTES_MAX} bytes")
-        self._count_write(key, len(value))
-        self.kv[key] = value
-
-    def delete(self, key: str) -> None:
-        self._count()
-        _check_key(key)
-        self._count_write(key, 0)
-        self.kv.pop(key, None)
-
-    def list_keys(self, prefix: str, start_after: str | None, limit: int) -> list[str]:
-        self._count()
-        matching = (key for key in self.kv if key.startswith(prefix) and (start_after is None or key > start_after))
-        return sorted(matching)[:limit]
-
-    def write_log(self, level: str, text: str) -> None:
-        self._count()
-        self._node.log.append(f"{level}: {text}")
-
-    def report(self, exception: str) -> None:
-        self._node.log.append(f"error: {exception}")
-
-    def narrow(self, limits: Narrowing) -> None:
-        self._count()
-        self._authority.called(Call("narrow", limits=limits))
-
-    def delegate(self, receiver: str, limits: Narrowing) -> None:
-        self._count()
-        self._authority.called(Call("delegate", receiver, limits))
-
-    def act_for_sender(self) -> None:
-        self._count()
-        self._authority.called(Call("act_for_sender"))
+def _is_part(message: Message | Outgoing) -> bool:
+    """Protocols do not apply to parts."""
+    return message.performative == "agree" and message.reply_with == PART_MARK
 
 
-def _check_limit(limit: str, value: int, allowed: int) -> None:
-    if value > allowed:
-        raise Quota(f"limit `{limit}` exceeded: {value}, allowed are {allowed}")
-
-
-def _check_key(key: str) -> None:
-    if not key:
-        raise Invalid("a key must not be empty")
-    if len(key.encode()) > _KEY_BYTES_MAX:
-        raise Quota(f"a key is larger than {_KEY_BYTES_MAX} bytes")
-    if key.startswith("\x01"):
-        raise Invalid("keys that start with U+0001 are reserved for the runtime")
-
-
-def _check_message(message: Outgoing, cause: Message) -> None:
-    """The checks of a node that do not depend on rights."""
-    if message.receiver != cause.sender and not _RECEIVER.fullmatch(message.receiver):
-        raise Invalid(f"receiver: `{message.receiver}` is no `agent`, `tenant/agent` or `operator:name`")
-    conversation = message.conversation_id
-    if conversation not in (None, cause.conversation_id) and not _CONVERSATION.fullmatch(conversation):
-        raise Invalid(f"conversation-id: `{conversation}` is no id; `sub_conversation` makes one")
-    if message.protocol not in (None, "none", *PROTOCOLS):
-        raise Invalid(f"protocol: unknown protocol `{message.protocol}`; expected one of {', '.join(PROTOCOLS)}, none")
-    if not _CONTENT_TYPE.fullmatch(message.content_type):
-        raise Invalid("content-type: expected `type/subtype` of at most 127 bytes")
-    if len(to_bytes(message.content)) > _MESSAGE_BYTES_MAX:
-        raise Quota(f"content: larger than {_MESSAGE_BYTES_MAX} bytes")
-    for label in (message.reply_with, message.in_reply_to):
-        if label is not None and not (1 <= len(label.encode()) <= _LABEL_BYTES_MAX and label.isprintable()):
-            raise Invalid(f"reply-with, in-reply-to: expected 1 to {_LABEL_BYTES_MAX} bytes without control characters")
+def _is_publication(message: Outgoing) -> bool:
+    return message.receiver.startswith(TOPIC_RECEIVER)

@@ -1,0 +1,78 @@
+"""A node's default limits, and its checks of keys and messages."""
+
+import re
+from collections.abc import Iterable
+
+from ..errors import Invalid, Quota
+from ..messages import TOPIC_RECEIVER, Message, Outgoing, to_bytes
+from .conversations import PROTOCOLS
+
+_KEY_BYTES_MAX = 256
+VALUE_BYTES_MAX = 64 << 10
+WRITE_BYTES_MAX = 1 << 20
+CALLS_MAX = 10_000
+MESSAGE_BYTES_MAX = 256 << 10
+MESSAGES_MAX = 100
+SENT_BYTES_MAX = 1 << 20
+_LABEL_BYTES_MAX = 128
+
+_CONVERSATION = re.compile(r"cnv_[0-7][0-9a-hjkmnp-tv-z]{25}")
+_NAME = "[a-z0-9][a-z0-9-]{1,62}[a-z0-9]"
+_RECEIVER = re.compile(rf"node|operator:.+|({_NAME}/)?{_NAME}")
+_TOPIC = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+_CONTENT_TYPE = re.compile(r"(?=.{1,127}$)[\w!#$%&'*+.^`|~-]+/[\w!#$%&'*+.^`|~-]+ *(;[ -~]*)?", re.ASCII)
+
+
+def page_of(names: Iterable[str], prefix: str, start_after: str | None, limit: int) -> list[str]:
+    """One page of a listing."""
+    matching = (name for name in names if name.startswith(prefix) and (start_after is None or name > start_after))
+    return sorted(matching)[:limit]
+
+
+def is_label(text: str, bytes_max: int) -> bool:
+    """Whether a text has 1 to `bytes_max` bytes and no control characters."""
+    return 1 <= len(text.encode()) <= bytes_max and not _CONTROL.search(text)
+
+
+def check_limit(limit: str, value: int, allowed: int) -> None:
+    if value > allowed:
+        raise Quota(f"limit `{limit}` exceeded: {value}, allowed are {allowed}")
+
+
+def check_key(key: str) -> None:
+    if not key:
+        raise Invalid("a key must not be empty")
+    if len(key.encode()) > _KEY_BYTES_MAX:
+        raise Quota(f"a key is larger than {_KEY_BYTES_MAX} bytes")
+    if key.startswith("\x01"):
+        raise Invalid("keys that start with U+0001 are reserved for the runtime")
+
+
+def check_topic(topic: str) -> None:
+    if not _TOPIC.fullmatch(topic):
+        raise Invalid(f"topic `{topic}`: expected 1 to 64 of `a-z 0-9 . _ -`, the first a letter or digit")
+
+
+def check_content_type(content_type: str) -> None:
+    if not _CONTENT_TYPE.fullmatch(content_type):
+        raise Invalid("content-type: expected `type/subtype` of at most 127 bytes")
+
+
+def check_message(message: Outgoing, cause: Message) -> None:
+    """The checks of a node that do not depend on rights."""
+    if message.receiver.startswith(TOPIC_RECEIVER):
+        check_topic(message.receiver.removeprefix(TOPIC_RECEIVER))
+    elif message.receiver != cause.sender and not _RECEIVER.fullmatch(message.receiver):
+        raise Invalid(f"receiver: `{message.receiver}` is no `agent`, `tenant/agent` or `operator:name`")
+    conversation = message.conversation_id
+    if conversation not in (None, cause.conversation_id) and not _CONVERSATION.fullmatch(conversation):
+        raise Invalid(f"conversation-id: `{conversation}` is no id; `sub_conversation` makes one")
+    if message.protocol not in (None, "none", *PROTOCOLS):
+        raise Invalid(f"protocol: unknown protocol `{message.protocol}`; expected one of {', '.join(PROTOCOLS)}, none")
+    check_content_type(message.content_type)
+    if len(to_bytes(message.content)) > MESSAGE_BYTES_MAX:
+        raise Quota(f"content: larger than {MESSAGE_BYTES_MAX} bytes")
+    for label in (message.reply_with, message.in_reply_to):
+        if label is not None and not is_label(label, _LABEL_BYTES_MAX):
+            raise Invalid(f"reply-with, in-reply-to: expected 1 to {_LABEL_BYTES_MAX} bytes without control characters")
