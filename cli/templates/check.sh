@@ -2,7 +2,7 @@
 # Checks SDKs and templates, one or all languages at the same time. For each: runs the tests of the SDK, creates a
 # project with `caxton agent new`, runs its tests, builds it, deploys it to a running node and checks its answer. Then
 # the same project with a program of check/, which asks the node for the time, random numbers and a variable, and fails
-# with a text.
+# with a text. In JavaScript and Python it also migrates its keys and uses calls, timers, topics and parts.
 #
 #   check.sh BINARY [LANG...]     rust, c, js, python; all without a language
 set -euo pipefail
@@ -102,6 +102,20 @@ check_promises() {
     [[ $refusal == *'async.js:2: a function cannot be'* ]] || fail "the build failed with: $refusal"
 }
 
+# check_calls NAME LANG: calls, a timer, a topic, parts, and the migration of the key that the first program wrote.
+check_calls() {
+    local answer end=$((SECONDS + 30)) events="format:1:second-step:1 timer:near:rang topic:news-$2:read"
+    answer=$(ask "$1" calls)
+    [[ $answer == 'ping unknown-receiver cycle' ]] || fail "the results of the calls are \`$answer\`"
+    [[ $(ask "$1" timers) == ok ]] || fail "a timer was not listed or not cancelled"
+    answer=$(caxton message send --quiet --to "$1" --content publish --stream --timeout 60s)
+    [[ $answer == *one*two*three* ]] || fail "the parts are \`$answer\`"
+    until answer=$(ask "$1" events) && [[ $answer == "$events" ]]; do
+        ((SECONDS < end)) || fail "the events are \`$answer\`"
+        sleep 0.1
+    done
+}
+
 # check_node NAME TEXT...: the texts are parts of the failure in the agent's log.
 check_node() {
     local name=$1 off text
@@ -147,7 +161,8 @@ check() {
         js | python)
             [[ $(grep -c ' error ' "$home/$name.log") == 1 ]] \
                 || { cat "$home/$name.log" >&2; fail "the log has more than one error"; }
-            [[ $(ask "$name" library) == ok ]] || fail "the standard library does not work" ;;
+            [[ $(ask "$name" library) == ok ]] || fail "the standard library does not work"
+            check_calls "$name" "$lang" ;;
     esac
     case $lang in
         js) check_promises "$name" "$project" ;;
@@ -158,6 +173,7 @@ check() {
 langs=("$@")
 ((${#langs[@]})) || langs=(rust c js python)
 start_node --ephemeral
+caxton agent deploy --quiet demo:echo
 jobs=()
 for lang in "${langs[@]}"; do
     # In a shell of its own, because `set -e` does not end a function that is called in a condition.

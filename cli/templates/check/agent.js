@@ -1,6 +1,7 @@
-// What an agent gets from its node, for `check.sh`: time, random numbers, a variable, and a logged exception.
+// What an agent gets from its node, for `check.sh`: time, random numbers, a variable, a logged exception, calls, timers,
+// topics and a migration.
 
-import { env } from 'caxton';
+import { CallError, after, ask, at, cancelTimer, decode, env, kv, publish, subscribe, timers } from 'caxton';
 import { later, soon } from 'deferred';
 
 class NoPrice extends Error {}
@@ -12,8 +13,42 @@ function priceOf(item) {
   return 12;
 }
 
+function resultOf(receiver) {
+  try {
+    return ask(receiver, 'ping').text;
+  } catch (error) {
+    if (!(error instanceof CallError)) throw error;
+    return error.kind;
+  }
+}
+
+const record = (event) => kv.set(`event/${event}`, '');
+
+export const stateFormat = 2;
+
+export function migrate(from, cursor) {
+  if (cursor === undefined) return 'second-step';
+  record(`format:${from}:${cursor}:${decode(kv.get('asked'))}`);
+}
+
 export default function handle(message) {
+  if (message.timer) return record(`timer:${message.timer}:${message.text}`);
+  if (message.topic) return record(`topic:${message.topic}:${message.text}`);
   switch (message.text) {
+    case 'calls':
+      return message.reply('inform', ['echo', 'nobody', message.receiver].map(resultOf).join(' '));
+    case 'timers': {
+      at(new Date('2100-01-01T00:00:00Z'), 'far');
+      const [{ due }] = timers('far');
+      after(100, 'near', 'rang');
+      subscribe('news-js');
+      return message.reply('inform', due.getUTCFullYear() === 2100 && cancelTimer('far') ? 'ok' : 'wrong');
+    }
+    case 'publish':
+      publish('news-js', 'read');
+      return [message.part('one'), message.part('two'), message.reply('inform', 'three')];
+    case 'events':
+      return message.reply('inform', kv.keys('event/').join(' ').replaceAll('event/', ''));
     case 'time':
       return message.reply('inform', String(Math.floor(Date.now() / 1000)));
     case 'random':

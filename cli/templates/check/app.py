@@ -1,8 +1,9 @@
-"""What an agent gets from its node, for `check.sh`: time, random numbers, a variable, and a logged exception."""
+"""What an agent gets from its node, for `check.sh`: time, random numbers, a variable, a logged exception, calls,
+timers, topics and a migration."""
 
 import random
 import time
-from datetime import datetime
+from datetime import UTC, datetime
 
 # Before the import of the SDK, as in a package that is imported first.
 UNSEEDED, SEEDED = random.Random(), random.Random(7)
@@ -14,9 +15,43 @@ def price_of(item: str) -> int:
     return {"book": 12}[item]
 
 
-@caxton.agent
+def result_of(receiver: str) -> str:
+    try:
+        return caxton.ask(receiver, "ping").text
+    except caxton.CallError as error:
+        return error.kind
+
+
+def record(event: str) -> None:
+    caxton.kv.set(f"event/{event}", "")
+
+
+def migrate(from_format: int, cursor: str | None) -> str | None:
+    if cursor is None:
+        return "second-step"
+    return record(f"format:{from_format}:{cursor}:{int(caxton.kv.get('asked') or 0)}")
+
+
+@caxton.agent(state_format=2, migrate=migrate)
 def handle(message: caxton.Message):
+    if message.timer:
+        return record(f"timer:{message.timer}:{message.text}")
+    if message.topic:
+        return record(f"topic:{message.topic}:{message.text}")
     match message.text:
+        case "calls":
+            return message.reply("inform", " ".join(map(result_of, ["echo", "nobody", message.receiver])))
+        case "timers":
+            caxton.at(datetime(2100, 1, 1, tzinfo=UTC), "far")
+            [far] = caxton.timers("far")
+            caxton.after(0.1, "near", "rang")
+            caxton.subscribe("news-python")
+            return message.reply("inform", "ok" if far.due.year == 2100 and caxton.cancel_timer("far") else "wrong")
+        case "publish":
+            caxton.publish("news-python", "read")
+            return [message.part("one"), message.part("two"), message.reply("inform", "three")]
+        case "events":
+            return message.reply("inform", " ".join(caxton.kv.keys("event/")).replace("event/", ""))
         case "time":
             return message.reply("inform", str(int(time.time())))
         case "random":
