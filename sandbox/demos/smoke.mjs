@@ -23,6 +23,11 @@ export const secrets = { get: () => { throw { payload: { tag: 'not-found', val: 
 const denied = () => { throw { payload: { tag: 'denied', val: '' } }; };
 export const authority = { narrow: denied, delegate: denied, actForSender: denied };
 export const tools = { call: () => { throw { payload: { tag: 'not-found', val: '' } }; } };
+export const calls = { ask: (request) => globalThis.respond(request) };
+export const timers = { set: denied, cancel: denied, listTimers: () => [] };
+export const topics = { subscribe: denied, unsubscribe: denied };
+export const environment = { getEnvironment: () => [] };
+export const random = { getRandomU64: () => 4n };
 `;
 
 async function load(agent) {
@@ -31,8 +36,9 @@ async function load(agent) {
   mkdirSync(dir);
   writeFileSync(join(dir, 'package.json'), '{"type":"module"}');
   writeFileSync(join(dir, 'stubs.js'), STUBS);
-  const maps = ['log', 'messaging', 'secrets', 'tools', 'kv', 'authority'].flatMap((name) =>
+  const maps = ['log', 'messaging', 'secrets', 'tools', 'kv', 'authority', 'calls', 'timers', 'topics'].flatMap((name) =>
     ['--map', `caxton:agent/${name}=./stubs.js#${name === 'kv' ? 'kvStore' : name}`]);
+  maps.push('--map', 'wasi:cli/environment=./stubs.js#environment', '--map', 'wasi:random/random=./stubs.js#random');
   const args = ['transpile', join(out, `${agent}.component`), '--name', 'agent', '-o', dir, ...maps];
   const done = spawnSync(jco, args, { encoding: 'utf8' });
   assert.equal(done.status, 0, done.stderr + done.stdout);
@@ -139,6 +145,11 @@ function checkEcho(handle) {
   assert.deepEqual(Buffer.from(answer.content), Buffer.from(bytes));
 }
 
+function checkScript(handle) {
+  const answer = handle(message('request', Buffer.from('add n\nask echo $n $random\nask other hello')))[0];
+  assert.equal(text(answer.content), '1\n1 4\nerror unknown-receiver: other');
+}
+
 // A program from `caxton agent new`: echoes text, and survives content that is not text.
 function checkTemplate(handle) {
   const answer = handle(message('request', Buffer.from('héllo')))[0];
@@ -173,6 +184,10 @@ function checkJob(loaded) {
 }
 
 globalThis.found = [];
+globalThis.respond = ({ receiver, content, contentType }) => {
+  if (receiver !== 'echo') throw { payload: { kind: 'unknown-receiver', reason: receiver } };
+  return message('inform', content, { contentType });
+};
 const loaded = new Map();
 for (const agent of agents) {
   loaded.set(agent, await load(agent));
@@ -181,7 +196,8 @@ for (const agent of agents) {
   const health = handle(message('query', Buffer.from(''), { contentType: HEALTH }))[0];
   assert.deepEqual([health.performative, health.contentType], ['inform', HEALTH]);
   if (agent.startsWith('counter-')) checkCounter(handle);
-  if (['echo', 'ping', 'pong'].includes(agent)) checkEcho(handle);
+  if (['echo', 'ping', 'pong', 'relay'].includes(agent)) checkEcho(handle);
+  if (agent === 'script') checkScript(handle);
   if (agent === 'template') checkTemplate(handle);
   if (agent === 'dispatcher') assert.equal(handle(message('request', Buffer.from('a b')))[0].performative, 'failure');
 }

@@ -3,6 +3,7 @@
 //! It keeps keys in memory, collects sent messages and undoes a failed reaction, as a node does. It checks a node's
 //! default limits and, after [`Node::declare`], interaction protocols, but no rights: an agent may do everything here.
 //! With the feature `authority` it records how an agent uses its authority, and a test can deny such calls.
+//! With the feature `calls` a test scripts the replies of other agents and moves the clock of timers.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,12 +11,24 @@ use std::rc::Rc;
 
 #[cfg(feature = "authority")]
 use crate::Narrowing;
-use crate::{Agent, Context, Delivery, Error, Host, Level, Message, Outgoing, Performative, react};
+use crate::{
+    Agent, Context, Delivery, Error, Host, Level, Message, Outgoing, Performative, labels, react,
+};
+#[cfg(feature = "calls")]
+use crate::{CallError, Due, Timer};
 
 #[cfg(feature = "authority")]
 mod authority;
+#[cfg(feature = "calls")]
+mod calls;
+mod clock;
 mod limits;
+mod migration;
 mod protocol;
+#[cfg(feature = "calls")]
+mod timers;
+#[cfg(feature = "calls")]
+mod topics;
 #[cfg(feature = "authority")]
 pub use authority::Deed;
 use protocol::{PROTOCOLS, Said};
@@ -34,12 +47,23 @@ struct State {
     sent: Vec<Outgoing>,
     log: Vec<String>,
     ids: u64,
+    clock: clock::Clock,
+    /// The message of the last reaction, if it is durable and the reaction failed.
+    failed: Option<Message>,
+    /// Whether the running reaction is a step of a migration.
+    is_migrating: bool,
     limits: limits::Limits,
     conversations: protocol::Conversations,
     #[cfg(feature = "wasi")]
     system: System,
     #[cfg(feature = "authority")]
     authority: authority::Authority,
+    #[cfg(feature = "calls")]
+    calls: calls::Calls,
+    #[cfg(feature = "calls")]
+    timers: timers::Timers,
+    #[cfg(feature = "calls")]
+    topics: topics::Topics,
 }
 
 /// What the feature `wasi` offers to an agent.
@@ -47,7 +71,6 @@ struct State {
 #[derive(Debug, Default)]
 struct System {
     environment: BTreeMap<String, String>,
-    now: Option<u64>,
     random: u64,
 }
 
@@ -89,19 +112,53 @@ impl Node {
     }
 
     /// Stops the agent's clock at this time, in milliseconds since the Unix epoch.
-    #[cfg(feature = "wasi")]
     pub fn set_now(&self, ms: u64) {
-        self.state.borrow_mut().system.now = Some(ms);
+        self.state.borrow_mut().clock.now_ms = ms;
     }
 
-    /// Runs one reaction and returns all sent messages. If the reaction fails, its writes are undone and the
-    /// conversation with the sender ends.
+    /// Writes a key outside any reaction, as an earlier version of the agent left it.
+    pub fn set_value(&self, key: &str, value: impl Into<Vec<u8>>) {
+        let keys = &mut self.state.borrow_mut().keys;
+        keys.insert(key.to_owned(), value.into());
+    }
+
+    /// The message of a schedule of the deployment, for the time of the clock.
+    #[must_use]
+    pub fn schedule(&self, name: &str) -> Message {
+        let time = self.state.borrow().clock.rfc_3339();
+        let id = self.state.borrow_mut().new_id();
+        Message {
+            sender: "node".to_owned(),
+            conversation_id: crate::sub_conversation(&id, name),
+            reply_with: Some([labels::SCHEDULE, name].concat()),
+            delivery: Delivery::AtLeastOnce,
+            ..message(&id, Performative::Inform, time)
+        }
+    }
+
+    /// A subscriber's copy of a publication of `acme/tester`.
+    ///
+    /// # Panics
+    /// If the topic's name is malformed.
+    #[must_use]
+    pub fn publication(&self, topic: &str, content: impl Into<Vec<u8>>) -> Message {
+        limits::check_topic(topic).expect("a publication needs a topic");
+        let id = self.state.borrow_mut().new_id();
+        Message {
+            reply_with: Some([labels::TOPIC, topic].concat()),
+            ..message(&id, Performative::Inform, content)
+        }
+    }
+
+    /// Runs one reaction and returns all sent messages. If the reaction fails, its writes, timers and subscriptions
+    /// are undone and the conversation with the sender ends.
     ///
     /// A message that violates a declared protocol is not sent: it is missing here, and the log has the reason.
     ///
     /// # Errors
     /// The errors of the agent. [`Error::Invalid`] if the delivered message violates a declared protocol; the agent
     /// does not receive it. [`Error::Quota`] above the limit `host_calls`, even if the agent ignores that error.
+    /// For a repeated message, see [`Node::redeliver`].
     pub fn deliver(
         &self,
         agent: &mut impl Agent,
@@ -109,19 +166,44 @@ impl Node {
     ) -> Result<Vec<Outgoing>, Error> {
         let before = self.begin(&message)?;
         let handled = Handled::of(&message);
+        let durable = (message.delivery == Delivery::AtLeastOnce).then(|| message.clone());
         let answer = react(agent, message, &mut Context::with(self.clone()));
         let answer = answer.and_then(|more| more.into_iter().try_for_each(|one| self.queue(one)));
         let state = &mut *self.state.borrow_mut();
-        if let Err(error) = state.limits.check_calls().and(answer) {
+        let answer = state.limits.check_calls().and(answer);
+        #[cfg(feature = "calls")]
+        let answer = state.calls.end(answer);
+        state.failed = durable.filter(|_| answer.is_err());
+        if let Err(error) = answer {
             state
                 .conversations
                 .end(&handled.conversation, &handled.sender);
             state.keys = before;
+            #[cfg(feature = "calls")]
+            {
+                state.timers.roll_back();
+                state.topics.roll_back();
+            }
             state.sent.clear();
             return Err(error);
         }
         state.enforce_protocols(&handled);
         Ok(state.sent.clone())
+    }
+
+    /// Repeats the last reaction, which failed, as a node does for a durable message after a crash, a trap or the replay
+    /// of a dead letter. Durable calls get their stored replies, and their requests are not sent again.
+    ///
+    /// # Errors
+    /// See [`Node::deliver`]. [`Error::Failed`] with a text that starts with `diverged` if the agent asks something else
+    /// than before, or succeeds with fewer calls.
+    ///
+    /// # Panics
+    /// If the last reaction succeeded or its message was not [`Delivery::AtLeastOnce`].
+    pub fn redeliver(&self, agent: &mut impl Agent) -> Result<Vec<Outgoing>, Error> {
+        let failed = self.state.borrow().failed.clone();
+        let failed = failed.expect("only a durable message whose reaction failed is repeated");
+        self.deliver(agent, failed)
     }
 
     /// Prepares a reaction. Returns the keys for a rollback.
@@ -138,9 +220,17 @@ impl Node {
             by_agent: false,
             is_apart: false,
         };
-        let recorded = state.conversations.record(received);
-        recorded.map_err(Error::Invalid)?;
+        if message.topic().is_none() && !is_part(message.performative, &message.reply_with) {
+            let recorded = state.conversations.record(received);
+            recorded.map_err(Error::Invalid)?;
+        }
         state.limits.received(message);
+        #[cfg(feature = "calls")]
+        {
+            state.calls.begin(message);
+            state.timers.begin(message);
+            state.topics.begin();
+        }
         Ok(state.keys.clone())
     }
 
@@ -155,12 +245,22 @@ impl Node {
         self.state.borrow().limits.check_calls()
     }
 
+    /// The same for a call that changes something else than keys.
+    #[cfg(feature = "calls")]
+    fn admit_effect(&self) -> Result<(), Error> {
+        self.admit_call()?;
+        self.state.borrow().check_not_migrating()
+    }
+
     /// Checks a message and adds it to those of the reaction.
     fn queue(&self, message: Outgoing) -> Result<(), Error> {
         #[cfg(feature = "authority")]
-        self.asked(Deed::Send(message.receiver.clone()))?;
+        self.record_deed(Deed::Send(message.receiver.clone()))?;
         let state = &mut *self.state.borrow_mut();
-        state.limits.check(&message, &state.sent)?;
+        if message.receiver != "node" {
+            state.check_not_migrating()?;
+        }
+        state.limits.send(&message)?;
         state.sent.push(message);
         Ok(())
     }
@@ -169,6 +269,18 @@ impl Node {
     #[must_use]
     pub fn sent(&self) -> Vec<Outgoing> {
         self.state.borrow().sent.clone()
+    }
+
+    /// Those of [`Node::sent`] whose receiver is `topic:NAME`.
+    #[must_use]
+    pub fn published(&self) -> Vec<Outgoing> {
+        self.sent().into_iter().filter(is_publication).collect()
+    }
+
+    /// The value of a key.
+    #[must_use]
+    pub fn value(&self, key: &str) -> Option<Vec<u8>> {
+        self.state.borrow().keys.get(key).cloned()
     }
 
     /// The existing keys.
@@ -205,11 +317,34 @@ impl Handled {
     }
 }
 
+fn is_publication(message: &Outgoing) -> bool {
+    message.receiver.starts_with(labels::TOPIC_RECEIVER)
+}
+
+fn is_part(performative: Performative, reply_with: &Option<String>) -> bool {
+    performative == Performative::Agree && reply_with.as_deref() == Some(labels::PART)
+}
+
 impl State {
+    fn new_id(&mut self) -> String {
+        self.ids += 1;
+        format!("msg_sent{}", self.ids)
+    }
+
+    fn check_not_migrating(&self) -> Result<(), Error> {
+        if self.is_migrating {
+            return Err(Error::Denied("a migration may change only keys".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Removes the messages that violate a protocol, and logs the reasons.
     fn enforce_protocols(&mut self, handled: &Handled) {
         let (conversations, log) = (&mut self.conversations, &mut self.log);
         self.sent.retain(|sent| {
+            if is_publication(sent) || is_part(sent.performative, &sent.reply_with) {
+                return true;
+            }
             let to = &sent.receiver;
             let is_full = to.contains(['/', ':']) || to == "node";
             let home = if is_full { "" } else { &*handled.home };
@@ -247,9 +382,7 @@ impl Host for Node {
     fn send(&self, message: Outgoing) -> Result<String, Error> {
         self.admit_call()?;
         self.queue(message)?;
-        let mut state = self.state.borrow_mut();
-        state.ids += 1;
-        Ok(format!("msg_sent{}", state.ids))
+        Ok(self.state.borrow_mut().new_id())
     }
     fn find(&self, service: &str) -> Vec<String> {
         self.count_call();
@@ -315,10 +448,8 @@ impl Host for Node {
     }
     #[cfg(feature = "wasi")]
     fn now(&self) -> u64 {
-        /// The start of 2026, so that a test gives the same result on each day.
-        const START_MS: u64 = 1_767_225_600_000;
         self.count_call();
-        self.state.borrow().system.now.unwrap_or(START_MS)
+        self.state.borrow().clock.now_ms
     }
     #[cfg(feature = "wasi")]
     fn random(&self) -> u64 {
@@ -335,17 +466,59 @@ impl Host for Node {
     #[cfg(feature = "authority")]
     fn narrow(&self, limits: &Narrowing) -> Result<(), Error> {
         self.admit_call()?;
-        self.asked(Deed::Narrow(limits.clone()))
+        self.record_deed(Deed::Narrow(limits.clone()))
     }
     #[cfg(feature = "authority")]
     fn delegate(&self, receiver: &str, limits: &Narrowing) -> Result<(), Error> {
         self.admit_call()?;
-        self.asked(Deed::Delegate(receiver.to_owned(), limits.clone()))
+        self.record_deed(Deed::Delegate(receiver.to_owned(), limits.clone()))
     }
     #[cfg(feature = "authority")]
     fn act_for_sender(&self) -> Result<(), Error> {
         self.admit_call()?;
-        self.asked(Deed::ActForSender)
+        self.record_deed(Deed::ActForSender)
+    }
+    #[cfg(feature = "calls")]
+    fn ask(&self, request: Outgoing) -> Result<Message, CallError> {
+        self.call(request)
+    }
+    #[cfg(feature = "calls")]
+    fn set_timer(&self, name: &str, due: Due, media: &str, content: &[u8]) -> Result<(), Error> {
+        self.admit_effect()?;
+        let state = &mut *self.state.borrow_mut();
+        let due_ms = match due {
+            Due::AfterMs(ms) => state.clock.now_ms.saturating_add(ms),
+            Due::AtMs(ms) => ms,
+        };
+        let set = || state.timers.set(name, due_ms, media, content);
+        state
+            .limits
+            .write_timer(name.len() + media.len(), content, set)
+    }
+    #[cfg(feature = "calls")]
+    fn cancel_timer(&self, name: &str) -> Result<bool, Error> {
+        self.admit_effect()?;
+        Ok(self.state.borrow_mut().timers.cancel(name))
+    }
+    #[cfg(feature = "calls")]
+    fn list_timers(
+        &self,
+        prefix: &str,
+        start_after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Timer>, Error> {
+        self.admit_call()?;
+        Ok(self.state.borrow().timers.page(prefix, start_after, limit))
+    }
+    #[cfg(feature = "calls")]
+    fn subscribe(&self, topic: &str) -> Result<(), Error> {
+        self.admit_effect()?;
+        self.state.borrow_mut().topics.subscribe(topic)
+    }
+    #[cfg(feature = "calls")]
+    fn unsubscribe(&self, topic: &str) -> Result<(), Error> {
+        self.admit_effect()?;
+        self.state.borrow_mut().topics.unsubscribe(topic)
     }
 }
 

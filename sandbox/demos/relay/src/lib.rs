@@ -28,3 +28,28 @@ impl Agent for Relay {
 }
 
 caxton_sdk::agent!(Relay);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use caxton_sdk::fake;
+
+    #[test]
+    fn reply_of_the_next_agent_is_returned() {
+        let node = fake::Node::default();
+        node.on_ask("echo", |request| {
+            Ok(request.reply(Performative::Inform, request.content.repeat(2)))
+        });
+        let request = || fake::message("m", Performative::Request, "a");
+        let sent = node.deliver(&mut Relay::default(), request()).unwrap();
+        assert_eq!(
+            (&*sent[0].content, &*sent[0].receiver),
+            (&b"aa"[..], "acme/tester")
+        );
+        node.set_env("NEXT", "other");
+        let failed = node.deliver(&mut Relay::default(), request());
+        assert!(
+            matches!(failed, Err(Error::Failed(text)) if text.starts_with("unknown-receiver: "))
+        );
+    }
+}

@@ -84,3 +84,6 @@ fn convert(ctx: &Context, cursor: Option<&str>) -> Result<Option<String>, Error>
 }
 
 caxton_sdk::agent!(Script);
+
+#[cfg(test)]
+mod tests;

@@ -23,7 +23,7 @@ pub enum Deed {
     Delegate(String, Narrowing),
     /// [`crate::Context::act_for_sender`].
     ActForSender,
-    /// A message to this receiver, by [`crate::Context::send`] or returned.
+    /// A message to this receiver: sent, returned, or the request of a call.
     Send(String),
 }
 
@@ -85,7 +85,7 @@ impl Node {
     }
 
     /// Records a call and answers it. Nothing is borrowed while the rule runs, so the rule may use the node.
-    pub(super) fn asked(&self, deed: Deed) -> Result<(), Error> {
+    pub(super) fn record_deed(&self, deed: Deed) -> Result<(), Error> {
         let rule = {
             let authority = &mut self.state.borrow_mut().authority;
             authority.deeds.push(deed.clone());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::protocol::PROTOCOLS;
-use crate::{Error, Message, Outgoing};
+use crate::{Error, Message, Outgoing, labels};
 
 /// Longest key: a node's default, as the other limits.
 const KEY_BYTES_MAX: usize = 256;
@@ -39,9 +39,12 @@ struct Usage {
     /// Bytes of the last write of each key: a node counts no earlier one.
     writes: BTreeMap<String, usize>,
     write_bytes: usize,
+    /// Queued messages and requests of calls.
+    sent: usize,
+    sent_bytes: usize,
 }
 
-fn within(limit: &str, value: usize, max: usize) -> Result<(), Error> {
+pub(super) fn within(limit: &str, value: usize, max: usize) -> Result<(), Error> {
     if value <= max {
         return Ok(());
     }
@@ -57,6 +60,11 @@ impl Limits {
     /// Records a message that the agent receives, and starts its reaction.
     pub(super) fn received(&mut self, message: &Message) {
         self.reaction = Usage::default();
+        self.record(message);
+    }
+
+    /// Records the ids and the size of a received message, which may be the reply to a call.
+    pub(super) fn record(&mut self, message: &Message) {
         let labels = [&message.reply_with, &message.in_reply_to];
         let texts = [&message.id, &message.sender, &message.conversation_id];
         let all = texts.into_iter().chain(labels.into_iter().flatten());
@@ -96,31 +104,52 @@ impl Limits {
         Ok(())
     }
 
+    /// Checks a timer, and counts it like a write if `set` succeeds.
+    #[cfg(feature = "calls")]
+    pub(super) fn write_timer(
+        &mut self,
+        text_bytes: usize,
+        content: &[u8],
+        set: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        within("kv_value_bytes", content.len(), VALUE_BYTES_MAX)?;
+        let total = self.reaction.write_bytes + text_bytes + content.len();
+        within("kv_write_bytes", total, WRITE_BYTES_MAX.max(self.raised()))?;
+        set()?;
+        self.reaction.write_bytes = total;
+        Ok(())
+    }
+
     /// The size that raised limits must allow: twice the largest received content, because a text in another encoding
     /// may be longer.
     fn raised(&self) -> usize {
         2 * self.received_bytes_max
     }
 
-    /// Checks a message that the agent sends after those in `sent`.
-    pub(super) fn check(&self, message: &Outgoing, sent: &[Outgoing]) -> Result<(), Error> {
+    /// Checks and counts a message or the request of a call.
+    pub(super) fn send(&mut self, message: &Outgoing) -> Result<(), Error> {
         let raised = self.raised();
         let bytes = size(message);
-        let total = sent.iter().map(size).sum::<usize>() + bytes;
+        let total = self.reaction.sent_bytes + bytes;
         within("message_bytes", bytes, MESSAGE_BYTES_MAX.max(raised))?;
-        within("outgoing_messages", sent.len() + 1, SENT_MAX)?;
+        within("outgoing_messages", self.reaction.sent + 1, SENT_MAX)?;
         within("outgoing_bytes", total, SENT_BYTES_MAX.max(raised))?;
-        self.check_texts(message)
+        self.check_texts(message)?;
+        self.reaction.sent += 1;
+        self.reaction.sent_bytes = total;
+        Ok(())
     }
 
     fn check_texts(&self, message: &Outgoing) -> Result<(), Error> {
         let is_new = |text: &&str| !self.received.contains(*text);
-        if Some(&*message.receiver)
+        if let Some(topic) = message.receiver.strip_prefix(labels::TOPIC_RECEIVER) {
+            check_topic(topic)?;
+        } else if Some(&*message.receiver)
             .filter(is_new)
             .is_some_and(|to| !is_receiver(to))
         {
             return Err(invalid(
-                "receiver: expected `agent`, `tenant/agent`, `operator:name` or `node`",
+                "receiver: expected `agent`, `tenant/agent`, `operator:name`, `topic:name` or `node`",
             ));
         }
         let conversation = message.conversation_id.as_deref().filter(is_new);
@@ -139,12 +168,7 @@ impl Limits {
                 "protocol: expected request, query, contract-net or none",
             ));
         }
-        let is_type = message.content_type.contains('/');
-        if !is_type || message.content_type.len() > CONTENT_TYPE_BYTES_MAX {
-            return Err(invalid(
-                "content-type: expected `type/subtype` of at most 127 bytes",
-            ));
-        }
+        check_content_type(&message.content_type)?;
         let labels = [&message.reply_with, &message.in_reply_to];
         let mut labels = labels.into_iter().flatten().map(String::as_str);
         if labels.any(|label| is_new(&label) && !is_label(label)) {
@@ -167,6 +191,26 @@ fn size(message: &Outgoing) -> usize {
     let texts = [&message.receiver, &message.content_type];
     let texts = texts.into_iter().chain(optional.into_iter().flatten());
     texts.map(String::len).sum::<usize>() + message.content.len()
+}
+
+pub(super) fn check_content_type(content_type: &str) -> Result<(), Error> {
+    if content_type.contains('/') && content_type.len() <= CONTENT_TYPE_BYTES_MAX {
+        return Ok(());
+    }
+    Err(invalid(
+        "content-type: expected `type/subtype` of at most 127 bytes",
+    ))
+}
+
+pub(super) fn check_topic(name: &str) -> Result<(), Error> {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_allowed = |c: char| is_plain(c) || "._-".contains(c);
+    if name.len() <= 64 && name.starts_with(is_plain) && name.chars().all(is_allowed) {
+        return Ok(());
+    }
+    Err(invalid(
+        "topic: expected 1 to 64 of `a-z 0-9 . _ -`, the first a letter or digit",
+    ))
 }
 
 fn is_name(name: &str) -> bool {

@@ -1,6 +1,13 @@
 use super::*;
 use crate::sub_conversation;
 
+#[cfg(feature = "calls")]
+mod calls;
+mod migration;
+#[cfg(feature = "calls")]
+mod timers;
+mod topics;
+
 /// An agent that runs a closure of the test.
 struct Doing<F>(F);
 
@@ -16,6 +23,10 @@ fn react_to(
     does: impl FnMut(&Message, &Context) -> Result<Vec<Outgoing>, Error>,
 ) -> Result<Vec<Outgoing>, Error> {
     node.deliver(&mut Doing(does), message)
+}
+
+fn request() -> Message {
+    message("m1", Performative::Request, "")
 }
 
 fn call() -> Message {
