@@ -17,8 +17,8 @@ case ${1:-} in
     mkdir -p "$work/wit/deps/agent"
     cp ../sdk-rust/wit/wasi.wit "$work/wit/"
     cp ../wit/agent.wit "$work/wit/deps/agent/"
-    printf '%s\n' 'package caxton:sdk;' 'world c-imports { include wasi-imports; import caxton:agent/authority@0.1.0; }' \
-      >"$work/wit/c.wit"
+    printf '%s\n' 'package caxton:sdk;' 'world c-imports {' 'include wasi-imports;' \
+      'import caxton:agent/'{authority,calls,timers,topics}'@0.1.0;' '}' >"$work/wit/c.wit"
     wasm-tools component embed "$work/wit" --world c-imports --only-custom -o "$work/type.wasm"
     printf '%s\n' '.section ".custom_section.component-type:caxton-sdk","",@' '.incbin "type.wasm"' >"$work/imports.s"
     (cd "$work" && clang-19 --target=wasm32-wasi -c imports.s -o imports.o)

@@ -10,7 +10,8 @@
 #include "bindings/agent.h"
 #include "host.h"
 
-#define KEYS_MAX 1000 // The most keys that one call of the contract returns.
+#define PAGE_MAX 1000 // The most keys or timers that one call of the contract returns.
+#define CURSOR_BYTES_MAX 1024
 
 // Memory of the running reaction.
 typedef struct block {
@@ -22,6 +23,7 @@ static block_t *blocks;
 static bool has_failed;
 static caxton_error_t error_kind;
 static const char *error_text;
+static const caxton_call_error_t *call_error; // The pending error, if it is that of a call.
 
 void *caxton_alloc(size_t len) {
   block_t *block = len > SIZE_MAX - sizeof *block ? NULL : calloc(1, sizeof *block + len);
@@ -114,6 +116,7 @@ static void fail_with(caxton_agent_types_agent_error_t error) {
 const char *caxton_take_error(void) {
   const char *text = has_failed ? error_text : NULL;
   has_failed = false;
+  call_error = NULL;
   return text;
 }
 
@@ -138,31 +141,45 @@ static bool set_option(agent_option_string_t *option, const char *what, const ch
   return true;
 }
 
-const char *caxton_send(caxton_outgoing_t message) {
+// Converts a message for the node. Returns false if it cannot be passed.
+static bool set_outgoing(caxton_agent_types_outgoing_t *out, caxton_outgoing_t message) {
   const char *type = message.content_type ? message.content_type : "text/plain";
-  caxton_agent_messaging_outgoing_t out = {0};
   if (!is_text("receiver", message.receiver) || !is_text("content_type", type) ||
-      !set_option(&out.conversation_id, "conversation", message.conversation) ||
-      !set_option(&out.protocol, "protocol", message.protocol) ||
-      !set_option(&out.reply_with, "reply_with", message.reply_with) ||
-      !set_option(&out.in_reply_to, "in_reply_to", message.in_reply_to))
-    return NULL;
-  out.performative = (uint8_t)message.performative;
-  out.receiver = text_of(message.receiver);
-  out.content_type = text_of(type);
-  out.reply_by.is_some = message.reply_within_ms > 0;
-  out.reply_by.val = message.reply_within_ms; // The node reads a value up to a year as a duration.
-  out.delivery.is_some = message.delivery != CAXTON_AS_RECEIVED;
-  if (out.delivery.is_some) out.delivery.val = message.delivery == CAXTON_AT_LEAST_ONCE;
+      !set_option(&out->conversation_id, "conversation", message.conversation) ||
+      !set_option(&out->protocol, "protocol", message.protocol) ||
+      !set_option(&out->reply_with, "reply_with", message.reply_with) ||
+      !set_option(&out->in_reply_to, "in_reply_to", message.in_reply_to))
+    return false;
+  out->performative = (uint8_t)message.performative;
+  out->receiver = text_of(message.receiver);
+  out->content_type = text_of(type);
+  out->reply_by.is_some = message.reply_within_ms > 0;
+  out->reply_by.val = message.reply_within_ms; // The node reads a value up to a year as a duration.
+  out->delivery.is_some = message.delivery != CAXTON_AS_RECEIVED;
+  if (out->delivery.is_some) out->delivery.val = message.delivery == CAXTON_AT_LEAST_ONCE;
   const void *content = message.bytes ? message.bytes : message.text;
-  out.content.ptr = (uint8_t *)(uintptr_t)content;
-  out.content.len = message.bytes ? message.bytes_len : message.text ? strlen(message.text) : 0;
+  out->content.ptr = (uint8_t *)(uintptr_t)content;
+  out->content.len = message.bytes ? message.bytes_len : message.text ? strlen(message.text) : 0;
+  return true;
+}
+
+const char *caxton_send(caxton_outgoing_t message) {
+  caxton_agent_types_outgoing_t out = {0};
+  if (!set_outgoing(&out, message)) return NULL;
   agent_string_t id;
   caxton_agent_messaging_agent_error_t error;
   if (caxton_agent_messaging_send(&out, &id, &error)) return take_text(id);
   fail_with(error);
   return NULL;
 }
+
+const char *caxton_publish(const char *topic, const char *text) {
+  if (!is_text("topic", topic)) return NULL;
+  const char *receiver = caxton_format("topic:%s", topic);
+  return caxton_send((caxton_outgoing_t){.performative = CAXTON_INFORM, .receiver = receiver, .text = text});
+}
+
+static size_t text_len(const char *text) { return text ? strlen(text) : 0; }
 
 static caxton_outgoing_t reply_to(const caxton_message_t *message, caxton_performative_t performative) {
   return (caxton_outgoing_t){
@@ -186,6 +203,19 @@ void caxton_reply_bytes(const caxton_message_t *message, caxton_performative_t p
   reply.bytes = bytes;
   reply.bytes_len = bytes_len;
   caxton_send(reply);
+}
+
+void caxton_part(const caxton_message_t *message, const char *text) {
+  caxton_part_bytes(message, NULL, text, text_len(text));
+}
+
+void caxton_part_bytes(const caxton_message_t *message, const char *content_type, const void *bytes, size_t bytes_len) {
+  caxton_outgoing_t part = reply_to(message, CAXTON_AGREE);
+  part.reply_with = "caxton:part";
+  part.content_type = content_type;
+  part.bytes = bytes;
+  part.bytes_len = bytes_len;
+  caxton_send(part);
 }
 
 void caxton_not_understood(const caxton_message_t *message, const char *reason) {
@@ -263,25 +293,31 @@ bool caxton_kv_delete(const char *key) {
   return false;
 }
 
+static agent_list_string_t list_keys(const char *prefix, const char *start_after, uint32_t limit) {
+  agent_list_string_t page = {0};
+  agent_option_string_t after = {0};
+  if (!is_text("prefix", prefix) || !set_option(&after, "start_after", start_after)) return page;
+  agent_string_t start = text_of(prefix);
+  caxton_agent_kv_agent_error_t error;
+  if (!caxton_agent_kv_list_keys(&start, after.is_some ? &after.val : NULL, limit, &page, &error)) fail_with(error);
+  return page;
+}
+
+const char *const *caxton_kv_page(const char *prefix, const char *start_after, uint32_t limit) {
+  return take_list(list_keys(prefix, start_after, limit));
+}
+
 const char *const *caxton_kv_keys(const char *prefix) {
   const char **keys = caxton_alloc(sizeof *keys);
-  if (!is_text("prefix", prefix)) return keys;
-  agent_string_t start = text_of(prefix), after;
   for (size_t len = 0;;) {
-    agent_list_string_t page;
-    caxton_agent_kv_agent_error_t error;
-    if (len > 0) after = text_of(keys[len - 1]);
-    if (!caxton_agent_kv_list_keys(&start, len > 0 ? &after : NULL, KEYS_MAX, &page, &error)) {
-      fail_with(error);
-      return keys;
-    }
+    agent_list_string_t page = list_keys(prefix, len > 0 ? keys[len - 1] : NULL, PAGE_MAX);
     size_t more = page.len;
     const char **all = caxton_alloc((len + more + 1) * sizeof *all);
     memcpy(all, keys, len * sizeof *all);
     memcpy(all + len, take_list(page), more * sizeof *all);
     keys = all;
     len += more;
-    if (more < KEYS_MAX) return keys;
+    if (more < PAGE_MAX) return keys;
   }
 }
 
@@ -360,8 +396,76 @@ bool caxton_act_for_sender(void) {
   return check(is_ok, error);
 }
 
-static caxton_message_t take_message(exports_caxton_agent_handler_message_t *from) {
-  return (caxton_message_t){
+static bool set_timer(host_due_t due, uint64_t ms, const char *name, const char *content_type, const void *bytes,
+                      size_t len) {
+  const char *type = content_type ? content_type : "text/plain";
+  host_error_t error = {0};
+  if (!is_text("name", name) || !is_text("content_type", type)) return false;
+  bool is_ok = host_set_timer(name, due, ms, type, bytes, bytes ? len : 0, &error);
+  return check(is_ok, error);
+}
+
+bool caxton_after(uint64_t delay_ms, const char *name, const char *text) {
+  return set_timer(HOST_AFTER_MS, delay_ms, name, NULL, text, text_len(text));
+}
+
+bool caxton_at(uint64_t time_ms, const char *name, const char *text) {
+  return set_timer(HOST_AT_MS, time_ms, name, NULL, text, text_len(text));
+}
+
+bool caxton_after_bytes(uint64_t delay_ms, const char *name, const char *content_type, const void *bytes, size_t len) {
+  return set_timer(HOST_AFTER_MS, delay_ms, name, content_type, bytes, len);
+}
+
+bool caxton_at_bytes(uint64_t time_ms, const char *name, const char *content_type, const void *bytes, size_t len) {
+  return set_timer(HOST_AT_MS, time_ms, name, content_type, bytes, len);
+}
+
+bool caxton_cancel_timer(const char *name) {
+  host_error_t error = {0};
+  bool existed = false;
+  if (!is_text("name", name)) return false;
+  bool is_ok = host_cancel_timer(name, &existed, &error);
+  return check(is_ok, error) && existed;
+}
+
+const caxton_timer_t *caxton_timers(const char *prefix) {
+  caxton_timer_t *timers = caxton_alloc(sizeof *timers);
+  if (!is_text("prefix", prefix)) return timers;
+  for (size_t len = 0;;) {
+    host_timers_t page = {0};
+    host_error_t error = {0};
+    bool is_ok = host_list_timers(prefix, len > 0 ? timers[len - 1].name : NULL, PAGE_MAX, &page, &error);
+    if (!check(is_ok, error)) return timers;
+    timers = memcpy(caxton_alloc((len + page.len + 1) * sizeof *timers), timers, len * sizeof *timers);
+    for (size_t at = 0; at < page.len; at++)
+      timers[len++] = (caxton_timer_t){take_text(page.ptr[at].name), page.ptr[at].due_ms};
+    if (page.len > 0) free(page.ptr);
+    if (page.len < PAGE_MAX) return timers;
+  }
+}
+
+bool caxton_subscribe(const char *topic) {
+  host_error_t error = {0};
+  if (!is_text("topic", topic)) return false;
+  bool is_ok = host_subscribe(topic, &error);
+  return check(is_ok, error);
+}
+
+bool caxton_unsubscribe(const char *topic) {
+  host_error_t error = {0};
+  if (!is_text("topic", topic)) return false;
+  bool is_ok = host_unsubscribe(topic, &error);
+  return check(is_ok, error);
+}
+
+// The rest of a text after a prefix; NULL if it does not start with it.
+static const char *after_prefix(const char *text, const char *prefix) {
+  return text && strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
+}
+
+static caxton_message_t take_message(caxton_agent_types_message_t *from) {
+  caxton_message_t message = {
       .id = take_text(from->id),
       .performative = (caxton_performative_t)from->performative,
       .sender = take_text(from->sender),
@@ -377,12 +481,84 @@ static caxton_message_t take_message(exports_caxton_agent_handler_message_t *fro
       .delivery =
           from->delivery == CAXTON_AGENT_TYPES_DELIVERY_AT_LEAST_ONCE ? CAXTON_AT_LEAST_ONCE : CAXTON_AT_MOST_ONCE,
   };
+  if (strcmp(message.sender, "node") == 0) {
+    message.timer = after_prefix(message.reply_with, "caxton:timer:");
+    message.schedule = after_prefix(message.reply_with, "caxton:schedule:");
+  }
+  message.topic = after_prefix(message.reply_with, "caxton:topic:");
+  return message;
+}
+
+static const caxton_call_error_t *new_call_error(const char *kind, const char *reason) {
+  caxton_call_error_t *error = caxton_alloc(sizeof *error);
+  *error = (caxton_call_error_t){kind, reason};
+  return error;
+}
+
+const caxton_message_t *caxton_ask_with(caxton_outgoing_t request) {
+  caxton_agent_types_outgoing_t out = {0};
+  caxton_agent_types_message_t received;
+  host_call_error_t error;
+  if (has_failed) return NULL;
+  if (!set_outgoing(&out, request)) {
+    call_error = new_call_error("invalid", error_text);
+    return NULL;
+  }
+  if (!host_ask(&out, &received, &error)) {
+    call_error = new_call_error(take_text(error.kind), take_text(error.reason));
+    caxton_fail(CAXTON_FAILED, caxton_format("%s: %s", call_error->kind, call_error->reason));
+    return NULL;
+  }
+  caxton_message_t *reply = caxton_alloc(sizeof *reply);
+  *reply = take_message(&received);
+  return reply;
+}
+
+const caxton_message_t *caxton_ask(const char *receiver, const char *text) {
+  return caxton_ask_with((caxton_outgoing_t){.receiver = receiver, .text = text});
+}
+
+const caxton_call_error_t *caxton_take_call_error(void) {
+  const caxton_call_error_t *error = call_error;
+  if (error == NULL) return has_failed ? new_call_error("failed", error_text) : NULL;
+  caxton_take_error();
+  return error;
+}
+
+__attribute__((weak)) uint32_t caxton_state_format(void) { return 1; }
+
+__attribute__((weak)) const char *caxton_migrate(uint32_t from, const char *cursor) {
+  (void)cursor;
+  caxton_fail(CAXTON_FAILED,
+              caxton_format("the program declares state format %u, but has no `caxton_migrate` for keys of format %u",
+                            (unsigned)caxton_state_format(), (unsigned)from));
+  return NULL;
+}
+
+// SECURITY: Any agent can send this content type, but only the node may start a migration.
+static bool is_migration(const caxton_message_t *message) {
+  return strcmp(message->content_type, CAXTON_MIGRATE_CONTENT_TYPE) == 0 && message->performative == CAXTON_REQUEST &&
+         strcmp(message->sender, "node") == 0;
+}
+
+// Runs one step. The content is `{"from":1,"to":2}`, and in each later step a line feed and the cursor follow.
+static void migrate(const caxton_message_t *message) {
+  const char *from = after_prefix(message->content, "{\"from\":"), *line_end = strchr(message->content, '\n');
+  if (from == NULL) {
+    caxton_fail(CAXTON_INVALID, "the migration request is malformed");
+    return;
+  }
+  const char *next = caxton_migrate((uint32_t)strtoul(from, NULL, 10), line_end ? line_end + 1 : NULL);
+  size_t len = text_len(next);
+  if (next && (len == 0 || len > CURSOR_BYTES_MAX || !is_utf8(next)))
+    caxton_fail(CAXTON_FAILED, "the cursor of `caxton_migrate` must be UTF-8 of 1 to 1024 bytes");
+  else
+    caxton_reply_bytes(message, next ? CAXTON_AGREE : CAXTON_INFORM, CAXTON_MIGRATE_CONTENT_TYPE, next, len);
 }
 
 // Answers a health probe. A health message that is itself an answer gets none, or two agents would answer each other
 // for ever.
 static void answer_probe(const caxton_message_t *message) {
-  static const char status[] = "{\"status\":\"ok\"}";
   switch (message->performative) {
   case CAXTON_INFORM:
   case CAXTON_PROPOSE:
@@ -390,8 +566,12 @@ static void answer_probe(const caxton_message_t *message) {
   case CAXTON_REFUSE:
   case CAXTON_FAILURE:
   case CAXTON_NOT_UNDERSTOOD: return;
-  default: caxton_reply_bytes(message, CAXTON_INFORM, CAXTON_HEALTH_CONTENT_TYPE, status, sizeof status - 1);
+  default: break;
   }
+  unsigned format = caxton_state_format();
+  const char *status =
+      format == 1 ? "{\"status\":\"ok\"}" : caxton_format("{\"status\":\"ok\",\"state_format\":%u}", format);
+  caxton_reply_bytes(message, CAXTON_INFORM, CAXTON_HEALTH_CONTENT_TYPE, status, strlen(status));
 }
 
 #ifdef __wasi__
@@ -411,9 +591,12 @@ bool exports_caxton_agent_handler_handle_message(exports_caxton_agent_handler_me
   returned->ptr = NULL; // All messages are sent by `caxton_send`, which reports an error where it happens.
   returned->len = 0;
   has_failed = false;
+  call_error = NULL;
   caxton_message_t message = take_message(from);
   if (strcmp(message.content_type, CAXTON_HEALTH_CONTENT_TYPE) == 0)
     answer_probe(&message);
+  else if (is_migration(&message))
+    migrate(&message);
   else
     caxton_handle(&message);
   bool is_ok = !has_failed;

@@ -17,6 +17,7 @@
 #include <stdint.h>
 
 #define CAXTON_HEALTH_CONTENT_TYPE "application/vnd.caxton.health+json"
+#define CAXTON_MIGRATE_CONTENT_TYPE "application/vnd.caxton.migrate+json"
 
 // Speech acts after FIPA SC00037J, in the order of the contract.
 typedef enum {
@@ -57,12 +58,15 @@ typedef struct {
   const char *content; // Followed by a zero byte; binary content may contain others.
   size_t content_bytes;
   caxton_delivery_t delivery;
+  const char *timer;    // The name of the timer that this message delivers.
+  const char *schedule; // The name of the deployment's schedule; the content is the scheduled time in RFC 3339.
+  const char *topic;    // The topic on which the sender published this message.
 } caxton_message_t;
 
 // A message to send. Omitted fields are zero and have the default in the comment.
 typedef struct {
   caxton_performative_t performative; // A request.
-  const char *receiver;               // Required: `agent`, `tenant/agent`, or a sender.
+  const char *receiver;               // Required: `agent`, `tenant/agent`, a sender, or `topic:NAME`.
   const char *conversation;           // The conversation of the message being handled.
   const char *protocol;               // Inherited in the same conversation with the same agent; "none" for no protocol.
   const char *reply_with;             // None. An answer repeats it in `in_reply_to`.
@@ -78,12 +82,25 @@ typedef struct {
 // The program: handles one message.
 void caxton_handle(const caxton_message_t *message);
 
+// Optional: the format of the program's keys, 1 by default. If a new version declares a higher format than the stored
+// one, the node calls `caxton_migrate` before that version handles a message.
+uint32_t caxton_state_format(void);
+// Optional: runs one step of the conversion of the keys from the format `from`. `cursor` is NULL in the first step.
+// Returns NULL when it is done, or the cursor of the next step: UTF-8 of 1 to 1,024 bytes, which must outlive the call,
+// as texts of the SDK do. Each step has the limits of one reaction, works on a copy of the keys, and may change only
+// keys. An error fails the deployment and changes nothing.
+const char *caxton_migrate(uint32_t from, const char *cursor);
+
 // Answers the sender in the same conversation and protocol, as text/plain. For an answer without a protocol, call
 // `caxton_send` with `.protocol = "none"` and `.in_reply_to`.
 void caxton_reply(const caxton_message_t *message, caxton_performative_t performative, const char *text);
 // The same for other content.
 void caxton_reply_bytes(const caxton_message_t *message, caxton_performative_t performative, const char *content_type,
                         const void *bytes, size_t bytes_len);
+// Sends one part of the reply. Parts leave in order with their reaction, outside any protocol, and an ordinary reply
+// ends them.
+void caxton_part(const caxton_message_t *message, const char *text);
+void caxton_part_bytes(const caxton_message_t *message, const char *content_type, const void *bytes, size_t bytes_len);
 // Answers `not-understood` with the reason. Sends nothing if the message is itself an error or comes from the node, so
 // that two agents do not answer each other without end.
 void caxton_not_understood(const caxton_message_t *message, const char *reason);
@@ -91,6 +108,9 @@ void caxton_not_understood(const caxton_message_t *message, const char *reason);
 // Sends a message when the reaction ends: caxton_send((caxton_outgoing_t){.receiver = "printer", .text = "a page"}).
 // Returns its id.
 const char *caxton_send(caxton_outgoing_t message);
+// Sends an `inform` to all subscribers of a topic in the same tenant, and returns its id. No subscriber is no error.
+// For other content or another delivery, call `caxton_send` with the receiver `topic:NAME`.
+const char *caxton_publish(const char *topic, const char *text);
 // Running agents of the same tenant that offer a service, sorted, 64 at most. A NULL follows the last one.
 const char *const *caxton_find(const char *service);
 // The id of a conversation that belongs to another one. The same arguments always give the same id, as in all SDKs.
@@ -105,6 +125,8 @@ bool caxton_kv_set_bytes(const char *key, const void *value, size_t len);
 bool caxton_kv_delete(const char *key);
 // All keys with a prefix, in byte order. A NULL follows the last one.
 const char *const *caxton_kv_keys(const char *prefix);
+// Up to `limit` of them (1,000 at most) after the key `start_after`, which may be NULL: one step of a migration.
+const char *const *caxton_kv_page(const char *prefix, const char *start_after, uint32_t limit);
 
 // Writes a line of the agent's log.
 void caxton_log(caxton_level_t level, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -127,6 +149,51 @@ uint64_t caxton_now(void);
 // Secure random numbers.
 uint64_t caxton_random(void);
 void caxton_random_bytes(void *bytes, size_t len);
+
+// Why a call has no reply.
+typedef struct {
+  // A stable word. After `no-reply`, `unreachable` and `reply-refused` the request may have been handled, or may still
+  // be. After all others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`,
+  // `stopped`, `busy`, `too-large`, `quota`, `invalid`, or a fault of the receiver, such as `agent-error` or `trap`.
+  const char *kind;
+  const char *reason;
+} caxton_call_error_t;
+
+// Sends a `request` to an agent and waits for its reply, which may be its `refuse` or `failure`. NULL: there is no
+// reply, and the reaction fails with `KIND: REASON` unless the program takes the error.
+//
+// The request leaves at once and stands if the reaction fails. So nothing is sent while an earlier error is pending. If
+// a durable message is handled again, its durable requests are not sent again and get the stored replies. They must
+// then be the same, so they must not contain the time or random numbers.
+const caxton_message_t *caxton_ask(const char *receiver, const char *text);
+// The same with other content, another performative or delivery, or a timeout (`reply_within_ms`).
+const caxton_message_t *caxton_ask_with(caxton_outgoing_t request);
+// `caxton_take_error` for a failed call. If the pending error is that of another function, it stays, and the result has
+// the kind `failed` and its text. NULL if no function failed.
+const caxton_call_error_t *caxton_take_call_error(void);
+
+typedef struct {
+  const char *name;
+  uint64_t due_ms; // Since the Unix epoch.
+} caxton_timer_t;
+
+// Sets a durable timer, in place of one with the same name (1 to 100 bytes without control characters). It is due this
+// long after the end of the reaction, and arrives as an `inform` from `node` in the conversation being handled.
+bool caxton_after(uint64_t delay_ms, const char *name, const char *text);
+// The same for a time in milliseconds since the Unix epoch.
+bool caxton_at(uint64_t time_ms, const char *name, const char *text);
+// The same for other content.
+bool caxton_after_bytes(uint64_t delay_ms, const char *name, const char *content_type, const void *bytes, size_t len);
+bool caxton_at_bytes(uint64_t time_ms, const char *name, const char *content_type, const void *bytes, size_t len);
+// Cancels a timer, even if it is due. Returns whether it existed.
+bool caxton_cancel_timer(const char *name);
+// All timers whose names have a prefix, in byte order. One whose name is NULL follows the last one.
+const caxton_timer_t *caxton_timers(const char *prefix);
+
+// Subscribes to a topic of the tenant, durably; 64 at most. A second subscription changes nothing.
+bool caxton_subscribe(const char *topic);
+// Ends a subscription, if it exists. Fails for a topic of the deployment.
+bool caxton_unsubscribe(const char *topic);
 
 // Limits of an authority. Omitted fields leave their limit unchanged.
 typedef struct {

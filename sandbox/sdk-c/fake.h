@@ -17,10 +17,18 @@ bool fake_deliver(caxton_message_t message);
 // The error of the last reaction; NULL if it succeeded.
 const char *fake_error(void);
 
+// Repeats the last reaction, as a node does for a durable message after a crash, a trap or the replay of a dead letter.
+// Durable calls get their stored replies; other or fewer calls fail the reaction with `diverged`. Ends the test unless
+// that reaction failed and its message is CAXTON_AT_LEAST_ONCE.
+bool fake_redeliver(void);
+
 // The messages of the last reaction. One that violates a protocol is refused: it is in the log and not here.
 size_t fake_sent_len(void);
 // One of them; ends the test if there are fewer.
 const caxton_outgoing_t *fake_sent(size_t index);
+// Those of the messages whose receiver is `topic:NAME`.
+size_t fake_published_len(void);
+const caxton_outgoing_t *fake_published(size_t index);
 
 // All keys in byte order. A NULL follows the last one.
 const char *const *fake_keys(void);
@@ -39,5 +47,41 @@ void fake_set_now(uint64_t ms);
 void fake_declare(const char *protocol);
 // Delivers the next message with authority that its sender delegated.
 void fake_delegate(void);
+
+// The result of a call: an error if it has a kind, or else the performative and the content of the reply.
+typedef struct {
+  caxton_outgoing_t reply;
+  caxton_call_error_t error;
+} fake_response_t;
+
+fake_response_t fake_reply(caxton_performative_t performative, const char *text);
+fake_response_t fake_call_error(const char *kind, const char *reason);
+// Scripts the replies of a receiver, in place of earlier ones. A call of any other agent fails with `unknown-receiver`.
+// An `agree` is no reply, so the call fails with `no-reply`.
+void fake_on_ask(const char *receiver, fake_response_t (*responder)(const caxton_message_t *request));
+// The requests of all reactions, failed ones included. A request with a stored reply is not sent again.
+size_t fake_asked_len(void);
+const caxton_outgoing_t *fake_asked(size_t index);
+
+// The timers that are set, sorted by name. One whose name is NULL follows the last one.
+const caxton_timer_t *fake_timers(void);
+// Moves the clock and delivers each timer at its time, also those that these reactions set. Then `fake_sent` has the
+// messages of all of them. Returns false at the first failed reaction: the clock stops at its timer.
+bool fake_advance(uint64_t ms);
+// The message of a schedule of the deployment, for the time of the clock.
+caxton_message_t fake_schedule(const char *name);
+
+// A subscriber's copy of a publication of `acme/tester`.
+caxton_message_t fake_publication(const char *topic, const char *content);
+// Subscribes the agent as `topics` in caxton.toml does. The agent cannot unsubscribe.
+void fake_declare_topic(const char *topic);
+// The agent's topics with those of the deployment, sorted. A NULL follows the last one.
+const char *const *fake_subscriptions(void);
+
+// Writes a key outside any reaction, as an earlier version of the agent left it.
+void fake_set_value(const char *key, const char *value);
+// Runs all steps of `caxton_migrate` for keys of the format `from`; none if the agent declares that format. Returns
+// false, with `fake_error`, if a step failed or the agent declares a lower format. The keys are then unchanged.
+bool fake_migrate(uint32_t from);
 
 #endif

@@ -1,5 +1,5 @@
-// The imports of wasi.wit and of the contract's `interface authority`, in the Canonical ABI of the component model.
-// imports.o contains their types.
+// The imports of wasi.wit and of the contract's interfaces `authority`, `calls`, `timers` and `topics`, in the
+// Canonical ABI of the component model. imports.o contains their types.
 #include "host.h"
 
 #include <stdlib.h>
@@ -10,17 +10,32 @@
 #define RANDOM "wasi:random/random@0.2.12"
 #define ENVIRONMENT "wasi:cli/environment@0.2.12"
 #define AUTHORITY "caxton:agent/authority@0.1.0"
+#define CALLS "caxton:agent/calls@0.1.0"
+#define TIMERS "caxton:agent/timers@0.1.0"
+#define TOPICS "caxton:agent/topics@0.1.0"
 
 typedef struct {
   uint64_t seconds;
   uint32_t nanoseconds;
 } datetime_t;
 
-// A `result<_, agent-error>`.
+// A `result` with an `agent-error`.
 typedef struct {
   uint8_t is_err;
-  host_error_t error;
+  union {
+    host_error_t error;
+    bool existed;
+    host_timers_t timers;
+  };
 } result_t;
+
+typedef struct {
+  uint8_t is_err;
+  union {
+    caxton_agent_types_message_t reply;
+    host_call_error_t error;
+  };
+} call_result_t;
 
 // An optional value is a flag and the value; a list is its address and length.
 #define NARROWING                                                                                                      \
@@ -35,6 +50,17 @@ IMPORT(AUTHORITY, "narrow") void import_narrow(NARROWING, result_t *result);
 IMPORT(AUTHORITY, "delegate")
 void import_delegate(const char *receiver, size_t receiver_len, NARROWING, result_t *result);
 IMPORT(AUTHORITY, "act-for-sender") void import_act_for_sender(result_t *result);
+// A record of more than 16 values is passed by its address.
+IMPORT(CALLS, "ask") void import_ask(const caxton_agent_types_outgoing_t *request, call_result_t *result);
+IMPORT(TIMERS, "set")
+void import_set_timer(const char *name, size_t name_len, host_due_t due, uint64_t ms, const char *content_type,
+                      size_t content_type_len, const void *content, size_t content_len, result_t *result);
+IMPORT(TIMERS, "cancel") void import_cancel_timer(const char *name, size_t name_len, result_t *result);
+IMPORT(TIMERS, "list-timers")
+void import_list_timers(const char *prefix, size_t prefix_len, bool has_after, const char *after, size_t after_len,
+                        uint32_t limit, result_t *result);
+IMPORT(TOPICS, "subscribe") void import_subscribe(const char *topic, size_t topic_len, result_t *result);
+IMPORT(TOPICS, "unsubscribe") void import_unsubscribe(const char *topic, size_t topic_len, result_t *result);
 
 uint64_t host_now_ms(void) {
   datetime_t now;
@@ -102,5 +128,50 @@ bool host_delegate(const char *receiver, const caxton_narrowing_t *limits, host_
 bool host_act_for_sender(host_error_t *error) {
   result_t result;
   import_act_for_sender(&result);
+  return is_ok(&result, error);
+}
+
+bool host_ask(const caxton_agent_types_outgoing_t *request, caxton_agent_types_message_t *reply,
+              host_call_error_t *error) {
+  call_result_t result;
+  import_ask(request, &result);
+  if (result.is_err)
+    *error = result.error;
+  else
+    *reply = result.reply;
+  return !result.is_err;
+}
+
+bool host_set_timer(const char *name, host_due_t due, uint64_t ms, const char *content_type, const void *content,
+                    size_t len, host_error_t *error) {
+  result_t result;
+  import_set_timer(name, strlen(name), due, ms, content_type, strlen(content_type), content, len, &result);
+  return is_ok(&result, error);
+}
+
+bool host_cancel_timer(const char *name, bool *existed, host_error_t *error) {
+  result_t result;
+  import_cancel_timer(name, strlen(name), &result);
+  if (!result.is_err) *existed = result.existed;
+  return is_ok(&result, error);
+}
+
+bool host_list_timers(const char *prefix, const char *after, uint32_t limit, host_timers_t *timers,
+                      host_error_t *error) {
+  result_t result;
+  import_list_timers(prefix, strlen(prefix), after != NULL, after, after ? strlen(after) : 0, limit, &result);
+  if (!result.is_err) *timers = result.timers;
+  return is_ok(&result, error);
+}
+
+bool host_subscribe(const char *topic, host_error_t *error) {
+  result_t result;
+  import_subscribe(topic, strlen(topic), &result);
+  return is_ok(&result, error);
+}
+
+bool host_unsubscribe(const char *topic, host_error_t *error) {
+  result_t result;
+  import_unsubscribe(topic, strlen(topic), &result);
   return is_ok(&result, error);
 }

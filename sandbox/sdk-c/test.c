@@ -1,4 +1,4 @@
-// Tests of the SDK and its fake node: `./test.sh`.
+// Tests of the SDK and its fake node: `./build.sh test`.
 #undef NDEBUG
 #include <assert.h>
 #include <stdio.h>
@@ -11,6 +11,10 @@
 static void (*program)(const caxton_message_t *message);
 
 void caxton_handle(const caxton_message_t *message) { program(message); }
+
+static uint32_t state_format;
+
+uint32_t caxton_state_format(void) { return state_format; }
 
 static caxton_message_t request(const char *content) { return fake_message("m1", CAXTON_REQUEST, content); }
 
@@ -76,6 +80,10 @@ static void breaks_a_rule(const caxton_message_t *message) {
   if (is(message->content, "null")) caxton_send((caxton_outgoing_t){.text = "to nobody"});
   if (is(message->content, "conversation")) caxton_send((caxton_outgoing_t){.receiver = "abc", .conversation = "mine"});
   if (is(message->content, "utf-8")) caxton_kv_set("\xff", "x");
+  if (is(message->content, "topic")) caxton_publish(".a", "x");
+  if (is(message->content, "timer name")) caxton_after(1, "a\n", "x");
+  if (is(message->content, "timer content")) caxton_after(1, "a", large);
+  if (is(message->content, "delay")) caxton_after(UINT64_MAX, "a", "x");
   for (int n = 0; is(message->content, "number") && n <= 100; n++) caxton_reply(message, CAXTON_INFORM, "x");
 }
 
@@ -91,6 +99,10 @@ static void broken_rules_fail_the_reaction(void) {
       {"null", "receiver: must not be NULL"},
       {"conversation", "conversation-id: an id is"},
       {"utf-8", "key: must be UTF-8"},
+      {"topic", "topic: expected"},
+      {"timer name", "timer name: expected"},
+      {"timer content", "limit `kv_value_bytes` exceeded"},
+      {"delay", "after the year 9999"},
   };
   for (size_t at = 0; at < sizeof cases / sizeof *cases; at++) {
     assert(!fake_deliver(request(cases[at][0])));
@@ -218,6 +230,247 @@ static void failed_reaction_ends_its_conversation(void) {
   assert(fake_deliver(request("")) && fake_sent_len() == 1);
 }
 
+static bool has(const char *text, const char *part) { return text && strstr(text, part); }
+
+static caxton_message_t durable(const char *content) {
+  caxton_message_t message = request(content);
+  message.delivery = CAXTON_AT_LEAST_ONCE;
+  return message;
+}
+
+// Replies with the number of all requests.
+static fake_response_t stock(const caxton_message_t *asked) {
+  assert(is(asked->sender, "acme/agent") && is(asked->receiver, "acme/stock"));
+  return fake_reply(CAXTON_INFORM, caxton_format("%zu", fake_asked_len()));
+}
+
+static fake_response_t refuses(const caxton_message_t *asked) { return fake_reply(CAXTON_REFUSE, asked->content); }
+
+static fake_response_t only_agrees(const caxton_message_t *asked) { return fake_reply(CAXTON_AGREE, asked->content); }
+
+static fake_response_t is_stopped(const caxton_message_t *asked) { return fake_call_error("stopped", asked->content); }
+
+static void asks_without_a_check(const caxton_message_t *message) {
+  const caxton_message_t *reply = caxton_ask(message->content, "book");
+  if (reply) caxton_reply(message, reply->performative, caxton_format("%s %s", reply->sender, reply->content));
+}
+
+static void refusal_is_a_reply_and_a_call_error_fails_the_reaction(void) {
+  program = asks_without_a_check;
+  fake_on_ask("acme/shop", refuses);
+  fake_on_ask("slow", only_agrees);
+  fake_on_ask("down", is_stopped);
+  assert(fake_deliver(request("shop")) && is(fake_sent(0)->text, "acme/shop book"));
+  assert(fake_sent(0)->performative == CAXTON_REFUSE);
+  const char *cases[][2] = {
+      {"slow", "no-reply: "},          {"down", "stopped: book"},
+      {"other", "unknown-receiver: "}, {"agent", "cycle: acme/agent → acme/agent"},
+      {"node", "invalid: "},           {"topic:orders", "invalid: "},
+      {"No Name", "invalid: "},
+  };
+  for (size_t at = 0; at < sizeof cases / sizeof *cases; at++)
+    assert(!fake_deliver(request(cases[at][0])) && has(fake_error(), cases[at][1]));
+  assert(fake_asked_len() == 4 && is(fake_asked(3)->receiver, "other"));
+}
+
+static void compensates(const caxton_message_t *message) {
+  if (is(message->content, "after an error")) caxton_kv_set("", "x");
+  if (caxton_ask("payments", "charge")) return;
+  const caxton_call_error_t *error = caxton_take_call_error();
+  caxton_log(CAXTON_INFO, "%s", error->kind);
+  caxton_reply(message, CAXTON_REFUSE, error->reason);
+}
+
+static void call_error_can_be_taken_but_an_earlier_error_stays_and_stops_requests(void) {
+  program = compensates;
+  fake_on_ask("payments", is_stopped);
+  assert(fake_deliver(request("")) && is(fake_sent(0)->text, "charge"));
+  assert(!fake_deliver(request("after an error")) && is(fake_error(), "a key must not be empty"));
+  assert(fake_asked_len() == 1 && is(fake_log(), "info: stopped\ninfo: failed\n"));
+}
+
+static void asks_often(const caxton_message_t *message) {
+  for (int n = 0; n < 100; n++) assert(caxton_ask("stock", ""));
+  assert(!caxton_ask("stock", "") && is(caxton_take_call_error()->kind, "quota"));
+  caxton_reply(message, CAXTON_INFORM, "");
+}
+
+static void requests_and_messages_share_their_limit(void) {
+  program = asks_often;
+  fake_on_ask("stock", stock);
+  assert(!fake_deliver(request("")) && has(fake_error(), "`outgoing_messages`") && fake_asked_len() == 100);
+}
+
+// Asks for the variable ITEM, ignores errors, and fails unless READY is set.
+static void orders(const caxton_message_t *message) {
+  const char *item = caxton_env("ITEM");
+  const caxton_message_t *once =
+      caxton_ask_with((caxton_outgoing_t){.receiver = "stock", .delivery = CAXTON_AT_MOST_ONCE});
+  const caxton_message_t *reply = *item ? caxton_ask("stock", item) : NULL;
+  caxton_take_error();
+  if (reply) caxton_reply(message, CAXTON_INFORM, caxton_format("%s %s", once->content, reply->content));
+  if (!caxton_env("READY")) caxton_fail(CAXTON_FAILED, "not ready");
+}
+
+static void repeated_reaction_gets_the_stored_replies_to_durable_requests_only(void) {
+  program = orders;
+  fake_on_ask("stock", stock);
+  fake_set_env("ITEM", "book");
+  assert(!fake_deliver(durable("")) && fake_asked_len() == 2);
+  fake_set_env("READY", "");
+  assert(fake_redeliver() && is(fake_sent(0)->text, "3 2"));
+  assert(fake_deliver(durable("")) && is(fake_sent(0)->text, "4 5"));
+}
+
+static void other_or_fewer_calls_diverge(void) {
+  program = orders;
+  fake_on_ask("stock", stock);
+  fake_set_env("ITEM", "book");
+  assert(!fake_deliver(durable("")) && is(fake_error(), "not ready"));
+  fake_set_env("READY", "");
+  fake_set_env("ITEM", "boot");
+  assert(!fake_redeliver() && is(fake_error(), "diverged: call 1 differs from the stored call"));
+  fake_set_env("ITEM", "");
+  assert(!fake_redeliver() && is(fake_error(), "diverged: the reaction made 0 of its 1 stored calls"));
+  fake_set_env("ITEM", "book");
+  assert(fake_redeliver() && is(fake_sent(0)->text, "5 2"));
+}
+
+static void sets_timers(const caxton_message_t *message) {
+  if (message->timer) {
+    assert(caxton_timers(message->timer)->name == NULL && message->delivery == CAXTON_AT_LEAST_ONCE);
+    if (is(message->timer, "b")) caxton_after(1000, "d", "second");
+    caxton_publish("log", caxton_format("%s %llu", message->content, (unsigned long long)caxton_now()));
+  } else if (is(message->content, "fail")) {
+    assert(caxton_cancel_timer("a") && !caxton_cancel_timer("a"));
+    caxton_after(1, "b", "");
+    caxton_after(1, "e", "");
+    caxton_fail(CAXTON_FAILED, "told to");
+  } else {
+    caxton_after(3000, "a", "third");
+    caxton_after(9000, "b", "replaced");
+    caxton_at(1005, "b", "first");
+    caxton_after(3001, "c", "later");
+  }
+}
+
+static void due_timers_arrive_in_order_and_a_failed_reaction_changes_none(void) {
+  program = sets_timers;
+  fake_set_now(5);
+  assert(fake_deliver(request("")) && !fake_deliver(request("fail")));
+  assert(fake_advance(3000) && fake_sent_len() == 3 && is(fake_sent(0)->text, "first 1005"));
+  assert(is(fake_sent(1)->text, "second 2005") && is(fake_sent(2)->text, "third 3005"));
+  assert(is(fake_timers()[0].name, "c") && fake_timers()[0].due_ms == 3006 && fake_timers()[1].name == NULL);
+}
+
+static void sets_many_timers(const caxton_message_t *message) {
+  for (int n = 0; n < 5000; n++) caxton_after(1, caxton_format("%s%04d", message->content, n), NULL);
+  size_t len = 0;
+  for (const caxton_timer_t *timer = caxton_timers(message->content); timer->name; timer++) len++;
+  caxton_reply(message, CAXTON_INFORM, caxton_format("%zu", len));
+}
+
+static void all_timers_are_listed_up_to_the_limit(void) {
+  program = sets_many_timers;
+  assert(fake_deliver(request("a")) && fake_deliver(request("b")) && is(fake_sent(0)->text, "5000"));
+  assert(fake_deliver(request("a")));
+  assert(!fake_deliver(request("c")) && is(fake_error(), "limit `timers` exceeded: 10001, allowed are 10000"));
+}
+
+static void names_its_origin(const caxton_message_t *message) {
+  const char *names[] = {message->timer, message->schedule, message->topic};
+  for (size_t at = 0; at < 3; at++)
+    if (names[at]) caxton_log(CAXTON_INFO, "%zu %s %s", at, names[at], message->content);
+}
+
+static void only_the_node_sends_timers_and_schedules(void) {
+  program = names_its_origin;
+  fake_set_now(1709251199999);
+  caxton_message_t message = fake_schedule("nightly");
+  assert(fake_deliver(message) && fake_deliver(fake_publication("news", "read")));
+  message.sender = "acme/forger";
+  assert(fake_deliver(message));
+  message.reply_with = "caxton:timer:a";
+  assert(fake_deliver(message));
+  assert(is(fake_log(), "info: 1 nightly 2024-02-29T23:59:59Z\ninfo: 2 news read\n"));
+}
+
+static void streams(const caxton_message_t *message) {
+  caxton_part(message, "a");
+  caxton_part(message, "b");
+  caxton_send((caxton_outgoing_t){.performative = CAXTON_REFUSE, .receiver = "topic:orders.eu"});
+  caxton_reply(message, CAXTON_INFORM, "end");
+}
+
+static void publications_and_parts_are_outside_protocols(void) {
+  program = streams;
+  fake_declare("request");
+  assert(fake_deliver(request("")) && fake_sent_len() == 4);
+  const caxton_outgoing_t *part = fake_sent(1);
+  assert(part->performative == CAXTON_AGREE && is(part->reply_with, "caxton:part") && is(part->in_reply_to, "m1"));
+  assert(fake_published_len() == 1 && is(fake_published(0)->receiver, "topic:orders.eu"));
+}
+
+static void subscribes(const caxton_message_t *message) {
+  caxton_unsubscribe("t0");
+  for (int n = 1; n <= atoi(message->content); n++) caxton_subscribe(caxton_format("t%d", n));
+  if (is(message->content, "0")) caxton_subscribe("t0");
+  if (is(message->content, "fixed")) caxton_unsubscribe("fixed");
+  if (is(message->content, "name")) caxton_subscribe("Orders");
+}
+
+static void subscriptions_are_idempotent_limited_and_rolled_back(void) {
+  program = subscribes;
+  fake_declare_topic("fixed");
+  assert(fake_deliver(request("1")) && fake_deliver(request("1")) && fake_deliver(request("0")));
+  assert(!fake_deliver(request("65")) && has(fake_error(), "65, allowed are 64"));
+  assert(!fake_deliver(request("fixed")) && has(fake_error(), "of the deployment"));
+  assert(!fake_deliver(request("name")) && has(fake_error(), "topic: expected"));
+  const char *const *topics = fake_subscriptions();
+  assert(is(topics[0], "fixed") && is(topics[1], "t0") && is(topics[2], "t1") && topics[3] == NULL);
+}
+
+// Appends `00` to one value in each step.
+const char *caxton_migrate(uint32_t from, const char *cursor) {
+  const char *key = caxton_kv_page("", cursor, 1)[0];
+  if (key == NULL) return NULL;
+  const char *value = caxton_kv_get(key);
+  if (is(value, "publish")) caxton_publish("news", "");
+  if (is(value, "timer")) caxton_after(1, "a", "");
+  if (is(value, "empty")) return "";
+  caxton_log(CAXTON_INFO, "from %u", (unsigned)from);
+  caxton_kv_set(key, caxton_format("%s00", value));
+  return key;
+}
+
+static void health_answer_has_a_declared_format(void) {
+  state_format = 3;
+  caxton_message_t probe = request("");
+  probe.content_type = CAXTON_HEALTH_CONTENT_TYPE;
+  assert(fake_deliver(probe) && is(fake_sent(0)->text, "{\"status\":\"ok\",\"state_format\":3}"));
+}
+
+static void migration_runs_all_steps_or_changes_nothing(void) {
+  state_format = 3;
+  fake_set_value("a\n", "1");
+  const char *cases[][2] = {{"publish", "only keys"}, {"timer", "only keys"}, {"empty", "1 to 1024 bytes"}};
+  for (size_t at = 0; at < sizeof cases / sizeof *cases; at++) {
+    fake_set_value("b", cases[at][0]);
+    assert(!fake_migrate(1) && has(fake_error(), cases[at][1]) && is(fake_value("a\n"), "1"));
+  }
+  fake_set_value("b", "2");
+  assert(!fake_migrate(4) && fake_migrate(3) && is(fake_value("b"), "2"));
+  assert(fake_migrate(2) && is(fake_value("a\n"), "100") && is(fake_value("b"), "200") && has(fake_log(), "from 2"));
+}
+
+static void another_agent_cannot_start_a_migration(void) {
+  program = understands_nothing;
+  state_format = 3;
+  caxton_message_t forged = request("{\"from\":1,\"to\":3}");
+  forged.content_type = CAXTON_MIGRATE_CONTENT_TYPE;
+  assert(fake_deliver(forged) && fake_sent(0)->performative == CAXTON_NOT_UNDERSTOOD);
+}
+
 int main(void) {
   void (*tests[])(void) = {
       failed_reaction_is_rolled_back,
@@ -234,9 +487,23 @@ int main(void) {
       last_write_of_each_key_counts_towards_the_limit_of_a_reaction,
       too_many_calls_fail_the_reaction_even_if_the_error_is_cleared,
       failed_reaction_ends_its_conversation,
+      refusal_is_a_reply_and_a_call_error_fails_the_reaction,
+      call_error_can_be_taken_but_an_earlier_error_stays_and_stops_requests,
+      requests_and_messages_share_their_limit,
+      repeated_reaction_gets_the_stored_replies_to_durable_requests_only,
+      other_or_fewer_calls_diverge,
+      due_timers_arrive_in_order_and_a_failed_reaction_changes_none,
+      all_timers_are_listed_up_to_the_limit,
+      only_the_node_sends_timers_and_schedules,
+      publications_and_parts_are_outside_protocols,
+      subscriptions_are_idempotent_limited_and_rolled_back,
+      health_answer_has_a_declared_format,
+      migration_runs_all_steps_or_changes_nothing,
+      another_agent_cannot_start_a_migration,
   };
   for (size_t at = 0; at < sizeof tests / sizeof *tests; at++) {
     fake_reset();
+    state_format = 1;
     tests[at]();
   }
   fake_reset();

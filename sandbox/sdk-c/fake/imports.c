@@ -17,8 +17,8 @@ void agent_string_free(agent_string_t *string) {
   if (string->len > 0) free(string->ptr);
 }
 
-static bool fail(host_error_t *error, uint8_t kind, const char *text) {
-  error->tag = kind;
+bool host_fail(host_error_t *error, caxton_error_t kind, const char *text) {
+  error->tag = (uint8_t)kind;
   error->val.failed = owned(text, strlen(text));
   return false;
 }
@@ -27,18 +27,25 @@ static const char *exceeded(const char *limit, size_t value, size_t max) {
   return keep_format("limit `%s` exceeded: %zu, allowed are %zu", limit, value, max);
 }
 
-static bool is_within(const char *limit, size_t value, size_t max, host_error_t *error) {
-  return value <= max || fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_QUOTA, exceeded(limit, value, max));
+bool is_within(const char *limit, size_t value, size_t max, host_error_t *error) {
+  return value <= max || host_fail(error, CAXTON_QUOTA, exceeded(limit, value, max));
 }
 
 const char *calls_error(void) {
   return reaction.calls > CALLS_MAX ? exceeded("host_calls", CALLS_MAX + 1, CALLS_MAX) : NULL;
 }
 
-// Counts a call, and refuses it above the limit. Imports that cannot return an error only count.
-static bool may_call(host_error_t *error) {
-  return ++reaction.calls <= CALLS_MAX || fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_QUOTA, calls_error());
+bool may_call(host_error_t *error) {
+  return ++reaction.calls <= CALLS_MAX || host_fail(error, CAXTON_QUOTA, calls_error());
 }
+
+static bool check_not_migrating(host_error_t *error) {
+  return !node.is_migrating || host_fail(error, CAXTON_DENIED, "a migration may change only keys");
+}
+
+bool may_have_effect(host_error_t *error) { return may_call(error) && check_not_migrating(error); }
+
+bool has_prefix(const char *text, const char *prefix) { return text && strncmp(text, prefix, strlen(prefix)) == 0; }
 
 void caxton_agent_log_write(caxton_agent_log_level_t level, agent_string_t *text) {
   static const char *const levels[] = {"debug", "info", "warn", "error"};
@@ -52,7 +59,7 @@ static bool is_name(const char *name, size_t len) {
 }
 
 static bool is_receiver(const char *name) {
-  if (strcmp(name, "node") == 0) return true;
+  if (strcmp(name, "node") == 0 || has_prefix(name, "topic:")) return true;
   if (strncmp(name, "operator:", 9) == 0) return is_name(name + 9, strlen(name + 9));
   const char *slash = strchr(name, '/');
   if (!slash) return is_name(name, strlen(name));
@@ -66,11 +73,15 @@ static bool is_conversation(const char *id) {
          strspn(id + 4, "0123456789abcdefghjkmnpqrstvwxyz") == 26;
 }
 
-static bool is_label(const char *text) {
-  if (!text) return true;
+bool is_label(const char *text, size_t bytes_max) {
   for (const char *at = text; *at; at++)
     if ((unsigned char)*at < 0x20 || *at == 0x7f) return false;
-  return *text && strlen(text) <= 128;
+  return *text && strlen(text) <= bytes_max;
+}
+
+bool check_content_type(const char *content_type, host_error_t *error) {
+  return (strchr(content_type, '/') && strlen(content_type) <= 127) ||
+         host_fail(error, CAXTON_INVALID, "content-type: expected `type/subtype` of at most 127 bytes");
 }
 
 static bool is_protocol(const char *name) {
@@ -78,21 +89,20 @@ static bool is_protocol(const char *name) {
 }
 
 static const char *invalid_field(const caxton_outgoing_t *message) {
-  if (!is_receiver(message->receiver)) return "receiver: expected `agent`, `tenant/agent`, `operator:name` or `node`";
+  if (!is_receiver(message->receiver))
+    return "receiver: expected `agent`, `tenant/agent`, `operator:name`, `topic:name` or `node`";
   if (message->conversation && !is_conversation(message->conversation))
     return "conversation-id: an id is a prefix followed by 26 characters of Crockford's base 32";
   if (!is_protocol(message->protocol)) return "protocol: expected request, query, contract-net or none";
-  if (!strchr(message->content_type, '/') || strlen(message->content_type) > 127)
-    return "content-type: expected `type/subtype` of at most 127 bytes";
-  if (!is_label(message->reply_with) || !is_label(message->in_reply_to))
+  if ((message->reply_with && !is_label(message->reply_with, 128)) ||
+      (message->in_reply_to && !is_label(message->in_reply_to, 128)))
     return "reply-with, in-reply-to: expected 1 to 128 bytes without control characters";
   return NULL;
 }
 
 static size_t text_len(const char *text) { return text ? strlen(text) : 0; }
 
-bool caxton_agent_messaging_send(caxton_agent_messaging_outgoing_t *from, agent_string_t *id, host_error_t *error) {
-  if (!may_call(error)) return false;
+bool admit_message(const caxton_agent_types_outgoing_t *from, caxton_outgoing_t *admitted, host_error_t *error) {
   caxton_outgoing_t message = {
       .performative = (caxton_performative_t)from->performative,
       .receiver = keep_string(&from->receiver),
@@ -115,15 +125,25 @@ bool caxton_agent_messaging_send(caxton_agent_messaging_outgoing_t *from, agent_
   // A node delivers a message above its default limit only to an agent whose limits were raised.
   size_t raised = 2 * node.received_bytes_max;
   if (!is_within("message_bytes", bytes, raised > MESSAGE_BYTES_MAX ? raised : MESSAGE_BYTES_MAX, error) ||
-      !is_within("outgoing_messages", reaction.sent_len + 1, SENT_MAX, error) ||
+      !is_within("outgoing_messages", reaction.sent_len + reaction.asked_len + 1, SENT_MAX, error) ||
       !is_within("outgoing_bytes", reaction.sent_bytes + bytes, raised > SENT_BYTES_MAX ? raised : SENT_BYTES_MAX,
                  error))
     return false;
   const char *invalid = invalid_field(&message);
-  if (invalid) return fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_INVALID, invalid);
-  reaction.sent[reaction.sent_len++] = message;
+  if (invalid) return host_fail(error, CAXTON_INVALID, invalid);
+  if (!check_content_type(message.content_type, error)) return false;
+  if (has_prefix(message.receiver, "topic:") && !check_topic(message.receiver + strlen("topic:"), error)) return false;
+  if (strcmp(message.receiver, "node") != 0 && !check_not_migrating(error)) return false;
   reaction.sent_bytes += bytes;
-  const char *name = keep_format("msg_%026llu", (unsigned long long)++node.ids);
+  *admitted = message;
+  return true;
+}
+
+bool caxton_agent_messaging_send(caxton_agent_messaging_outgoing_t *from, agent_string_t *id, host_error_t *error) {
+  caxton_outgoing_t message;
+  if (!may_call(error) || !admit_message(from, &message, error)) return false;
+  reaction.sent[reaction.sent_len++] = message;
+  const char *name = new_id();
   *id = owned(name, strlen(name));
   return true;
 }
@@ -153,7 +173,7 @@ bool caxton_agent_kv_get(agent_string_t *key, agent_option_list_u8_t *value, hos
 
 static bool may_write(const agent_string_t *key, size_t len, host_error_t *error) {
   if (!may_call(error)) return false;
-  if (key->len == 0) return fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_INVALID, "a key must not be empty");
+  if (key->len == 0) return host_fail(error, CAXTON_INVALID, "a key must not be empty");
   entry_t write = {.name = keep_string(key), .len = key->len + len};
   const entry_t *replaced = table_find(&reaction.writes, write.name);
   size_t total = reaction.write_bytes - (replaced ? replaced->len : 0) + write.len;
@@ -223,7 +243,7 @@ agent_list_string_t host_environment(void) {
 static bool may_change_authority(host_error_t *error) {
   if (!may_call(error)) return false;
   if (++reaction.authority_calls <= AUTHORITY_CALLS_MAX) return true;
-  return fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_QUOTA, "a reaction may change its authority at most 16 times");
+  return host_fail(error, CAXTON_QUOTA, "a reaction may change its authority at most 16 times");
 }
 
 bool host_narrow(const caxton_narrowing_t *limits, host_error_t *error) {
@@ -244,7 +264,7 @@ bool host_act_for_sender(host_error_t *error) {
   const char *denied = reaction.is_narrowed     ? "authority was narrowed: call act-for-sender before narrow"
                        : !reaction.is_delegated ? "the sender of this message delegated no authority"
                                                 : NULL;
-  if (denied) return fail(error, CAXTON_AGENT_TYPES_AGENT_ERROR_DENIED, denied);
+  if (denied) return host_fail(error, CAXTON_DENIED, denied);
   reaction.acts_for_sender = true;
   return true;
 }

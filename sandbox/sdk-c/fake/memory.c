@@ -39,6 +39,13 @@ const char *keep_format(const char *format, ...) {
   return keep_text(text);
 }
 
+void *keep_appended(void *items, size_t len, const void *item, size_t item_bytes) {
+  bool is_full = (len & (len - 1)) == 0; // The room doubles at each power of two.
+  char *all = is_full ? keep_with_room(items, len * item_bytes, (len + 1) * item_bytes) : items;
+  memcpy(all + len * item_bytes, item, item_bytes);
+  return all;
+}
+
 void keep_nothing(void) {
   while (all_kept) {
     kept_t *next = all_kept->next;
@@ -48,9 +55,15 @@ void keep_nothing(void) {
 }
 
 static size_t position(const table_t *table, const char *name) {
-  size_t at = 0;
-  while (at < table->len && strcmp(table->entries[at].name, name) < 0) at++;
-  return at;
+  size_t low = 0;
+  for (size_t high = table->len; low < high;) {
+    size_t middle = low + (high - low) / 2;
+    if (strcmp(table->entries[middle].name, name) < 0)
+      low = middle + 1;
+    else
+      high = middle;
+  }
+  return low;
 }
 
 entry_t *table_find(const table_t *table, const char *name) {
@@ -79,4 +92,10 @@ void table_put(table_t *table, entry_t entry) {
 void table_drop(table_t *table, const char *name) {
   entry_t *entry = table_find(table, name);
   if (entry) memmove(entry, entry + 1, (size_t)(table->entries + --table->len - entry) * sizeof *entry);
+}
+
+const char *const *table_names(const table_t *table) {
+  const char **names = keep(NULL, (table->len + 1) * sizeof *names);
+  for (size_t at = 0; at < table->len; at++) names[at] = table->entries[at].name;
+  return names;
 }

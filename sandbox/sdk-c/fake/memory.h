@@ -12,6 +12,8 @@ const char *keep_option(const agent_option_string_t *text);
 const char *keep_format(const char *format, ...) __attribute__((format(printf, 1, 2)));
 // A copy with `room` zero bytes behind it.
 void *keep_with_room(const void *bytes, size_t len, size_t room);
+// An array of `len` items with one more behind them. It must be NULL or a result of this function.
+void *keep_appended(void *items, size_t len, const void *item, size_t item_bytes);
 void keep_nothing(void);
 
 // A table, sorted by name.
@@ -19,6 +21,7 @@ typedef struct {
   const char *name;
   const char *value;
   size_t len;
+  const void *data; // For tables whose values are not bytes.
 } entry_t;
 
 typedef struct {
@@ -30,5 +33,7 @@ entry_t *table_find(const table_t *table, const char *name);
 table_t table_copy(const table_t *table);
 void table_put(table_t *table, entry_t entry);
 void table_drop(table_t *table, const char *name);
+// The names. A NULL follows the last one.
+const char *const *table_names(const table_t *table);
 
 #endif

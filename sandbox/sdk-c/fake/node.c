@@ -39,11 +39,11 @@ void fake_declare(const char *protocol) {
 
 void fake_delegate(void) { node.is_delegated = true; }
 
-const char *const *fake_keys(void) {
-  const char **keys = keep(NULL, (node.keys.len + 1) * sizeof *keys);
-  for (size_t at = 0; at < node.keys.len; at++) keys[at] = node.keys.entries[at].name;
-  return keys;
+void fake_set_value(const char *key, const char *value) {
+  table_put(&node.keys, (entry_t){.name = keep_text(key), .value = keep_text(value), .len = strlen(value)});
 }
+
+const char *const *fake_keys(void) { return table_names(&node.keys); }
 
 const char *fake_value(const char *key) {
   entry_t *entry = table_find(&node.keys, key);
@@ -62,30 +62,47 @@ const char *fake_log(void) { return node.log ? node.log : ""; }
 
 const char *fake_error(void) { return reaction.error; }
 
-size_t fake_sent_len(void) { return reaction.sent_len; }
-
-const caxton_outgoing_t *fake_sent(size_t index) {
-  if (index < reaction.sent_len) return &reaction.sent[index];
-  fprintf(stderr, "the reaction sent %zu messages. Its error: %s. The log:\n%s", reaction.sent_len,
-          reaction.error ? reaction.error : "none", fake_log());
+void end_test(const char *text) {
+  fprintf(stderr, "%s. The last error: %s. The log:\n%s", text, reaction.error ? reaction.error : "none", fake_log());
   abort();
 }
 
-// `agent` is an agent of the same tenant.
-static const char *address(const char *name) {
+void messages_append(messages_t *messages, caxton_outgoing_t message) {
+  messages->items = keep_appended(messages->items, messages->len++, &message, sizeof message);
+}
+
+const caxton_outgoing_t *messages_at(messages_t messages, size_t index, const char *verb) {
+  if (index >= messages.len) end_test(keep_format("the agent %s %zu messages", verb, messages.len));
+  return &messages.items[index];
+}
+
+size_t fake_sent_len(void) { return node.sent.len; }
+
+const caxton_outgoing_t *fake_sent(size_t index) { return messages_at(node.sent, index, "sent"); }
+
+const char *new_id(void) { return keep_format("msg_%026llu", (unsigned long long)++node.ids); }
+
+static bool is_part(caxton_performative_t performative, const char *reply_with) {
+  return performative == CAXTON_AGREE && reply_with && strcmp(reply_with, "caxton:part") == 0;
+}
+
+const char *full_address(const char *name) {
   bool is_full = strchr(name, '/') || strcmp(name, "node") == 0 || strncmp(name, "operator:", 9) == 0;
   int tenant_len = (int)strcspn(reaction.message.receiver, "/");
   return is_full ? name : keep_format("%.*s/%s", tenant_len, reaction.message.receiver, name);
 }
 
-// Removes the messages that violate a protocol.
-static void enforce_protocols(void) {
-  size_t kept = 0;
+// Sends the messages of the reaction, except those that violate a protocol.
+static void send_legal_messages(void) {
   for (size_t at = 0; at < reaction.sent_len; at++) {
     caxton_outgoing_t sent = reaction.sent[at];
+    if (has_prefix(sent.receiver, "topic:") || is_part(sent.performative, sent.reply_with)) {
+      messages_append(&node.sent, sent);
+      continue;
+    }
     const caxton_message_t *handled = &reaction.message;
     const char *conversation = sent.conversation ? sent.conversation : handled->conversation;
-    const char *peer = address(sent.receiver);
+    const char *peer = full_address(sent.receiver);
     bool is_same = strcmp(conversation, handled->conversation) == 0;
     // A protocol is inherited only in an answer.
     bool inherits = !sent.protocol && is_same && strcmp(peer, handled->sender) == 0;
@@ -96,9 +113,8 @@ static void enforce_protocols(void) {
       write_log("node", keep_format("%s to %s was refused: illegal-act: %s", performative_names[sent.performative],
                                     peer, illegal));
     else
-      reaction.sent[kept++] = sent;
+      messages_append(&node.sent, sent);
   }
-  reaction.sent_len = kept;
 }
 
 caxton_message_t fake_message(const char *id, caxton_performative_t performative, const char *content) {
@@ -128,17 +144,21 @@ static agent_option_string_t owned_option(const char *text) {
   return option;
 }
 
-static caxton_message_t keep_message(caxton_message_t message) {
+caxton_message_t keep_message(caxton_message_t message) {
   message.id = keep_text(message.id);
   message.sender = keep_text(message.sender);
   message.receiver = keep_text(message.receiver);
   message.conversation = keep_text(message.conversation);
   message.protocol = keep_text(message.protocol);
+  message.reply_with = keep_text(message.reply_with);
+  message.in_reply_to = keep_text(message.in_reply_to);
+  message.content_type = keep_text(message.content_type);
+  message.content = keep(message.content, message.content_bytes);
   return message;
 }
 
-static bool react(const caxton_message_t *message) {
-  exports_caxton_agent_handler_message_t given = {
+caxton_agent_types_message_t owned_message(const caxton_message_t *message) {
+  caxton_agent_types_message_t given = {
       .id = owned(message->id, strlen(message->id)),
       .performative = (uint8_t)message->performative,
       .sender = owned(message->sender, strlen(message->sender)),
@@ -153,6 +173,11 @@ static bool react(const caxton_message_t *message) {
   };
   agent_string_t content = owned(message->content, message->content_bytes);
   given.content = (agent_list_u8_t){content.ptr, content.len};
+  return given;
+}
+
+static bool react(const caxton_message_t *message) {
+  caxton_agent_types_message_t given = owned_message(message);
   exports_caxton_agent_handler_list_outgoing_t returned;
   exports_caxton_agent_handler_agent_error_t error;
   if (exports_caxton_agent_handler_handle_message(&given, &returned, &error)) return true;
@@ -161,23 +186,39 @@ static bool react(const caxton_message_t *message) {
   return false;
 }
 
-bool fake_deliver(caxton_message_t message) {
+bool run_reaction(caxton_message_t message) {
   reaction = (reaction_t){.message = keep_message(message), .is_delegated = node.is_delegated};
   node.is_delegated = false;
-  reaction.error = conversation_record(message.conversation, message.sender, protocol_of(message.protocol),
-                                       message.performative, false, false);
+  if (!has_prefix(message.reply_with, "caxton:topic:") && !is_part(message.performative, message.reply_with))
+    reaction.error = conversation_record(message.conversation, message.sender, protocol_of(message.protocol),
+                                         message.performative, false, false);
   if (reaction.error) return false; // The node refuses it; the agent does not receive it.
   if (message.content_bytes > node.received_bytes_max) node.received_bytes_max = message.content_bytes;
-  table_t before = table_copy(&node.keys);
+  // Timers are copied at their first change, because there may be many.
+  table_t keys = table_copy(&node.keys), topics = table_copy(&node.topics), timers = node.timers;
   bool is_ok = react(&message);
-  const char *too_many = calls_error();
-  if (too_many) reaction.error = too_many; // A node ends the program, so it cannot clear this error.
-  if (is_ok && !too_many) {
-    enforce_protocols();
+  // A node ends the program for these two errors, so it cannot clear them.
+  const char *fatal = calls_error();
+  if (!fatal) fatal = settle_calls(is_ok);
+  if (fatal) reaction.error = fatal;
+  if (is_ok && !fatal) {
+    send_legal_messages();
     return true;
   }
   conversation_end(reaction.message.conversation, reaction.message.sender);
-  node.keys = before;
-  reaction.sent_len = 0;
+  node.keys = keys;
+  node.topics = topics;
+  node.timers = timers;
   return false;
+}
+
+bool fake_deliver(caxton_message_t message) {
+  node.sent = (messages_t){0};
+  return run_reaction(message);
+}
+
+bool fake_redeliver(void) {
+  if (!reaction.error || reaction.message.delivery != CAXTON_AT_LEAST_ONCE)
+    end_test("only a durable message whose reaction failed is repeated");
+  return fake_deliver(reaction.message);
 }

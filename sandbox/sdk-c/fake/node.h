@@ -1,4 +1,4 @@
-// The state of the fake node: node.c delivers messages, imports.c serves the agent's calls.
+// The state of the fake node: node.c delivers messages, and the other files serve the agent's imports.
 #ifndef CAXTON_FAKE_NODE_H
 #define CAXTON_FAKE_NODE_H
 
@@ -15,6 +15,8 @@
 #define LIST_MAX 1000
 #define CALLS_MAX 10000
 #define AUTHORITY_CALLS_MAX 16
+#define TIMERS_MAX 10000
+#define TOPICS_MAX 64
 
 typedef struct {
   const char *id, *peer;
@@ -24,7 +26,18 @@ typedef struct {
 } conversation_t;
 
 typedef struct {
+  caxton_outgoing_t *items;
+  size_t len;
+} messages_t;
+
+typedef struct {
   table_t keys, services, environment;
+  table_t timers;
+  table_t topics, declared_topics;
+  table_t responders;   // By receiver, as the test named it.
+  table_t stored_calls; // By the id of a durable message whose reaction has not succeeded yet.
+  messages_t asked;
+  messages_t sent; // By the last reaction, or by all reactions of `fake_advance`.
   conversation_t *conversations;
   size_t conversations_len;
   char *log;
@@ -32,7 +45,7 @@ typedef struct {
   size_t received_bytes_max; // Content of the largest received message.
   uint64_t ids, now_ms, random;
   bool declared[PROTOCOL_CONTRACT_NET + 1];
-  bool is_delegated;
+  bool is_delegated, is_migrating;
 } node_t;
 
 typedef struct {
@@ -42,6 +55,9 @@ typedef struct {
   table_t writes; // The bytes of the last write of each key, as `len`: a node counts no earlier one.
   unsigned authority_calls;
   bool is_delegated, is_narrowed, acts_for_sender;
+  size_t asked_len, durable_calls;
+  const char *divergence; // How the calls differ from those of an earlier reaction to the same message.
+  bool has_changed_timers;
   const char *error;
 } reaction_t;
 
@@ -53,9 +69,40 @@ void write_log(const char *level, const char *text);
 const char *calls_error(void);
 // Memory that its receiver frees, as the contract's texts.
 agent_string_t owned(const char *text, size_t len);
+caxton_agent_types_message_t owned_message(const caxton_message_t *message);
+caxton_message_t keep_message(caxton_message_t message);
+const char *new_id(void);
+// The full address of a receiver that the agent names.
+const char *full_address(const char *name);
+// Ends the test with a text.
+_Noreturn void end_test(const char *text);
+// `fake_deliver` that keeps the messages of earlier reactions in `node.sent`.
+bool run_reaction(caxton_message_t message);
+void messages_append(messages_t *messages, caxton_outgoing_t message);
+// Ends the test if there are fewer.
+const caxton_outgoing_t *messages_at(messages_t messages, size_t index, const char *verb);
 
-// Records a message between the agent and `peer`. Returns NULL, or why it is illegal. A message that `is_apart` from the
-// exchange being handled may have any performative, unless it names a protocol or a conversation is open.
+// The functions below return false and set the error if the node refuses the call.
+
+bool host_fail(host_error_t *error, caxton_error_t kind, const char *text);
+bool is_within(const char *limit, size_t value, size_t max, host_error_t *error);
+// Counts a call, and refuses it above the limit. Imports that cannot return an error only count.
+bool may_call(host_error_t *error);
+// The same for a call that changes something else than keys.
+bool may_have_effect(host_error_t *error);
+bool check_topic(const char *name, host_error_t *error);
+bool check_content_type(const char *content_type, host_error_t *error);
+// Copies a message or the request of a call, checks it and counts its bytes.
+bool admit_message(const caxton_agent_types_outgoing_t *from, caxton_outgoing_t *admitted, host_error_t *error);
+
+// Whether a text has 1 to `bytes_max` bytes without control characters.
+bool is_label(const char *text, size_t bytes_max);
+bool has_prefix(const char *text, const char *prefix);
+// The error of a reaction whose calls diverged; otherwise NULL. A successful reaction drops its stored replies.
+const char *settle_calls(bool is_ok);
+
+// Records a message between the agent and `peer`. Returns NULL, or why it is illegal. A message that `is_apart` from
+// the exchange being handled may have any performative, unless it names a protocol or a conversation is open.
 const char *conversation_record(const char *id, const char *peer, protocol_t named, caxton_performative_t performative,
                                 bool by_agent, bool is_apart);
 // Ends a conversation, as the node's answer for a failed program does.
