@@ -3,11 +3,14 @@
 //! The shape follows FIPA SC00061G (ACL message structure); performatives follow FIPA SC00037J.
 //! The runtime stamps id, sender and trace: a program or a client cannot set them.
 
+mod encoding;
 mod stored;
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_capabilities::{ConversationId, MessageId, Principal, TokenId, TraceId, vocabulary};
+use caxton_capabilities::{
+    Address, ConversationId, MessageId, Principal, TokenId, TraceId, vocabulary,
+};
 pub use caxton_capabilities::{Performative, UnknownWord};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +18,9 @@ use serde::{Deserialize, Serialize};
 pub const LABEL_BYTES_MAX: usize = 128;
 /// Longest content type in bytes (RFC 6838 allows 127 for each half; one half is ample).
 pub const CONTENT_TYPE_BYTES_MAX: usize = 127;
+
+/// Agents that may wait in one chain of calls. On one node each uses the stack of the first.
+pub const CALLERS_MAX: usize = 16;
 
 /// Whether `text` is a valid label (`reply-with`, `in-reply-to`): 1 to 128 bytes without control characters, which
 /// could steer a terminal.
@@ -90,7 +96,7 @@ pub struct TraceParent {
 }
 
 /// A message on its way. Immutable once accepted; shared, never copied.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Envelope {
     /// Stamped by the node that accepted it.
     pub id: MessageId,
@@ -113,7 +119,6 @@ pub struct Envelope {
     /// Media type of the content.
     pub content_type: Arc<str>,
     /// The content, opaque to the runtime.
-    #[serde(with = "content_bytes")]
     pub content: Arc<[u8]>,
     /// The delivery guarantee.
     pub delivery: Delivery,
@@ -123,6 +128,8 @@ pub struct Envelope {
     pub behalf: Vec<Principal>,
     /// The authority that the sender delegates to the receiver: a token that the receiver's runtime holds.
     pub handed_on: Option<Arc<[u8]>>,
+    /// For the request of a call: the agents that wait in its chain, the sender last. Otherwise empty.
+    pub callers: Vec<Address>,
     /// The trace it belongs to.
     pub trace: TraceParent,
 }

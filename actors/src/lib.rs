@@ -5,14 +5,18 @@
 pub mod agent;
 pub mod auth;
 pub mod ca;
+pub mod canary;
 pub mod conversation;
 pub mod envelope;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
 pub mod gateway;
+pub mod key_copy;
+pub mod labels;
 pub mod new_message;
 mod outage;
+pub mod own_keys;
 pub mod policy;
 pub mod ports;
 pub mod pulse;
@@ -22,4 +26,5 @@ pub mod supervision;
 #[cfg(test)]
 mod testing;
 mod ticker;
+pub mod timers;
 pub mod tree;

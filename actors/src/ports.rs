@@ -17,14 +17,18 @@ use caxton_capabilities::{
     Address, AgentId, ConversationId, Denied, MessageId, Principal, TenantId, TraceId,
 };
 
-pub use agents::{Accepts, AgentRecord, Desired, TokenAuthority, Version};
+pub use agents::{
+    Accepts, AgentRecord, Canary, CanaryResult, CanaryShare, Desired, StateFormat, TokenAuthority,
+    Version,
+};
 pub use ledger::{
     Acceptance, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,
     has_idempotency_key,
 };
 pub use partitions::{COMMON_OUTBOX, Carried, CarriedMessage, Leaders, PartitionId, Submission};
 pub use programs::{
-    Authorship, Delivered, Instance, ProgramFailure, Programs, Reaction, StartOrder, Usage,
+    Authorship, Call, CallFailure, CallResult, Delivered, Instance, ProgramFailure, Programs,
+    Progress, Reaction, StartOrder, Usage,
 };
 
 use crate::envelope::{Envelope, Hop};

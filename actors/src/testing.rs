@@ -52,6 +52,7 @@ pub(crate) fn envelope(id: Uuid, from: &str, to: &str) -> Envelope {
         tokens: Vec::new(),
         behalf: Vec::new(),
         handed_on: None,
+        callers: Vec::new(),
         trace: TraceParent {
             trace: TraceId::from_u128(1).expect("not zero"),
             span: 0,

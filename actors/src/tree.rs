@@ -294,6 +294,7 @@ fn registry_child(
     let mailbox: BoundedRef<RegistryMessage> = mailbox();
     let runner = Runner {
         home: Arc::clone(gateway.node_home()),
+        registry: Registry(mailbox.clone()),
         gateway,
         programs,
         agents,

@@ -98,6 +98,8 @@ pub struct Contents {
     pub rights: Option<Rights>,
     /// SHA-256 of the value of each variable by name ([`digests`](crate::environment::digests)).
     pub environment: BTreeMap<String, [u8; 32]>,
+    /// The [digest](crate::Triggers::digest) of the schedules and topics, if there are any.
+    pub triggers: Option<[u8; 32]>,
     /// The signing time by the deployer's clock. Informational: no decision depends on it.
     pub signed_at: Moment,
 }

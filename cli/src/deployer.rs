@@ -13,7 +13,8 @@ use caxton_api::{
     types::{Deployed, Deployment, NewDeployerKey, Operator, Program, Whoami},
 };
 use caxton_capabilities::{
-    Address, Contents, IssuerKey, Manifest, Moment, Principal, Rights, environment::digests,
+    Address, Contents, IssuerKey, Manifest, Moment, Principal, Rights, Schedule, Triggers,
+    environment::digests,
 };
 use jiff::Timestamp;
 use reqwest::Method;
@@ -176,6 +177,19 @@ async fn imports_of(
     Ok(program.imports)
 }
 
+fn triggers(deployment: &Deployment) -> Result<Triggers, CliError> {
+    let schedules = deployment.schedules.iter().map(|(name, given)| {
+        let (cron, time_zone) = (given.cron.clone(), given.time_zone.clone());
+        Ok((parsed("schedule", name)?, Schedule { cron, time_zone }))
+    });
+    Ok(Triggers {
+        schedules: schedules.collect::<Result<_, CliError>>()?,
+        topics: (deployment.topics.iter())
+            .map(|text| parsed("topic", text))
+            .collect::<Result<_, _>>()?,
+    })
+}
+
 /// The same deployment with a signed manifest.
 fn signed(
     key: &IssuerKey,
@@ -212,6 +226,7 @@ fn signed(
             .as_ref()
             .map(digests)
             .unwrap_or_default(),
+        triggers: triggers(deployment)?.digest(),
         signed_at: Moment::from_seconds(seconds).ok_or_else(|| {
             CliError::new(
                 &explain::INTERNAL,

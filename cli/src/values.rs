@@ -210,6 +210,12 @@ pub fn shell_word(word: &str) -> String {
     }
 }
 
+/// The time of this machine.
+#[expect(clippy::disallowed_methods, reason = "a command runs outside a node")]
+pub(crate) fn system_time() -> std::time::SystemTime {
+    std::time::SystemTime::now()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

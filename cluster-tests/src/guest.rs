@@ -158,7 +158,7 @@ fn with_type(text: &str) -> Result<Vec<u8>> {
     let mut resolve = wit_parser::Resolve::default();
     let package = resolve.push_str("agent.wit", WIT)?;
     let world = resolve
-        .select_world(&[package], Some("delegating-agent"))
+        .select_world(&[package], Some("calling-agent"))
         .context("no world")?;
     wit_component::embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
     Ok(module)

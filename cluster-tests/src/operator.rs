@@ -90,7 +90,12 @@ impl Operator {
     pub async fn rollback(&self, agent: &str, version: Option<u64>) -> Result<Deployed, CliError> {
         let path = fill(paths::AGENT_ROLLBACK, &["default", agent]);
         self.client
-            .call(Request::new("POST".parse().map_err(bad)?, path).json(&Rollback { version })?)
+            .call(
+                Request::new("POST".parse().map_err(bad)?, path).json(&Rollback {
+                    version,
+                    force: false,
+                })?,
+            )
             .await
     }
 

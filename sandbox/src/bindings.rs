@@ -7,20 +7,24 @@
 mod generated {
     wasmtime::component::bindgen!({
         path: "wit",
-        world: "delegating-agent",
-        // The host never waits, so its calls need no fiber switch; the program runs on a
+        world: "calling-agent",
+        // Only `ask` waits, so other calls need no fiber switch; the program runs on a
         // fiber, because it is interrupted each millisecond.
-        imports: { default: trappable },
+        imports: { "caxton:agent/calls.ask": async | trappable, default: trappable },
         exports: { default: async },
         additional_derives: [PartialEq, Eq],
     });
 }
 
-pub(crate) use generated::caxton::agent::{authority, kv, log, messaging, secrets, tools, types};
-pub(crate) use generated::{DelegatingAgent as Agent, DelegatingAgentPre as AgentPre};
+pub(crate) use generated::caxton::agent::{
+    authority, calls, kv, log, messaging, secrets, timers, tools, topics, types,
+};
+pub(crate) use generated::{CallingAgent as Agent, CallingAgentPre as AgentPre};
 
 pub use generated::caxton::agent::authority::Narrowing;
+pub use generated::caxton::agent::calls::CallError;
 pub use generated::caxton::agent::log::Level;
+pub use generated::caxton::agent::timers::{Due, Timer};
 pub use generated::caxton::agent::types::{AgentError, Delivery, Message, Outgoing, Performative};
 
 /// The package that programs are compiled against, as in the names of imports and exports.
@@ -29,8 +33,10 @@ pub(crate) const PACKAGE: &str = "caxton:agent";
 pub(crate) const HANDLER: &str = "caxton:agent/handler@0.1.0";
 /// The function of [`HANDLER`] that handles one message.
 pub(crate) const HANDLE_MESSAGE: &str = "handle-message";
+/// The interface of [`Host::ask`](crate::Host::ask), without its version.
+pub const CALLS: &str = "caxton:agent/calls";
 /// The interfaces that a program may import.
-pub(crate) const IMPORTS: [&str; 7] = [
+pub(crate) const IMPORTS: [&str; 10] = [
     "caxton:agent/types@0.1.0",
     "caxton:agent/log@0.1.0",
     "caxton:agent/messaging@0.1.0",
@@ -38,7 +44,25 @@ pub(crate) const IMPORTS: [&str; 7] = [
     "caxton:agent/secrets@0.1.0",
     "caxton:agent/tools@0.1.0",
     "caxton:agent/authority@0.1.0",
+    "caxton:agent/calls@0.1.0",
+    "caxton:agent/timers@0.1.0",
+    "caxton:agent/topics@0.1.0",
 ];
+
+impl CallError {
+    /// An error of this kind.
+    #[must_use]
+    pub fn new(kind: &str, reason: impl Into<String>) -> Self {
+        let (kind, reason) = (kind.to_owned(), reason.into());
+        Self { kind, reason }
+    }
+}
+
+impl From<AgentError> for CallError {
+    fn from(error: AgentError) -> Self {
+        Self::new(error.kind(), error.text())
+    }
+}
 
 impl AgentError {
     /// The case's name in the contract, for logs and metrics.

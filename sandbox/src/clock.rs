@@ -34,6 +34,10 @@ pub(crate) struct PollClock {
     /// Whether the first poll is still to come: it began with the reaction.
     is_new: AtomicBool,
     slow: AtomicBool,
+    /// When the current wait for a reply began; 0 if there is none.
+    wait_from: AtomicU64,
+    /// The length of the waits that have ended.
+    waited: AtomicU64,
 }
 
 impl PollClock {
@@ -44,6 +48,8 @@ impl PollClock {
             poll_from: AtomicU64::new(0),
             is_new: AtomicBool::new(false),
             slow: AtomicBool::new(false),
+            wait_from: AtomicU64::new(0),
+            waited: AtomicU64::new(0),
         }
     }
 
@@ -53,6 +59,36 @@ impl PollClock {
         self.slow.store(false, Relaxed);
         self.poll_from.store(self.since_origin(now), Relaxed);
         self.is_new.store(true, Relaxed);
+        self.waited.store(0, Relaxed);
+    }
+
+    pub(crate) fn wait_begins(&self) {
+        self.wait_from
+            .store(self.since_origin(now()).max(1), Relaxed);
+    }
+
+    /// Returns the length of this wait.
+    pub(crate) fn wait_ends(&self) -> Duration {
+        let nanos = self.waiting_nanos();
+        self.waited.fetch_add(nanos, Relaxed);
+        self.wait_from.store(0, Relaxed);
+        Duration::from_nanos(nanos)
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.wait_from.load(Relaxed) != 0
+    }
+
+    /// How long the reaction has waited for replies so far.
+    pub(crate) fn waited(&self) -> Duration {
+        Duration::from_nanos(self.waiting_nanos() + self.waited.load(Relaxed))
+    }
+
+    fn waiting_nanos(&self) -> u64 {
+        match self.wait_from.load(Relaxed) {
+            0 => 0,
+            from => self.since_origin(now()).saturating_sub(from),
+        }
     }
 
     /// Switches to the thread's processor clock. Must not be called within a poll.

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::time::Duration;
 
-use crate::bindings::{AgentError, Outgoing};
-use crate::host::Host;
+use crate::bindings::{AgentError, CallError, Message, Outgoing};
+use crate::host::{Host, NewTimer};
 use crate::limits::Limits;
 
 /// Keys that one listing may return, as defined in `wit/agent.wit`.
@@ -92,6 +93,9 @@ pub(crate) struct ReactionDraft {
     reaction: Reaction,
     sent_bytes: usize,
     write_bytes: usize,
+    /// Requests of calls, which have left already.
+    asked: usize,
+    waited: Duration,
 }
 
 impl ReactionDraft {
@@ -129,16 +133,62 @@ impl ReactionDraft {
         message: Outgoing,
         admit: impl FnOnce(&Outgoing) -> Result<String, AgentError>,
     ) -> Result<(), QueueError> {
-        let bytes = message.bytes();
-        let count = self.reaction.sent.len().saturating_add(1);
-        let total = self.sent_bytes.saturating_add(bytes);
-        Over::check("message_bytes", bytes, limits.message_bytes)
-            .and_then(|()| Over::check("outgoing_messages", count, limits.outgoing_messages))
-            .and_then(|()| Over::check("outgoing_bytes", total, limits.outgoing_bytes))
-            .map_err(QueueError::Over)?;
+        let total = self.sent_with(limits, &message).map_err(QueueError::Over)?;
         let id = admit(&message).map_err(QueueError::Refused)?;
         self.sent_bytes = total;
         self.reaction.sent.push((id, message));
+        Ok(())
+    }
+
+    /// The bytes that the reaction has sent with one more message, if that is within the limits.
+    fn sent_with(&self, limits: &Limits, message: &Outgoing) -> Result<usize, Over> {
+        let bytes = message.bytes();
+        let count = self.reaction.sent.len() + self.asked + 1;
+        let total = self.sent_bytes.saturating_add(bytes);
+        Over::check("message_bytes", bytes, limits.message_bytes)?;
+        Over::check("outgoing_messages", count, limits.outgoing_messages)?;
+        Over::check("outgoing_bytes", total, limits.outgoing_bytes)?;
+        Ok(total)
+    }
+
+    /// Counts the request of a call. Returns how long the reaction may still wait.
+    pub(crate) fn begin_call(
+        &mut self,
+        limits: &Limits,
+        request: &Outgoing,
+    ) -> Result<Duration, CallError> {
+        self.sent_bytes = self.sent_with(limits, request).map_err(AgentError::from)?;
+        self.asked += 1;
+        Ok(limits.wait.saturating_sub(self.waited))
+    }
+
+    /// Counts the time of a call, and checks the size of its reply.
+    pub(crate) fn end_call(
+        &mut self,
+        limits: &Limits,
+        waited: Duration,
+        reply: Result<Message, CallError>,
+    ) -> Result<Message, CallError> {
+        self.waited = self.waited.saturating_add(waited);
+        let reply = reply?;
+        Over::check("message_bytes", reply.bytes(), limits.message_bytes)
+            .map_err(|over| CallError::new("reply-refused", AgentError::from(over).text()))?;
+        Ok(reply)
+    }
+
+    /// Sets a timer, which counts like a key with its value.
+    pub(crate) fn set_timer(
+        &mut self,
+        limits: &Limits,
+        host: &dyn Host,
+        timer: NewTimer,
+    ) -> Result<(), AgentError> {
+        Over::check("kv_value_bytes", timer.content.len(), limits.kv_value_bytes)?;
+        let bytes = timer.name.len() + timer.content_type.len() + timer.content.len();
+        let total = self.write_bytes.saturating_add(bytes);
+        Over::check("kv_write_bytes", total, limits.kv_write_bytes)?;
+        host.set_timer(timer)?;
+        self.write_bytes = total;
         Ok(())
     }
 

@@ -4,7 +4,27 @@
 //! The sandbox counts each call and checks its sizes before it reaches the host. It does *not* check rights:
 //! the implementer must do that on every call.
 
-use crate::bindings::{AgentError, Level, Narrowing, Outgoing};
+use std::future::ready;
+use std::pin::Pin;
+use std::time::Duration;
+
+use crate::bindings::{AgentError, CallError, Due, Level, Message, Narrowing, Outgoing, Timer};
+
+/// The reply to a call of another agent.
+pub type AwaitedReply = Pin<Box<dyn Future<Output = Result<Message, CallError>> + Send>>;
+
+/// A timer that a program sets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewTimer {
+    /// Its name.
+    pub name: String,
+    /// When it is due.
+    pub due: Due,
+    /// The media type of its message.
+    pub content_type: String,
+    /// The content of its message.
+    pub content: Vec<u8>,
+}
 
 /// One agent's view of its node.
 ///
@@ -47,6 +67,49 @@ pub trait Host: Send + Sync + 'static {
         Err(not_offered())
     }
 
+    /// Sends a request at once. The future MUST end within `timeout`, and MUST NOT do the work of the call itself: it is polled
+    /// on the program's small stack.
+    fn ask(&self, _request: Outgoing, _timeout: Duration) -> AwaitedReply {
+        Box::pin(ready(Err(unsupported("calls").into())))
+    }
+
+    /// Sets a timer with the running reaction.
+    ///
+    /// # Errors
+    /// The timer is invalid, or the agent has too many.
+    fn set_timer(&self, _timer: NewTimer) -> Result<(), AgentError> {
+        Err(unsupported("timers"))
+    }
+
+    /// Cancels a timer with the running reaction. Returns whether it existed.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn cancel_timer(&self, _name: &str) -> Result<bool, AgentError> {
+        Err(unsupported("timers"))
+    }
+
+    /// Timers as [`Host::kv_keys`] lists keys, but with the changes of the running reaction.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn timers(
+        &self,
+        _prefix: &str,
+        _after: Option<&str>,
+        _limit: usize,
+    ) -> Result<Vec<Timer>, AgentError> {
+        Err(unsupported("timers"))
+    }
+
+    /// Begins or ends a subscription with the running reaction.
+    ///
+    /// # Errors
+    /// The topic is invalid, or the agent has too many.
+    fn set_subscribed(&self, _topic: &str, _is_subscribed: bool) -> Result<(), AgentError> {
+        Err(unsupported("topics"))
+    }
+
     /// Names of running agents of the same tenant that offer `service`.
     fn find(&self, service: &str) -> Vec<String>;
 
@@ -79,6 +142,10 @@ pub trait Host: Send + Sync + 'static {
     /// # Errors
     /// Denied, not found, or the tool failed.
     fn tool(&self, name: &str, arguments: &str) -> Result<String, AgentError>;
+}
+
+fn unsupported(what: &str) -> AgentError {
+    AgentError::Denied(format!("this host does not support {what}"))
 }
 
 fn not_offered() -> AgentError {

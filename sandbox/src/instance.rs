@@ -10,7 +10,7 @@ use wasmtime::Store;
 
 use crate::bindings::{Agent, Message};
 use crate::capacity::AgentPermit;
-use crate::clock;
+use crate::clock::{self, PollClock};
 use crate::draft::{Over, Reaction};
 use crate::fault::Fault;
 use crate::program::Program;
@@ -21,7 +21,7 @@ use crate::state::State;
 pub struct Usage {
     /// Processor time.
     pub cpu: Duration,
-    /// Time from delivery to end.
+    /// Time from delivery to end, without the waits for replies.
     pub wall: Duration,
     /// Calls to the node.
     pub host_calls: u32,
@@ -168,6 +168,11 @@ impl Instance {
         self.live.store.data().limits.wall
     }
 
+    /// The clock of its reactions.
+    pub(crate) fn clock(&self) -> Arc<PollClock> {
+        Arc::clone(&self.live.store.data().clock)
+    }
+
     /// Current linear memory, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
@@ -212,12 +217,13 @@ impl Instance {
             return stopped();
         };
         let begun = clock::now();
-        self.live.store.data_mut().begin(begun);
+        let state = self.live.store.data_mut();
+        state.begin(begun);
+        state.running = Some(running);
         let poll_clock = Arc::clone(&self.live.store.data().clock);
         let mut live = self.live;
         let work = Box::pin(async move {
             let (result, is_usable) = live.react(&message).await;
-            drop(running); // The ticker is active while the program runs.
             LaneResult::of(live, result, is_usable)
         });
         let ran = engine.lane.run(&poll_clock, self.last_was_long, work);
@@ -233,7 +239,7 @@ impl Instance {
         usage.wall = if ran.was_uninterrupted {
             usage.cpu
         } else {
-            clock::now().saturating_duration_since(begun)
+            clock::now().saturating_duration_since(begun + poll_clock.waited())
         };
         let handled = self.handled.saturating_add(1);
         let instance = live.map(|live| Self {

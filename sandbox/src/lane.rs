@@ -97,7 +97,7 @@ impl SlowLane {
             let spent = clock.poll_ends();
             match poll {
                 Poll::Ready(output) => Poll::Ready(Some(output)),
-                Poll::Pending if spent >= budget => Poll::Ready(None),
+                Poll::Pending if spent >= budget && !clock.is_waiting() => Poll::Ready(None),
                 Poll::Pending => {
                     was_uninterrupted = false;
                     Poll::Pending

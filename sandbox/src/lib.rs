@@ -52,7 +52,10 @@ mod ticker;
 mod wasi;
 mod worker;
 
-pub use bindings::{AgentError, Delivery, Level, Message, Narrowing, Outgoing, Performative};
+pub use bindings::{
+    AgentError, CALLS, CallError, Delivery, Due, Level, Message, Narrowing, Outgoing, Performative,
+    Timer,
+};
 pub use capacity::{Capacity, Needs, Room, agents_by_map_count};
 pub use caxton_capabilities::Digest;
 pub use compile::{
@@ -62,7 +65,7 @@ pub use compile::{
 pub use draft::Reaction;
 pub use engine::{Engine, EngineConfig, EngineError};
 pub use fault::Fault;
-pub use host::Host;
+pub use host::{AwaitedReply, Host, NewTimer};
 pub use instance::{Delivered, Instance, Usage};
 pub use limits::{LIMITS, LimitError, LimitInfo, Limits};
 pub use program::{LoadError, Program};

@@ -5,10 +5,11 @@ use wasmtime::Result;
 use wasmtime::component::{Component, HasSelf, InstancePre, Linker};
 
 use crate::bindings::{
-    Agent, AgentError, Level, Narrowing, Outgoing, authority, kv, log, messaging, secrets, tools,
-    types,
+    Agent, AgentError, CallError, Due, Level, Message, Narrowing, Outgoing, Timer, authority,
+    calls, kv, log, messaging, secrets, timers, tools, topics, types,
 };
-use crate::draft::Over;
+use crate::draft::{LIST_MAX, Over};
+use crate::host::NewTimer;
 use crate::state::State;
 use crate::wasi;
 
@@ -55,6 +56,65 @@ impl messaging::Host for State {
         found.sort_unstable();
         found.truncate(FOUND_MAX);
         Ok(found)
+    }
+}
+
+impl calls::Host for State {
+    async fn ask(&mut self, request: Outgoing) -> Result<Result<Message, CallError>> {
+        self.charge()?;
+        let timeout = match self.draft.begin_call(&self.limits, &request) {
+            Ok(timeout) => timeout,
+            Err(error) => return Ok(Err(error)),
+        };
+        let (reply, waited) = self.wait(self.host.ask(request, timeout)).await?;
+        Ok(self.draft.end_call(&self.limits, waited, reply))
+    }
+}
+
+impl timers::Host for State {
+    fn set(
+        &mut self,
+        name: String,
+        due: Due,
+        content_type: String,
+        content: Vec<u8>,
+    ) -> Result<Result<(), AgentError>> {
+        self.charge()?;
+        let timer = NewTimer {
+            name,
+            due,
+            content_type,
+            content,
+        };
+        Ok(self.draft.set_timer(&self.limits, &*self.host, timer))
+    }
+
+    fn cancel(&mut self, name: String) -> Result<Result<bool, AgentError>> {
+        self.charge()?;
+        Ok(self.host.cancel_timer(&name))
+    }
+
+    fn list_timers(
+        &mut self,
+        prefix: String,
+        start_after: Option<String>,
+        limit: u32,
+    ) -> Result<Result<Vec<Timer>, AgentError>> {
+        self.charge()?;
+        let limit = usize::try_from(limit).map_or(LIST_MAX, |limit| limit.min(LIST_MAX));
+        Ok(self.host.timers(&prefix, start_after.as_deref(), limit))
+    }
+}
+
+impl topics::Host for State {
+    fn subscribe(&mut self, topic: String) -> Result<Result<(), AgentError>> {
+        self.charge()?;
+        Ok(self.host.set_subscribed(&topic, true))
+    }
+
+    fn unsubscribe(&mut self, topic: String) -> Result<Result<(), AgentError>> {
+        self.charge()?;
+        Ok(self.host.set_subscribed(&topic, false))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use wasmtime::{ResourceLimiter, Result, Trap, WasmBacktrace};
 
@@ -15,6 +15,7 @@ use crate::fault::{Fault, first_line};
 use crate::host::Host;
 use crate::limits::Limits;
 use crate::log_budget::{LineDecision, LogBudget, one_line};
+use crate::ticker::Running;
 use crate::wasi;
 
 /// Bytes of linear memory, all memories of the instance together.
@@ -42,6 +43,8 @@ pub(crate) struct State {
     dropped_error: Option<String>,
     pub(crate) clock: Arc<PollClock>,
     pub(crate) deadline: Instant,
+    /// Keeps the ticker active while the program reacts to a message.
+    pub(crate) running: Option<Running>,
     /// Host calls of the reaction.
     pub(crate) calls: u32,
     /// Whether the host is in another process.
@@ -64,6 +67,7 @@ impl State {
             draft: ReactionDraft::default(),
             memory: MemoryUse::default(),
             clock: Arc::new(PollClock::new()),
+            running: None,
             calls: 0,
             is_in_worker: false,
             stopped_for: None,
@@ -87,6 +91,7 @@ impl State {
     /// Ends a reaction. Drops the rest of the draft: it belongs to no later reaction,
     /// and ten thousand idle agents must not hold two megabytes each.
     pub(crate) fn end(&mut self) {
+        self.running = None;
         self.draft = ReactionDraft::default();
         self.dropped_error = None;
         if self.wasi.is_some() {
@@ -172,6 +177,23 @@ impl State {
         }
         tokio::task::yield_now().await;
         Ok(())
+    }
+
+    /// Waits without running: the deadline moves, and the ticker may sleep. Returns how long that took; `Err` traps the program
+    /// because the engine was stopped meanwhile.
+    pub(crate) async fn wait<T>(
+        &mut self,
+        future: impl Future<Output = T>,
+    ) -> Result<(T, Duration)> {
+        let paused = self.running.take().map(Running::pause);
+        self.clock.wait_begins();
+        let output = future.await;
+        let waited = self.clock.wait_ends();
+        self.deadline += waited;
+        if let Some(paused) = paused {
+            self.running = Some(paused.resume().ok_or_else(|| self.stop(Fault::Stopped))?);
+        }
+        Ok((output, waited))
     }
 
     /// Ends the program with `fault`: a host call must return the error.

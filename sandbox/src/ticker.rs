@@ -1,11 +1,11 @@
 //! The thread that interrupts programs: it increments the engine's epoch each millisecond while reactions
 //! run, and sleeps if there are none for a while, so that an idle node does not wake the processor.
 
-use std::sync::Arc;
 use std::sync::atomic::{
     AtomicBool, AtomicUsize,
     Ordering::{Relaxed, SeqCst},
 };
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ struct Counter {
     running: AtomicUsize,
     /// Whether one has started since the last tick. Most end before the next.
     has_started: AtomicBool,
+    /// The ticker's state and thread, for reactions that resume.
+    ticker: OnceLock<(Weak<Shared>, Thread)>,
 }
 
 /// Numbers the threads that start reactions.
@@ -43,6 +45,23 @@ struct Shared {
 }
 
 impl Shared {
+    /// Registers a running reaction. `None` if the ticker was stopped: then nothing could interrupt the reaction.
+    fn enter(&self, thread: &Thread) -> Option<Running> {
+        // INVARIANT: a counter is incremented before `stopped` and `asleep` are read, and the thread reads all counters
+        // after it reads or sets those; so at least one sees the other, and no reaction runs without ticks.
+        let counter = self.running.get(COUNTER.with(|number| *number))?;
+        counter.has_started.store(true, Relaxed);
+        counter.running.fetch_add(1, SeqCst);
+        let running = Running(Arc::clone(counter));
+        if self.stopped.load(SeqCst) {
+            return None;
+        }
+        if self.asleep.load(SeqCst) {
+            thread.unpark();
+        }
+        Some(running)
+    }
+
     fn is_over(&self) -> bool {
         self.stopped.load(SeqCst) && self.is_idle()
     }
@@ -72,6 +91,24 @@ pub(crate) struct Ticker {
 #[derive(Debug)]
 pub(crate) struct Running(Arc<Counter>);
 
+/// A reaction that waits, and needs no interruptions meanwhile.
+#[derive(Debug)]
+pub(crate) struct Paused(Arc<Counter>);
+
+impl Running {
+    pub(crate) fn pause(self) -> Paused {
+        Paused(Arc::clone(&self.0))
+    }
+}
+
+impl Paused {
+    /// As [`Ticker::enter`].
+    pub(crate) fn resume(self) -> Option<Running> {
+        let (shared, thread) = self.0.ticker.get()?;
+        shared.upgrade()?.enter(thread)
+    }
+}
+
 impl Drop for Running {
     fn drop(&mut self) {
         self.0.running.fetch_sub(1, SeqCst);
@@ -90,6 +127,9 @@ impl Ticker {
         let handle = thread::Builder::new()
             .name("caxton-epoch".to_owned())
             .spawn(move || tick(&for_thread, interrupt))?;
+        for counter in &shared.running {
+            (counter.ticker).get_or_init(|| (Arc::downgrade(&shared), handle.thread().clone()));
+        }
         Ok(Self {
             shared,
             thread: handle.thread().clone(),
@@ -99,23 +139,7 @@ impl Ticker {
 
     /// Registers a running reaction. `None` if the ticker was stopped: then nothing could interrupt the reaction.
     pub(crate) fn enter(&self) -> Option<Running> {
-        // INVARIANT: a counter is incremented before `stopped` and `asleep` are read, and the thread reads all counters
-        // after it reads or sets those; so at least one sees the other, and no reaction runs without ticks.
-        let counter = self.shared.running.get(COUNTER.with(|number| *number))?;
-        counter.has_started.store(true, Relaxed);
-        counter.running.fetch_add(1, SeqCst);
-        let running = Running(Arc::clone(counter));
-        if self.is_stopped() {
-            return None;
-        }
-        if self.shared.asleep.load(SeqCst) {
-            self.thread.unpark();
-        }
-        Some(running)
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.shared.stopped.load(SeqCst)
+        self.shared.enter(&self.thread)
     }
 
     /// Prevents new reactions. The thread ends after the last running one.

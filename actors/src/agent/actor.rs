@@ -1,4 +1,4 @@
-//! The shell of an agent's actor: feeds the core and runs the instance. `effect` applies the results.
+//! The shell of an agent's actor: feeds the core. `run` passes a message to the program, and `effect` applies the results.
 //!
 //! The future of the handler is copied for each message. So the futures of rare cases are boxed: the others stay small, and
 //! the usual message allocates nothing for them.
@@ -10,6 +10,7 @@ use std::{
     collections::{HashMap, HashSet},
     fmt,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use caxton_capabilities::ConversationId;
@@ -18,20 +19,23 @@ use tokio::{task::JoinSet, time::Instant};
 
 use super::{
     alarm::Alarm,
+    clockwork::Clockwork,
     core::{ArrivalDecision, Core, Job, Overtaken, RetryPolicy},
-    held::held,
+    journal::Journal,
     message::AgentMessage,
     order::Reading,
+    run::Role,
     shared::OwnedState,
+    subscriptions,
 };
 use crate::{
+    canary::RunningCanary,
     conversation::KEPT_UNDER,
-    envelope::{Performative, Step},
+    envelope::Performative,
     gateway::{AgentPort, Gateway},
     outage::outage,
-    ports::{
-        Delivered, Instance, LedgerError, ProgramFailure, Programs, StartOrder, Version, unix_ms,
-    },
+    ports::{Instance, LedgerError, Programs, Version, unix_ms},
+    registry::Registry,
     supervision::Admitted,
 };
 
@@ -42,6 +46,8 @@ pub(crate) struct AgentArguments {
     pub(crate) port: Arc<AgentPort>,
     /// Sends the agent's messages.
     pub(crate) gateway: Gateway,
+    /// Lists the agent's subscriptions.
+    pub(crate) registry: Registry,
     /// Runs programs.
     pub(crate) programs: Arc<dyn Programs>,
     /// Attempts and delays for durable messages.
@@ -68,6 +74,12 @@ pub(crate) struct AgentState {
     pub(super) core: Core,
     pub(super) version: Arc<Version>,
     pub(super) instance: Option<Box<dyn Instance>>,
+    pub(super) canary: Option<Arc<RunningCanary>>,
+    pub(super) canary_instance: Option<Box<dyn Instance>>,
+    /// Whether the journal may have entries. Otherwise it is not read.
+    pub(super) has_journal: bool,
+    pub(super) clockwork: Clockwork,
+    /// The delays of retries.
     pub(super) timers: JoinSet<()>,
     /// Conversations with messages that were left because the node drains, each with the sequence of the last durable one.
     pub(super) left: HashMap<ConversationId, u64>,
@@ -95,24 +107,11 @@ impl Actor for AgentActor {
         myself: ActorRef<Self::Msg>,
         arguments: AgentArguments,
     ) -> Result<OwnedState, ActorProcessingErr> {
-        let version = arguments.port.version();
-        let port = &arguments.port;
-        let read = restored(&arguments, &version).and_then(|core| Ok((core, port.miss_all()?)));
-        let (core, last_pending) = read.map_err(|error| {
+        let port = Arc::clone(&arguments.port);
+        let state = AgentState::restore(arguments).map_err(|error| {
             port.status.note_outage(Some(&error));
             outage(error.into())
         })?;
-        let state = AgentState {
-            arguments,
-            core,
-            version,
-            instance: None,
-            timers: JoinSet::new(),
-            left: HashMap::new(),
-            reading: Reading::new(last_pending),
-            interrupted: HashSet::new(),
-            alarm: Alarm::default(),
-        };
         Ok(OwnedState::new(state, myself.get_id()))
     }
 
@@ -123,12 +122,12 @@ impl Actor for AgentActor {
     ) -> Result<(), ActorProcessingErr> {
         let (mut state, handling) = owned.take().await?;
         state.adopt();
-        if state.instance.is_none()
-            && state.is_held().is_none()
-            && let Err(fault) = state.start_instance().await
-        {
-            // Starting is tried again with the first message, which then fails with this reason.
-            state.arguments.port.status.set_error(&fault.to_string());
+        if state.instance.is_none() && state.is_held().is_none() {
+            match state.start_instance(Role::Current).await {
+                Ok(instance) => state.instance = Some(instance),
+                // Starting is tried again with the first message, which then fails with this reason.
+                Err(fault) => state.arguments.port.status.set_error(&fault.to_string()),
+            }
         }
         state.set_alarm();
         let port = Arc::clone(&state.arguments.port);
@@ -176,6 +175,26 @@ fn restored(arguments: &AgentArguments, version: &Version) -> Result<Core, Ledge
 }
 
 impl AgentState {
+    fn restore(arguments: AgentArguments) -> Result<Self, LedgerError> {
+        let (port, version) = (&arguments.port, arguments.port.version());
+        subscriptions::load(&arguments)?;
+        Ok(Self {
+            core: restored(&arguments, &version)?,
+            version,
+            instance: None,
+            canary: port.canary(),
+            canary_instance: None,
+            has_journal: !Journal(port.own_keys()).is_empty()?,
+            clockwork: Clockwork::new(port, unix_ms(arguments.gateway.now()))?,
+            timers: JoinSet::new(),
+            left: HashMap::new(),
+            reading: Reading::new(port.miss_all()?),
+            interrupted: HashSet::new(),
+            alarm: Alarm::default(),
+            arguments,
+        })
+    }
+
     pub(super) async fn handle(
         &mut self,
         message: Admitted<AgentMessage>,
@@ -189,6 +208,9 @@ impl AgentState {
         let look_for_overdue = matches!(message, AgentMessage::ReplyDue(_));
         if look_for_overdue {
             self.alarm.rang();
+        }
+        if matches!(message, AgentMessage::TimerDue(_)) {
+            self.clockwork.rang();
         }
         // Messages of the former leader may come first. The agent is nudged when it has them.
         if self.arguments.port.home.is_loading() && !matches!(message, AgentMessage::Deliver(_)) {
@@ -228,6 +250,7 @@ impl AgentState {
                     Box::pin(self.unpark(conversation)).await?;
                 }
             }
+            AgentMessage::TimerDue(_) => Box::pin(self.fire_timers()).await?,
             AgentMessage::CatchUp(_)
             | AgentMessage::Adopt
             | AgentMessage::ReplyDue(_)
@@ -253,25 +276,16 @@ impl AgentState {
     pub(super) fn adopt(&mut self) {
         if let Some(handover) = self.arguments.port.take_handover() {
             self.core.declare(handover.version.protocols.clone());
+            if self.version.triggers.schedules != handover.version.triggers.schedules {
+                self.clockwork.look_within(Duration::ZERO);
+            }
+            // The current version keeps its instance when a canary begins or is rolled back.
+            if handover.instance.is_some() || handover.version.number != self.version.number {
+                self.instance = handover.instance;
+            }
             self.version = handover.version;
-            self.instance = handover.instance;
+            (self.canary, self.canary_instance) = (self.arguments.port.canary(), None);
         }
-    }
-
-    async fn start_instance(&mut self) -> Result<(), ProgramFailure> {
-        let order = StartOrder {
-            agent: self.arguments.port.id,
-            address: self.arguments.port.address.clone(),
-            version: Arc::clone(&self.version),
-            home: Arc::clone(&self.arguments.port.home),
-        };
-        self.instance = Some(self.arguments.programs.start(order).await?);
-        self.arguments
-            .port
-            .status
-            .instances
-            .fetch_add(1, Ordering::Relaxed);
-        Ok(())
     }
 
     /// Decides about a message that arrived after one with a higher sequence.
@@ -293,6 +307,11 @@ impl AgentState {
         let (due, gateway) = (self.core.next_due(), &self.arguments.gateway);
         self.alarm
             .set(due, || unix_ms(gateway.now()), &self.arguments.port);
+        let stepped = &self.arguments.port.clock_stepped;
+        if stepped.load(Ordering::Acquire) && stepped.swap(false, Ordering::AcqRel) {
+            self.clockwork.look_within(Duration::ZERO);
+        }
+        self.clockwork.wind(&self.arguments.port);
     }
 
     /// Reports each missing answer to the program, as a `failure` of the node.
@@ -342,12 +361,13 @@ impl AgentState {
             }
             ArrivalDecision::Answered(job) => {
                 let reason = "the answer arrived before its timeout was reported";
-                Box::pin(self.skip(job, reason)).await
+                Box::pin(self.skip(job, "answered", reason)).await
             }
             ArrivalDecision::Reported(job) => {
                 let reason = "the timeout of the message was reported before";
-                Box::pin(self.skip(job, reason)).await
+                Box::pin(self.skip(job, "answered", reason)).await
             }
+            ArrivalDecision::LateReply(job) => Box::pin(self.late_reply(job)).await,
             ArrivalDecision::TooLate(job) => {
                 let (act, reason) = (
                     Performative::Failure,
@@ -355,67 +375,6 @@ impl AgentState {
                 );
                 Box::pin(self.refuse(job, act, "too-late", reason)).await
             }
-        }
-    }
-
-    async fn run(&mut self, mut job: Job) -> Result<(), ActorProcessingErr> {
-        let Delivered {
-            instance,
-            result,
-            usage,
-        } = loop {
-            if !self.may_run() && !Box::pin(self.released(&job)).await {
-                if job.sequence.is_some() || job.overdue.is_some() {
-                    self.interrupted.insert(job.envelope.conversation);
-                }
-                // Its conversation is stored as it is after the message, which is not checked again.
-                job.attempts += 1;
-                self.leave(&job);
-                return Ok(());
-            }
-            if let Err(reason) = self.is_still_permitted(&job) {
-                let act = Performative::Refuse;
-                return Box::pin(self.refuse(job, act, "revoked", &reason)).await;
-            }
-            let instance = match self.instance.take() {
-                Some(instance) => instance,
-                None => match Box::pin(self.start_instance()).await {
-                    Ok(()) => match self.instance.take() {
-                        Some(instance) => instance,
-                        None => return Ok(()),
-                    },
-                    Err(fault) => return Box::pin(self.fail(job, fault)).await,
-                },
-            };
-            let started = Step::Started {
-                waited: job.since.elapsed(),
-                version: self.version.number,
-                attempt: job.attempts + 1,
-            };
-            self.arguments.gateway.record(&job.envelope, started);
-            let number = self.version.number;
-            // SECURITY: a frozen or revoked program is ended in the middle of a message, not after it.
-            tokio::select! {
-                biased;
-                delivered = instance.deliver(Arc::clone(&job.envelope)) => break delivered,
-                () = held(&self.arguments, number) => {}
-            }
-        };
-        // After a failure of the node the program may have taken a key that could not be read for a missing one.
-        let is_outage = result.as_ref().is_err_and(ProgramFailure::is_of_node);
-        self.instance = instance.filter(|_| !is_outage);
-        let status = &self.arguments.port.status;
-        status.add_cpu(usage.cpu);
-        self.used(usage.cpu);
-        status
-            .memory_bytes
-            .store(usage.memory_peak, Ordering::Relaxed);
-        match result {
-            Ok(reaction) => match self.may_keep(&reaction.writes) {
-                Ok(()) => self.finish(job, reaction, usage).await,
-                Err(fault) => Box::pin(self.fail(job, fault)).await,
-            },
-            Err(fault) => Box::pin(self.fail(job, fault)).await,
         }
     }
 }

@@ -111,6 +111,8 @@ pub(crate) enum ArrivalDecision {
     Answered(Job),
     /// The node reports a failure of a message whose missing answer was reported before.
     Reported(Job),
+    /// The message answers a call that does not wait now.
+    LateReply(Job),
 }
 
 /// A message with a lower sequence than one that arrived before it: it is done already, or was overtaken. If the ledger
@@ -195,6 +197,10 @@ impl Core {
             return ArrivalDecision::Seen;
         }
         self.seen = self.seen.max(job.sequence.unwrap_or_default());
+        // It is not parked: the message before it may need it.
+        if job.envelope.answered_call().is_some() {
+            return ArrivalDecision::LateReply(job);
+        }
         if let Some(parked) = self.parked.get_mut(&job.envelope.conversation) {
             parked.behind.push_back(job);
             return ArrivalDecision::Parked;
@@ -276,7 +282,10 @@ impl Core {
     /// A message that `is_apart` from the exchange being handled may have any performative, unless it names a protocol
     /// or a conversation with its receiver is open: `refuse` in a conversation of its own answers nothing.
     pub(crate) fn says(&mut self, envelope: &Envelope, is_apart: bool) -> Result<(), Illegal> {
-        if !self.is_watched(envelope) {
+        // Who receives parts of a reply only waits for its end.
+        let is_part = envelope.is_part()
+            && (envelope.receiver.as_agent().is_none() || envelope.answered_call().is_some());
+        if !self.is_watched(envelope) || is_part || envelope.topic().is_some() {
             return Ok(());
         }
         let label = envelope.label();
@@ -364,6 +373,14 @@ impl Core {
         let parked = std::mem::take(&mut self.parked).into_values();
         let jobs = parked.flat_map(|parked| parked.head.into_iter().chain(parked.behind));
         jobs.collect()
+    }
+
+    /// The number of messages that wait for a retry, or behind one that does.
+    pub(crate) fn parked(&self) -> usize {
+        self.parked
+            .values()
+            .map(|parked| 1 + parked.behind.len())
+            .sum()
     }
 
     /// Whether any message waits for a retry.

@@ -15,16 +15,20 @@ use ractor::ActorProcessingErr;
 use super::{
     actor::{AgentArguments, AgentState},
     core::{AfterFault, Job},
+    journal::Journal,
     message::AgentMessage,
+    subscriptions,
 };
 use crate::{
     envelope::{Delivery, Envelope, Performative, Step},
     gateway::{FinalAnswer, Prepared, Refusal, replied},
     new_message::ProtocolChoice,
+    own_keys::Writes,
     ports::{
         Acceptance, DeadLetter, LedgerError, Mark, ProgramFailure, Reaction, RefusedMessage,
         Settlement, Usage,
     },
+    timers::TimerChanges,
 };
 
 fn refused_message(envelope: Arc<Envelope>, refusal: &Refusal) -> RefusedMessage {
@@ -55,7 +59,7 @@ impl AgentState {
             {
                 let fault = ProgramFailure::unavailable(refusal.to_string());
                 drop(drafts);
-                self.instance = None;
+                (self.instance, self.canary_instance) = (None, None);
                 return Box::pin(self.fail(job, fault)).await;
             }
             drafts.push((result, has_no_protocol));
@@ -104,7 +108,10 @@ impl AgentState {
         let mark = job
             .sequence
             .map_or(Mark::None, |_| Mark::Done(job.envelope.id));
-        let acceptances = match self.settlement(mark, reaction.writes, durable, replies) {
+        let mut writes = reaction.writes;
+        self.close(&job, &mark, reaction.timers, &mut writes)?;
+        subscriptions::write(&reaction.subscriptions, &mut writes);
+        let acceptances = match self.settlement(mark, writes, durable, replies) {
             None => Vec::new(),
             // Boxed, because most reactions have no durable effects.
             Some(settlement) => {
@@ -115,6 +122,12 @@ impl AgentState {
                     Err(error) => return Err(self.not_durable(&job, error)),
                 }
             }
+        };
+        let is_listed = reaction.subscriptions.is_empty();
+        let listed = if is_listed {
+            Ok(())
+        } else {
+            Box::pin(self.list_subscriptions()).await
         };
         let gateway = &self.arguments.gateway;
         let handled = Step::Handled {
@@ -150,11 +163,32 @@ impl AgentState {
             gateway.answer_for(&message.envelope, Performative::Refuse, kind, reason);
         }
         unsent.append(&mut refused);
+        // A publication is only for those who are there to receive it.
+        unsent.retain(|one| {
+            one.envelope.topic().is_none() || !["stopped", "unknown-receiver"].contains(&one.kind)
+        });
         self.report_refused(&unsent);
         if !unsent.is_empty() {
             Box::pin(self.bury_unsent(unsent, cause)).await;
         }
-        Ok(())
+        Ok(listed?)
+    }
+
+    /// Adds the writes of the runtime for a message that ends with `mark`: its journal and its timers.
+    fn close(
+        &mut self,
+        job: &Job,
+        mark: &Mark,
+        timers: TimerChanges,
+        writes: &mut Writes,
+    ) -> Result<(), LedgerError> {
+        let journal = Journal(self.arguments.port.own_keys());
+        match mark {
+            Mark::Done(id) if self.has_journal => journal.forget(id, writes)?,
+            Mark::Dead(letter) if self.has_journal => journal.bury(letter, writes)?,
+            Mark::None | Mark::Done(_) | Mark::Retry { .. } | Mark::Dead(_) => {}
+        }
+        self.change_timers(&job.envelope, timers, writes)
     }
 
     /// Keeps the durable messages that a limit of their receiver has refused: the reaction that sent them stands.
@@ -314,9 +348,14 @@ impl AgentState {
         ended
     }
 
-    /// Drops a report of the node about a message that has its answer.
-    pub(super) async fn skip(&mut self, job: Job, reason: &str) -> Result<(), ActorProcessingErr> {
-        let (kind, reason) = ("answered", reason.to_owned());
+    /// Drops a message that is no longer needed.
+    pub(super) async fn skip(
+        &mut self,
+        job: Job,
+        kind: &'static str,
+        reason: &str,
+    ) -> Result<(), ActorProcessingErr> {
+        let reason = reason.to_owned();
         let step = Step::Refused { kind, reason };
         self.arguments.gateway.record(&job.envelope, step);
         self.end(&job, Mark::Done(job.envelope.id), None).await
@@ -347,7 +386,7 @@ impl AgentState {
         gateway.answer_for(&job.envelope, Performative::Refuse, kind, reason);
     }
 
-    fn dead_letter(&self, job: &Job, kind: &str, reason: &str) -> DeadLetter {
+    pub(super) fn dead_letter(&self, job: &Job, kind: &str, reason: &str) -> DeadLetter {
         DeadLetter {
             envelope: Arc::clone(&job.envelope),
             at_ms: self.now_ms(),
@@ -380,7 +419,7 @@ impl AgentState {
 
     /// Ends a message without a reaction. This is written to the ledger if the message is durable or changed a
     /// stored conversation. `answer` is the runtime's answer to its sender.
-    async fn end(
+    pub(super) async fn end(
         &mut self,
         job: &Job,
         mark: Mark,
@@ -392,8 +431,9 @@ impl AgentState {
         }
         let outgoing = Vec::from_iter(answer.and_then(FinalAnswer::outgoing));
         let replies = Vec::from_iter(answer.and_then(FinalAnswer::reply));
-        self.settle(mark, BTreeMap::new(), outgoing, replies)
-            .await?;
+        let mut writes = Writes::new();
+        self.close(job, &mark, TimerChanges::new(), &mut writes)?;
+        self.settle(mark, writes, outgoing, replies).await?;
         Ok(())
     }
 

@@ -1,9 +1,9 @@
 //! Suspends an agent: its program does not run while its tenant is blocked, its version revoked or all programs frozen.
 //! Messages wait in its mailbox and in the ledger meanwhile.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use caxton_capabilities::{Quota, Trust};
+use caxton_capabilities::{Quota, TenantId, Trust};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -12,6 +12,8 @@ use super::{
 };
 use crate::{
     envelope::Step,
+    gateway::Gateway,
+    own_keys::Writes,
     ports::{Desired, LedgerError, ProgramFailure},
 };
 
@@ -50,7 +52,7 @@ impl AgentState {
                 continue;
             };
             // Whatever the instance was doing is discarded, without effect.
-            self.instance = None;
+            (self.instance, self.canary_instance) = (None, None);
             if !recorded {
                 recorded = true;
                 let step = Step::Failed {
@@ -97,45 +99,6 @@ impl AgentState {
         }
     }
 
-    /// Checks that `writes` fit into the tenant's storage quota.
-    pub(super) fn may_keep(
-        &self,
-        writes: &BTreeMap<String, Option<Vec<u8>>>,
-    ) -> Result<(), ProgramFailure> {
-        let Some(most) = self.quota().storage_bytes else {
-            return Ok(());
-        };
-        let more = writes.iter().filter_map(|(key, value)| {
-            let value = value.as_ref()?;
-            u64::try_from(key.len().saturating_add(value.len())).ok()
-        });
-        let more: u64 = more.sum();
-        if more == 0 {
-            return Ok(());
-        }
-        let gateway = &self.arguments.gateway;
-        let tenant = &self.arguments.port.address.tenant;
-        let ports = gateway.routes().all();
-        let own = ports.iter().filter(|port| port.address.tenant == *tenant);
-        let kept = own.map(|port| match port.home.ledger().kept_bytes(port.id) {
-            Err(LedgerError::Deposed) => 0,
-            kept => kept.unwrap_or(u64::MAX),
-        });
-        let kept = kept.fold(more, u64::saturating_add);
-        if kept <= most {
-            return Ok(());
-        }
-        Err(ProgramFailure {
-            kind: "quota",
-            reason: format!(
-                "storage quota of tenant `{tenant}` reached: {most} bytes; delete keys or raise it: caxton tenant quota {tenant}"
-            ),
-            own: None,
-            lasting: true,
-            exception: None,
-        })
-    }
-
     /// Checks that a queued message is still permitted: the sender may have been revoked meanwhile.
     pub(super) fn is_still_permitted(&self, job: &Job) -> Result<(), String> {
         let gateway = &self.arguments.gateway;
@@ -145,6 +108,48 @@ impl AgentState {
         let permitted = gateway.still_permits(&job.envelope);
         permitted.map_err(|denied| denied.to_string())
     }
+}
+
+/// Checks that `writes` and so many bytes of timers fit into the tenant's storage quota.
+pub(crate) fn may_keep(
+    gateway: &Gateway,
+    tenant: &TenantId,
+    writes: &Writes,
+    timer_bytes: usize,
+) -> Result<(), ProgramFailure> {
+    if writes.is_empty() && timer_bytes == 0 {
+        return Ok(());
+    }
+    let Some(most) = gateway
+        .parts()
+        .trust
+        .now()
+        .standing()
+        .quota(tenant)
+        .storage_bytes
+    else {
+        return Ok(());
+    };
+    let more = writes
+        .iter()
+        .filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len()));
+    let more = u64::try_from(more.sum::<usize>() + timer_bytes).unwrap_or(u64::MAX);
+    if more == 0 {
+        return Ok(());
+    }
+    let ports = gateway.routes().all();
+    let own = ports.iter().filter(|port| port.address.tenant == *tenant);
+    let kept = own.map(|port| match port.home.ledger().kept_bytes(port.id) {
+        Err(LedgerError::Deposed) => 0,
+        kept => kept.unwrap_or(u64::MAX),
+    });
+    if kept.fold(more, u64::saturating_add) <= most {
+        return Ok(());
+    }
+    let reason = format!(
+        "storage quota of tenant `{tenant}` reached: {most} bytes; delete keys or raise it: caxton tenant quota {tenant}"
+    );
+    Err(ProgramFailure::lasting("quota", reason))
 }
 
 /// Waits until version `number` of the program must no longer run on this node.

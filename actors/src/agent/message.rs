@@ -16,7 +16,9 @@ pub(crate) enum AgentMessage {
     RetryDue(ConversationId),
     /// An awaited answer may be overdue, unless it is among the durable messages up to this sequence.
     ReplyDue(u64),
-    /// A new version was deployed.
+    /// A timer or a schedule may be due. The durable messages up to this sequence come first.
+    TimerDue(u64),
+    /// A new version was deployed, or the clock was set.
     Adopt,
     /// The node drains.
     Drain,
@@ -32,7 +34,7 @@ impl AgentMessage {
                 Some(sequence) => job.missed.min(sequence.saturating_sub(1)),
                 None => job.missed,
             },
-            Self::CatchUp(missed) | Self::ReplyDue(missed) => *missed,
+            Self::CatchUp(missed) | Self::ReplyDue(missed) | Self::TimerDue(missed) => *missed,
             Self::RetryDue(_) | Self::Adopt | Self::Drain | Self::Continue => 0,
         }
     }
@@ -45,6 +47,7 @@ impl fmt::Debug for AgentMessage {
             Self::CatchUp(_) => "CatchUp",
             Self::RetryDue(_) => "RetryDue",
             Self::ReplyDue(_) => "ReplyDue",
+            Self::TimerDue(_) => "TimerDue",
             Self::Adopt => "Adopt",
             Self::Drain => "Drain",
             Self::Continue => "Continue",

@@ -3,19 +3,26 @@
 
 mod actor;
 mod alarm;
+mod call;
+mod clockwork;
 mod core;
 mod drain;
 mod effect;
 mod held;
+mod journal;
+mod late_reply;
 mod message;
 mod order;
+mod run;
 mod shared;
+mod subscriptions;
 mod trial;
 
 pub(crate) use actor::{AgentActor, AgentArguments};
 pub(crate) use core::Job;
 pub use core::RetryPolicy;
+pub(crate) use held::may_keep;
 pub(crate) use message::AgentMessage;
 pub(crate) use shared::{SharedState, Turn};
-pub use trial::HEALTH_CONTENT_TYPE;
-pub(crate) use trial::trial;
+pub(crate) use trial::Trial;
+pub use trial::{HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE};

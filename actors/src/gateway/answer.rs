@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use caxton_capabilities::{
-    MessageId, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, Principal, ResourceId,
+    MessageId, Permit, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, Principal,
+    ResourceId,
 };
 use tokio::time::Instant;
 
@@ -17,6 +18,7 @@ use crate::{
     agent::{AgentMessage, Job},
     conversation::Overdue,
     envelope::{Delivery, Envelope, Performative, Step, TraceParent},
+    new_message::NewMessage,
     ports::{ProgramFailure, RefusedMessage},
 };
 
@@ -69,7 +71,8 @@ impl Gateway {
             asked.performative,
             P::Failure | P::Refuse | P::NotUnderstood
         );
-        if last_words || matches!(asked.sender, Principal::Node) {
+        // A publisher does not know its subscribers.
+        if last_words || matches!(asked.sender, Principal::Node) || asked.topic().is_some() {
             return None;
         }
         Some(Arc::new(Envelope {
@@ -90,6 +93,7 @@ impl Gateway {
             tokens: Vec::new(),
             behalf: Vec::new(),
             handed_on: None,
+            callers: Vec::new(),
             trace: TraceParent {
                 trace: asked.trace.trace,
                 span: span_of(asked.id),
@@ -155,6 +159,7 @@ impl Gateway {
             Route::Partition(partition) => {
                 self.answer_agent(&Target::Partition(partition), envelope, asked)
             }
+            Route::Local(port) if port.awaiting.offer(envelope, false) => {}
             Route::Local(port) => {
                 let job = Job::new(Arc::clone(envelope), None, None, Instant::now());
                 if port
@@ -175,6 +180,27 @@ impl Gateway {
         }
     }
 
+    /// The permit for a message of the node to an agent; `None` if nothing may be sent to it now.
+    pub(crate) fn permit_of_node(&self, port: &AgentPort) -> Option<Permit> {
+        let routed = self.route(&Passage::of(&self.message_of_node(port)), self.now());
+        routed.ok().map(|(permit, _)| permit)
+    }
+
+    /// An empty durable `inform` of the node, in a new conversation and trace.
+    pub(crate) fn message_of_node(&self, port: &AgentPort) -> Envelope {
+        let receiver = Principal::Agent(port.address.clone());
+        let message = NewMessage {
+            delivery: Some(Delivery::AtLeastOnce),
+            ..NewMessage::new(
+                Principal::Node,
+                receiver,
+                Performative::Inform,
+                Arc::default(),
+            )
+        };
+        self.stamped(message, self.now())
+    }
+
     /// The `failure` that reports an overdue answer. The agent's own actor delivers it, so it needs no mailbox slot.
     /// `None` if policies do not permit it.
     pub(crate) fn no_reply(&self, port: &AgentPort, overdue: &Overdue) -> Option<Arc<Envelope>> {
@@ -189,6 +215,7 @@ impl Gateway {
             conversation: Some(overdue.conversation),
             token: None,
             is_signed: false,
+            answers_call: false,
         };
         let now = self.now();
         let (permit, _) = self.route(&passage, now).ok()?;
@@ -215,6 +242,7 @@ impl Gateway {
             tokens: Vec::new(),
             behalf: Vec::new(),
             handed_on: None,
+            callers: Vec::new(),
             trace: TraceParent {
                 trace: overdue.awaited.trace,
                 span: span_of(overdue.awaited.message),

@@ -63,6 +63,8 @@ pub struct Passage<'a> {
     pub token: Option<&'a Verified>,
     /// Whether an operator signed it.
     pub is_signed: bool,
+    /// Whether it answers a call of the receiver.
+    pub answers_call: bool,
 }
 
 /// What a decision depends on besides the message.
@@ -84,6 +86,7 @@ impl<'a> Passage<'a> {
             conversation: Some(envelope.conversation),
             token: None,
             is_signed: false,
+            answers_call: envelope.answered_call().is_some(),
         }
     }
 
@@ -162,9 +165,10 @@ fn accepted_by(
     passage: &Passage<'_>,
 ) -> Result<Route, NoRoute> {
     let terms = port.accepts();
-    terms
-        .takes(permit, passage.performative)
-        .map_err(NoRoute::NotAccepted)?;
+    // The program receives the answer to a call only if it has asked this sender.
+    if !passage.answers_call {
+        (terms.takes(permit, passage.performative)).map_err(NoRoute::NotAccepted)?;
+    }
     if !passage.is_signed && !terms.takes_unsigned(passage.sender) {
         return Err(NoRoute::NotAccepted(UNSIGNED));
     }

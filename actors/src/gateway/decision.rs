@@ -60,6 +60,7 @@ impl Gateway {
             conversation: message.conversation,
             token: None,
             is_signed: message.is_signed,
+            answers_call: false,
         };
         let routed = self.route(&passage, self.now());
         let (permit, _route) = routed.map_err(|reason| self.not_sent(&passage, None, reason))?;

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     agent::{AgentMessage, Job},
     envelope::{Delivery, Envelope, Step, TraceParent},
+    labels::is_durable_call,
     new_message::NewMessage,
     ports::{Acceptance, COMMON_OUTBOX, LedgerError},
 };
@@ -32,7 +33,7 @@ pub(crate) struct Prepared {
     permit: Permit,
     to: Destination,
     /// When it was authorized.
-    at: SystemTime,
+    pub(super) at: SystemTime,
     /// Whether the sender waits for the reply, and so can handle the message itself.
     pub(super) is_awaited: bool,
 }
@@ -44,7 +45,9 @@ impl Prepared {
             return None;
         }
         match &self.to {
-            Destination::Agent { port, .. } | Destination::Backlog(port) => Some(port.id),
+            Destination::Agent { port, .. }
+            | Destination::Backlog(port)
+            | Destination::Caller(port) => Some(port.id),
             Destination::Remote(path) => Some(path.outbox()),
             Destination::Edge(_) | Destination::Runtime => None,
         }
@@ -53,7 +56,9 @@ impl Prepared {
     /// The home whose ledger stores the message, if it is durable.
     pub(super) fn home(&self) -> Option<&Arc<Home>> {
         match &self.to {
-            Destination::Agent { port, .. } | Destination::Backlog(port) => Some(&port.home),
+            Destination::Agent { port, .. }
+            | Destination::Backlog(port)
+            | Destination::Caller(port) => Some(&port.home),
             Destination::Remote(path) => Some(&path.home),
             Destination::Edge(_) | Destination::Runtime => None,
         }
@@ -72,6 +77,7 @@ impl Prepared {
             Destination::Remote(path) => path.stored(&self.envelope),
             Destination::Agent { .. }
             | Destination::Backlog(_)
+            | Destination::Caller(_)
             | Destination::Edge(_)
             | Destination::Runtime => Arc::clone(&self.envelope),
         };
@@ -114,6 +120,7 @@ impl Gateway {
             tokens: Vec::new(),
             behalf: Vec::new(),
             handed_on: None,
+            callers: Vec::new(),
             trace: TraceParent {
                 trace: message.trace.unwrap_or_else(|| ids.trace()),
                 span: 0,
@@ -296,12 +303,32 @@ impl Gateway {
             return Err(Refusal::UnknownReceiver(envelope.receiver.clone()));
         }
         let sequence = acceptance.map(|acceptance| acceptance.sequence);
+        if let Destination::Agent { port, .. }
+        | Destination::Backlog(port)
+        | Destination::Caller(port) = &to
+            && envelope.answered_call().is_some()
+        {
+            // The agent reads it from the ledger if its reaction ends without taking it.
+            port.missed.note(sequence.unwrap_or_default());
+            if port.awaiting.offer(&envelope, sequence.is_some()) {
+                return Ok(());
+            }
+        }
         match to {
+            Destination::Caller(_) if sequence.is_none() => {
+                let (kind, reason) = (
+                    "too-late",
+                    "the call no longer waits for this reply".to_owned(),
+                );
+                self.record(&envelope, Step::Refused { kind, reason });
+                Ok(())
+            }
             Destination::Runtime => {
+                self.announce_sent(&envelope);
                 self.record_at(now, &envelope, Step::Answered);
                 Ok(())
             }
-            Destination::Backlog(port) => {
+            Destination::Backlog(port) | Destination::Caller(port) => {
                 port.miss(sequence.unwrap_or_default());
                 Ok(())
             }
@@ -381,11 +408,28 @@ impl Gateway {
         message: NewMessage,
         now: SystemTime,
     ) -> Result<Prepared, (Arc<Envelope>, Refusal)> {
+        let token = message.authority.token.clone();
+        let envelope = self.envelope_of(from, cause, message, now);
+        self.prepare(&from.home, envelope, token.as_ref(), false, now)
+    }
+
+    /// A message of a reaction, with what it inherits from the one being handled.
+    pub(super) fn envelope_of(
+        &self,
+        from: &AgentPort,
+        cause: &Envelope,
+        mut message: NewMessage,
+        now: SystemTime,
+    ) -> Envelope {
         let conversation = message.conversation.unwrap_or(cause.conversation);
         // A protocol holds for one conversation and peer. A message to anyone else is not part of it.
         let is_answer = conversation == cause.conversation && message.receiver == cause.sender;
         let inherited = cause.protocol.filter(|_| is_answer);
-        let envelope = Envelope {
+        // As for an operator who waits, an answer need not name its request.
+        if is_answer && !cause.callers.is_empty() && message.in_reply_to.is_none() {
+            message.in_reply_to.clone_from(&cause.reply_with);
+        }
+        let mut envelope = Envelope {
             id: message
                 .id
                 .unwrap_or_else(|| self.0.parts.ids.message_at(now)),
@@ -403,18 +447,17 @@ impl Gateway {
             tokens: Vec::new(),
             behalf: Vec::new(),
             handed_on: message.authority.handed_on,
+            callers: Vec::new(),
             trace: TraceParent {
                 trace: cause.trace.trace,
                 span: span_of(cause.id),
             },
         };
-        self.prepare(
-            &from.home,
-            envelope,
-            message.authority.token.as_ref(),
-            false,
-            now,
-        )
+        // The request is not sent again, so its reply must not be lost.
+        if envelope.answered_call().is_some_and(is_durable_call) {
+            envelope.delivery = Delivery::AtLeastOnce;
+        }
+        envelope
     }
 
     /// The id under which the ledger of `home` stores durable messages for `agent`: that of an outbox if the agent is in

@@ -9,8 +9,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use caxton_capabilities::{MessageId, Permit, Principal, TokenCache};
-use tokio::{sync::watch, time::Instant};
+use caxton_capabilities::{Address, MessageId, Permit, Principal, TokenCache};
+use tokio::{
+    sync::{broadcast, watch},
+    time::Instant,
+};
 use tokio_util::task::TaskTracker;
 
 use super::{
@@ -33,10 +36,14 @@ use crate::{
     envelope::{Envelope, Hop, Step},
     new_message::NewMessage,
     ports::{
-        Clock, Denials, Hops, Ids, Ledger, LedgerError, Refusals, RefusedMessage, TokenAuthority,
+        CanaryResult, Clock, Denials, Hops, Ids, Ledger, LedgerError, Refusals, RefusedMessage,
+        TokenAuthority,
     },
     rates::Rates,
 };
+
+/// Results of canaries that a reader may fall behind.
+const CANARY_RESULTS_MAX: usize = 1_024;
 
 /// The parts of a gateway.
 #[derive(Clone)]
@@ -88,6 +95,7 @@ pub(super) struct Inner {
     pub(super) remote: Remote,
     pub(super) labelled: Labelled,
     pub(super) tasks: TaskTracker,
+    canaries: broadcast::Sender<(Address, CanaryResult)>,
 }
 
 /// Every message of the node passes through it. Cheap to clone; survives restarts of the gateway's actor.
@@ -124,6 +132,7 @@ impl Gateway {
             remote: Remote::new(),
             labelled: Labelled::new(),
             tasks: TaskTracker::new(),
+            canaries: broadcast::Sender::new(CANARY_RESULTS_MAX),
         }))
     }
 
@@ -159,6 +168,16 @@ impl Gateway {
     #[must_use]
     pub fn observe(&self) -> Observer {
         self.0.observers.add()
+    }
+
+    /// The canaries that this node ends by itself, from now on.
+    #[must_use]
+    pub fn canary_results(&self) -> broadcast::Receiver<(Address, CanaryResult)> {
+        self.0.canaries.subscribe()
+    }
+
+    pub(crate) fn report_canary(&self, agent: Address, result: CanaryResult) {
+        let _no_reader = self.0.canaries.send((agent, result));
     }
 
     /// Refuses new messages from the API; agents can still send to each other. They finish their messages in progress and
@@ -368,7 +387,7 @@ impl Gateway {
         self.record(envelope, step);
     }
 
-    pub(super) fn record_accepted(
+    pub(crate) fn record_accepted(
         &self,
         envelope: &Arc<Envelope>,
         permit: &Permit,

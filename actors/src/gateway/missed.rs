@@ -23,6 +23,11 @@ impl Missed {
         self.last.load(Ordering::Acquire)
     }
 
+    /// Notes a message without waking the agent, which MUST be handling another one: it looks for missed messages after each.
+    pub(crate) fn note(&self, sequence: u64) {
+        self.last.fetch_max(sequence, Ordering::AcqRel);
+    }
+
     fn tell_later(&self) {
         self.is_untold.store(true, Ordering::Release);
     }
@@ -31,7 +36,7 @@ impl Missed {
 impl AgentPort {
     /// Makes the agent read its messages up to `sequence` from the ledger.
     pub(super) fn miss(&self, sequence: u64) {
-        self.missed.last.fetch_max(sequence, Ordering::AcqRel);
+        self.missed.note(sequence);
         let message = AgentMessage::CatchUp(self.missed.last());
         // A full mailbox is harmless: the agent looks for missed messages after each one.
         if let Err(TrySendError::Gone(_)) = self.mailbox.try_send_control(message) {
@@ -41,6 +46,7 @@ impl AgentPort {
 
     /// Makes the agent read all messages that are stored for it now.
     pub(super) fn nudge(&self) {
+        self.awaiting.nudge();
         match self.home.ledger().last_pending(self.id) {
             Ok(sequence) => self.miss(sequence),
             Err(_) => self.missed.tell_later(),

@@ -16,7 +16,7 @@ use std::{
 /// Long enough for a percentile, short enough to follow a change.
 const WINDOW_S: u64 = 5;
 /// Four for each doubling, up to 134 s: under 1 KiB for each agent that has handled a message.
-const BUCKETS: usize = 104;
+pub(crate) const BUCKETS: usize = 104;
 
 #[derive(Debug)]
 struct Window {
@@ -124,13 +124,13 @@ fn micros(time: Duration) -> u64 {
 }
 
 /// The bucket of a latency: its exponent, and its three highest bits.
-fn bucket(us: u64) -> usize {
+pub(crate) fn bucket(us: u64) -> usize {
     let shift = us.checked_ilog2().unwrap_or(0).saturating_sub(2);
     usize::try_from(u64::from(shift) * 4 + (us >> shift)).unwrap_or(usize::MAX)
 }
 
 /// The longest latency in a bucket.
-fn upper_bound(bucket: u64) -> u64 {
+pub(crate) fn upper_bound(bucket: u64) -> u64 {
     let shift = (bucket / 4).saturating_sub(1);
     ((bucket - shift * 4 + 1) << shift) - 1
 }

@@ -30,6 +30,8 @@ pub(super) enum Destination {
     },
     /// An agent that reads the message from the ledger, because its mailbox is full.
     Backlog(Arc<AgentPort>),
+    /// An agent whose reaction waits for this reply.
+    Caller(Arc<AgentPort>),
     /// An agent on another node, or in another ledger.
     Remote(Box<RemotePath>),
     Edge(Name),
@@ -56,6 +58,9 @@ impl Gateway {
             Route::Outbox => return remote(Target::Outbox),
             Route::Edge(name) => return Ok(Destination::Edge(name)),
             Route::Runtime => return Ok(Destination::Runtime),
+            Route::Local(port) if port.awaiting.expects(envelope) => {
+                return Ok(Destination::Caller(port));
+            }
             Route::Local(port) => port,
         };
         let busy = |with| Refusal::Busy {

@@ -13,19 +13,22 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use caxton_capabilities::{
     Address, AgentId, Moment, Name, Narrowing, Next, Principal, Refusal, Standing, TenantId, Token,
-    TokenRefused, Verified, verify::verify,
+    TokenRefused, Topic, Verified, verify::verify,
 };
 use tokio::sync::Notify;
 
 use super::{
-    Home, accepts::Terms, admission::TenantBudget, backlog::Backlog, missed::Missed,
-    recent::RecentMessages,
+    Home, accepts::Terms, admission::TenantBudget, backlog::Backlog, calls::Awaiting,
+    missed::Missed, recent::RecentMessages,
 };
 use crate::{
     agent::{AgentMessage, Job, SharedState, Turn},
+    canary::RunningCanary,
     envelope::Envelope,
+    own_keys::OwnKeys,
     ports::{AgentRecord, Desired, Directory, Instance, LedgerError, Version},
     supervision::BoundedRef,
+    timers::StoredTimers,
 };
 
 /// Limit of agents in a search result.
@@ -137,6 +140,15 @@ pub struct AgentPort {
     pub(crate) backlog: Backlog,
     /// Notified if a new version is deployed or the agent is to stop.
     pub(crate) changed: Notify,
+    /// The call whose reply its reaction waits for.
+    pub(crate) awaiting: Awaiting,
+    /// Locked during a reaction and its commit, and by whoever changes keys or timers between two reactions.
+    pub(crate) reacting: Arc<tokio::sync::Mutex<()>>,
+    /// The topics to which its program has subscribed.
+    pub(crate) subscribed: ArcSwap<BTreeSet<Topic>>,
+    /// Whether the wall clock was set since the actor has looked at its timers.
+    pub(crate) clock_stepped: AtomicBool,
+    canary: ArcSwapOption<RunningCanary>,
     /// Messages that the former leader of its partition has left. The actor merges them with those in the ledger.
     carried: Mutex<VecDeque<Job>>,
     desired: AtomicBool,
@@ -170,7 +182,12 @@ impl AgentPort {
         mailbox: BoundedRef<AgentMessage>,
         budget: TenantBudget,
     ) -> Self {
-        Self {
+        let port = Self {
+            awaiting: Awaiting::default(),
+            reacting: Arc::default(),
+            subscribed: ArcSwap::from_pointee(record.subscribed.clone()),
+            clock_stepped: AtomicBool::new(false),
+            canary: ArcSwapOption::empty(),
             id: record.id,
             address: record.address.clone(),
             owner: record.owner.clone(),
@@ -189,7 +206,49 @@ impl AgentPort {
             version: ArcSwap::new(version),
             handover: Mutex::new(None),
             has_handover: AtomicBool::new(false),
+        };
+        port.set_canary(record);
+        port
+    }
+
+    /// Its committed timers.
+    #[must_use]
+    pub fn timers(&self) -> StoredTimers<'_> {
+        StoredTimers::of(&**self.home.ledger(), self.id)
+    }
+
+    pub(crate) fn own_keys(&self) -> OwnKeys<'_> {
+        let (ledger, agent) = (&**self.home.ledger(), self.id);
+        OwnKeys { ledger, agent }
+    }
+
+    /// The topics to which its program has subscribed.
+    #[must_use]
+    pub fn subscribed(&self) -> Arc<BTreeSet<Topic>> {
+        self.subscribed.load_full()
+    }
+
+    /// The agent whose reply it waits for.
+    #[must_use]
+    pub fn waits_for(&self) -> Option<Principal> {
+        self.awaiting.receiver()
+    }
+
+    /// The version that runs beside the current one.
+    #[must_use]
+    pub fn canary(&self) -> Option<Arc<RunningCanary>> {
+        self.canary.load_full()
+    }
+
+    /// Makes the canary of `record` the one of the next [`Self::hand_over`]. Returns whether it is another one.
+    pub(crate) fn set_canary(&self, record: &AgentRecord) -> bool {
+        let is_other = self.canary().map(|running| running.terms) != record.canary;
+        if is_other {
+            let canary = record.canary.zip(record.canary_version().cloned());
+            let running = |(terms, version)| Arc::new(RunningCanary::new(terms, Arc::new(version)));
+            self.canary.store(canary.map(running));
         }
+        is_other
     }
 
     /// The version in use.
@@ -372,29 +431,48 @@ impl Routes {
         self.len() == 0
     }
 
-    /// Adds a port, or updates the services of an existing one.
+    /// Adds a port, or updates the services and topics of an existing one.
     pub(crate) fn put(&self, port: &Arc<AgentPort>) {
-        let mut services = self.services_to_change(&port.address);
-        for service in &port.version().services {
-            let key = (port.address.tenant.clone(), service.clone());
-            let offers = services.entry(key).or_default();
-            offers.insert(port.address.clone());
-        }
+        let mut services = self.lock_services();
+        self.withdraw(&mut services, &port.address);
+        offer(&mut services, port);
         let mut ports = self.part(&port.address).write();
         ports.insert(port.address.clone(), Arc::clone(port));
     }
 
+    /// The same, unless the port was removed.
+    pub(crate) fn update(&self, port: &Arc<AgentPort>) {
+        let mut services = self.lock_services();
+        if self
+            .get(&port.address)
+            .is_some_and(|known| Arc::ptr_eq(&known, port))
+        {
+            self.withdraw(&mut services, &port.address);
+            offer(&mut services, port);
+        }
+    }
+
+    /// All agents of `tenant` that offer `service`, sorted, also stopped ones.
+    pub(super) fn offering(&self, tenant: &TenantId, service: &Name) -> Vec<Address> {
+        let services = self.services.read().unwrap_or_else(PoisonError::into_inner);
+        let offers = services.get(&(tenant.clone(), service.clone()));
+        offers.into_iter().flatten().cloned().collect()
+    }
+
     pub(crate) fn remove(&self, address: &Address) {
-        let _services = self.services_to_change(address);
+        let mut services = self.lock_services();
+        self.withdraw(&mut services, address);
         self.part(address).write().remove(address);
     }
 
-    /// The table of services, without those of `address`.
-    fn services_to_change(&self, address: &Address) -> RwLockWriteGuard<'_, Services> {
-        let mut services = self
-            .services
+    fn lock_services(&self) -> RwLockWriteGuard<'_, Services> {
+        self.services
             .write()
-            .unwrap_or_else(PoisonError::into_inner);
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Removes the services of `address`.
+    fn withdraw(&self, services: &mut Services, address: &Address) {
         if self.get(address).is_some() {
             // The port may already have the new version, so all services of the tenant are searched.
             services.retain(|(owner, _), offers| {
@@ -404,7 +482,6 @@ impl Routes {
                 !offers.is_empty()
             });
         }
-        services
     }
 
     fn parts(&self) -> impl Iterator<Item = &Part> {
@@ -416,6 +493,20 @@ impl Routes {
         let number = name.fold(0_u8, u8::wrapping_add) % 16;
         let part = self.others.get(usize::from(number));
         part.unwrap_or(&self.first)
+    }
+}
+
+/// Adds the services of a port, and those of its topics.
+fn offer(services: &mut Services, port: &AgentPort) {
+    let (version, subscribed) = (port.version(), port.subscribed());
+    let topics = version
+        .triggers
+        .topics
+        .union(&subscribed)
+        .map(Topic::service);
+    for service in version.services.iter().cloned().chain(topics) {
+        let offers = services.entry((port.address.tenant.clone(), service));
+        offers.or_default().insert(port.address.clone());
     }
 }
 

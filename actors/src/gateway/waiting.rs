@@ -10,7 +10,10 @@ use caxton_capabilities::{ConversationId, Name};
 use foldhash::fast::RandomState;
 use tokio::sync::oneshot;
 
-use super::order::Refusal;
+use super::{
+    listeners::{Channel, Listeners},
+    order::Refusal,
+};
 use crate::envelope::{Envelope, Performative, Step};
 
 /// The answer, or the reason why another node refused the request.
@@ -38,6 +41,8 @@ const OTHERS: usize = 15;
 pub(crate) struct Waiting {
     first: Part,
     others: [Part; OTHERS],
+    /// The clients that receive streams.
+    pub(super) listeners: Listeners,
 }
 
 impl Waiting {
@@ -88,6 +93,10 @@ impl Waiting {
             return false;
         };
         if answer.performative == Performative::Agree {
+            if let Some(waiter) = waiters.get(place).filter(|_| answer.is_part()) {
+                self.listeners
+                    .send(&Channel::Parts(waiter.asked.id), answer);
+            }
             return true;
         }
         let waiter = waiters.swap_remove(place);

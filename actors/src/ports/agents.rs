@@ -1,8 +1,11 @@
 //! Agents as the ledger records them, and the issuer of their tokens.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
-use caxton_capabilities::{Address, AgentId, Digest, HolderKey, Name, Principal};
+use caxton_capabilities::{Address, AgentId, Digest, HolderKey, Name, Principal, Topic, Triggers};
 use serde::{Deserialize, Serialize};
 
 use super::PartitionId;
@@ -40,6 +43,88 @@ pub struct AgentRecord {
     /// The partition whose ledger contains it; `None` for an agent that is pinned to this node.
     #[serde(skip)]
     pub partition: Option<PartitionId>,
+    /// The topics to which its program has subscribed. This field and the next two came later: the ledger MUST store them beside
+    /// the record.
+    #[serde(skip)]
+    pub subscribed: BTreeSet<Topic>,
+    /// The version that handles a share of the conversations.
+    #[serde(skip)]
+    pub canary: Option<Canary>,
+    /// How the last canary has ended.
+    #[serde(skip)]
+    pub last_canary: Option<CanaryResult>,
+}
+
+impl AgentRecord {
+    /// The services under which the cluster's directory lists the agent. A stopped one is found only by its topics, whose durable
+    /// messages wait for it.
+    #[must_use]
+    pub fn listed_services(&self) -> Vec<String> {
+        let Some(version) = self.current_version() else {
+            return Vec::new();
+        };
+        let services = version
+            .services
+            .iter()
+            .filter(|_| self.desired == Desired::Running);
+        let topics = version.triggers.topics.union(&self.subscribed);
+        let all = services.cloned().chain(topics.map(Topic::service));
+        all.map(|name| name.to_string()).collect()
+    }
+}
+
+/// A version that runs beside the current one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Canary {
+    /// Its number.
+    pub version: u64,
+    /// What it handles.
+    pub share: CanaryShare,
+}
+
+/// What a canary handles, and for how long.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CanaryShare {
+    /// Percent of the conversations, 1 to 99.
+    pub percent: u8,
+    /// The time until it becomes the current version.
+    pub duration_ms: u64,
+}
+
+impl fmt::Display for CanaryShare {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}% for {} s",
+            self.percent,
+            self.duration_ms.div_ceil(1_000)
+        )
+    }
+}
+
+/// How a canary has ended.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CanaryResult {
+    /// The number of its version.
+    pub version: u64,
+    /// Why it was rolled back; `None` if it became the current version.
+    pub reason: Option<String>,
+}
+
+/// The format of an agent's keys, as its program declares it: from 1, which is the default.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct StateFormat(pub u32);
+
+impl Default for StateFormat {
+    fn default() -> Self {
+        Self(1)
+    }
+}
+
+impl fmt::Display for StateFormat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
 }
 
 /// One version of an agent: program, limits and terms.
@@ -73,6 +158,15 @@ pub struct Version {
     pub token: Vec<u8>,
     /// The bytes of its signed manifest; empty for an unsigned deployment.
     pub manifest: Vec<u8>,
+    /// Its schedules and topics. This field and the next two are stored like `environment`.
+    #[serde(skip)]
+    pub triggers: Triggers,
+    /// The format of keys that its program has declared in its trial.
+    #[serde(skip)]
+    pub state_format: StateFormat,
+    /// Whether it was rolled back as a canary: then only a rollback that names it chooses it.
+    #[serde(skip)]
+    pub is_rejected: bool,
 }
 
 /// The messages that an agent accepts, as its deployer set it. Others are refused even if policies permit them.

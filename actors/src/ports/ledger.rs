@@ -244,6 +244,13 @@ pub trait Ledger: Send + Sync + 'static {
     /// Writes an agent's record. Returns the sequence of this change.
     fn save_agent(&self, record: AgentRecord) -> BoxFuture<'static, Result<u64, LedgerError>>;
 
+    /// [`Self::save_agent`] together with changes of the agent's keys.
+    fn save_migrated(
+        &self,
+        record: AgentRecord,
+        writes: BTreeMap<String, Option<Vec<u8>>>,
+    ) -> BoxFuture<'static, Result<u64, LedgerError>>;
+
     /// Removes an agent with its record and keys; its pending messages become dead letters.
     /// Returns the sequence of this change.
     fn remove_agent(

@@ -2,11 +2,15 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use caxton_capabilities::{Address, AgentId, Verified};
+use caxton_capabilities::{Address, AgentId, Topic, Verified};
 use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 
 use super::agents::Version;
-use crate::{envelope::Envelope, gateway::Home, new_message::NewMessage};
+use crate::{
+    envelope::Envelope, gateway::Home, key_copy::KeyCopy, new_message::NewMessage,
+    timers::TimerChanges,
+};
 
 /// How a program failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -41,6 +45,18 @@ impl ProgramFailure {
         }
     }
 
+    /// A failure that a retry would repeat, and that the program has not reported itself.
+    #[must_use]
+    pub const fn lasting(kind: &'static str, reason: String) -> Self {
+        Self {
+            kind,
+            reason,
+            own: None,
+            lasting: true,
+            exception: None,
+        }
+    }
+
     /// Whether the node caused the failure. Such attempts are not counted: a message must not become a dead letter
     /// because a disk was full for a while.
     #[must_use]
@@ -65,6 +81,10 @@ pub struct Reaction {
     pub sent: Vec<NewMessage>,
     /// Keys to set and to delete.
     pub writes: BTreeMap<String, Option<Vec<u8>>>,
+    /// Timers to set and to cancel.
+    pub timers: TimerChanges,
+    /// Subscriptions to begin (`true`) and to end.
+    pub subscriptions: BTreeMap<Topic, bool>,
 }
 
 /// The resources that a reaction used.
@@ -100,10 +120,56 @@ impl fmt::Debug for Delivered {
     }
 }
 
+/// How far a reaction has come.
+#[derive(Debug)]
+pub enum Progress {
+    /// It has ended.
+    Done(Delivered),
+    /// It waits for another agent. Dropping the call ends the instance.
+    Asks(Box<Call>),
+}
+
+/// A reaction that calls another agent.
+pub struct Call {
+    /// The request. The actor gives it its id and label.
+    pub request: NewMessage,
+    /// How long the reply may take.
+    pub timeout: Duration,
+    /// Continues the reaction.
+    pub resume: Box<dyn FnOnce(CallResult) -> BoxFuture<'static, Progress> + Send>,
+}
+
+impl fmt::Debug for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Call")
+            .field("receiver", &self.request.receiver)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The reply to a call.
+pub type CallResult = Result<Arc<Envelope>, CallFailure>;
+
+/// Why a call has no reply.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CallFailure {
+    /// A stable word (`no-reply`, `cycle`, `trap`, ...).
+    pub kind: String,
+    /// One line.
+    pub reason: String,
+}
+
+impl CallFailure {
+    pub(crate) fn new(kind: &str, reason: String) -> Self {
+        let kind = kind.to_owned();
+        Self { kind, reason }
+    }
+}
+
 /// One running copy of a program. It may run in this process or in another one.
 pub trait Instance: Send {
     /// Delivers one message. Dropping the future ends the instance.
-    fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Delivered>;
+    fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress>;
 }
 
 /// A request to start an instance.
@@ -117,6 +183,8 @@ pub struct StartOrder {
     pub version: Arc<Version>,
     /// Where the agent's keys are.
     pub home: Arc<Home>,
+    /// The copy of them that a migration reads.
+    pub copy: Option<Arc<KeyCopy>>,
 }
 
 /// Runs the programs of this node.

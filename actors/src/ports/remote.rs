@@ -2,7 +2,11 @@
 //!
 //! A node without a cluster has none of them.
 
-use std::{collections::HashSet, fmt, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashSet},
+    fmt,
+    sync::Arc,
+};
 
 use caxton_capabilities::{
     Address, AgentId, ConversationId, Digest, HolderPublic, KeyId, MessageId, Name, Principal,
@@ -35,6 +39,9 @@ pub trait RemoteAgents: Send + Sync + 'static {
 
     /// Agents of `tenant` on other nodes that offer `service`, sorted, at most 64.
     fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address>;
+
+    /// The same without a limit. They may include agents of this node, and removed ones.
+    fn offering(&self, tenant: &TenantId, service: &Name) -> Arc<BTreeSet<Address>>;
 
     /// The key with which the runtime of another node holds tokens that are delegated to `agent`.
     fn holder_of(&self, agent: &Address) -> Option<HolderPublic>;

@@ -20,6 +20,7 @@ use super::{
     revived::{STOP_REVIVED_EVERY, is_revived},
     room::room,
     token::refused,
+    upkeep::UPKEEP_EVERY,
 };
 use crate::{
     gateway::Home,
@@ -48,6 +49,7 @@ pub(crate) enum RegistryMessage {
     Rollback {
         address: Address,
         version: Option<u64>,
+        force: bool,
         dry_run: bool,
         reply: Reply<Plan>,
     },
@@ -65,6 +67,10 @@ pub(crate) enum RegistryMessage {
     RenewAgain,
     /// Stop the agents that the cluster has removed.
     StopRevived,
+    /// Copy the subscriptions of a program into its record.
+    ListSubscriptions(Address, Reply<AgentRecord>),
+    /// End canaries, and repeat what has failed of the above.
+    Upkeep,
     /// An operation is over.
     Finished(Box<Finished>),
 }
@@ -101,6 +107,7 @@ pub(crate) struct RegistryState {
     pub(super) renewing: Vec<oneshot::Receiver<Result<AgentRecord, RegistryError>>>,
     _renewals: [Ticker; 2],
     _revivals: Ticker,
+    _upkeep: Ticker,
 }
 
 /// A running operation.
@@ -152,6 +159,7 @@ impl Actor for RegistryActor {
         });
         Ok(RegistryState {
             _revivals: revivals,
+            _upkeep: Ticker::start(&arguments.mailbox, UPKEEP_EVERY, || RegistryMessage::Upkeep),
             _renewals: [renewals, repetitions],
             renewing: Vec::new(),
             arguments,
@@ -206,11 +214,12 @@ impl Actor for RegistryActor {
             RegistryMessage::Rollback {
                 address,
                 version,
+                force,
                 dry_run,
                 reply,
             } => {
                 let record = state.known(&address);
-                let plan = record.and_then(|record| Ok(plan_rollback(record, version)?));
+                let plan = record.and_then(|record| Ok(plan_rollback(record, version, force)?));
                 state.carry_out(plan, dry_run, reply);
             }
             RegistryMessage::SetDesired(address, desired, reply) => {
@@ -232,6 +241,10 @@ impl Actor for RegistryActor {
             RegistryMessage::RenewTokens => state.renew_tokens(),
             RegistryMessage::RenewAgain => state.renew_again(),
             RegistryMessage::StopRevived => state.stop_revived(),
+            RegistryMessage::ListSubscriptions(address, reply) => {
+                state.change(&address, reply, Runner::list_subscriptions)
+            }
+            RegistryMessage::Upkeep => state.upkeep(),
             RegistryMessage::Finished(finished) => state.finish(*finished),
         }
         Ok(())
@@ -270,6 +283,7 @@ impl RegistryState {
         if plan.outcome != PlanResult::Unchanged {
             plan.skip_revoked(standing);
         } else if let Some(version) = plan.record.current_version()
+            && plan.record.canary.is_none()
             && let Some(reason) = refused(&version.token, standing, now)
         {
             plan.replace_token(reason, &deployment.by, now_ms);
@@ -286,8 +300,13 @@ impl RegistryState {
             return Ok(());
         }
         let of = |record: &AgentRecord| {
-            let version = record.current_version();
-            version.map_or(0, |version| runner.programs.memory_limit(version))
+            let running = record
+                .current_version()
+                .into_iter()
+                .chain(record.canary_version());
+            running
+                .map(|version| runner.programs.memory_limit(version))
+                .sum()
         };
         let is_other =
             |address: &&Address| address.tenant == *tenant && **address != wanted.address;
@@ -317,7 +336,11 @@ impl RegistryState {
                 return Ok((plan, None));
             }
             self.idle(&plan.record.address)?;
-            let version = plan.record.current_version().cloned().map(Arc::new);
+            let tested = plan
+                .record
+                .canary_version()
+                .or(plan.record.current_version());
+            let version = tested.cloned().map(Arc::new);
             Ok((plan, version.map(|version| (version, runner))))
         });
         let (plan, (version, runner)) = match begun {

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use caxton_capabilities::{Address, AgentId, Name, Principal, Standing};
+use caxton_capabilities::{Address, AgentId, Name, Principal, Standing, Triggers};
 
+use super::rollout::{FormatRule, refuse_as_canary};
 use crate::{
     envelope::Protocol,
-    ports::{Accepts, AgentRecord, Desired, Digest, Version},
+    ports::{Accepts, AgentRecord, Canary, CanaryShare, Desired, Digest, StateFormat, Version},
 };
 
 /// A requested deployment of an agent.
@@ -36,6 +37,12 @@ pub struct Deployment {
     pub manifest: Vec<u8>,
     /// The version that must be current; 0 if the agent must not exist.
     pub if_version: Option<u64>,
+    /// Its schedules and topics.
+    pub triggers: Triggers,
+    /// Set if the new version runs beside the current one at first.
+    pub canary: Option<CanaryShare>,
+    /// Whether the program may declare an earlier format than the keys have.
+    pub force: bool,
 }
 
 /// One difference between two versions.
@@ -81,16 +88,32 @@ pub struct Plan {
     pub record: AgentRecord,
     /// The differences.
     pub changes: Vec<Change>,
+    pub(super) format: FormatRule,
 }
 
 impl Plan {
+    /// The plan that leaves `record` as it is.
+    pub(super) fn unchanged(record: &AgentRecord, force: bool) -> Self {
+        Self {
+            outcome: PlanResult::Unchanged,
+            record: record.clone(),
+            changes: Vec::new(),
+            format: FormatRule::of(record, force),
+        }
+    }
+
     /// Skips revoked numbers for the new version of a deployment. Without that, a new agent with the name of a removed one
     /// would inherit the revocations of its versions.
     pub(super) fn skip_revoked(&mut self, standing: &Standing) {
         let record = &mut self.record;
-        if let Some(version) = record.versions.last_mut() {
+        if let Some(version) = record
+            .versions
+            .last_mut()
+            .filter(|new| new.token.is_empty())
+        {
             version.number = standing.unrevoked_number(&record.address, version.number);
-            record.current = version.number;
+            let canary = record.canary.as_mut();
+            *canary.map_or(&mut record.current, |canary| &mut canary.version) = version.number;
         }
     }
 
@@ -130,13 +153,26 @@ pub enum PlanError {
         number => format!("cannot roll back to version {number}: it does not exist or is no longer kept"),
     })]
     NoSuchVersion(u64),
+    /// The version cannot run beside the current one.
+    #[error("the version cannot be a canary: {0}")]
+    NoCanary(String),
+    /// The version was not written for the stored keys.
+    #[error(
+        "the agent's keys have format {stored}, but the version uses format {declared}: permit that with --force, or `force` in the body of a request"
+    )]
+    OtherFormat {
+        /// The format of the keys.
+        stored: StateFormat,
+        /// The format of the version.
+        declared: StateFormat,
+    },
 }
 
 impl Deployment {
     /// Compares the request with the current record. The newest `kept` versions are retained.
     ///
     /// # Errors
-    /// `if_version` names another version.
+    /// `if_version` names another version, or the version cannot be a canary.
     pub fn plan(
         &self,
         record: Option<&AgentRecord>,
@@ -149,8 +185,14 @@ impl Deployment {
             return Err(PlanError::VersionMismatch { current, wanted });
         }
         let Some(record) = record else {
+            if self.canary.is_some() {
+                return Err(PlanError::NoCanary(
+                    "the agent has no version to compare it with".to_owned(),
+                ));
+            }
             let version = self.version(1, now_ms);
             return Ok(Plan {
+                format: FormatRule::default(),
                 outcome: PlanResult::Created,
                 changes: changes(None, &version),
                 record: AgentRecord {
@@ -163,30 +205,49 @@ impl Deployment {
                     versions: vec![version],
                     sequence: 0,
                     partition: None,
+                    subscribed: BTreeSet::new(),
+                    canary: None,
+                    last_canary: None,
                 },
             });
         };
         let number = record.versions.last().map_or(0, |version| version.number) + 1;
         let version = self.version(number, now_ms);
-        let changes = changes(record.current_version(), &version);
-        let mut planned = record.clone();
-        if changes.is_empty() {
-            return Ok(Plan {
-                outcome: PlanResult::Unchanged,
-                record: planned,
-                changes,
-            });
+        if let Some(canary) = record.canary
+            && changes(record.canary_version(), &version).is_empty()
+        {
+            return Ok(Plan::of_canary(record, canary, self.canary));
         }
-        planned.current = number;
+        let mut plan = Plan::unchanged(record, self.force);
+        plan.changes = changes(record.current_version(), &version);
+        let replaced = Some("another deployment has replaced it");
+        if plan.changes.is_empty() {
+            plan.set_canary(None, replaced);
+            return Ok(plan);
+        }
+        if self.canary.is_some() {
+            refuse_as_canary(&plan.changes)?;
+        } else {
+            plan.record.current = number;
+        }
+        plan.set_canary(
+            self.canary.map(|share| Canary {
+                version: number,
+                share,
+            }),
+            replaced,
+        );
+        plan.outcome = PlanResult::Updated;
+        let planned = &mut plan.record;
         planned.desired = Desired::Running;
         planned.versions.push(version);
-        let surplus = planned.versions.len().saturating_sub(kept.max(1));
-        planned.versions.drain(..surplus);
-        Ok(Plan {
-            outcome: PlanResult::Updated,
-            record: planned,
-            changes,
-        })
+        let mut surplus = planned.versions.len().saturating_sub(kept.max(1));
+        planned.versions.retain(|old| {
+            let is_dropped = surplus > 0 && old.number != planned.current && old.number != number;
+            surplus -= usize::from(is_dropped);
+            !is_dropped
+        });
+        Ok(plan)
     }
 
     fn version(&self, number: u64, now_ms: u64) -> Version {
@@ -204,23 +265,33 @@ impl Deployment {
             environment: self.environment.clone(),
             token: Vec::new(),
             manifest: self.manifest.clone(),
+            triggers: self.triggers.clone(),
+            state_format: StateFormat::default(),
+            is_rejected: false,
         }
     }
 }
 
-/// Plans a rollback to `wanted`, or to the version before the current one.
+/// Plans a rollback to `wanted`, or to the version before the current one. During a canary that is the current one.
 ///
 /// # Errors
-/// That version is not retained.
-pub(super) fn plan_rollback(record: &AgentRecord, wanted: Option<u64>) -> Result<Plan, PlanError> {
+/// That version is not retained, or has another format of keys.
+pub(super) fn plan_rollback(
+    record: &AgentRecord,
+    wanted: Option<u64>,
+    force: bool,
+) -> Result<Plan, PlanError> {
     let before = || {
-        let earlier = record
+        let is_earlier =
+            |version: &&Version| version.number < record.current && !version.is_rejected;
+        record
             .versions
             .iter()
-            .filter(|version| version.number < record.current);
-        earlier.map(|version| version.number).max()
+            .filter(is_earlier)
+            .map(|version| version.number)
+            .max()
     };
-    let number = wanted
+    let number = (wanted.or(record.canary.map(|_| record.current)))
         .or_else(before)
         .ok_or(PlanError::NoSuchVersion(record.current.saturating_sub(1)))?;
     let target = record
@@ -228,19 +299,33 @@ pub(super) fn plan_rollback(record: &AgentRecord, wanted: Option<u64>) -> Result
         .iter()
         .find(|version| version.number == number);
     let target = target.ok_or(PlanError::NoSuchVersion(number))?;
-    let changes = changes(record.current_version(), target);
-    let outcome = if number == record.current {
-        PlanResult::Unchanged
-    } else {
-        PlanResult::Updated
-    };
-    let mut planned = record.clone();
-    planned.current = number;
-    Ok(Plan {
-        outcome,
-        record: planned,
-        changes,
-    })
+    let mut plan = Plan::unchanged(record, force);
+    let declared = target.state_format;
+    if let Some(stored) = plan
+        .format
+        .stored
+        .filter(|stored| *stored != declared && !force)
+    {
+        return Err(PlanError::OtherFormat { stored, declared });
+    }
+    plan.changes = changes(record.current_version(), target);
+    let is_promoted = record.canary.is_some_and(|canary| canary.version == number);
+    plan.set_canary(
+        None,
+        (!is_promoted).then_some("an operator has rolled it back"),
+    );
+    if number != record.current {
+        (plan.outcome, plan.record.current) = (PlanResult::Updated, number);
+    }
+    for version in plan
+        .record
+        .versions
+        .iter_mut()
+        .filter(|version| version.number == number)
+    {
+        version.is_rejected = false;
+    }
+    Ok(plan)
 }
 
 impl AgentRecord {
@@ -254,7 +339,7 @@ impl AgentRecord {
 }
 
 /// The differences between two versions; the source is not compared.
-fn changes(before: Option<&Version>, after: &Version) -> Vec<Change> {
+pub(super) fn changes(before: Option<&Version>, after: &Version) -> Vec<Change> {
     let mut changes = Vec::new();
     let mut compare = |field: &str, from: Option<String>, to: Option<String>| {
         if from != to {
@@ -287,160 +372,41 @@ fn changes(before: Option<&Version>, after: &Version) -> Vec<Change> {
     let nothing = BTreeMap::new();
     let variables = before.map_or(&nothing, |version| &version.environment);
     compare_entries("environment", variables, &after.environment, &mut compare);
+    let topics = |version: &Version| {
+        list(
+            version
+                .triggers
+                .topics
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        )
+    };
+    compare("topics", before.and_then(topics), topics(after));
+    let nothing = BTreeMap::new();
+    let schedules = before.map_or(&nothing, |version| &version.triggers.schedules);
+    compare_entries(
+        "schedules",
+        schedules,
+        &after.triggers.schedules,
+        &mut compare,
+    );
     changes
 }
 
 /// Compares two maps entry by entry, each as `FIELD.NAME`.
-fn compare_entries<T: ToString>(
+fn compare_entries<K: Ord + std::fmt::Display, T: ToString>(
     field: &str,
-    before: &BTreeMap<String, T>,
-    after: &BTreeMap<String, T>,
+    before: &BTreeMap<K, T>,
+    after: &BTreeMap<K, T>,
     mut compare: impl FnMut(&str, Option<String>, Option<String>),
 ) {
     let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
     for name in names {
-        let shown = |all: &BTreeMap<String, T>| all.get(name).map(T::to_string);
+        let shown = |all: &BTreeMap<K, T>| all.get(name).map(T::to_string);
         compare(&format!("{field}.{name}"), shown(before), shown(after));
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use uuid::Uuid;
-
-    const KEPT: usize = 20;
-
-    fn deployment(program: u8) -> Deployment {
-        Deployment {
-            address: "acme/one".parse().unwrap(),
-            by: "operator:admin".parse().unwrap(),
-            program: Digest([program; 32]),
-            source: "one.wasm".into(),
-            limits: BTreeMap::new(),
-            protocols: vec![],
-            services: vec![],
-            rights: vec!["send acme/*".into()],
-            accepts: Accepts::default(),
-            environment: BTreeMap::new(),
-            manifest: vec![],
-            if_version: None,
-        }
-    }
-
-    fn id() -> AgentId {
-        AgentId::from_uuid(Uuid::from_u128(1))
-    }
-
-    #[test]
-    fn repeated_deployment_changes_nothing() {
-        let first = deployment(1).plan(None, 5, KEPT, id).unwrap();
-        assert_eq!(first.outcome, PlanResult::Created);
-        let mut again = deployment(1);
-        again.source = "renamed.wasm".into();
-        let second = again.plan(Some(&first.record), 9, KEPT, id).unwrap();
-        assert_eq!(
-            (second.outcome, second.changes),
-            (PlanResult::Unchanged, vec![])
-        );
-        assert_eq!(second.record, first.record);
-    }
-
-    #[test]
-    fn changed_limit_makes_a_new_version_and_is_named() {
-        let first = deployment(1).plan(None, 5, KEPT, id).unwrap().record;
-        let mut more = deployment(1);
-        more.limits.insert("memory_bytes".into(), 1);
-        let plan = more.plan(Some(&first), 9, KEPT, id).unwrap();
-        assert_eq!(plan.record.current, 2);
-        let change = Change {
-            field: "limits.memory_bytes".into(),
-            from: None,
-            to: Some("1".into()),
-        };
-        assert_eq!(plan.changes, vec![change]);
-    }
-
-    #[test]
-    fn each_changed_variable_is_named_and_a_rollback_restores_it() {
-        let with = |variables: &[(&str, &str)]| {
-            let variables = variables.iter();
-            let variables = variables.map(|(name, value)| ((*name).into(), (*value).into()));
-            Deployment {
-                environment: variables.collect(),
-                ..deployment(1)
-            }
-        };
-        let change = |name: &str, from: Option<&str>, to: Option<&str>| Change {
-            field: format!("environment.{name}"),
-            from: from.map(Into::into),
-            to: to.map(Into::into),
-        };
-        let first = with(&[("CITY", "Graz"), ("LOG", "info")]);
-        let first = first.plan(None, 5, KEPT, id).unwrap().record;
-        let second = with(&[("CITY", "Linz"), ("AREA", "")]);
-        let second = second.plan(Some(&first), 9, KEPT, id).unwrap();
-        assert_eq!(
-            second.changes,
-            [
-                change("AREA", None, Some("")),
-                change("CITY", Some("Graz"), Some("Linz")),
-                change("LOG", Some("info"), None),
-            ]
-        );
-        let back = plan_rollback(&second.record, None).unwrap();
-        let restored = back.record.current_version().unwrap();
-        assert_eq!(restored.environment["CITY"], "Graz");
-        assert_eq!(back.changes.len(), 3);
-    }
-
-    #[test]
-    fn if_version_detects_concurrent_changes() {
-        let first = deployment(1).plan(None, 5, KEPT, id).unwrap().record;
-        let guarded = |wanted| Deployment {
-            if_version: Some(wanted),
-            ..deployment(2)
-        };
-        let mismatch = Err(PlanError::VersionMismatch {
-            current: 1,
-            wanted: 0,
-        });
-        assert_eq!(guarded(0).plan(Some(&first), 9, KEPT, id), mismatch);
-        assert!(guarded(1).plan(Some(&first), 9, KEPT, id).is_ok());
-        assert!(guarded(0).plan(None, 9, KEPT, id).is_ok());
-    }
-
-    #[test]
-    fn only_one_version_is_kept_if_configured() {
-        let first = deployment(1).plan(None, 0, 1, id).unwrap().record;
-        let second = deployment(2).plan(Some(&first), 1, 1, id).unwrap().record;
-        assert_eq!((second.versions.len(), second.current), (1, 2));
-        assert!(second.current_version().is_some());
-        assert!(plan_rollback(&second, None).is_err());
-    }
-
-    #[test]
-    fn rollback_finds_only_retained_versions() {
-        let mut record = deployment(0).plan(None, 0, KEPT, id).unwrap().record;
-        for program in 1..=30 {
-            record = deployment(program)
-                .plan(Some(&record), u64::from(program), KEPT, id)
-                .unwrap()
-                .record;
-        }
-        assert_eq!((record.versions.len(), record.current), (KEPT, 31));
-        assert_eq!(
-            plan_rollback(&record, Some(1)),
-            Err(PlanError::NoSuchVersion(1))
-        );
-        let back = plan_rollback(&record, None).unwrap();
-        assert_eq!(
-            (back.record.current, back.outcome),
-            (30, PlanResult::Updated)
-        );
-        let next = deployment(99)
-            .plan(Some(&back.record), 99, KEPT, id)
-            .unwrap();
-        assert_eq!(next.record.current, 32, "numbers are not used twice");
-    }
-}
+mod tests;

@@ -34,6 +34,11 @@ pub enum RegistryError {
     /// Another operation on the agent is running.
     #[error("another operation on agent `{0}` is running: try again when it is done")]
     UnderWay(Address),
+    /// The keys cannot be migrated, because a reaction has not ended in time.
+    #[error(
+        "agent `{0}` is still handling a message, so its keys cannot be migrated: try again, or stop it first"
+    )]
+    Reacting(Address),
     /// The new version failed its test; the previous one keeps running.
     #[error("{}: {}", .0.kind, .0.reason)]
     Trial(ProgramFailure),
@@ -171,7 +176,8 @@ impl Registry {
         let _restarting = self.0.admit().await.send(RegistryMessage::RenewTokens);
     }
 
-    /// Rolls an agent back to `version`, or to the one before the current.
+    /// Rolls an agent back to `version`, or to the one before the current; or only ends its canary. With `force` the version may
+    /// have another format of keys.
     ///
     /// # Errors
     /// See [`RegistryError`].
@@ -179,15 +185,26 @@ impl Registry {
         &self,
         address: Address,
         version: Option<u64>,
+        force: bool,
         dry_run: bool,
     ) -> Result<Plan, RegistryError> {
         self.ask(|reply| RegistryMessage::Rollback {
             address,
             version,
+            force,
             dry_run,
             reply,
         })
         .await
+    }
+
+    /// Enters the subscriptions of a program in its record and in the cluster's directory.
+    pub(crate) async fn list_subscriptions(
+        &self,
+        address: Address,
+    ) -> Result<AgentRecord, RegistryError> {
+        self.ask(|reply| RegistryMessage::ListSubscriptions(address, reply))
+            .await
     }
 
     /// Starts or stops an agent.

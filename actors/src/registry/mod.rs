@@ -5,6 +5,9 @@
 //! - `core`: plans deployments and rollbacks; pure.
 //! - `actor`: keeps the records, runs one operation at a time for each agent.
 //! - `operation`: the operations on one agent.
+//! - `switch`: tests a version, migrates the keys, and puts the version to use.
+//! - `rollout`: plans canaries and changes of the format of keys; pure.
+//! - `upkeep`: ends canaries, and lists the subscriptions of programs.
 //! - `moving`: loads and releases the agents of partitions, and withdraws an agent that moves into one.
 //! - `page`: selects records for a list; pure.
 //! - `revived`: stops removed agents that a restored disk contains.
@@ -20,8 +23,11 @@ mod operation;
 mod page;
 mod renewal;
 mod revived;
+mod rollout;
 mod room;
+mod switch;
 mod token;
+mod upkeep;
 
 pub(crate) use actor::{RegistryActor, RegistryArguments, RegistryMessage};
 pub use core::{Change, Deployment, Plan, PlanError, PlanResult};

@@ -1,24 +1,24 @@
-//! Operations on one agent: deploy, start, stop, remove. They run beside the registry's actor, because they take time.
+//! Operations on one agent: start, stop, remove. They run beside the registry's actor, because they take time.
 //!
 //! Each change is stored before it is visible. After a crash in between, [`Runner::bring_up`] makes the running agent
 //! match its record.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use caxton_capabilities::{Address, AgentId};
+use caxton_capabilities::{Address, AgentId, Triggers};
 
 use super::{
     core::Plan,
-    handle::{RegistryError, Reply},
+    handle::{Registry, RegistryError, Reply},
     room::room,
     token::refused,
 };
 use crate::{
-    agent::{AgentActor, AgentArguments, AgentMessage, RetryPolicy, trial},
+    agent::{AgentActor, AgentArguments, RetryPolicy},
     envelope::Performative,
     gateway::{AgentPort, FinalAnswer, Gateway, Handover, Home},
     ports::{
-        Accepts, AgentRecord, Desired, Digest, Ledger, Programs, StartOrder, Version,
+        Accepts, AgentRecord, Desired, Digest, Ledger, Programs, StateFormat, Version,
         remote::{AgentDirectory, DirectoryError},
         unix_ms,
     },
@@ -72,6 +72,8 @@ pub(crate) struct Finished {
 pub(crate) struct Runner {
     /// The data path.
     pub(crate) gateway: Gateway,
+    /// The registry, for agents.
+    pub(crate) registry: Registry,
     /// The home of the agent that it works on.
     pub(crate) home: Arc<Home>,
     /// Runs programs.
@@ -95,75 +97,6 @@ impl Runner {
         self.home.ledger()
     }
 
-    /// Tests the planned version, stores it and switches to it.
-    pub(super) async fn switch(
-        self,
-        mut plan: Plan,
-        version: Arc<Version>,
-    ) -> (After, Result<Plan, RegistryError>) {
-        let handover = match self.try_and_save(&mut plan.record, version).await {
-            Ok(handover) => handover,
-            Err(error) => return (After::Unchanged, Err(error)),
-        };
-        let record = plan.record.clone();
-        let running = self.put_to_use(&record, handover).await;
-        (After::Is(Box::new(record)), running.map(|()| plan))
-    }
-
-    async fn try_and_save(
-        &self,
-        record: &mut AgentRecord,
-        version: Arc<Version>,
-    ) -> Result<Handover, RegistryError> {
-        self.refuse_revived(record)?;
-        let is_new = record.sequence == 0;
-        let version = self.with_token(record, version)?;
-        let order = StartOrder {
-            agent: record.id,
-            address: record.address.clone(),
-            version: Arc::clone(&version),
-            home: Arc::clone(&self.home),
-        };
-        let trial = trial(&*self.programs, order, &*self.gateway.parts().ids);
-        let tested = if is_new {
-            // The cluster agrees on the name while the program is tested.
-            let (tried, entered) = tokio::join!(trial, self.enter(record));
-            entered
-                .map_err(RegistryError::from)
-                .and(tried.map_err(RegistryError::Trial))
-        } else {
-            trial.await.map_err(RegistryError::Trial)
-        };
-        // Agents of the tenant may have been entered elsewhere meanwhile.
-        let tested =
-            tested.and_then(|instance| self.check_cluster_quota(record).map(|()| instance));
-        let saved = match tested {
-            Ok(instance) => {
-                let sequence = self.ledger().save_agent(record.clone()).await;
-                sequence
-                    .map(|sequence| (sequence, instance))
-                    .map_err(RegistryError::from)
-            }
-            Err(error) => Err(error),
-        };
-        match saved {
-            Ok((sequence, instance)) => {
-                record.sequence = sequence;
-                if !is_new {
-                    self.update_entry(record).await;
-                }
-                let instance = Some(instance);
-                Ok(Handover { version, instance })
-            }
-            Err(error) => {
-                if is_new {
-                    self.leave(record).await;
-                }
-                Err(error)
-            }
-        }
-    }
-
     /// Checks the tenant's quota with its agents in the whole cluster, if the directory of this home counts them.
     pub(super) fn check_cluster_quota(&self, wanted: &AgentRecord) -> Result<(), RegistryError> {
         let tenant = &wanted.address.tenant;
@@ -183,7 +116,7 @@ impl Runner {
     }
 
     /// Enters an agent in the cluster's directory, or updates its services.
-    async fn enter(&self, record: &AgentRecord) -> Result<(), DirectoryError> {
+    pub(super) async fn enter(&self, record: &AgentRecord) -> Result<(), DirectoryError> {
         match self.directory() {
             Some(directory) => directory.enter(record).await,
             None => Ok(()),
@@ -197,14 +130,14 @@ impl Runner {
     }
 
     /// Updates the services of an agent in the cluster's directory. If that fails, the directory tries again later.
-    async fn update_entry(&self, record: &AgentRecord) {
+    pub(super) async fn update_entry(&self, record: &AgentRecord) {
         if let Err(error) = self.enter(record).await {
             tracing::warn!(agent = %record.address, %error, "services not updated in the cluster's directory");
         }
     }
 
     /// Removes an agent from the cluster's directory. If that fails, the directory tries again later.
-    async fn leave(&self, record: &AgentRecord) {
+    pub(super) async fn leave(&self, record: &AgentRecord) {
         if let Some(directory) = self.directory()
             && let Err(error) = directory.leave(record).await
         {
@@ -214,7 +147,7 @@ impl Runner {
 
     /// The version with a token. A version that was deployed before keeps its token, also if it was revoked, unless it has
     /// expired.
-    fn with_token(
+    pub(super) fn with_token(
         &self,
         record: &mut AgentRecord,
         version: Arc<Version>,
@@ -267,26 +200,6 @@ impl Runner {
         record.sequence = self.ledger().save_agent(record.clone()).await?;
         if let Some(port) = self.gateway.routes().get(&record.address) {
             port.replace_token(version);
-        }
-        Ok(())
-    }
-
-    async fn put_to_use(
-        &self,
-        record: &AgentRecord,
-        handover: Handover,
-    ) -> Result<(), RegistryError> {
-        let routes = self.gateway.routes();
-        let port = routes
-            .get(&record.address)
-            .unwrap_or_else(|| self.open(record));
-        let running = port.desired() == Desired::Running;
-        port.hand_over(handover);
-        routes.put(&port);
-        // Makes an idle agent drop its old instance; with a full mailbox it does so at the next message.
-        let _full = port.mailbox.try_send_control(AgentMessage::Adopt);
-        if !running && record.desired == Desired::Running {
-            self.start(&port).await?;
         }
         Ok(())
     }
@@ -381,8 +294,9 @@ impl Runner {
     pub(super) async fn bring_up(&self, record: &AgentRecord) -> Result<(), AddChildError> {
         let known = self.gateway.routes().get(&record.address);
         let port = known.unwrap_or_else(|| self.open(record));
+        let has_other_canary = port.set_canary(record);
         if let Some(version) = record.current_version()
-            && *port.version() != *version
+            && (has_other_canary || *port.version() != *version)
         {
             let (version, instance) = (Arc::new(version.clone()), None);
             port.hand_over(Handover { version, instance });
@@ -426,6 +340,9 @@ impl Runner {
                 environment: BTreeMap::new(),
                 token: Vec::new(),
                 manifest: Vec::new(),
+                triggers: Triggers::default(),
+                state_format: StateFormat::default(),
+                is_rejected: false,
             });
         let port = Arc::new(AgentPort::new(
             record,
@@ -439,7 +356,7 @@ impl Runner {
     }
 
     /// Starts an agent whose record is stored. A failed start is retried, not undone.
-    async fn start(&self, port: &Arc<AgentPort>) -> Result<(), RegistryError> {
+    pub(super) async fn start(&self, port: &Arc<AgentPort>) -> Result<(), RegistryError> {
         port.set_desired(Desired::Running);
         let mut started = self.agents.add_child(self.child(port)).await;
         if let Err(AddChildError::StartFailed { .. }) = started {
@@ -466,6 +383,7 @@ impl Runner {
         let arguments = AgentArguments {
             port: Arc::clone(port),
             gateway: self.gateway.clone(),
+            registry: self.registry.clone(),
             programs: Arc::clone(&self.programs),
             retry: self.retry,
             conversations_max: self.conversations_max,

@@ -58,6 +58,9 @@ mod tests {
                 versions: Vec::new(),
                 sequence: 0,
                 partition: None,
+                canary: None,
+                last_canary: None,
+                subscribed: std::collections::BTreeSet::new(),
             };
             (address, record)
         };

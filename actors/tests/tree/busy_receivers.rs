@@ -46,7 +46,8 @@ async fn flood(stage: &Stage, count: u16, padding: usize) -> (Vec<u16>, usize) {
     let order = stage.order(ASKER, "go", Delivery::AtLeastOnce);
     stage.tree.gateway.send(order).await.unwrap();
     let read = || seen.lock().unwrap().clone();
-    until(|| matches!(read(), (numbers, refused) if numbers.len() + refused == count.into())).await;
+    until(|| matches!(read(), (numbers, refused) if numbers.len() + refused == usize::from(count)))
+        .await;
     read()
 }
 

@@ -52,6 +52,7 @@ async fn only_denied_messages_are_reported_with_sender_and_receiver() {
         conversation: None,
         token: None,
         is_signed: false,
+        answers_call: false,
     };
     assert!(stage.tree.gateway.may_send(&passage).is_err());
     let once = ("acme/spy".to_owned(), "default/victim".to_owned());

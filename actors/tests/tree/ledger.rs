@@ -10,6 +10,7 @@ use std::{
 
 use caxton_actors::{
     envelope::Envelope,
+    own_keys::Writes,
     ports::{
         Acceptance, AgentRecord, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending,
         Settlement, has_idempotency_key,
@@ -19,12 +20,12 @@ use caxton_capabilities::{AgentId, Digest, MessageId};
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Content {
     next: u64,
     known: HashSet<MessageId>,
-    pending: BTreeMap<(AgentId, u64), Pending>,
-    kv: BTreeMap<(AgentId, String), Vec<u8>>,
+    pub(crate) pending: BTreeMap<(AgentId, u64), Pending>,
+    pub(crate) kv: BTreeMap<(AgentId, String), Vec<u8>>,
     pub(crate) agents: BTreeMap<AgentId, AgentRecord>,
     pub(crate) letters: Vec<DeadLetter>,
     requests: BTreeMap<MessageId, KeyedRequest>,
@@ -41,6 +42,8 @@ pub(crate) struct Memory {
     pub(crate) fills_with_next: AtomicBool,
     /// If set, the next message of another node is refused, but not at once.
     pub(crate) fails_next_late: AtomicBool,
+    /// If set, the content before each write: all that a crash could leave.
+    pub(crate) history: Mutex<Option<Vec<Content>>>,
 }
 
 impl Memory {
@@ -48,7 +51,11 @@ impl Memory {
         if self.is_full.load(Ordering::Relaxed) {
             Err(LedgerError::DiskFull)
         } else {
-            Ok(self.content.lock().unwrap())
+            let content = self.content.lock().unwrap();
+            if let Some(history) = &mut *self.history.lock().unwrap() {
+                history.push(content.clone());
+            }
+            Ok(content)
         }
     }
 }
@@ -61,6 +68,7 @@ impl Default for Memory {
             is_full: AtomicBool::new(false),
             fills_with_next: AtomicBool::new(false),
             fails_next_late: AtomicBool::new(false),
+            history: Mutex::default(),
         }
     }
 }
@@ -94,7 +102,34 @@ impl Content {
         }
     }
 
-    fn mark(&mut self, mark: Mark) {
+    fn save(&mut self, record: AgentRecord) -> u64 {
+        self.next += 1;
+        let sequence = self.next;
+        self.agents
+            .insert(record.id, AgentRecord { sequence, ..record });
+        sequence
+    }
+
+    fn write_keys(&mut self, agent: AgentId, writes: Writes) {
+        for (key, value) in writes {
+            match value {
+                Some(value) => drop(self.kv.insert((agent, key), value)),
+                None => drop(self.kv.remove(&(agent, key))),
+            }
+        }
+    }
+
+    /// `false` if the message is settled already.
+    fn mark(&mut self, mark: Mark) -> bool {
+        let id = match &mark {
+            Mark::Done(id) => Some(*id),
+            Mark::Dead(letter) => Some(letter.envelope.id),
+            Mark::None | Mark::Retry { .. } => None,
+        };
+        let is_pending = |id| self.pending.values().any(|one| one.envelope.id == id);
+        if id.is_some_and(|id| self.known.contains(&id) && !is_pending(id)) {
+            return false;
+        }
         match mark {
             Mark::None => {}
             Mark::Done(id) => self.pending.retain(|_, pending| pending.envelope.id != id),
@@ -109,6 +144,7 @@ impl Content {
                 self.letters.push(letter);
             }
         }
+        true
     }
 }
 
@@ -157,14 +193,14 @@ impl Ledger for Memory {
             Ok(content) => content,
             Err(error) => return Box::pin(async move { Err(error) }),
         };
-        content.mark(settlement.mark);
-        for (key, value) in settlement.writes {
-            let key = (settlement.agent, key);
-            match value {
-                Some(value) => drop(content.kv.insert(key, value)),
-                None => drop(content.kv.remove(&key)),
-            }
+        if !content.mark(settlement.mark) {
+            let before = Acceptance {
+                sequence: 0,
+                duplicate: true,
+            };
+            return done(vec![before; settlement.outgoing.len()]);
         }
+        content.write_keys(settlement.agent, settlement.writes);
         for (id, reply) in settlement.replies {
             if let Some(request) = content.requests.get_mut(&id) {
                 request.reply.get_or_insert(reply);
@@ -217,14 +253,13 @@ impl Ledger for Memory {
         &self,
         agent: AgentId,
         prefix: &str,
-        _after: Option<&str>,
+        after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<String>, LedgerError> {
         let content = self.content.lock().unwrap();
-        let own = content
-            .kv
-            .keys()
-            .filter(|(of, key)| *of == agent && key.starts_with(prefix));
+        let own = content.kv.keys().filter(|(of, key)| {
+            *of == agent && key.starts_with(prefix) && after.is_none_or(|after| **key > *after)
+        });
         Ok(own.map(|(_, key)| key.clone()).take(limit).collect())
     }
 
@@ -233,12 +268,21 @@ impl Ledger for Memory {
             Ok(content) => content,
             Err(error) => return Box::pin(async move { Err(error) }),
         };
-        content.next += 1;
-        let sequence = content.next;
-        content
-            .agents
-            .insert(record.id, AgentRecord { sequence, ..record });
-        done(sequence)
+        done(content.save(record))
+    }
+
+    fn save_migrated(
+        &self,
+        record: AgentRecord,
+        writes: Writes,
+    ) -> BoxFuture<'static, Result<u64, LedgerError>> {
+        match self.write() {
+            Ok(mut content) => {
+                content.write_keys(record.id, writes);
+                done(content.save(record))
+            }
+            Err(error) => Box::pin(async move { Err(error) }),
+        }
     }
 
     fn remove_agent(

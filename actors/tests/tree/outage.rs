@@ -35,6 +35,8 @@ async fn tally() -> (Stage, Arc<AtomicU64>) {
         Ok(Reaction {
             sent: Vec::new(),
             writes: BTreeMap::from([(key, Some(vec![1]))]),
+            subscriptions: BTreeMap::new(),
+            timers: BTreeMap::new(),
         })
     });
     stage.deploy(TALLY, &[]).await;

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
 };
@@ -17,8 +17,9 @@ use caxton_actors::{
     new_message::NewMessage,
     policy::PolicyMessage,
     ports::{
-        Accepts, Clock, Delivered, Denials, Digest, Hops, Ids, Instance, ProgramFailure, Programs,
-        Reaction, Refusals, RefusedMessage, StartOrder, TokenAuthority, Usage, Version, unix_ms,
+        Accepts, Call, CallResult, Clock, Delivered, Denials, Digest, Hops, Ids, Instance,
+        ProgramFailure, Programs, Progress, Reaction, Refusals, RefusedMessage, StartOrder,
+        TokenAuthority, Usage, Version, unix_ms,
     },
     registry::Deployment,
     supervision::Intensity,
@@ -28,7 +29,7 @@ use caxton_capabilities::{
     Address, AgentId, AgentKeys, CHANCE_BYTES, ConversationId, Denied, Deployed, Grant, HolderKey,
     Issuer, IssuerKey, Issuers, LIFETIME_SECONDS_MAX, MessageId, Moment, Policies, PolicyAction,
     PolicyRequest, Principal, PrincipalId, ResourceId, Rights, Ruling, Standing, Token, TraceId,
-    Trust,
+    Triggers, Trust,
 };
 use futures_util::future::BoxFuture;
 use tokio::{sync::Semaphore, time::Instant};
@@ -36,12 +37,48 @@ use uuid::Uuid;
 
 use crate::ledger::Memory;
 
-pub(crate) type Play = Arc<dyn Fn(&Envelope) -> Result<Reaction, ProgramFailure> + Send + Sync>;
+/// What a program does next.
+pub(crate) enum Move {
+    Ask(NewMessage),
+    End(Result<Reaction, ProgramFailure>),
+}
+
+/// What a program knows when it decides that.
+pub(crate) struct Scene<'a> {
+    pub(crate) message: &'a Envelope,
+    /// The results of its calls so far.
+    pub(crate) replies: &'a [CallResult],
+    pub(crate) order: &'a StartOrder,
+}
+
+impl Scene<'_> {
+    pub(crate) fn text(&self) -> &str {
+        std::str::from_utf8(&self.message.content).unwrap()
+    }
+
+    /// A key of the agent as text.
+    pub(crate) fn key(&self, key: &str) -> String {
+        let value = self
+            .order
+            .home
+            .ledger()
+            .kv_get(self.order.agent, key)
+            .unwrap();
+        String::from_utf8(value.unwrap_or_default()).unwrap()
+    }
+}
+
+pub(crate) type Play = Arc<dyn Fn(&Scene<'_>) -> Move + Send + Sync>;
+
+/// How long each call may take.
+pub(crate) const WAIT: Duration = Duration::from_secs(60);
 
 /// Clock, ids and recorded hops of a test.
 pub(crate) struct World {
     zero: Instant,
     next: AtomicU64,
+    /// Seconds by which the wall clock was set.
+    pub(crate) step_s: AtomicI64,
     pub(crate) hops: Mutex<Vec<Hop>>,
     /// Sender and receiver of each message that was denied.
     pub(crate) denied: Mutex<Vec<(String, String)>>,
@@ -51,7 +88,8 @@ pub(crate) struct World {
 
 impl Clock for World {
     fn now(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000) + self.zero.elapsed()
+        let start = 1_000_000_u64.saturating_add_signed(self.step_s.load(Ordering::Relaxed));
+        SystemTime::UNIX_EPOCH + Duration::from_secs(start) + self.zero.elapsed()
     }
 }
 
@@ -128,18 +166,41 @@ pub(crate) struct Cast {
     held: Mutex<HashMap<String, Arc<Semaphore>>>,
 }
 
-struct Playing(Play);
+struct Playing(Play, StartOrder);
 
-impl Instance for Playing {
-    fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Delivered> {
-        let result = (self.0)(&envelope);
-        Box::pin(async move {
-            Delivered {
+impl Playing {
+    fn next(
+        self: Box<Self>,
+        envelope: Arc<Envelope>,
+        mut replies: Vec<CallResult>,
+    ) -> BoxFuture<'static, Progress> {
+        let scene = Scene {
+            message: &envelope,
+            replies: &replies,
+            order: &self.1,
+        };
+        let progress = match (self.0)(&scene) {
+            Move::End(result) => Progress::Done(Delivered {
                 instance: Some(self as Box<dyn Instance>),
                 result,
                 usage: Usage::default(),
-            }
-        })
+            }),
+            Move::Ask(request) => Progress::Asks(Box::new(Call {
+                request,
+                timeout: WAIT,
+                resume: Box::new(move |reply| {
+                    replies.push(reply);
+                    self.next(envelope, replies)
+                }),
+            })),
+        };
+        Box::pin(async move { progress })
+    }
+}
+
+impl Instance for Playing {
+    fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
+        self.next(envelope, Vec::new())
     }
 }
 
@@ -163,7 +224,10 @@ impl Programs for Cast {
             if let Some(held) = held {
                 let _go = held.acquire().await;
             }
-            Ok(Box::new(Playing(play.expect("a program for the agent"))) as Box<dyn Instance>)
+            Ok(
+                Box::new(Playing(play.expect("a program for the agent"), order))
+                    as Box<dyn Instance>,
+            )
         })
     }
 }
@@ -261,6 +325,7 @@ impl Stage {
         let world = World {
             zero: Instant::now(),
             next: AtomicU64::new(last),
+            step_s: AtomicI64::new(0),
             hops: Mutex::default(),
             denied: Mutex::default(),
             refused: Mutex::default(),
@@ -274,7 +339,7 @@ impl Stage {
         Self::on(world, Arc::default(), cast).await
     }
 
-    async fn on(world: Arc<World>, ledger: Arc<Memory>, cast: Arc<Cast>) -> Self {
+    pub(crate) async fn on(world: Arc<World>, ledger: Arc<Memory>, cast: Arc<Cast>) -> Self {
         let parts = TreeParts {
             trust: trust(),
             authority: Arc::new(Issuing(world.clone())),
@@ -336,6 +401,9 @@ impl Stage {
             environment: BTreeMap::new(),
             manifest: vec![],
             if_version: None,
+            triggers: Triggers::default(),
+            canary: None,
+            force: false,
         }
     }
 
@@ -361,6 +429,15 @@ impl Stage {
         &self,
         name: &str,
         play: impl Fn(&Envelope) -> Result<Reaction, ProgramFailure> + Send + Sync + 'static,
+    ) {
+        self.direct(name, move |scene| Move::End(play(scene.message)));
+    }
+
+    /// The same for a program that calls others.
+    pub(crate) fn direct(
+        &self,
+        name: &str,
+        play: impl Fn(&Scene<'_>) -> Move + Send + Sync + 'static,
     ) {
         let mut plays = self.cast.plays.lock().unwrap();
         plays.insert(name.to_owned(), Arc::new(play));

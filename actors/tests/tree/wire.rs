@@ -77,6 +77,7 @@ pub(crate) fn without_tokens(stage: &Stage, message: NewMessage) -> RemoteMessag
         tokens: Vec::new(),
         behalf: Vec::new(),
         handed_on: None,
+        callers: Vec::new(),
         trace: TraceParent {
             trace: world.trace(),
             span: 0,
@@ -119,6 +120,14 @@ impl RemoteAgents for Side {
         let agents = self.wire.agents.lock().unwrap();
         let offers = |agent: &&Address| agent.agent.as_str() == service;
         agents.keys().filter(offers).cloned().collect()
+    }
+
+    fn offering(
+        &self,
+        _tenant: &TenantId,
+        _service: &Name,
+    ) -> Arc<std::collections::BTreeSet<Address>> {
+        Arc::default()
     }
 
     fn holder_of(&self, _agent: &Address) -> Option<HolderPublic> {

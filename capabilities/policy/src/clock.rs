@@ -48,7 +48,7 @@ impl Zones {
 /// The local time in `zone`; `None` outside the calendar's range.
 pub(crate) fn wall(zone: &TimeZone, now_ms: i64) -> Option<Wall> {
     let now = Timestamp::from_millisecond(now_ms).ok()?;
-    let there = now.to_zoned(zone.clone());
+    let there = now.to_zoned_datetime(zone.clone());
     Some(Wall {
         weekday: weekday_name(there.weekday()),
         minute: i64::from(there.hour()) * 60 + i64::from(there.minute()),

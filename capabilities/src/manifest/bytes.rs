@@ -22,6 +22,8 @@ pub const MANIFEST_PREFIX: &str = "cxm1.";
 const MAGIC: [u8; 4] = *b"CXM\x01";
 /// The same for a deployment with an environment, which version 1 cannot describe.
 const MAGIC_ENVIRONMENT: [u8; 4] = *b"CXM\x02";
+/// The same for a deployment with schedules or topics.
+const MAGIC_TRIGGERS: [u8; 4] = *b"CXM\x03";
 
 /// The bytes or text are not a signed manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -33,7 +35,7 @@ pub enum MalformedManifest {
     #[error("the signed manifest is longer than {MANIFEST_BYTES_MAX} bytes")]
     Long,
     /// The header is not that of a known version.
-    #[error("the header is not that of a signed manifest of version 1 or 2")]
+    #[error("the header is not that of a signed manifest of version 1, 2 or 3")]
     Magic,
     /// The end is missing.
     #[error("the signed manifest is truncated")]
@@ -72,11 +74,11 @@ impl From<WireError> for MalformedManifest {
 
 /// Encodes a signed manifest.
 pub(super) fn encode(signed: &SignedManifest) -> Vec<u8> {
-    let has_environment = !signed.manifest.contents().environment.is_empty();
-    let magic = if has_environment {
-        MAGIC_ENVIRONMENT
-    } else {
-        MAGIC
+    let contents = signed.manifest.contents();
+    let magic = match contents.triggers {
+        Some(_) => MAGIC_TRIGGERS,
+        None if contents.environment.is_empty() => MAGIC,
+        None => MAGIC_ENVIRONMENT,
     };
     let mut out = magic.to_vec();
     out.extend(body(&signed.key, &signed.manifest));
@@ -87,8 +89,8 @@ pub(super) fn encode(signed: &SignedManifest) -> Vec<u8> {
 
 /// The signed bytes: the id of the deployer's key, so that the signature is bound to it, and the contents.
 ///
-/// INVARIANT: no bytes are a body of both versions, because each list states its length: those of version 2 would have a
-/// tail in version 1. So a signature is never valid for the other version.
+/// INVARIANT: no bytes are a body of two versions, because each list states its length: those of a later version would have a
+/// tail in an earlier one. So a signature is never valid for another version.
 pub(super) fn body(key: &KeyId, manifest: &Manifest) -> Vec<u8> {
     let said = manifest.contents();
     let mut out = Vec::with_capacity(1_024);
@@ -118,13 +120,14 @@ pub(super) fn body(key: &KeyId, manifest: &Manifest) -> Vec<u8> {
     for grant in rights {
         out.extend(wire::grant_bytes(grant));
     }
-    if !said.environment.is_empty() {
+    if !said.environment.is_empty() || said.triggers.is_some() {
         out.push(wire::short(said.environment.len()));
         for (name, digest) in &said.environment {
             wire::text(&mut out, name);
             out.extend(digest);
         }
     }
+    out.extend(said.triggers.iter().flatten());
     out
 }
 
@@ -141,19 +144,20 @@ pub(super) fn decode(bytes: &[u8]) -> Result<SignedManifest, MalformedManifest> 
         return Err(MalformedManifest::Long);
     }
     let mut reader = Reader::new(bytes);
-    let has_environment = match reader.array::<4>()? {
-        MAGIC => false,
-        MAGIC_ENVIRONMENT => true,
-        _ => return Err(MalformedManifest::Magic),
-    };
+    let magic = reader.array::<4>()?;
+    if ![MAGIC, MAGIC_ENVIRONMENT, MAGIC_TRIGGERS].contains(&magic) {
+        return Err(MalformedManifest::Magic);
+    }
     let key = KeyId::from_bytes(reader.array()?);
     let mut contents = contents(&mut reader)?;
-    if has_environment {
+    if magic != MAGIC {
         contents.environment = entries(&mut reader, "environment", Reader::array)?;
+    }
+    if magic == MAGIC_TRIGGERS {
+        contents.triggers = Some(reader.array()?);
+    } else if magic == MAGIC_ENVIRONMENT && contents.environment.is_empty() {
         // An empty one is encoded as version 1, so that there is one encoding.
-        if contents.environment.is_empty() {
-            return Err(MalformedManifest::Value("environment"));
-        }
+        return Err(MalformedManifest::Value("environment"));
     }
     let manifest = Manifest::try_new(contents).map_err(MalformedManifest::Contents)?;
     let classical = reader.array()?;
@@ -189,6 +193,7 @@ fn contents(reader: &mut Reader<'_>) -> Result<Contents, MalformedManifest> {
         services: set(reader, "services")?,
         rights: rights(reader)?,
         environment: BTreeMap::new(),
+        triggers: None,
     })
 }
 

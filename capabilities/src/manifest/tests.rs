@@ -308,6 +308,7 @@ fn deployment_that_differs_from_its_manifest_is_refused_with_the_field() {
             protocols: &asked.protocols,
             services: &asked.services,
             environment: &asked.environment,
+            triggers: asked.triggers,
         };
         let altered = expected.map(|(field, entry)| Altered {
             field,

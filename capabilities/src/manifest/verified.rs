@@ -23,14 +23,16 @@ pub struct Deployment<'a> {
     pub services: &'a BTreeSet<Name>,
     /// SHA-256 of the value of each variable.
     pub environment: &'a BTreeMap<String, [u8; 32]>,
+    /// The digest of the schedules and topics.
+    pub triggers: Option<[u8; 32]>,
 }
 
 /// The deployment differs from the signed manifest, and must not be carried out.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{field}` differs from the signed manifest{}", entry.as_ref().map(|entry| format!(": `{entry}`")).unwrap_or_default())]
 pub struct Altered {
-    /// The field that differs: `tenant`, `name`, `program`, `limits`, `protocols`, `services`, `environment` or
-    /// `imports`.
+    /// The field that differs: `tenant`, `name`, `program`, `limits`, `protocols`, `services`, `environment`,
+    /// `triggers` or `imports`.
     pub field: &'static str,
     /// The first entry that differs, if the field has entries.
     pub entry: Option<String>,
@@ -94,7 +96,8 @@ impl VerifiedManifest {
         let services = signed.services.symmetric_difference(deployment.services);
         entry("services", services.min().map(Name::to_string))?;
         let variable = different(&signed.environment, deployment.environment);
-        entry("environment", variable)
+        entry("environment", variable)?;
+        whole("triggers", signed.triggers == deployment.triggers)
     }
 
     /// Checks that the manifest allows all interfaces that the program imports. It may import fewer.

@@ -41,6 +41,7 @@ pub(crate) fn least() -> Contents {
         services: BTreeSet::new(),
         rights: None,
         environment: BTreeMap::new(),
+        triggers: None,
         signed_at: Moment::from_seconds(SIGNED_AT).expect("before the year 9999"),
     }
 }

@@ -129,6 +129,7 @@ fn altered(verified: &VerifiedManifest, deployment: &Value) -> Option<&'static s
         protocols: &protocols,
         services: &services,
         environment: &environment.collect(),
+        triggers: deployment["triggers"].as_str().map(unhex),
     };
     let imports = strings(&deployment["imports"]);
     let imports = || verified.imports(imports.iter().map(String::as_str));

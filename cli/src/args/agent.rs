@@ -33,6 +33,9 @@ pub enum AgentCommand {
     /// Read and change the keys that an agent stores
     #[command(subcommand)]
     Kv(KvCommand),
+    /// List and cancel the timers of an agent
+    #[command(subcommand, alias = "timer")]
+    Timers(TimerCommand),
     /// Start a stopped agent
     Start(AgentRef),
     /// Stop an agent once it has handled its mailbox; durable messages are kept until it starts again
@@ -176,6 +179,37 @@ pub enum KvCommand {
     },
 }
 
+/// `caxton agent timers …`.
+#[derive(Subcommand, Debug)]
+pub enum TimerCommand {
+    /// List the schedules and pending timers of an agent
+    List {
+        /// The agent.
+        #[command(flatten)]
+        agent: AgentRef,
+        /// List only names that start with this text
+        #[arg(long, value_name = "TEXT")]
+        prefix: Option<String>,
+        /// The flag `--limit`.
+        #[command(flatten)]
+        paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
+    },
+    /// Cancel a timer
+    Cancel {
+        /// The agent.
+        #[command(flatten)]
+        agent: AgentRef,
+        /// Name of the timer
+        timer: String,
+        /// Skip the confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
 /// `caxton agent kv set`.
 #[derive(Args, Debug)]
 pub struct SetKey {
@@ -216,9 +250,12 @@ pub struct Rollback {
     /// The agent.
     #[command(flatten)]
     pub agent: AgentRef,
-    /// Version to run; if absent, the one with the next lower number
+    /// Version to run; if absent, the one with the next lower number, or during a canary the current one
     #[arg(long, value_name = "N")]
     pub to: Option<u64>,
+    /// Permit a version with another format of keys
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// `caxton agent freeze`. Without `--all` it shows the state, as scripts of earlier versions expect.

@@ -1,10 +1,10 @@
 //! `caxton agent deploy` and `caxton agent dev`, with the settings of a deployment as flags.
 
-use std::{fmt, path::PathBuf};
+use std::{fmt, path::PathBuf, time::Duration};
 
 use clap::Args;
 
-use crate::values::parse_pair;
+use crate::values::{parse_duration, parse_pair};
 
 /// `caxton agent deploy`.
 #[derive(Args, Clone, Debug, Default)]
@@ -36,6 +36,15 @@ pub struct Deploy {
     /// Deploy only if this is the current version; 0 means "does not exist yet"
     #[arg(long, value_name = "N", help_heading = "Safety")]
     pub if_version: Option<u64>,
+    /// Send this share of the conversations to the new version at first, such as 10%. It is rolled back if its errors or its latency rise
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent, help_heading = "Safety")]
+    pub canary: Option<u64>,
+    /// The time after which a canary becomes the current version; if absent, 10m
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration, requires = "canary", help_heading = "Safety")]
+    pub canary_for: Option<Duration>,
+    /// Permit a program that declares an earlier format of keys than the stored one
+    #[arg(long, help_heading = "Safety")]
+    pub force: bool,
     /// Where a new agent may run.
     #[command(flatten)]
     pub placement: PlacementFlags,
@@ -65,6 +74,12 @@ pub struct SettingFlags {
     /// Service name under which other agents find it; repeatable
     #[arg(long = "service", value_name = "SERVICE", help_heading = "Program")]
     pub services: Vec<String>,
+    /// Topic to which the agent is subscribed; repeatable
+    #[arg(long = "topic", value_name = "TOPIC", help_heading = "Program")]
+    pub topics: Vec<String>,
+    /// Schedule, NAME=CRON and optionally a time zone, such as 'nightly=30 2 * * * Europe/Vienna'; repeatable
+    #[arg(long = "schedule", value_name = "NAME=CRON", help_heading = "Program")]
+    pub schedules: Vec<String>,
     /// Right of the agent's capability token, `ACTION PATTERN`, such as 'send acme/*'; repeatable. By default, to send within its tenant
     #[arg(long = "right", value_name = "RIGHT", help_heading = "Access")]
     pub rights: Vec<String>,
@@ -141,6 +156,13 @@ pub struct PlacementFlags {
     /// Run agents whose names differ only by a number on different nodes
     #[arg(long, help_heading = "Placement")]
     pub spread: bool,
+}
+
+fn parse_percent(text: &str) -> Result<u64, &'static str> {
+    let number = text.trim_end_matches('%').trim_end().parse().ok();
+    number
+        .filter(|number| (1..=99).contains(number))
+        .ok_or("expected a whole number from 1% to 99%")
 }
 
 fn parse_label(text: &str) -> Result<(String, String), &'static str> {

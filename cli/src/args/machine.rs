@@ -219,6 +219,8 @@ pub enum BenchPart {
     Partitions,
     /// Process isolation and encryption at rest, each next to a node without it
     Isolation,
+    /// Calls between agents, timers with 100,000 pending, and a topic with 1,000 subscribers
+    Calls,
 }
 
 /// `caxton doctor`.

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use caxton_capabilities::Performative;
+use caxton_capabilities::{Performative, Topic};
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
@@ -18,6 +18,13 @@ use crate::{
 pub enum MessageCommand {
     /// Send a message to an agent
     Send(Box<SendArgs>),
+    /// Publish a message to the subscribers of a topic
+    Publish(PublishArgs),
+    /// Show what is published on a topic, until Ctrl-C
+    Subscribe {
+        /// Name of the topic
+        topic: Topic,
+    },
     /// List messages as they are sent; caxton trace list has earlier ones
     List {
         /// The filter.
@@ -193,6 +200,9 @@ pub struct SendArgs {
     /// Wait for the reply
     #[arg(long)]
     pub wait: bool,
+    /// Wait for the reply, and print its parts as they arrive
+    #[arg(long, conflicts_with_all = ["queue", "trace_only"])]
+    pub stream: bool,
     /// Show the trace of the message
     #[arg(long)]
     pub trace: bool,
@@ -220,6 +230,35 @@ pub struct SendArgs {
     /// Continue this conversation
     #[arg(long, value_name = "ID")]
     pub conversation: Option<String>,
+}
+
+/// `caxton message publish`.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit 1: a subscriber refused its copy; the others have received theirs.")]
+pub struct PublishArgs {
+    /// Name of the topic
+    pub topic: Topic,
+    /// Content; valid JSON is sent as application/json, anything else as text/plain
+    #[arg(
+        long,
+        value_name = "TEXT",
+        conflicts_with = "content_file",
+        required_unless_present = "content_file",
+        allow_negative_numbers = true
+    )]
+    pub content: Option<String>,
+    /// Read the content from a file, or from standard input with -
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    pub content_file: Option<PathBuf>,
+    /// Media type of the content; detected if absent
+    #[arg(long, value_name = "TYPE")]
+    pub content_type: Option<String>,
+    /// Delivery guarantee; at-least-once survives a crash
+    #[arg(long, value_name = "MODE", value_parser = ["at-most-once", "at-least-once"])]
+    pub delivery: Option<String>,
+    /// Each agent receives the message only once, even if the command is repeated with the same key
+    #[arg(long, value_name = "KEY", value_parser = parse_idempotency_key)]
+    pub idempotency_key: Option<String>,
 }
 
 /// The filter of `caxton message list`.

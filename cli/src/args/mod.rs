@@ -29,7 +29,7 @@ pub use access::{
 };
 pub use agent::{
     AgentCommand, AgentRef, Delete, Freeze, KvCommand, Lang, ListAgents, Logs, NewAgent, Rollback,
-    SetKey,
+    SetKey, TimerCommand,
 };
 pub use audit::{AuditCommand, VerifyAudit};
 pub use backup::{Backup, Restore};
@@ -40,8 +40,8 @@ pub use machine::{
     Method, Shell, StoreCommand,
 };
 pub use message::{
-    DeadLetterCommand, LetterBatch, LetterFilter, MessageCommand, Purge, Replay, SendArgs, Stream,
-    TraceCommand, TraceRef,
+    DeadLetterCommand, LetterBatch, LetterFilter, MessageCommand, PublishArgs, Purge, Replay,
+    SendArgs, Stream, TraceCommand, TraceRef,
 };
 pub use node::{ActorCommand, NodeCommand, NodeFlags, Start};
 pub use policy::{ApplyPolicy, ExplainRequest, PolicyCommand, PolicyFiles};

@@ -123,6 +123,7 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "actors",
         "limits",
         "logs",
+        "subscribe",
         "get",
         "trace",
         "head",

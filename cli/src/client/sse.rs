@@ -6,8 +6,8 @@ use reqwest::Response;
 
 use crate::{error::CliError, exit::Exit, explain};
 
-/// Maximum size of a line and of the data of one event. Events do not contain message contents, so 1 MiB is ample.
-const EVENT_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a line and of the data of one event. It is that of a response, because an event can contain a reply.
+const EVENT_BYTES_MAX: usize = 64 << 20;
 
 /// One event.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -18,6 +18,24 @@ pub struct Event {
     pub kind: Option<String>,
     /// `data`, its lines joined.
     pub data: String,
+}
+
+impl Event {
+    /// Checks that this is not the last event for a client that has fallen behind.
+    ///
+    /// # Errors
+    /// Events were lost.
+    pub fn refuse_lagged(&self) -> Result<(), CliError> {
+        if self.kind.as_deref() != Some("lagged") {
+            return Ok(());
+        }
+        let error = CliError::new(
+            &explain::STREAM_ENDED,
+            Exit::Failed,
+            "the node closed the stream",
+        );
+        Err(error.why("events were lost, because this command read them too slowly"))
+    }
 }
 
 /// Parses bytes incrementally into events.

@@ -37,6 +37,7 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         }
         AgentCommand::Logs(args) => logs::run(app, args).await,
         AgentCommand::Kv(command) => kv::run(app, command).await,
+        AgentCommand::Timers(command) => super::timers::run(app, command).await,
         AgentCommand::Start(agent) => {
             act(app, &agent, Method::POST, paths::AGENT_START, "started").await
         }
@@ -206,8 +207,14 @@ fn existing_versions(error: CliError, name: &str, agent: &Agent) -> CliError {
 async fn rollback(app: &App, args: Rollback) -> Result<Exit, CliError> {
     let client = app.client()?;
     let path = path_of(&client, &args.agent, paths::AGENT_ROLLBACK)?;
-    let request = Request::new(Method::POST, path).json(&RollbackTo { version: args.to })?;
+    let request = Request::new(Method::POST, path).json(&RollbackTo {
+        version: args.to,
+        force: args.force,
+    })?;
     let answer = match client.call_or_empty(request).await {
+        Err(error) if error.why.iter().any(|why| why.contains("--force")) => {
+            return Err(error.repeat_with("--force"));
+        }
         Err(error) => return Err(suggest_version(&client, &args.agent, error).await),
         Ok(answer) => answer,
     };

@@ -34,13 +34,14 @@ use crate::{
 };
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 11] = [
+const ALL: [BenchPart; 12] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
     BenchPart::Authority,
     BenchPart::Throughput,
     BenchPart::Durable,
+    BenchPart::Calls,
     BenchPart::Agents,
     BenchPart::Neighbour,
     BenchPart::Cluster,
@@ -113,6 +114,7 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
                 figures.extend(inside(&args, &progress, Part::Throughput).await?);
             }
             BenchPart::Durable => figures.extend(inside(&args, &progress, Part::Durable).await?),
+            BenchPart::Calls => figures.extend(inside(&args, &progress, Part::Calls).await?),
             BenchPart::Neighbour => {
                 figures.extend(inside(&args, &progress, Part::Neighbour).await?);
             }
@@ -171,6 +173,7 @@ fn word(part: Part) -> String {
         Part::Authority => "authority".to_owned(),
         Part::Throughput => "throughput".to_owned(),
         Part::Durable => "durable messages".to_owned(),
+        Part::Calls => "calls, timers and topics".to_owned(),
         Part::Neighbour => "neighbours".to_owned(),
         Part::Cluster => "cluster".to_owned(),
         Part::Partitions => "partitions".to_owned(),

@@ -7,7 +7,6 @@ use caxton_api::{
     paths,
     types::{Reloaded, Whoami},
 };
-use jiff::Timestamp;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -123,7 +122,8 @@ fn summary(reloaded: &Reloaded) -> String {
 fn validate(app: &App, file: &Path) -> Result<Exit, CliError> {
     let shown = file.display().to_string();
     let validated = config::validate(file).and_then(|loaded| {
-        let mut problems = config::expired_certificates(&loaded.config, Timestamp::now().into());
+        let mut problems =
+            config::expired_certificates(&loaded.config, crate::values::system_time());
         problems.extend(config::unusable_certificates(&loaded.config));
         problems.extend(config::unusable_key(&loaded.config));
         if problems.is_empty() {

@@ -5,11 +5,11 @@ pub(super) mod project;
 pub(crate) mod project_file;
 mod settings;
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
 use caxton_api::{
     codes, paths,
-    types::{Deployed, Deployment, Program},
+    types::{CanaryShare, Deployed, Deployment, Program},
 };
 use caxton_capabilities::id::{Address, Name};
 use reqwest::Method;
@@ -34,6 +34,9 @@ use crate::{
 
 /// The length of `sha256:` with a whole digest.
 const DIGEST_CHARS: usize = 71;
+
+/// The duration of a canary without `--for`.
+const CANARY_FOR: Duration = Duration::from_secs(600);
 
 /// A program to deploy, and its agent.
 #[derive(Clone, Debug)]
@@ -83,6 +86,11 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
     }
     if let Some(one) = planned.first() {
         let to = shown(&one.agent);
+        if args.canary.is_some() {
+            app.terminal
+                .hint(&format!("  next  caxton agent show {to} --watch"));
+            return Ok(Exit::Ok);
+        }
         app.terminal.hint(&format!(
             "  next  caxton message send --to {to} --content '{{\"say\":\"hello\"}}' --wait --trace"
         ));
@@ -227,6 +235,11 @@ impl Sender<'_> {
                 program: program.clone(),
                 source: Some(source(&one.target)),
                 grant: self.args.grant,
+                force: self.args.force,
+                canary: self.args.canary.map(|percent| CanaryShare {
+                    percent,
+                    duration_ms: values::millis(self.args.canary_for.unwrap_or(CANARY_FOR)),
+                }),
                 dry_run: self.args.plan,
                 node: pinned_to.clone(),
                 pinned: self.args.pinned,
@@ -376,6 +389,9 @@ fn about(error: CliError, target: &str) -> CliError {
         "CX0414" => error.about(format!("{target} failed its trial")),
         "CX0409" if error.why.iter().any(|why| why.starts_with("+ ")) => {
             error.repeat_with("--grant")
+        }
+        "CX0409" if error.why.iter().any(|why| why.contains("--force")) => {
+            error.repeat_with("--force")
         }
         _ => error,
     }

@@ -117,6 +117,7 @@ fn program_source_does_not_reveal_folders() {
 #[test]
 fn plan_lists_the_changes() {
     let agent = Agent {
+        waits_for: None,
         partition: None,
         sequence: 0,
         outcome: None,
@@ -145,6 +146,9 @@ fn plan_lists_the_changes() {
         limits: Default::default(),
         versions: Vec::new(),
         settings: None,
+        canary: None,
+        state_format: None,
+        topics: Vec::new(),
     };
     let mut deployed = Deployed {
         outcome: "updated".into(),

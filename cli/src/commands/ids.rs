@@ -11,7 +11,10 @@ use serde_json::Value;
 
 use super::App;
 use crate::{
-    args::{AgentCommand, Command, DeadLetterCommand, KvCommand, MessageCommand, RevokeCommand},
+    args::{
+        AgentCommand, Command, DeadLetterCommand, KvCommand, MessageCommand, RevokeCommand,
+        TimerCommand,
+    },
     client::{Client, Request},
     error::CliError,
     exit::Exit,
@@ -83,6 +86,9 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
             | AgentCommand::Start(agent)
             | AgentCommand::Stop(agent)
             | AgentCommand::Reinstate(agent)
+            | AgentCommand::Timers(
+                TimerCommand::List { agent, .. } | TimerCommand::Cancel { agent, .. },
+            )
             | AgentCommand::Kv(
                 KvCommand::Get { agent, .. }
                 | KvCommand::List { agent, .. }

@@ -173,6 +173,7 @@ pub(super) async fn follow<T: serde::de::DeserializeOwned + serde::Serialize>(
     human: impl Fn(&T, bool) -> String,
 ) -> Result<Exit, CliError> {
     while let Some(event) = events.next().await? {
+        event.refuse_lagged()?;
         let item: T = match serde_json::from_str(&event.data) {
             Ok(item) => item,
             // An unknown event of a newer node.

@@ -5,7 +5,7 @@ use caxton_api::{
     types::{MessageStatus, Passing},
 };
 
-use super::{App, address, deadletter, ids, logs, send, trace, watched};
+use super::{App, address, deadletter, ids, logs, send, topics, trace, watched};
 use crate::{
     args::{MessageCommand, Stream},
     client::Request,
@@ -19,6 +19,8 @@ use crate::{
 pub(super) async fn run(app: &App, command: MessageCommand) -> Result<Exit, CliError> {
     match command {
         MessageCommand::Send(args) => send::run(app, *args).await,
+        MessageCommand::Publish(args) => topics::publish(app, args).await,
+        MessageCommand::Subscribe { topic } => topics::subscribe(app, &topic).await,
         MessageCommand::List { watch: false, .. } => {
             let error = CliError::new(
                 &explain::USAGE,

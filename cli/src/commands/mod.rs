@@ -40,8 +40,10 @@ mod send;
 mod store;
 mod templates;
 mod tenant;
+mod timers;
 mod token;
 mod top;
+mod topics;
 mod trace;
 mod waiting;
 

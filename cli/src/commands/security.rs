@@ -7,10 +7,7 @@ pub(super) mod passphrase;
 mod passphrase_file;
 mod revocation_lists;
 
-use std::{
-    path::{Path, PathBuf},
-    time::SystemTime,
-};
+use std::path::{Path, PathBuf};
 
 use caxton_api::{codes::Code, types::RotationKind};
 use jiff::Timestamp;
@@ -51,7 +48,7 @@ fn folder(command: &SecurityCommand) -> Option<&Path> {
 }
 
 pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, CliError> {
-    let now: SystemTime = Timestamp::now().into();
+    let now = crate::values::system_time();
     let _handover = folder(&command).map(Handover::of);
     let rotate = |kind, reason: &str, yes, dir: &Path, passphrase: &PassphraseFrom| {
         Rotation { kind, reason, yes }.run(app, dir, passphrase, now)

@@ -4,13 +4,14 @@
 use std::{
     fs,
     io::{self, Write as _},
+    path::Path,
     time::Duration,
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use caxton_api::{
     codes, paths,
-    types::{Message, SendMessage, Sent, Trace},
+    types::{Message, ReplyEvent, SendMessage, Sent, Trace},
 };
 use reqwest::Method;
 
@@ -36,7 +37,8 @@ const CONTROLS_MAX: usize = 1_024;
 
 const WAIT_LONGER: &str = "wait longer with --timeout";
 
-pub(super) async fn run(app: &App, args: SendArgs) -> Result<Exit, CliError> {
+pub(super) async fn run(app: &App, mut args: SendArgs) -> Result<Exit, CliError> {
+    args.wait |= args.stream;
     let has_content = args.content.is_some() || args.content_file.is_some();
     let input = if has_content {
         Input::Nothing
@@ -46,25 +48,18 @@ pub(super) async fn run(app: &App, args: SendArgs) -> Result<Exit, CliError> {
     if input == Input::Data {
         return Err(unread_input(Exit::Usage, "nothing was sent"));
     }
-    let content = match &args.content_file {
-        Some(path) if path.as_os_str() == "-" => Some(app.terminal.read_input()?),
-        Some(path) => Some(fs::read(path).map_err(|error| {
-            let what = format!("{} cannot be read", path.display());
-            CliError::new(&explain::INPUT, Exit::Usage, what).because(&error)
-        })?),
-        None => None,
-    };
+    let content = read_content(app, args.content_file.as_deref())?;
     let client = app.client()?.with_dry_run(args.trace_only);
     let message = message(&args, content, &client.target().tenant)?;
-    let progress = args.wait.then(|| app.terminal.progress());
+    let progress = (args.wait && !args.stream).then(|| app.terminal.progress());
     if let Some(progress) = progress.as_ref().filter(|_| app.terminal.err_is_terminal()) {
         progress.step(&format!("waiting for {}", args.to));
     }
     let sent = if args.sign {
-        let send = async |signed: &SendMessage| send(&client, &args, signed).await;
+        let send = async |signed: &SendMessage| send(app, &client, &args, signed).await;
         spoken::send(&client, &message, send).await
     } else {
-        send(&client, &args, &message).await
+        send(app, &client, &args, &message).await
     };
     drop(progress);
     let sent = match sent {
@@ -100,8 +95,30 @@ fn unread_input(exit: Exit, what: &str) -> CliError {
         .fix("send that data with --content-file -, or an empty message with --content ''")
 }
 
-async fn send(client: &Client, args: &SendArgs, message: &SendMessage) -> Result<Sent, CliError> {
-    let request = Request::new(Method::POST, paths::MESSAGES)
+/// The bytes of a file, or of standard input for `-`.
+pub(super) fn read_content(app: &App, file: Option<&Path>) -> Result<Option<Vec<u8>>, CliError> {
+    Ok(match file {
+        Some(path) if path.as_os_str() == "-" => Some(app.terminal.read_input()?),
+        Some(path) => Some(fs::read(path).map_err(|error| {
+            let what = format!("{} cannot be read", path.display());
+            CliError::new(&explain::INPUT, Exit::Usage, what).because(&error)
+        })?),
+        None => None,
+    })
+}
+
+async fn send(
+    app: &App,
+    client: &Client,
+    args: &SendArgs,
+    message: &SendMessage,
+) -> Result<Sent, CliError> {
+    let path = if args.stream {
+        paths::REPLY_STREAM
+    } else {
+        paths::MESSAGES
+    };
+    let request = Request::new(Method::POST, path)
         .json(message)?
         .header_if("idempotency-key", args.idempotency_key.clone())
         .timeout(if args.wait {
@@ -109,7 +126,32 @@ async fn send(client: &Client, args: &SendArgs, message: &SendMessage) -> Result
         } else {
             TRANSFER * 2
         });
-    client.call(request).await
+    if !args.stream {
+        return client.call(request).await;
+    }
+    let mut events = client.stream(request).await?;
+    while let Some(event) = events.next().await? {
+        event.refuse_lagged()?;
+        // An unknown event of a newer node has none of the fields.
+        let ReplyEvent {
+            part,
+            sent,
+            problem,
+        } = serde_json::from_str(&event.data).unwrap_or_default();
+        if let Some(result) = sent.map(Ok).or(problem.map(Err)) {
+            return result.map_err(CliError::from);
+        }
+        match part {
+            Some(part) if app.terminal.format.is_human() => app.terminal.raw(&content(&part)?)?,
+            Some(part) => app.terminal.item(&shapes::PART, &part)?,
+            None => {}
+        }
+    }
+    Err(CliError::new(
+        &explain::STREAM_ENDED,
+        Exit::Failed,
+        "the node closed the stream before the reply",
+    ))
 }
 
 /// Names the message in the remedy if no answer arrived in time.
@@ -126,36 +168,56 @@ fn name_message(error: CliError) -> CliError {
     }
 }
 
+/// A content as the API takes it.
+pub(super) struct Content {
+    pub(super) text: Option<String>,
+    pub(super) base64: Option<String>,
+    pub(super) media_type: String,
+}
+
+impl Content {
+    /// The content of a flag or a file. Without a media type, that is detected.
+    pub(super) fn of(
+        typed: Option<&str>,
+        file: Option<Vec<u8>>,
+        media_type: Option<String>,
+    ) -> Self {
+        let (bytes, of_flag) = match (typed, file) {
+            (Some(text), _) => (text.as_bytes().to_vec(), true),
+            (None, Some(bytes)) => (bytes, false),
+            (None, None) => (Vec::new(), false),
+        };
+        let media_type = media_type.unwrap_or_else(|| guess(&bytes, of_flag).into());
+        let (text, base64) = match String::from_utf8(bytes) {
+            // JSON needs six bytes for a control character.
+            Ok(text)
+                if text
+                    .matches(|c: char| c < ' ' && !c.is_whitespace())
+                    .count()
+                    > CONTROLS_MAX =>
+            {
+                (None, Some(BASE64_STANDARD.encode(text)))
+            }
+            Ok(text) => (Some(text), None),
+            Err(error) => (None, Some(BASE64_STANDARD.encode(error.as_bytes()))),
+        };
+        Self {
+            text,
+            base64,
+            media_type,
+        }
+    }
+}
+
 /// The message that the flags describe.
 fn message(args: &SendArgs, file: Option<Vec<u8>>, tenant: &str) -> Result<SendMessage, CliError> {
-    let (bytes, of_flag) = match (&args.content, file) {
-        (Some(text), _) => (text.clone().into_bytes(), true),
-        (None, Some(bytes)) => (bytes, false),
-        (None, None) => (Vec::new(), false),
-    };
-    let content_type = args
-        .content_type
-        .clone()
-        .unwrap_or_else(|| guess(&bytes, of_flag).into());
-    let (content, content_base64) = match String::from_utf8(bytes) {
-        // JSON needs six bytes for a control character.
-        Ok(text)
-            if text
-                .matches(|c: char| c < ' ' && !c.is_whitespace())
-                .count()
-                > CONTROLS_MAX =>
-        {
-            (None, Some(BASE64_STANDARD.encode(text)))
-        }
-        Ok(text) => (Some(text), None),
-        Err(error) => (None, Some(BASE64_STANDARD.encode(error.as_bytes()))),
-    };
+    let content = Content::of(args.content.as_deref(), file, args.content_type.clone());
     Ok(SendMessage {
         to: address(tenant, &args.to)?.to_string(),
         performative: Some(args.performative.clone()),
-        content,
-        content_base64,
-        content_type: Some(content_type),
+        content: content.text,
+        content_base64: content.base64,
+        content_type: Some(content.media_type),
         delivery: args
             .delivery
             .clone()

@@ -157,7 +157,7 @@ const FORBIDDEN_APIS: &[(&str, &[&str])] = &[
             "SystemTime::now",
             "Instant::now",
             "Timestamp::now",
-            "Zoned::now",
+            "ZonedDateTime::now",
             "TimeZone::get",
             "TimeZone::system",
         ],

@@ -58,6 +58,14 @@ pub const AGENT_KEYS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv";
 /// `GET`, `PUT`, `DELETE`: the value of one key. The key is the query parameter `key`: in a path, clients and proxies
 /// would change keys such as `..` and `a//b`.
 pub const AGENT_KEY: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv/value";
+/// `GET`: an agent's schedules and timers. `DELETE`: cancels the timer in the query parameter `name`.
+pub const AGENT_TIMERS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/timers";
+/// `POST`: publishes on a topic.
+pub const TOPIC_MESSAGES: &str = "/api/v1/tenants/{tenant}/topics/{topic}/messages";
+/// `GET`: publications on a topic as server-sent events.
+pub const TOPIC_STREAM: &str = "/api/v1/tenants/{tenant}/topics/{topic}/stream";
+/// `POST`: sends a message, and streams the parts of its reply as server-sent events.
+pub const REPLY_STREAM: &str = "/api/v1/replies/stream";
 /// `POST`: sends a message.
 pub const MESSAGES: &str = "/api/v1/messages";
 /// `GET`: accepted messages as server-sent events.

@@ -14,6 +14,7 @@ mod cluster;
 mod keys;
 mod messages;
 mod operations;
+mod triggers;
 
 pub use access::{
     AccessRevocation, ApiKey, CapabilityToken, ConsideredRule, EvaluatePolicies, Evaluated, Freeze,
@@ -22,8 +23,8 @@ pub use access::{
     ServiceToken, Tenant, TenantWish,
 };
 pub use agents::{
-    Accepts, Agent, AgentSettings, AgentVersion, Change, Deployed, Deployment, Program, Rollback,
-    Unpin,
+    Accepts, Agent, AgentSettings, AgentVersion, Canary, CanarySample, CanaryShare, Change,
+    Deployed, Deployment, Program, Rollback, Unpin,
 };
 pub use audit::{AuditCosignature, AuditHead, AuditLine};
 pub use authority::{
@@ -35,13 +36,14 @@ pub use cluster::{
 };
 pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{
-    DeadLetter, DeadLetterBatch, DeadLetterSelection, Message, MessageStatus, Passing, SendMessage,
-    Sent, Trace, TraceSummary, TracedContent, TracedMessage,
+    DeadLetter, DeadLetterBatch, DeadLetterSelection, Message, MessageStatus, Passing, ReplyEvent,
+    SendMessage, Sent, Trace, TraceSummary, TracedContent, TracedMessage,
 };
 pub use operations::{
     AgentLoad, DryRun, LatencyBucket, LoadOrder, NodeChecks, NodeLoad, PlannedHop, Reloaded,
     counted,
 };
+pub use triggers::{Publication, Publish, Published, RefusedCopy, Schedule, Timer};
 
 /// One page of a list.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

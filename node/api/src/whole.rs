@@ -50,6 +50,11 @@ impl de::Visitor<'_> for Visitor {
     }
 }
 
+/// A whole number that is required.
+pub(crate) fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    Whole::deserialize(deserializer).map(|whole| whole.0)
+}
+
 /// Deserializes a field that may be absent or null.
 pub(crate) fn option<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let read = Option::<Whole>::deserialize(deserializer)?;

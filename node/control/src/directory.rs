@@ -31,7 +31,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use caxton_actors::ports::{
-    AgentRecord, Desired,
+    AgentRecord,
     remote::{DirectoryError, RemoteAgents},
 };
 use caxton_capabilities::{
@@ -348,15 +348,12 @@ impl Directory {
         changed
     }
 
-    /// The entry of an agent of this node. A stopped agent is not found by its services.
+    /// The entry of an agent of this node.
     fn row_of(&self, agent: &AgentRecord) -> AgentRow {
-        let version = agent.current_version();
-        let version = version.filter(|_| agent.desired == Desired::Running);
-        let services = version.map_or(&[][..], |version| version.services.as_slice());
         AgentRow {
             id: agent.id,
             node: self.parts.own.to_string(),
-            services: services.iter().map(ToString::to_string).collect(),
+            services: agent.listed_services(),
             created_ms: agent.created_ms,
             partition: None,
         }
@@ -447,6 +444,10 @@ impl RemoteAgents for Directory {
             .iter()
             .filter(|agent| self.node_of(agent).is_some() || self.partition_of(agent).is_some());
         others.take(FOUND_MAX).cloned().collect()
+    }
+
+    fn offering(&self, tenant: &TenantId, service: &Name) -> Arc<BTreeSet<Address>> {
+        self.index.offering(tenant, service)
     }
 
     fn holder_of(&self, agent: &Address) -> Option<HolderPublic> {

@@ -215,7 +215,7 @@ pub(super) async fn roll_back_agent(
     let done = node
         .tree
         .registry
-        .rollback(address, body.version, dry_run)
+        .rollback(address, body.version, body.force, dry_run)
         .await;
     let plan = done.map_err(|error| unknown(&node, error))?;
     if dry_run {

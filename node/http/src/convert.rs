@@ -8,6 +8,7 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use caxton_actors::{
+    canary::Sample,
     envelope::Envelope,
     gateway::AgentPort,
     ports::{Accepts, AgentRecord, DeadLetter, Desired, Version},
@@ -131,7 +132,58 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         settings: None,
         outcome: None,
         suspended: suspended.map(str::to_owned),
+        topics: version.map_or_else(Vec::new, |version| {
+            words(version.triggers.topics.union(&record.subscribed))
+        }),
+        waits_for: port
+            .as_ref()
+            .and_then(|port| Some(port.waits_for()?.to_string())),
+        state_format: version.map(|version| version.state_format.0.into()),
+        canary: canary(record, port.as_deref()),
     }
+}
+
+fn canary(record: &AgentRecord, port: Option<&AgentPort>) -> Option<types::Canary> {
+    let Some(canary) = record.canary else {
+        let newest = record.versions.last()?.number;
+        let ended = record
+            .last_canary
+            .clone()
+            .filter(|ended| ended.version == newest)?;
+        let state = if ended.reason.is_some() {
+            "rolled-back"
+        } else {
+            "promoted"
+        };
+        return Some(types::Canary {
+            version: ended.version,
+            state: state.to_owned(),
+            reason: ended.reason,
+            ..types::Canary::default()
+        });
+    };
+    let running = port.and_then(AgentPort::canary);
+    let both = running
+        .as_ref()
+        .map(|running| running.comparison())
+        .unwrap_or_default();
+    let sample = |sample: &Sample| types::CanarySample {
+        messages: sample.messages,
+        failures: sample.failures,
+        p50_us: sample.latency_us(50),
+        p95_us: sample.latency_us(95),
+    };
+    Some(types::Canary {
+        version: canary.version,
+        state: "running".to_owned(),
+        reason: None,
+        percent: Some(canary.share.percent.into()),
+        left_ms: Some(running.map_or(canary.share.duration_ms, |running| {
+            micros(running.left()) / 1_000
+        })),
+        sample: Some(sample(&both.canary)),
+        current_sample: Some(sample(&both.current)),
+    })
 }
 
 /// An agent with its versions, newest first, and the settings of the current one.
@@ -164,6 +216,13 @@ fn settings(version: &Version) -> types::AgentSettings {
         accepts: Some(accepts(&version.accepts))
             .filter(|accepts| *accepts != types::Accepts::default()),
         environment: version.environment.clone(),
+        schedules: (version.triggers.schedules.iter())
+            .map(|(name, schedule)| {
+                let (cron, time_zone) = (schedule.cron.clone(), schedule.time_zone.clone());
+                (name.to_string(), types::Schedule { cron, time_zone })
+            })
+            .collect(),
+        topics: words(&version.triggers.topics),
     }
 }
 
@@ -177,8 +236,8 @@ fn accepts(accepts: &Accepts) -> types::Accepts {
     }
 }
 
-fn words<T: ToString>(words: &[T]) -> Vec<String> {
-    words.iter().map(ToString::to_string).collect()
+fn words<'a, T: ToString + 'a>(words: impl IntoIterator<Item = &'a T>) -> Vec<String> {
+    words.into_iter().map(ToString::to_string).collect()
 }
 
 /// A difference between two versions.
@@ -187,12 +246,17 @@ pub(super) fn change(change: registry::Change) -> types::Change {
     types::Change { field, from, to }
 }
 
+/// A content as text, or else in base 64.
+pub(super) fn content(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_binary) => (None, Some(BASE64_STANDARD.encode(bytes))),
+    }
+}
+
 /// A message with its content.
 pub(super) fn message(envelope: &Envelope) -> types::Message {
-    let (content, content_base64) = match std::str::from_utf8(&envelope.content) {
-        Ok(text) => (Some(text.to_owned()), None),
-        Err(_binary) => (None, Some(BASE64_STANDARD.encode(&envelope.content))),
-    };
+    let (content, content_base64) = content(&envelope.content);
     types::Message {
         id: envelope.id.to_string(),
         performative: envelope.performative.to_string(),

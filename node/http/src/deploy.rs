@@ -291,7 +291,10 @@ pub(super) async fn record_deployment(node: &Permitted<'_>, caller: &Caller, pla
         PlanResult::Updated => EventType::AgentUpdated,
         PlanResult::Unchanged => return,
     };
-    let words = format!("version {}", plan.record.current);
+    let words = match plan.record.canary {
+        Some(canary) => format!("canary version {}, {}", canary.version, canary.share),
+        None => format!("version {}", plan.record.current),
+    };
     let verify = async {
         // The gateway keeps the result; an invalid token is reported with the agent's first message.
         let _kept = node.tree.gateway.own(&plan.record.address);

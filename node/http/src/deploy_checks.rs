@@ -4,12 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use caxton_actors::{
     envelope::Protocol,
-    ports::{AgentRecord, Digest},
+    ports::{AgentRecord, CanaryShare, Digest, unix_ms},
     registry,
+    timers::next_occurrence,
 };
-use caxton_api::{codes, types::Deployment};
+use caxton_api::{
+    codes,
+    types::{self, Deployment},
+};
 use caxton_capabilities::{
-    Address, Environment, Grant, Name, Refusal, SignedManifest, environment::digests,
+    Address, Environment, Grant, Name, Refusal, Schedule, SignedManifest, Triggers,
+    environment::digests,
+    triggers::{SCHEDULES_MAX, TOPICS_MAX},
 };
 use caxton_control::access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
 use caxton_runtime::programs::{ResolveError, Resolved};
@@ -81,7 +87,9 @@ pub(super) async fn checked(
     let source = source(body.source.as_deref().unwrap_or(&body.program))?;
     node.wasm.check_limits(&body.limits)?;
     let environment = environment(body.environment.clone())?;
-    let signed = signed_fields(&body, &environment, manifest)?;
+    let triggers = triggers(&body, unix_ms(plane.now()))?;
+    let canary = body.canary.map(canary).transpose()?;
+    let signed = signed_fields(&body, &environment, &triggers, manifest)?;
     let rights = rights(plane, caller, &address, body.rights.clone()).await?;
     let accepts = accepts(body.accepts.clone())?;
     let protocols = body.protocols.as_deref().map(protocols).transpose()?;
@@ -126,6 +134,9 @@ pub(super) async fn checked(
         environment: environment.into_variables(),
         manifest,
         if_version: body.if_version,
+        triggers,
+        canary,
+        force: body.force,
     };
     Ok((deployment, imports))
 }
@@ -170,11 +181,13 @@ struct SignedFields {
     services: BTreeSet<Name>,
     rights: Option<Vec<String>>,
     environment: BTreeMap<String, [u8; 32]>,
+    triggers: Option<[u8; 32]>,
 }
 
 fn signed_fields(
     body: &Deployment,
     environment: &Environment,
+    triggers: &Triggers,
     manifest: Result<Option<DeployerManifest>, NotSigned>,
 ) -> Answer<SignedFields> {
     let services = body.services.iter().flatten();
@@ -195,6 +208,7 @@ fn signed_fields(
             .transpose()?
             .map(|rights| rights.into_iter().collect()),
         environment: digests(environment.variables()),
+        triggers: triggers.digest(),
     })
 }
 
@@ -222,6 +236,7 @@ impl SignedFields {
             protocols: &self.protocols,
             services: &self.services,
             environment: &self.environment,
+            triggers: self.triggers,
             imports: program.imports,
             rights: self.rights.as_deref(),
         };
@@ -277,6 +292,49 @@ fn services(words: &[String]) -> Answer<Vec<Name>> {
         )));
     }
     Ok(services)
+}
+
+fn triggers(body: &Deployment, now_ms: u64) -> Answer<Triggers> {
+    if body.schedules.len() > SCHEDULES_MAX || body.topics.len() > TOPICS_MAX {
+        return Err(Failure::invalid(format!(
+            "at most {SCHEDULES_MAX} schedules and {TOPICS_MAX} topics are permitted"
+        )));
+    }
+    let schedule = |(text, given): (&String, &types::Schedule)| {
+        let name: Name = name("schedule", text)?;
+        let (cron, time_zone) = (given.cron.clone(), given.time_zone.clone());
+        let schedule = Schedule { cron, time_zone };
+        next_occurrence(&schedule, now_ms)
+            .map_err(|error| Failure::invalid(format!("schedule `{name}`: {error}")))?;
+        Ok((name, schedule))
+    };
+    Ok(Triggers {
+        schedules: body.schedules.iter().map(schedule).collect::<Answer<_>>()?,
+        topics: (body.topics.iter())
+            .map(|text| name("topic", text))
+            .collect::<Answer<_>>()?,
+    })
+}
+
+fn canary(
+    types::CanaryShare {
+        percent,
+        duration_ms,
+    }: types::CanaryShare,
+) -> Answer<CanaryShare> {
+    const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+    let percent = u8::try_from(percent)
+        .ok()
+        .filter(|percent| (1..=99).contains(percent));
+    match percent.filter(|_| (1_000..=WEEK_MS).contains(&duration_ms)) {
+        Some(percent) => Ok(CanaryShare {
+            percent,
+            duration_ms,
+        }),
+        None => Err(Failure::invalid(
+            "a canary handles 1 to 99 percent of the conversations, for a second to a week",
+        )),
+    }
 }
 
 /// The variables of a deployment. Values that look like keys are refused.

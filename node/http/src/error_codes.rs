@@ -190,6 +190,8 @@ impl From<RegistryError> for Failure {
                 Self::new(codes::VERSION_MISMATCH, text)
             }
             RegistryError::UnderWay(_)
+            | RegistryError::Reacting(_)
+            | RegistryError::Plan(PlanError::NoCanary(_) | PlanError::OtherFormat { .. })
             | RegistryError::Unsent(_)
             | RegistryError::Directory(DirectoryError::Taken { .. } | DirectoryError::Exists(_)) => {
                 Self::new(codes::CONFLICT, text)

@@ -260,7 +260,9 @@ impl<T: DeserializeOwned + Default, const OPTIONAL: bool> FromRequest<Arc<Handle
     async fn from_request(request: Request, plane: &Arc<HandlerContext>) -> Answer<Self> {
         let config = plane.config();
         let mut bytes_max = config.api.body_bytes_max;
-        if request.uri().path() == paths::MESSAGES {
+        let route = request.extensions().get::<axum::extract::MatchedPath>();
+        let route = route.map_or(request.uri().path(), axum::extract::MatchedPath::as_str);
+        if [paths::MESSAGES, paths::REPLY_STREAM, paths::TOPIC_MESSAGES].contains(&route) {
             // The largest message fits, base 64 included.
             let encoded = config.messages.bytes_max.div_ceil(3).saturating_mul(4);
             bytes_max = bytes_max.max(encoded.saturating_add(MESSAGE_FRAME_BYTES));

@@ -38,13 +38,13 @@ use caxton_api::types::counted;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct KeysQuery {
-    /// Only keys that start with this text.
-    prefix: Option<String>,
+    /// Only names that start with this text.
+    pub(super) prefix: Option<String>,
     /// Maximum number of items on the page, 1 to 1,000; absent: 100.
     #[param(minimum = 1, maximum = 1000)]
-    limit: Option<usize>,
+    pub(super) limit: Option<usize>,
     /// `next` of the previous page.
-    cursor: Option<String>,
+    pub(super) cursor: Option<String>,
 }
 
 /// A key.

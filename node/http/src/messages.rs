@@ -116,7 +116,7 @@ pub(super) async fn send_message(
         let plan = message_path::plan(&plane, &caller, trace, &headers, receiver, body);
         return Ok(Json(Box::pin(plan).await?).into_response());
     }
-    let (status, sent) = send_here(&plane, &caller, trace, &headers, receiver, body).await?;
+    let (status, sent) = send_here(&plane, &caller, trace, &headers, receiver, body, None).await?;
     // `Json` would grow its buffer several times.
     let mut body = Vec::with_capacity(SENT_BYTES);
     serde_json::to_writer(&mut body, &sent)
@@ -125,14 +125,15 @@ pub(super) async fn send_message(
     Ok((status, [(header::CONTENT_TYPE, json)], Body::from(body)).into_response())
 }
 
-/// Sends a message through the gateway of this node.
-async fn send_here(
+/// Sends a message through the gateway of this node, with this `id` unless an idempotency key gives it one.
+pub(super) async fn send_here(
     plane: &HandlerContext,
     caller: &Caller,
     trace: TraceId,
     headers: &HeaderMap,
     receiver: Address,
     mut body: SendMessage,
+    id: Option<MessageId>,
 ) -> Answer<(StatusCode, Sent)> {
     let mut wait = wait(body.wait_ms)?;
     let (signature, is_queued) = (body.signature.take(), body.queue);
@@ -167,6 +168,7 @@ async fn send_here(
             .check(&text, &outgoing, &plane.access(), now)?;
         outgoing.is_signed = true;
     }
+    outgoing.id = outgoing.id.or(id);
     node.tree.gateway.until_known(&receiver).await;
     let begun = Instant::now();
     let keyed = key.map(|_| KeyedMessage::of(&outgoing));

@@ -210,7 +210,7 @@ pub(super) fn idempotency_key(headers: &HeaderMap) -> Answer<Option<&str>> {
 ///
 /// UUID v8 (RFC 9562, section 5.8) of a SHA-256. A zero byte separates the principal from the key; neither can
 /// contain one, so different pairs are never the same text.
-fn id_of(principal: &Principal, key: &str) -> MessageId {
+pub(super) fn id_of(principal: &Principal, key: &str) -> MessageId {
     let hash = Sha256::new()
         .chain_update(b"caxton/idempotency/v1\0")
         .chain_update(principal.to_string())

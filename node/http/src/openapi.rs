@@ -80,6 +80,13 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(crate::placement::unpin_agent))
         .routes(routes!(kv::list_keys))
         .routes(routes!(kv::get_key, kv::set_key, kv::delete_key))
+        .routes(routes!(
+            crate::timers::list_timers,
+            crate::timers::cancel_timer
+        ))
+        .routes(routes!(crate::topics::publish))
+        .routes(routes!(crate::topics::subscribe))
+        .routes(routes!(crate::reply_stream::stream_reply))
         .routes(routes!(logs::list_log))
         .routes(routes!(logs::stream_log))
         .routes(routes!(log_search::search_logs))

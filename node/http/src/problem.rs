@@ -115,7 +115,6 @@ impl Failure {
     }
 
     /// The public detail.
-    #[cfg(test)]
     pub(super) fn detail(&self) -> &str {
         &self.0.detail
     }
@@ -131,7 +130,7 @@ impl Failure {
     }
 
     /// The response body.
-    fn problem(&self, trace: TraceId) -> Problem {
+    pub(super) fn problem(&self, trace: TraceId) -> Problem {
         let Inside {
             code,
             detail,

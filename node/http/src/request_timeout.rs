@@ -18,7 +18,7 @@ const WORK_MAX: Duration = Duration::from_secs(900);
 /// Timeout until the response starts. Streams start at once, and then have no timeout.
 pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str) -> Duration {
     let more = match route {
-        paths::MESSAGES => WAIT_MAX,
+        paths::MESSAGES | paths::REPLY_STREAM | paths::TOPIC_MESSAGES => WAIT_MAX,
         paths::PROGRAMS
         | paths::AGENT
         | paths::AGENT_ROLLBACK
@@ -27,6 +27,7 @@ pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str
         | paths::CLUSTER_LEAVE
         | paths::AGENT_START
         | paths::AGENT_STOP
+        | paths::AGENT_TIMERS
             if method != Method::GET =>
         {
             WORK_MAX

@@ -119,6 +119,7 @@ fn contents(needs: Needs<'_>) -> Contents {
         rights: Rights::try_new(grants).ok(),
         // Another environment is not wider authority.
         environment: BTreeMap::new(),
+        triggers: None,
         signed_at: Moment::EPOCH,
     }
 }

@@ -79,7 +79,13 @@ impl LedAgents {
         let (partitions, wasm) = (&self.partitions, &self.partitions.parts.wasm);
         let mut programs: Vec<_> = records
             .iter()
-            .filter_map(|record| Some(record.current_version()?.program))
+            .flat_map(|record| {
+                record
+                    .current_version()
+                    .into_iter()
+                    .chain(record.canary_version())
+            })
+            .map(|version| version.program)
             .collect();
         programs.sort_unstable();
         programs.dedup();

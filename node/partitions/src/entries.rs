@@ -12,7 +12,7 @@ use std::{
 use caxton_actors::{
     gateway::Home,
     ports::{
-        AgentRecord, Desired, Ledger as _, PartitionId, TokenAuthority, Version,
+        AgentRecord, Ledger as _, PartitionId, TokenAuthority, Version,
         remote::{AgentDirectory, DirectoryError},
         unix_ms,
     },
@@ -189,20 +189,13 @@ impl Entries {
         self.0.due.notify_one();
     }
 
-    /// The entry that an agent should have. A stopped agent is not found by its services.
+    /// The entry that an agent should have.
     pub(crate) fn row_of(&self, agent: &AgentRecord) -> AgentRow {
         let version = agent.current_version();
-        let services = version
-            .filter(|_| agent.desired == Desired::Running)
-            .map(|version| &version.services);
         AgentRow {
             id: agent.id,
             node: String::new(),
-            services: services
-                .into_iter()
-                .flatten()
-                .map(ToString::to_string)
-                .collect(),
+            services: agent.listed_services(),
             created_ms: agent.created_ms,
             partition: Some(InPartition {
                 id: self.0.partition,

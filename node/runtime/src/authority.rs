@@ -64,6 +64,8 @@ pub(crate) struct AdmittedMessage {
     pub(crate) parsed: Parsed,
     /// The authority with which it was admitted.
     pub(crate) authorship: Authorship,
+    /// The subscribers, if it is a publication.
+    pub(crate) subscribers: Vec<Address>,
 }
 
 struct Chosen {
@@ -98,6 +100,11 @@ impl SenderAuthority {
             id: envelope.id,
             trace: envelope.trace.trace,
         })
+    }
+
+    /// The same with its content.
+    pub(crate) fn envelope(&self) -> Option<Arc<Envelope>> {
+        self.locked().handled.clone()
     }
 
     /// The conversation of the current message.

@@ -2,28 +2,40 @@
 
 use std::{
     fmt::Display,
+    future::ready,
+    mem,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use caxton_actors::{
     conversation::RESERVED,
     envelope::{self, reply_by_at},
-    gateway::{Passage, Refusal},
+    gateway::{COPIES_MAX, DURABLE_COPY_BYTES_MAX, Passage, Refusal},
+    key_copy::KeyCopy,
+    labels,
     new_message::NewMessage,
-    ports::{Ids as _, Ledger, ProgramFailure, Reaction, StartOrder, unix_ms},
+    ports::{
+        Authorship, Ids as _, Ledger, LedgerError, ProgramFailure, Reaction, StartOrder, unix_ms,
+    },
+    timers::StoredTimers,
 };
-use caxton_capabilities::{Address, AgentId, MessageId, Principal};
-use caxton_sandbox::{self as sandbox, AgentError, Host, Level, Narrowing, Outgoing};
+use caxton_capabilities::{Address, AgentId, MessageId, Principal, Topic};
+use caxton_sandbox::{
+    self as sandbox, AgentError, AwaitedReply, Host, Level, Narrowing, NewTimer, Outgoing, Timer,
+};
 
 use crate::{
     authority::{AdmittedMessage, SenderAuthority},
+    calls::Requests,
     failures::{bounded, fault_of},
     host::ProgramHost,
-    messages::{Parsed, invalid, performative_of},
+    messages::{Parsed, invalid, performative_of, topic},
     refusals::line_time,
+    triggers::{Timers, TriggerChanges},
 };
 
 /// The host of one instance.
@@ -38,6 +50,22 @@ pub(crate) struct AgentHost {
     outage: Mutex<Option<String>>,
     /// Whether a `send` during the current message has failed because its receiver is stopped.
     has_met_stopped: AtomicBool,
+    /// The keys that a migration reads.
+    copy: Option<Arc<KeyCopy>>,
+    /// The limit `timers`.
+    timers_max: u64,
+    /// `None` if the program cannot call other agents.
+    pub(crate) requests: Option<Arc<Requests>>,
+    effects: Mutex<Effects>,
+}
+
+/// What the current reaction has done besides messages and keys.
+#[derive(Default)]
+struct Effects {
+    triggers: TriggerChanges,
+    /// Copies of its publications, and the bytes of the durable ones.
+    copies: usize,
+    durable_bytes: usize,
 }
 
 impl Host for AgentHost {
@@ -55,6 +83,10 @@ impl Host for AgentHost {
         let id = self.node.environment.message();
         let parsed = self.parse(message)?;
         let me = Principal::Agent(self.address.clone());
+        let subscribers = match &parsed.topic {
+            Some(topic) => self.subscribers(topic, parsed.delivery, message.content.len())?,
+            None => Vec::new(),
+        };
         let delivery = parsed.delivery.unwrap_or(envelope::Delivery::AtLeastOnce);
         let authorship = self.authority.authorship(&parsed.receiver);
         let passage = Passage {
@@ -68,6 +100,7 @@ impl Host for AgentHost {
                 .or_else(|| self.authority.conversation()),
             token: authorship.token.as_ref(),
             is_signed: false,
+            answers_call: self.answers_call(&parsed.receiver, message),
         };
         self.node.gateway.may_send(&passage).map_err(|refusal| {
             if self.node.gateway.is_caused_by_node(&passage, &refusal) {
@@ -82,8 +115,62 @@ impl Host for AgentHost {
             id,
             parsed,
             authorship,
+            subscribers,
         });
         Ok(id.to_string())
+    }
+
+    fn ask(&self, request: Outgoing, timeout: Duration) -> AwaitedReply {
+        let requests = self
+            .requests
+            .as_ref()
+            .filter(|_| self.authority.handled().is_some());
+        let requests = requests.ok_or_else(|| invalid("only a reaction can call other agents"));
+        let (requests, parsed) =
+            match requests.and_then(|requests| Ok((requests, self.parse(&request)?))) {
+                Ok((_, parsed)) if parsed.topic.is_some() => {
+                    return Box::pin(ready(Err(invalid("a topic cannot be asked").into())));
+                }
+                Ok(checked) => checked,
+                Err(error) => return Box::pin(ready(Err(error.into()))),
+            };
+        let authorship = self.authority.authorship(&parsed.receiver);
+        let message = self.draft_of(None, parsed, authorship, request);
+        let left = message
+            .reply_by
+            .map(|by_ms| Duration::from_millis(by_ms.saturating_sub(self.now_ms())));
+        requests.ask(message, left.map_or(timeout, |left| left.min(timeout)))
+    }
+
+    fn set_timer(&self, timer: NewTimer) -> Result<(), AgentError> {
+        self.refuse_in_migration()?;
+        self.with_timers(|changes, timers| changes.set(timers, timer, self.timers_max))?
+    }
+
+    fn cancel_timer(&self, name: &str) -> Result<bool, AgentError> {
+        self.refuse_in_migration()?;
+        self.with_timers(|changes, timers| changes.cancel(timers, name))
+    }
+
+    fn timers(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<Timer>, AgentError> {
+        self.with_timers(|changes, timers| changes.list(timers, prefix, after, limit))
+    }
+
+    fn set_subscribed(&self, name: &str, is_subscribed: bool) -> Result<(), AgentError> {
+        self.refuse_in_migration()?;
+        let topic = topic(name)?;
+        // The trial of a new agent has no port, and no effect.
+        let Some(port) = self.node.gateway.routes().get(&self.address) else {
+            return Ok(());
+        };
+        self.effects()
+            .triggers
+            .subscribe(&port, topic, is_subscribed)
     }
 
     fn narrow(&self, limits: &Narrowing) -> Result<(), AgentError> {
@@ -105,7 +192,10 @@ impl Host for AgentHost {
 
     fn kv_get(&self, key: &str) -> Result<Option<Vec<u8>>, AgentError> {
         refuse_reserved(key)?;
-        let value = self.ledger.kv_get(self.agent, key);
+        let value = match &self.copy {
+            Some(copy) => copy.get(&*self.ledger, self.agent, key),
+            None => self.ledger.kv_get(self.agent, key),
+        };
         value.map_err(|error| self.failed(&error))
     }
 
@@ -119,7 +209,10 @@ impl Host for AgentHost {
         // The runtime's own keys sort before all others except those that start with U+0000.
         let own = format!("{RESERVED}\u{10ffff}");
         let after = after.filter(|after| **after > *own).unwrap_or(&own);
-        let keys = self.ledger.kv_keys(self.agent, prefix, Some(after), limit);
+        let keys = match &self.copy {
+            Some(copy) => copy.keys(&*self.ledger, self.agent, prefix, Some(after), limit),
+            None => self.ledger.kv_keys(self.agent, prefix, Some(after), limit),
+        };
         keys.map_err(|error| self.failed(&error))
     }
 
@@ -137,7 +230,12 @@ impl Host for AgentHost {
 }
 
 impl AgentHost {
-    pub(crate) fn new(order: &StartOrder, node: ProgramHost) -> Self {
+    pub(crate) fn new(
+        order: &StartOrder,
+        node: ProgramHost,
+        timers_max: u64,
+        may_ask: bool,
+    ) -> Self {
         let address = order.address.clone();
         Self {
             agent: order.agent,
@@ -151,7 +249,84 @@ impl AgentHost {
             node,
             outage: Mutex::default(),
             has_met_stopped: AtomicBool::new(false),
+            copy: order.copy.clone(),
+            timers_max,
+            requests: may_ask.then(Arc::default),
+            effects: Mutex::default(),
         }
+    }
+
+    fn effects(&self) -> MutexGuard<'_, Effects> {
+        self.effects.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The timers and subscriptions that were changed since the last call.
+    pub(crate) fn take_triggers(&self) -> TriggerChanges {
+        mem::take(&mut *self.effects()).triggers
+    }
+
+    fn now_ms(&self) -> u64 {
+        unix_ms(self.node.environment.now())
+    }
+
+    fn refuse_in_migration(&self) -> Result<(), AgentError> {
+        let denied = || AgentError::Denied("a migration can change only keys".to_owned());
+        self.copy.is_none().then_some(()).ok_or_else(denied)
+    }
+
+    fn with_timers<T>(
+        &self,
+        call: impl FnOnce(&mut TriggerChanges, Timers<'_>) -> Result<T, LedgerError>,
+    ) -> Result<T, AgentError> {
+        let handled = self.authority.envelope();
+        let timers = Timers {
+            stored: StoredTimers::of(&*self.ledger, self.agent),
+            handled: handled.as_deref(),
+            now_ms: self.now_ms(),
+        };
+        call(&mut self.effects().triggers, timers).map_err(|error| self.failed(&error))
+    }
+
+    /// Whether a message answers a call, by its label or because it goes to the caller without one.
+    fn answers_call(&self, receiver: &Principal, message: &Outgoing) -> bool {
+        match message.in_reply_to.as_deref() {
+            None => (self.authority.envelope())
+                .is_some_and(|asked| !asked.callers.is_empty() && asked.sender == *receiver),
+            label => labels::answered_call(receiver, label).is_some(),
+        }
+    }
+
+    /// The subscribers of a publication, if their copies are within the limits of the reaction.
+    fn subscribers(
+        &self,
+        topic: &Topic,
+        delivery: Option<envelope::Delivery>,
+        bytes: usize,
+    ) -> Result<Vec<Address>, AgentError> {
+        self.refuse_in_migration()?;
+        let gateway = &self.node.gateway;
+        if gateway.may_miss_subscribers() {
+            return Err(self.failed(&"this node has not caught up with its cluster since its start, and may not know all subscribers"));
+        }
+        let found = gateway.subscribers(&self.address.tenant, topic);
+        let delivery = delivery.or_else(|| Some(self.authority.envelope()?.delivery));
+        let stored = if delivery == Some(envelope::Delivery::AtLeastOnce) {
+            bytes
+        } else {
+            0
+        };
+        let mut effects = self.effects();
+        let (copies, durable_bytes) = (
+            effects.copies + found.len(),
+            effects.durable_bytes + found.len() * stored,
+        );
+        if copies > COPIES_MAX || durable_bytes > DURABLE_COPY_BYTES_MAX {
+            return Err(AgentError::Quota(format!(
+                "the publications of one reaction may have {COPIES_MAX} copies, and {DURABLE_COPY_BYTES_MAX} bytes in durable ones"
+            )));
+        }
+        (effects.copies, effects.durable_bytes) = (copies, durable_bytes);
+        Ok(found)
     }
 
     /// Records a failure of the node, so that the current message has no effect and a durable one is handled again.
@@ -189,6 +364,7 @@ impl AgentHost {
     pub(crate) fn reaction_of(
         &self,
         reaction: sandbox::Reaction,
+        triggers: TriggerChanges,
     ) -> Result<Reaction, ProgramFailure> {
         let invalid = |error: &AgentError| fault_of(&sandbox::Fault::Agent(error.clone()));
         if let Some(key) = reaction.writes.keys().find(|key| key.starts_with(RESERVED)) {
@@ -207,11 +383,31 @@ impl AgentHost {
                 lasting: true,
                 exception: None,
             })?;
-            sent.push(self.draft_of(admitted, message));
+            let AdmittedMessage {
+                id,
+                mut parsed,
+                authorship,
+                subscribers,
+            } = admitted;
+            let topic = parsed.topic.take();
+            let mut draft = self.draft_of(Some(id), parsed, authorship, message);
+            let Some(topic) = topic else {
+                sent.push(draft);
+                continue;
+            };
+            draft.reply_with = Some(labels::of_topic(&topic));
+            sent.push(draft.clone());
+            sent.extend(
+                subscribers
+                    .into_iter()
+                    .map(|agent| draft.for_subscriber(&topic, agent)),
+            );
         }
         Ok(Reaction {
             sent,
             writes: reaction.writes,
+            timers: triggers.timers,
+            subscriptions: triggers.subscriptions,
         })
     }
 
@@ -221,15 +417,22 @@ impl AgentHost {
         Parsed::of(message, &self.address.tenant, bytes_max)
     }
 
-    fn draft_of(&self, admitted: AdmittedMessage, message: Outgoing) -> NewMessage {
+    fn draft_of(
+        &self,
+        id: Option<MessageId>,
+        parsed: Parsed,
+        authority: Authorship,
+        message: Outgoing,
+    ) -> NewMessage {
         let Parsed {
             receiver,
             conversation,
             protocol,
             delivery,
-        } = admitted.parsed;
+            ..
+        } = parsed;
         NewMessage {
-            id: Some(admitted.id),
+            id,
             sender: Principal::Agent(self.address.clone()),
             performative: performative_of(message.performative),
             receiver,
@@ -239,12 +442,12 @@ impl AgentHost {
             in_reply_to: message.in_reply_to.map(Into::into),
             reply_by: message
                 .reply_by
-                .map(|named| reply_by_at(named, unix_ms(self.node.environment.now()))),
+                .map(|named| reply_by_at(named, self.now_ms())),
             content_type: message.content_type.into(),
             content: message.content.into(),
             delivery,
             trace: None,
-            authority: admitted.authorship,
+            authority,
             is_signed: false,
         }
     }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::{Delivery, Envelope},
-    ports::{Delivered, Instance, ProgramFailure, Programs, StartOrder, Usage, Version},
+    ports::{Delivered, Instance, ProgramFailure, Programs, Progress, StartOrder, Usage, Version},
 };
-use caxton_sandbox::Host;
+use caxton_sandbox::{CALLS, Host};
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -59,7 +59,8 @@ impl Programs for ProgramHost {
                     exception: None,
                 })?;
             let environment = Arc::new(order.version.environment.clone());
-            let host = Arc::new(AgentHost::new(&order, node));
+            let may_ask = program.imports().iter().any(|name| name.starts_with(CALLS));
+            let host = Arc::new(AgentHost::new(&order, node, limits.timers, may_ask));
             let host_again: Arc<dyn Host> = Arc::clone(&host) as Arc<dyn Host>;
             let instance = program
                 .start(
@@ -70,6 +71,8 @@ impl Programs for ProgramHost {
                 )
                 .await
                 .map_err(|fault| fault_of(&fault))?;
+            // What a start function has done has no effect.
+            host.take_triggers();
             Ok(Box::new(Running { instance, host }) as Box<dyn Instance>)
         })
     }
@@ -82,49 +85,57 @@ struct Running {
 }
 
 impl Instance for Running {
-    fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Delivered> {
-        Box::pin(async move {
-            let Self { instance, host } = *self;
-            let message = message_of(&envelope);
-            let is_durable = envelope.delivery == Delivery::AtLeastOnce;
-            host.authority.begin(Some(envelope));
-            let delivered = instance.deliver(message).await;
-            let mut result = match delivered.result {
-                Ok(reaction) => host.reaction_of(reaction),
-                Err(fault) => {
-                    host.note(&fault);
-                    Err(fault_of(&fault))
-                }
-            };
-            host.authority.begin(None);
-            if host.take_met_stopped()
-                && is_durable
-                && let Err(fault) = &mut result
-                && fault.own.is_some()
-            {
-                // The error is that of the node, and passes: it must not end the message without a dead letter.
-                (fault.own, fault.lasting) = (None, false);
+    fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
+        match self.host.requests.clone() {
+            Some(requests) => requests.drive(Box::pin(self.react(envelope))),
+            None => Box::pin(async move { Progress::Done(self.react(envelope).await) }),
+        }
+    }
+}
+
+impl Running {
+    async fn react(self: Box<Self>, envelope: Arc<Envelope>) -> Delivered {
+        let Self { instance, host } = *self;
+        let message = message_of(&envelope);
+        let is_durable = envelope.delivery == Delivery::AtLeastOnce;
+        host.authority.begin(Some(envelope));
+        let delivered = instance.deliver(message).await;
+        let triggers = host.take_triggers();
+        let mut result = match delivered.result {
+            Ok(reaction) => host.reaction_of(reaction, triggers),
+            Err(fault) => {
+                host.note(&fault);
+                Err(fault_of(&fault))
             }
-            // The program was refused data or a message that it is entitled to, so its result has no effect.
-            let result = match host.take_outage() {
-                Some(reason) => Err(ProgramFailure::unavailable(reason)),
-                None => result,
-            };
-            let instance = delivered
-                .instance
-                .filter(|_| !delivered.recycle)
-                .map(|instance| Box::new(Self { instance, host }) as Box<dyn Instance>);
-            let usage = Usage {
-                cpu: delivered.usage.cpu,
-                wall: delivered.usage.wall,
-                host_calls: delivered.usage.host_calls,
-                memory_peak: u64::try_from(delivered.usage.memory_peak).unwrap_or(u64::MAX),
-            };
-            Delivered {
-                instance,
-                result,
-                usage,
-            }
-        })
+        };
+        host.authority.begin(None);
+        if host.take_met_stopped()
+            && is_durable
+            && let Err(fault) = &mut result
+            && fault.own.is_some()
+        {
+            // The error is that of the node, and passes: it must not end the message without a dead letter.
+            (fault.own, fault.lasting) = (None, false);
+        }
+        // The program was refused data or a message that it is entitled to, so its result has no effect.
+        let result = match host.take_outage() {
+            Some(reason) => Err(ProgramFailure::unavailable(reason)),
+            None => result,
+        };
+        let instance = delivered
+            .instance
+            .filter(|_| !delivered.recycle)
+            .map(|instance| Box::new(Self { instance, host }) as Box<dyn Instance>);
+        let usage = Usage {
+            cpu: delivered.usage.cpu,
+            wall: delivered.usage.wall,
+            host_calls: delivered.usage.host_calls,
+            memory_peak: u64::try_from(delivered.usage.memory_peak).unwrap_or(u64::MAX),
+        };
+        Delivered {
+            instance,
+            result,
+            usage,
+        }
     }
 }

@@ -6,6 +6,7 @@
 //! | `compiled`, [`runnable`] | their compiled form; programs and instances in this process or in a worker |
 //! | `instances` | starts instances of programs, and delivers messages to them |
 //! | `imports` | the functions that a program can call on its node: the imports of its contract |
+//! | `calls`, `triggers` | calls of other agents; timers and subscriptions |
 //! | `messages`, `failures` | convert messages and errors between programs and actors |
 //! | [`refusals`] | reports refused messages in the log of their sender |
 //! | [`host`] | the parts of a node that programs use |
@@ -16,6 +17,7 @@
 #![expect(missing_docs, reason = "a name that needs no comment has none")]
 
 pub mod authority;
+mod calls;
 mod compiled;
 pub mod demos;
 mod failures;
@@ -27,3 +29,4 @@ mod messages;
 pub mod programs;
 pub mod refusals;
 pub mod runnable;
+mod triggers;

@@ -6,15 +6,20 @@ use caxton_actors::{
     },
     new_message::ProtocolChoice,
 };
-use caxton_capabilities::{ConversationId, Principal, TenantId};
+use caxton_capabilities::{ConversationId, Principal, TenantId, Topic};
 use caxton_sandbox::{self as sandbox, AgentError, Message, Outgoing};
 
 /// The protocol of a message that follows none, even if it would inherit one.
 const NO_PROTOCOL: &str = "none";
 
+/// The receiver of a publication begins with this.
+const TOPIC: &str = "topic:";
+
 /// The parsed fields of an outgoing message.
 pub(crate) struct Parsed {
+    /// The node, for a publication.
     pub(crate) receiver: Principal,
+    pub(crate) topic: Option<Topic>,
     pub(crate) conversation: Option<ConversationId>,
     pub(crate) protocol: ProtocolChoice,
     pub(crate) delivery: Option<envelope::Delivery>,
@@ -27,8 +32,16 @@ impl Parsed {
         home: &TenantId,
         bytes_max: usize,
     ) -> Result<Self, AgentError> {
-        let receiver = Principal::parse_in(home, &message.receiver)
-            .map_err(|error| invalid(&format!("receiver: {error}")))?;
+        let topic = message
+            .receiver
+            .strip_prefix(TOPIC)
+            .map(topic)
+            .transpose()?;
+        let receiver = match topic {
+            Some(_) => Principal::Node,
+            None => Principal::parse_in(home, &message.receiver)
+                .map_err(|error| invalid(&format!("receiver: {error}")))?,
+        };
         let conversation = message.conversation_id.as_deref();
         let conversation = conversation
             .map(str::parse)
@@ -56,6 +69,7 @@ impl Parsed {
         check_label(message.in_reply_to.as_deref())?;
         Ok(Self {
             receiver,
+            topic,
             conversation,
             protocol,
             delivery: message.delivery.map(|delivery| match delivery {
@@ -64,6 +78,11 @@ impl Parsed {
             }),
         })
     }
+}
+
+pub(crate) fn topic(name: &str) -> Result<Topic, AgentError> {
+    name.parse::<Topic>()
+        .map_err(|error| invalid(&error.to_string()))
 }
 
 pub(crate) fn invalid(text: &str) -> AgentError {

@@ -82,6 +82,7 @@ mod tests {
             tokens: Vec::new(),
             behalf: Vec::new(),
             handed_on: None,
+            callers: Vec::new(),
             trace: TraceParent {
                 trace: TraceId::from_u128(3).unwrap(),
                 span: 0,

@@ -82,6 +82,7 @@ fn decision(
         conversation: None,
         token: None,
         is_signed: false,
+        answers_call: false,
     };
     let mut times = Times::default();
     let until = Instant::now() + time;

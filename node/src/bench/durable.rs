@@ -77,14 +77,14 @@ async fn beside(
 }
 
 /// A log without a store, on the disk of the node.
-struct BareLog {
+pub(super) struct BareLog {
     log: Log,
     /// The next index. The lock keeps the entries in their order.
     next: Arc<Mutex<u64>>,
 }
 
 impl BareLog {
-    async fn open(data: &Path) -> Result<Self, BenchError> {
+    pub(super) async fn open(data: &Path) -> Result<Self, BenchError> {
         let folder = data.join("bare-log");
         let log = spawn_blocking(move || Log::open(&folder)).await?;
         Ok(Self {
@@ -94,7 +94,11 @@ impl BareLog {
     }
 
     /// Committed entries per second, and their latencies. Each task waits for its last entry.
-    async fn run(&self, in_flight: usize, time: Duration) -> Result<(f64, Times), BenchError> {
+    pub(super) async fn run(
+        &self,
+        in_flight: usize,
+        time: Duration,
+    ) -> Result<(f64, Times), BenchError> {
         let begun = Instant::now();
         let until = begun + time;
         let mut tasks = JoinSet::new();

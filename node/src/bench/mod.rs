@@ -8,6 +8,7 @@
 //! throughput ... 64 requests in flight; durable messages
 //! agents ....... many agents: start, memory, latency then
 //! cluster ...... durable messages, and messages between two nodes
+//! calls ........ calls between agents, timers, topics
 //! durable ...... durable messages beside the entries of a log
 //! partitions ... durable requests with three copies, and handovers
 //! isolation .... the cost of process isolation and of encryption
@@ -18,6 +19,7 @@
 
 mod agents;
 mod authority;
+mod calls;
 mod cluster;
 mod durable;
 mod figure;
@@ -62,6 +64,8 @@ pub enum Part {
     Partitions,
     /// A node with process isolation and one with encryption, beside one without.
     Isolation,
+    /// Calls between agents, timers and topics.
+    Calls,
 }
 
 /// A measurement could not be taken.
@@ -141,6 +145,7 @@ async fn measure(config: Config, part: Part, time: Duration) -> Result<Vec<Figur
         Part::Cluster => cluster::measure(&rig, &config, time).await,
         Part::Partitions => partitions::measure(&rig, &config, time).await,
         Part::Isolation => isolation::measure(&rig, &config, time).await,
+        Part::Calls => calls::measure(&rig, &config, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
     };
     rig.stop().await;

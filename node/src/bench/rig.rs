@@ -9,7 +9,7 @@ use caxton_actors::{
     ports::{Accepts, PartitionId},
     registry::Deployment,
 };
-use caxton_capabilities::{Address, Principal};
+use caxton_capabilities::{Address, Principal, Triggers};
 use caxton_config::Config;
 use caxton_runtime::{demos::Demo, runnable::Runnable};
 use caxton_sandbox::{Host, Instance, Limits};
@@ -65,11 +65,22 @@ impl Rig {
         address: &Address,
         demo: &str,
     ) -> Result<(), BenchError> {
+        self.deploy_with(partition, address, demo, |_| {}).await
+    }
+
+    /// The same with other settings than those of the demo.
+    pub(super) async fn deploy_with(
+        &self,
+        partition: Option<PartitionId>,
+        address: &Address,
+        demo: &str,
+        change: impl FnOnce(&mut Deployment),
+    ) -> Result<(), BenchError> {
         let program = self.node.app.wasm.resolve(&format!("demo:{demo}")).await?;
         let demo = Demo::find(demo);
         let limits = demo.map(|demo| demo.limits).unwrap_or_default();
         let services = demo.map(|demo| demo.services).unwrap_or_default();
-        let deployment = Deployment {
+        let mut deployment = Deployment {
             address: address.clone(),
             by: self.operator.clone(),
             program: program.digest,
@@ -88,7 +99,11 @@ impl Rig {
             environment: BTreeMap::new(),
             manifest: Vec::new(),
             if_version: None,
+            triggers: Triggers::default(),
+            canary: None,
+            force: false,
         };
+        change(&mut deployment);
         self.node
             .app
             .tree

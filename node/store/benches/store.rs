@@ -210,6 +210,7 @@ fn message(number: u128, agents: u128) -> (AgentId, Arc<Envelope>) {
         tokens: Vec::new(),
         behalf: Vec::new(),
         handed_on: None,
+        callers: Vec::new(),
         trace: TraceParent {
             trace: TraceId::from_u128(number + 1).unwrap(),
             span: 0,

@@ -114,6 +114,20 @@ impl Group<'_> {
         })
     }
 
+    /// [`Self::save_agent`] together with changes of its keys.
+    pub(super) fn save_migrated(
+        &mut self,
+        agent: &IdKey,
+        record: &[u8],
+        writes: &BTreeMap<String, Option<Vec<u8>>>,
+    ) -> Applied<u64> {
+        self.refuse_on_full_disk()?;
+        self.refuse_removed(agent)?;
+        let usage = self.usage_after(agent, writes)?;
+        self.write_keys(agent, writes, usage)?;
+        self.save_agent(agent, record)
+    }
+
     /// Writes an agent's record, and returns the sequence number of this change.
     pub(super) fn save_agent(&mut self, agent: &IdKey, record: &[u8]) -> Applied<u64> {
         self.refuse_removed(agent)?;

@@ -1,11 +1,13 @@
 //! Rows of the table `agents`. Version 1 is a record. Version 2 is a record and the environments of its versions, in the
-//! same order.
+//! same order. Version 3 adds triggers, formats of keys and canaries.
 //!
-//! A record without environments is written as version 1, so that a node that knows only that version can open the store.
+//! A record is written in the lowest version that can describe it, so that an older node can open the store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use caxton_actors::ports::{AgentRecord, LedgerError};
+use caxton_actors::ports::{AgentRecord, Canary, CanaryResult, LedgerError, StateFormat};
+use caxton_capabilities::{Topic, Triggers};
+use serde::{Deserialize, Serialize};
 
 use super::tables::{RowError, decode, encode, encode_as};
 
@@ -13,6 +15,56 @@ use super::tables::{RowError, decode, encode, encode_as};
 const TABLE: &str = "agents";
 /// The version of rows with environments.
 const WITH_ENVIRONMENTS: u8 = 2;
+/// The version of rows with [`Additions`].
+const WITH_ADDITIONS: u8 = 3;
+
+/// What version 3 adds to a record.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct Additions {
+    /// By the number of the version; only those that differ from the default.
+    versions: BTreeMap<u64, VersionAdditions>,
+    subscribed: BTreeSet<Topic>,
+    canary: Option<Canary>,
+    last_canary: Option<CanaryResult>,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct VersionAdditions {
+    triggers: Triggers,
+    state_format: StateFormat,
+    is_rejected: bool,
+}
+
+impl Additions {
+    fn of(record: &AgentRecord) -> Self {
+        let versions = record.versions.iter().map(|version| {
+            let additions = VersionAdditions {
+                triggers: version.triggers.clone(),
+                state_format: version.state_format,
+                is_rejected: version.is_rejected,
+            };
+            (version.number, additions)
+        });
+        Self {
+            versions: versions
+                .filter(|(_, one)| *one != VersionAdditions::default())
+                .collect(),
+            subscribed: record.subscribed.clone(),
+            canary: record.canary,
+            last_canary: record.last_canary.clone(),
+        }
+    }
+
+    fn add_to(mut self, record: &mut AgentRecord) {
+        for version in &mut record.versions {
+            let one = self.versions.remove(&version.number).unwrap_or_default();
+            version.triggers = one.triggers;
+            (version.state_format, version.is_rejected) = (one.state_format, one.is_rejected);
+        }
+        record.subscribed = self.subscribed;
+        (record.canary, record.last_canary) = (self.canary, self.last_canary);
+    }
+}
 
 /// Encodes the record of an agent.
 ///
@@ -20,8 +72,10 @@ const WITH_ENVIRONMENTS: u8 = 2;
 /// As [`encode`].
 pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError> {
     let environments = record.versions.iter().map(|version| &version.environment);
-    let environments: Vec<_> = environments.collect();
-    if environments.iter().all(|variables| variables.is_empty()) {
+    let (environments, additions): (Vec<_>, _) = (environments.collect(), Additions::of(record));
+    if additions != Additions::default() {
+        encode_as(WITH_ADDITIONS, &(record, environments, additions))
+    } else if environments.iter().all(|variables| variables.is_empty()) {
         encode(record)
     } else {
         encode_as(WITH_ENVIRONMENTS, &(record, environments))
@@ -30,29 +84,32 @@ pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError>
 
 /// Decodes the record of an agent, whose sequence is not part of the row.
 pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
-    let body = match row.split_first() {
-        Some((&WITH_ENVIRONMENTS, body)) => body,
-        Some((&found, _)) if found > WITH_ENVIRONMENTS => {
+    let (version, body) = match row.split_first() {
+        Some((&version @ (WITH_ENVIRONMENTS | WITH_ADDITIONS), body)) => (version, body),
+        Some((&found, _)) if found > WITH_ADDITIONS => {
             return Err(RowError::Version {
                 table: TABLE,
                 found,
-                known: WITH_ENVIRONMENTS,
+                known: WITH_ADDITIONS,
             });
         }
         _ => return decode(TABLE, row),
     };
-    let damaged = RowError::Damaged { table: TABLE };
-    let Ok((read, [])) = postcard::take_from_bytes(body) else {
-        return Err(damaged);
+    let read = || {
+        let (read, mut rest) = postcard::take_from_bytes(body).ok()?;
+        let (mut record, environments): (AgentRecord, Vec<BTreeMap<String, String>>) = read;
+        if version == WITH_ADDITIONS {
+            let additions: Additions;
+            (additions, rest) = postcard::take_from_bytes(rest).ok()?;
+            additions.add_to(&mut record);
+        }
+        (rest.is_empty() && environments.len() == record.versions.len()).then_some(())?;
+        for (version, environment) in record.versions.iter_mut().zip(environments) {
+            version.environment = environment;
+        }
+        Some(record)
     };
-    let (mut record, environments): (AgentRecord, Vec<BTreeMap<String, String>>) = read;
-    if environments.len() != record.versions.len() {
-        return Err(damaged);
-    }
-    for (version, environment) in record.versions.iter_mut().zip(environments) {
-        version.environment = environment;
-    }
-    Ok(record)
+    read().ok_or(RowError::Damaged { table: TABLE })
 }
 
 #[cfg(test)]
@@ -94,13 +151,28 @@ mod tests {
     }
 
     #[test]
+    fn triggers_formats_and_canaries_follow_in_version_3() {
+        let mut record = released();
+        let version = &mut record.versions[0];
+        version.triggers.topics.insert("a".parse().unwrap());
+        (version.state_format, version.is_rejected) = (StateFormat(7), true);
+        record.subscribed.insert("b".parse().unwrap());
+        let reason = Some("c".to_owned());
+        record.last_canary = Some(CanaryResult { version: 9, reason });
+        let tail = b"\x01\x00\x01\x01\x00\x01\x01a\x07\x01\x01\x01b\x00\x01\x09\x01\x01c";
+        let expected = [&[3][..], &RELEASED[1..], tail].concat();
+        assert_eq!(encode_agent(&record).unwrap(), expected);
+        assert_eq!(decode_agent(&expected), Ok(record));
+    }
+
+    #[test]
     fn rows_of_newer_versions_are_reported_and_not_read() {
         // What a node does that knows only version 1.
         let row = encode_agent(&configured()).unwrap();
         let error = decode::<AgentRecord>(TABLE, &row).unwrap_err();
         assert!(error.to_string().contains("newer version"), "{error}");
-        let newer = [&[3][..], &row[1..]].concat();
-        let (table, found, known) = (TABLE, 3, 2);
+        let newer = [&[4][..], &row[1..]].concat();
+        let (table, found, known) = (TABLE, 4, 3);
         assert_eq!(
             decode_agent(&newer),
             Err(RowError::Version {

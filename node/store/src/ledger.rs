@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::Envelope,
+    own_keys::Writes,
     ports::{
         Acceptance, AgentRecord, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending,
         Settlement, has_idempotency_key,
@@ -126,6 +127,22 @@ impl Ledger for StoredLedger {
         }
     }
 
+    fn save_migrated(
+        &self,
+        record: AgentRecord,
+        writes: Writes,
+    ) -> BoxFuture<'static, Result<u64, LedgerError>> {
+        let agent = agent_key(record.id);
+        match check_keys(&writes).and_then(|()| encode_agent(&record)) {
+            Ok(row) => self.submit(
+                SMALL_BYTES + row.len() + written_bytes(&writes),
+                WAITING_MAX,
+                move |group| group.save_migrated(&agent, &row, &writes),
+            ),
+            Err(error) => refused(error),
+        }
+    }
+
     fn remove_agent(
         &self,
         agent: AgentId,
@@ -185,12 +202,7 @@ fn settlement_row(settlement: Settlement) -> Result<(usize, SettlementRow), Ledg
         outgoing,
         replies,
     } = settlement;
-    if writes.keys().any(|key| key.len() > KEY_BYTES_MAX) {
-        return Err(LedgerError::Quota {
-            what: "bytes in the name of a key",
-            max: KEY_BYTES_MAX as u64,
-        });
-    }
+    check_keys(&writes)?;
     let mark = match mark {
         Mark::None => MarkRow::None,
         Mark::Done(id) => MarkRow::Done(message_key(id)),
@@ -224,16 +236,29 @@ fn settlement_row(settlement: Settlement) -> Result<(usize, SettlementRow), Ledg
     Ok((settlement_bytes(&row), row))
 }
 
+fn check_keys(writes: &Writes) -> Result<(), LedgerError> {
+    if writes.keys().any(|key| key.len() > KEY_BYTES_MAX) {
+        return Err(LedgerError::Quota {
+            what: "bytes in the name of a key",
+            max: KEY_BYTES_MAX as u64,
+        });
+    }
+    Ok(())
+}
+
+fn written_bytes(writes: &Writes) -> usize {
+    let sizes = writes
+        .iter()
+        .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
+    sizes.sum()
+}
+
 fn settlement_bytes(row: &SettlementRow) -> usize {
     let letter = match &row.mark {
         MarkRow::Dead(letter) => letter.letter.len(),
         MarkRow::None | MarkRow::Done(_) | MarkRow::Retry { .. } => 0,
     };
-    let writes: usize = row
-        .writes
-        .iter()
-        .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
-        .sum();
+    let writes = written_bytes(&row.writes);
     let outgoing: usize = row
         .outgoing
         .iter()

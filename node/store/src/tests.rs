@@ -57,6 +57,7 @@ pub(super) fn message(number: u128) -> Envelope {
         tokens: Vec::new(),
         behalf: Vec::new(),
         handed_on: None,
+        callers: Vec::new(),
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
             span: 3,

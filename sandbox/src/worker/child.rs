@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,11 +13,13 @@ use std::time::Duration;
 use caxton_capabilities::Digest;
 use tokio::runtime::Builder;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, timeout_at};
 
-use super::channel::{Outbox, Receiver, lock, read_frame, split, write_frame};
+use super::channel::{Receiver, lock, read_frame, split, write_frame};
 use super::confine;
-use super::protocol::{Answer, Effects, Order, Ready};
+use super::protocol::{Answer, Effects, Order, Ready, Report};
 use super::proxy::{Calls, Proxy};
+use crate::clock::PollClock;
 use crate::{Delivered, Engine, Fault, Instance, Limits, Message, Program, Usage};
 
 /// Threads for the long reactions of one tenant, if the machine has as many cores.
@@ -62,13 +65,12 @@ fn serve(escape: Option<Escape>) -> io::Result<()> {
         programs,
         calls: Arc::new(Calls::new(short, long, escape)),
         slots: Mutex::default(),
-        outbox: Outbox::default(),
     });
     // As a task: waking the future of `block_on` would cost two system calls.
     let serving = runtime.spawn(async move {
         tokio::select! {
             biased;
-            error = instances.outbox.send_all(answers) => Err(error),
+            error = instances.calls.reports.send_all(answers) => Err(error),
             ended = instances.follow(orders) => ended,
         }
     });
@@ -98,7 +100,6 @@ struct Instances {
     programs: HashMap<Digest, Program>,
     calls: Arc<Calls>,
     slots: Mutex<HashMap<u64, Slot>>,
-    outbox: Outbox,
 }
 
 impl Instances {
@@ -111,6 +112,11 @@ impl Instances {
                 Some(Err(error)) = next_panic(&mut tasks) => return Err(error),
                 order = orders.next(|| usize::MAX) => order?,
             };
+            let asking = lock(&self.calls.asking).remove(&id);
+            if let Order::Reply(reply) = order {
+                let _ended = asking.is_some_and(|asking| asking.send(reply).is_ok());
+                continue;
+            }
             let (slot, this) = (lock(&self.slots).remove(&id), Arc::clone(self));
             let task = match (order, slot) {
                 (
@@ -126,7 +132,9 @@ impl Instances {
                 (Order::Deliver(message), Some(Slot::Idle(instance))) => {
                     tasks.spawn(async move { this.deliver(id, instance, message).await })
                 }
-                (Order::Deliver(_), _) => return Err(io::ErrorKind::InvalidInput.into()),
+                (Order::Deliver(_) | Order::Reply(_), _) => {
+                    return Err(io::ErrorKind::InvalidInput.into());
+                }
                 (Order::Remove, slot) => {
                     if let Some(Slot::Running(task)) = slot {
                         task.abort();
@@ -152,7 +160,14 @@ impl Instances {
         });
         let (wall, environment) = (limits.wall, Arc::new(environment.into_iter().collect()));
         let started = match self.programs.get(&program) {
-            Some(program) => within(wall, program.start(Arc::new(limits), environment, host)).await,
+            Some(program) => {
+                within(
+                    wall,
+                    None,
+                    program.start(Arc::new(limits), environment, host),
+                )
+                .await
+            }
             None => Err(Fault::Stopped),
         };
         match started.flatten() {
@@ -175,7 +190,13 @@ impl Instances {
             recycle,
             result,
             usage,
-        } = match within(instance.wall(), instance.deliver(message)).await {
+        } = match within(
+            instance.wall(),
+            Some(instance.clock()),
+            instance.deliver(message),
+        )
+        .await
+        {
             Ok(delivered) => delivered,
             Err(fault) => return self.answer(id, None, Answer::failed(fault)),
         };
@@ -205,7 +226,7 @@ impl Instances {
             Some(instance) => lock(&self.slots).insert(id, Slot::Idle(instance)),
             None => lock(&self.slots).remove(&id),
         };
-        self.outbox.push(&(id, answer));
+        self.calls.reports.push(&(id, Report::Done(answer)));
     }
 }
 
@@ -220,10 +241,25 @@ async fn next_panic(tasks: &mut JoinSet<()>) -> Option<io::Result<()>> {
     }
 }
 
-async fn within<T>(wall: Duration, work: impl Future<Output = T>) -> Result<T, Fault> {
-    let done = tokio::time::timeout(wall + STARVED_AFTER, work).await;
-    done.map_err(|_starved| Fault::OutOfTime {
-        limit: "wall",
-        max: wall,
-    })
+/// The output of `work`, unless it runs much longer than `wall`. The waits on its `clock` do not count.
+async fn within<T>(
+    wall: Duration,
+    clock: Option<Arc<PollClock>>,
+    work: impl Future<Output = T>,
+) -> Result<T, Fault> {
+    let (mut work, unmoved) = (pin!(work), Instant::now() + wall + STARVED_AFTER);
+    let mut deadline = unmoved;
+    loop {
+        if let Ok(output) = timeout_at(deadline, &mut work).await {
+            return Ok(output);
+        }
+        deadline = unmoved
+            + clock
+                .as_ref()
+                .map_or(Duration::ZERO, |clock| clock.waited());
+        if deadline <= Instant::now() {
+            let (limit, max) = ("wall", wall);
+            return Err(Fault::OutOfTime { limit, max });
+        }
+    }
 }

@@ -9,7 +9,7 @@ use caxton_capabilities::Digest;
 
 use super::channel::lock;
 use super::process::Worker;
-use super::protocol::{Answer, Order};
+use super::protocol::{Answer, Order, Report};
 use super::session::Session;
 use super::tenants::{IsolatedStart, Tenant};
 use crate::capacity::AgentPermit;
@@ -91,7 +91,7 @@ impl IsolatedInstance {
             limits: Limits::clone(&self.limits),
             environment: BTreeMap::clone(&self.environment).into_iter().collect(),
         };
-        let Ok(answer) = self.ask(order).await else {
+        let Ok(answer) = self.order(order).await else {
             return Ok(false);
         };
         // What a start function sends or writes has no effect.
@@ -100,18 +100,34 @@ impl IsolatedInstance {
     }
 
     /// `Err` returns the order if the worker is retired.
-    async fn ask(&self, order: Order) -> Result<Answer, Box<Order>> {
+    async fn order(&self, order: Order) -> Result<Answer, Box<Order>> {
         let Some(Placed { worker, id }) = &self.placed else {
             return Err(Box::new(order));
         };
-        let answered = worker.order(*id, &self.session, order)?;
-        Ok(worker.answer(answered, self.limits.wall).await)
+        let mut reported = worker.order(*id, &self.session, order)?;
+        loop {
+            let request = match worker.report(reported, self.limits.wall).await {
+                Report::Done(answer) => return Ok(answer),
+                Report::Asks(request) => request,
+            };
+            let continued = Session::ask(&self.session, request)
+                .await
+                .and_then(|reply| {
+                    worker.reply(*id, reply).ok_or_else(|| Fault::WorkerLost {
+                        detail: "it ended while the program waited for a reply".to_owned(),
+                    })
+                });
+            match continued {
+                Ok(next) => reported = next,
+                Err(fault) => return Ok(Answer::failed(fault)),
+            }
+        }
     }
 
     async fn react(&mut self, message: Message) -> Result<Answer, Fault> {
         let mut order = Order::Deliver(message);
         for _ in 0..MOVES_MAX {
-            match self.ask(order).await {
+            match self.order(order).await {
                 Ok(answer) => return Ok(answer),
                 Err(refused) => order = *refused,
             }

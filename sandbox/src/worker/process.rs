@@ -14,11 +14,11 @@ use tokio::time::timeout;
 
 use super::cgroup::Group;
 use super::channel::{Outbox, Receiver, Sender, lock, split};
-use super::protocol::{Answer, Call, Order, Ready};
+use super::protocol::{Answer, Call, Order, Ready, Report};
 use super::session::{Session, bounded, refuse};
 use super::tenants::WorkersConfig;
 use crate::log_budget::one_line;
-use crate::{AgentError, Fault, Limits};
+use crate::{AgentError, CallError, Fault, Limits, Message};
 
 /// A worker reports an exceeded `wall` itself. One that has not answered this much later hangs, and is killed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -32,7 +32,8 @@ const WRITE_OVERHEAD_BYTES: usize = 24;
 /// An order that waits for its answer.
 struct Waiting {
     session: Arc<Mutex<Session>>,
-    answer: oneshot::Sender<Answer>,
+    /// `None` while the reaction waits for a reply.
+    answer: Option<oneshot::Sender<Report>>,
 }
 
 #[derive(Default)]
@@ -185,8 +186,12 @@ impl Ending<'_> {
     fn fail(&self, fault: &Fault) {
         let mut state = lock(&self.0.state);
         state.is_retired = true;
-        for (_, waiting) in state.waiting.drain() {
-            let _cancelled = waiting.answer.send(Answer::failed(fault.clone()));
+        for answer in state
+            .waiting
+            .drain()
+            .filter_map(|(_, waiting)| waiting.answer)
+        {
+            let _cancelled = answer.send(Report::Done(Answer::failed(fault.clone())));
         }
     }
 }
@@ -237,24 +242,37 @@ impl Worker {
         instance: u64,
         session: &Arc<Mutex<Session>>,
         order: Order,
-    ) -> Result<oneshot::Receiver<Answer>, Box<Order>> {
+    ) -> Result<oneshot::Receiver<Report>, Box<Order>> {
         let (answer, answered) = oneshot::channel();
         let (mut state, session) = (lock(&self.state), Arc::clone(session));
         if state.is_retired {
             return Err(Box::new(order));
         }
+        let answer = Some(answer);
         state.waiting.insert(instance, Waiting { session, answer });
         drop(state);
         self.outbox.push(&(instance, order));
         Ok(answered)
     }
 
-    /// Waits for the answer to an order whose limit is `wall`.
-    pub(super) async fn answer(
+    /// Continues a reaction that has asked, also in a retired worker. `None` if the worker has ended meanwhile.
+    pub(super) fn reply(
         &self,
-        mut answered: oneshot::Receiver<Answer>,
+        instance: u64,
+        reply: Result<Message, CallError>,
+    ) -> Option<oneshot::Receiver<Report>> {
+        let (answer, answered) = oneshot::channel();
+        lock(&self.state).waiting.get_mut(&instance)?.answer = Some(answer);
+        self.outbox.push(&(instance, Order::Reply(reply)));
+        Some(answered)
+    }
+
+    /// Waits for the report on an order whose limit is `wall`.
+    pub(super) async fn report(
+        &self,
+        mut answered: oneshot::Receiver<Report>,
         wall: Duration,
-    ) -> Answer {
+    ) -> Report {
         let answer = match timeout(wall + SILENCE_MAX, &mut answered).await {
             Ok(answer) => answer,
             Err(_silent) => {
@@ -263,7 +281,7 @@ impl Worker {
                 answered.await
             }
         };
-        answer.unwrap_or_else(|_dropped| Answer::failed(Fault::Stopped))
+        answer.unwrap_or_else(|_dropped| Report::Done(Answer::failed(Fault::Stopped)))
     }
 
     fn frame_bytes_max(&self) -> usize {
@@ -272,17 +290,25 @@ impl Worker {
 
     async fn take_answers(&self, mut answers: Receiver) -> io::Result<()> {
         loop {
-            let (instance, mut answer): (u64, Answer) =
-                answers.next(|| self.frame_bytes_max()).await?;
-            answer.result = answer.result.map_err(bounded);
+            let (instance, report): (u64, Report) = answers.next(|| self.frame_bytes_max()).await?;
             let mut state = lock(&self.state);
-            // Nobody waits for the answer to a cancelled order.
-            let waiting = state.waiting.remove(&instance);
+            // Nobody waits for the report on a cancelled order.
+            let (waiting, report) = match report {
+                Report::Done(mut answer) => {
+                    answer.result = answer.result.map_err(bounded);
+                    let waiting = state.waiting.remove(&instance);
+                    (waiting.and_then(|one| one.answer), Report::Done(answer))
+                }
+                asks @ Report::Asks(_) => {
+                    let waiting = state.waiting.get_mut(&instance);
+                    (waiting.and_then(|one| one.answer.take()), asks)
+                }
+            };
             if state.is_retired {
                 self.changed.notify_one();
             }
             drop(state);
-            let _cancelled = waiting.map(|waiting| waiting.answer.send(answer));
+            let _cancelled = waiting.is_some_and(|waiting| waiting.send(report).is_ok());
         }
     }
 

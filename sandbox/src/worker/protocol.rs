@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! standard input   node:   programs (Some…, then None), then (instance, Order)…
-//!                  worker: Ready, then (instance, Answer)…
+//!                  worker: Ready, then (instance, Report)…
 //! standard output  worker: (instance, Call); node: its result. For short reactions
 //! standard error   the same for long ones, so that a thread at idle priority never delays a short one
 //! ```
@@ -11,14 +11,14 @@ use caxton_capabilities::Digest;
 
 use super::wire::{Wire, wire_as, wire_enum, wire_struct};
 use crate::{
-    AgentError, Delivery, Fault, LIMITS, Level, Limits, Message, Narrowing, Outgoing, Performative,
-    Usage,
+    AgentError, CallError, Delivery, Due, Fault, LIMITS, Level, Limits, Message, Narrowing,
+    NewTimer, Outgoing, Performative, Timer, Usage,
 };
 
 /// Whether Landlock is enforced, or why the worker cannot run.
 pub(super) type Ready = Result<bool, String>;
 
-/// What the node wants of an instance. The worker answers the first two.
+/// What the node wants of an instance. The worker answers all but `Remove`.
 #[derive(Debug)]
 pub(super) enum Order {
     Start {
@@ -29,6 +29,16 @@ pub(super) enum Order {
     Deliver(Message),
     /// Also ends a running reaction.
     Remove,
+    /// Continues a reaction that has asked.
+    Reply(Result<Message, CallError>),
+}
+
+/// How far a worker has come with an order.
+#[derive(Debug)]
+pub(super) enum Report {
+    Done(Answer),
+    /// The reaction waits for [`Order::Reply`]. Unlike a [`Call`] this blocks no thread.
+    Asks(Outgoing),
 }
 
 /// The effects of a reaction that the node has not seen in a host call.
@@ -71,6 +81,10 @@ pub(super) enum Call {
     Keys(String, Option<String>, usize),
     Secret(String),
     Tool(String, String),
+    SetTimer(NewTimer),
+    CancelTimer(String),
+    Timers(String, Option<String>, usize),
+    SetSubscribed(String, bool),
 }
 
 /// The resources in [`Fault::AtCapacity`].
@@ -87,6 +101,9 @@ wire_as! {
 
 wire_struct! {
     Effects { returned, writes }
+    CallError { kind, reason }
+    NewTimer { name, due, content_type, content }
+    Timer { name, due_ms }
     Answer { result, is_alive, recycle, usage }
     Usage { cpu, wall, host_calls, memory_peak, memory }
     Narrowing { rights, expires_in_ms, performatives, max_message_bytes, conversation_only }
@@ -100,10 +117,13 @@ wire_struct! {
     }
 }
 
-wire_enum!(Order { 0 Start { program, limits, environment }, 1 Deliver(message), 2 Remove, });
+wire_enum!(Order { 0 Start { program, limits, environment }, 1 Deliver(message), 2 Remove, 3 Reply(reply), });
+wire_enum!(Report { 0 Done(answer), 1 Asks(request), });
+wire_enum!(Due { 0 AfterMs(ms), 1 AtMs(ms), });
 wire_enum!(Call {
     0 Log(level, text), 1 Admit(message), 2 Narrow(limits), 3 Delegate(receiver, limits), 4 ActForSender,
     5 Find(service), 6 Get(key), 7 Keys(prefix, after, limit), 8 Secret(name), 9 Tool(name, arguments),
+    10 SetTimer(timer), 11 CancelTimer(name), 12 Timers(prefix, after, limit), 13 SetSubscribed(topic, is_subscribed),
 });
 wire_enum!(Level { 0 Debug, 1 Info, 2 Warn, 3 Error, });
 wire_enum!(Delivery { 0 AtMostOnce, 1 AtLeastOnce, });

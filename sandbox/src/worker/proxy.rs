@@ -1,24 +1,32 @@
 //! The host of an instance in a worker: forwards each call to the node, and waits for its result.
 
+use std::collections::HashMap;
 use std::io::{self, BufReader};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
+use std::time::Duration;
 
-use super::channel::{lock, read_frame, write_frame};
+use tokio::sync::oneshot;
+
+use super::channel::{Outbox, lock, read_frame, write_frame};
 use super::child::Escape;
-use super::protocol::Call;
+use super::protocol::{Call, Report};
 use super::wire::Wire;
-use crate::{AgentError, Host, Level, Narrowing, Outgoing};
+use crate::{
+    AgentError, AwaitedReply, CallError, Host, Level, Message, Narrowing, NewTimer, Outgoing, Timer,
+};
 
-/// The sockets for host calls.
-#[derive(Debug)]
+/// The ways to the node.
 pub(super) struct Calls {
     /// The thread of short reactions, and its socket.
     main: ThreadId,
     short: Mutex<BufReader<UnixStream>>,
     long: Mutex<BufReader<UnixStream>>,
     escape: Option<Escape>,
+    pub(super) reports: Outbox,
+    /// The instances that wait for a reply.
+    pub(super) asking: Mutex<HashMap<u64, oneshot::Sender<Result<Message, CallError>>>>,
 }
 
 impl Calls {
@@ -28,11 +36,12 @@ impl Calls {
             short: Mutex::new(BufReader::new(short)),
             long: Mutex::new(BufReader::new(long)),
             escape,
+            reports: Outbox::default(),
+            asking: Mutex::default(),
         }
     }
 }
 
-#[derive(Debug)]
 pub(super) struct Proxy {
     pub(super) instance: u64,
     pub(super) calls: Arc<Calls>,
@@ -87,6 +96,42 @@ impl Host for Proxy {
 
     fn act_for_sender(&self) -> Result<(), AgentError> {
         self.call(Call::ActForSender)
+    }
+
+    /// The node keeps the time.
+    fn ask(&self, request: Outgoing, _timeout: Duration) -> AwaitedReply {
+        let (reply, replied) = oneshot::channel();
+        lock(&self.calls.asking).insert(self.instance, reply);
+        (self.calls.reports).push(&(self.instance, Report::Asks(request)));
+        Box::pin(async move {
+            let removed = |_| Err(CallError::new("stopped", "the instance was removed"));
+            replied.await.unwrap_or_else(removed)
+        })
+    }
+
+    fn set_timer(&self, timer: NewTimer) -> Result<(), AgentError> {
+        self.call(Call::SetTimer(timer))
+    }
+
+    fn cancel_timer(&self, name: &str) -> Result<bool, AgentError> {
+        self.call(Call::CancelTimer(name.to_owned()))
+    }
+
+    fn timers(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<Timer>, AgentError> {
+        self.call(Call::Timers(
+            prefix.to_owned(),
+            after.map(str::to_owned),
+            limit,
+        ))
+    }
+
+    fn set_subscribed(&self, topic: &str, is_subscribed: bool) -> Result<(), AgentError> {
+        self.call(Call::SetSubscribed(topic.to_owned(), is_subscribed))
     }
 
     fn find(&self, service: &str) -> Vec<String> {

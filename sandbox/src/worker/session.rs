@@ -3,14 +3,15 @@
 //! SECURITY: the worker has applied all limits, but may be compromised. So they are applied again here, and a message is sent as
 //! it was when the host admitted it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use super::channel::lock;
 use super::protocol::{Call, Effects};
 use super::wire::{Wire, put_frame};
 use crate::draft::{LIST_MAX, Over, ReactionDraft};
 use crate::link::FOUND_MAX;
 use crate::log_budget::{LineDecision, LogBudget, one_line};
-use crate::{AgentError, Fault, Host, Limits, Reaction, clock};
+use crate::{AgentError, CallError, Fault, Host, Limits, Message, Outgoing, Reaction, clock};
 
 /// The longest text of a fault: an exception has at most 2 KiB.
 const FAULT_BYTES_MAX: usize = 4 << 10;
@@ -41,7 +42,15 @@ impl Session {
     /// Appends the frame with the result of a call.
     pub(super) fn serve(&mut self, call: Call, out: &mut Vec<u8>) {
         let host = &*self.host;
-        if matches!(call, Call::Admit(_) | Call::Narrow(_) | Call::Delegate(..)) {
+        if matches!(
+            call,
+            Call::Admit(_)
+                | Call::Narrow(_)
+                | Call::Delegate(..)
+                | Call::SetTimer(_)
+                | Call::CancelTimer(_)
+                | Call::SetSubscribed(..)
+        ) {
             self.calls = self.calls.saturating_add(1);
             if let Err(over) = Over::calls(self.calls, &self.limits) {
                 return refuse(over.into(), out);
@@ -74,7 +83,38 @@ impl Session {
             }
             Call::Secret(name) => reply(&host.secret(&name), out),
             Call::Tool(name, arguments) => reply(&host.tool(&name, &arguments), out),
+            Call::SetTimer(timer) => reply(&self.draft.set_timer(&self.limits, host, timer), out),
+            Call::CancelTimer(name) => reply(&host.cancel_timer(&name), out),
+            Call::Timers(prefix, after, limit) => {
+                reply(
+                    &host.timers(&prefix, after.as_deref(), limit.min(LIST_MAX)),
+                    out,
+                );
+            }
+            Call::SetSubscribed(topic, is_subscribed) => {
+                reply(&host.set_subscribed(&topic, is_subscribed), out);
+            }
         }
+    }
+
+    /// Calls another agent. The outer error ends the reaction: the worker should have refused the request itself.
+    pub(super) async fn ask(
+        session: &Mutex<Self>,
+        request: Outgoing,
+    ) -> Result<Result<Message, CallError>, Fault> {
+        let (reply, begun) = {
+            let this = &mut *lock(session);
+            let timeout = this.draft.begin_call(&this.limits, &request);
+            let timeout = timeout.map_err(|error| Fault::WorkerLost {
+                detail: error.reason,
+            })?;
+            (this.host.ask(request, timeout), clock::now())
+        };
+        let reply = reply.await;
+        let this = &mut *lock(session);
+        Ok(this
+            .draft
+            .end_call(&this.limits, clock::now() - begun, reply))
     }
 
     /// Ends a reaction, or a start, with the result that the worker reports.

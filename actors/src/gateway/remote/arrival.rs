@@ -14,7 +14,7 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 
 use super::{ArrivedTokens, Origin, is_about_issuer, keyed_request_of, on_arrival};
 use crate::{
-    envelope::{Delivery, Envelope, Performative, Step, is_content_type, is_label},
+    envelope::{CALLERS_MAX, Delivery, Envelope, Performative, Step, is_content_type, is_label},
     gateway::{
         Accepted, Gateway, Home, Passage, Refusal,
         core::{Route, route_arrived},
@@ -487,5 +487,7 @@ pub(in crate::gateway) fn is_well_formed(envelope: &Envelope) -> bool {
     let mut labels = [&envelope.reply_with, &envelope.in_reply_to]
         .into_iter()
         .flatten();
-    labels.all(|label| is_label(label)) && is_content_type(&envelope.content_type)
+    labels.all(|label| is_label(label))
+        && is_content_type(&envelope.content_type)
+        && envelope.callers.len() <= CALLERS_MAX
 }

@@ -134,7 +134,9 @@ impl Gateway {
         let mut ways = HashMap::new();
         for Pending { envelope, .. } in page {
             let receiver = &envelope.receiver;
-            let way = if pass.busy.contains(receiver) || self.holds(receiver) {
+            // A caller is busy because it waits for this very reply.
+            let is_behind = pass.busy.contains(receiver) && envelope.answered_call().is_none();
+            let way = if is_behind || self.holds(receiver) {
                 Way::Waiting
             } else {
                 let way = ways.entry(receiver.clone());

@@ -46,6 +46,10 @@ impl Succession {
         from: &Name,
         message: RemoteMessage,
     ) -> Result<Storing, NotDelivered> {
+        // A caller waits for this reply before it handles any of the others.
+        if message.envelope.answered_call().is_some() {
+            return gateway.store(from, message, None);
+        }
         let (receiver, id) = (message.envelope.receiver.clone(), message.envelope.id);
         let follows = match self.0.get(&receiver) {
             Some(Last::Refused) => return Err(NotDelivered::overtaking()),

@@ -3,8 +3,6 @@
 
 use std::net::Ipv6Addr;
 
-use jiff::Timestamp;
-
 use super::super::{App, security};
 use crate::{
     args::InitCluster,
@@ -22,14 +20,19 @@ const API_PORT: u16 = 8443;
 pub(super) fn run(app: &App, args: &InitCluster) -> Result<Exit, CliError> {
     let phrase = security::required_passphrase(app, &args.passphrase)?;
     let _handover = node::Handover::of(&args.data);
-    let _unlocked = node::encrypt_new_folder(&args.data, Timestamp::now().into())?;
+    let _unlocked = node::encrypt_new_folder(&args.data, crate::values::system_time())?;
     let founder =
         node::security::Founder::new(args.data.as_path(), args.name.as_str(), args.node.as_str());
     let terms = node::security::Terms {
         list_lifetime: args.crl_lifetime,
     };
-    let founded =
-        node::security::found(founder, &args.hosts, phrase, terms, Timestamp::now().into());
+    let founded = node::security::found(
+        founder,
+        &args.hosts,
+        phrase,
+        terms,
+        crate::values::system_time(),
+    );
     let founded = founded.map_err(|error| security::refused(&error))?;
     if app.terminal.format.is_human() {
         security::show(app, &founded.authority)?;
@@ -49,7 +52,7 @@ pub(super) fn run(app: &App, args: &InitCluster) -> Result<Exit, CliError> {
 
 /// Writes the context of the first operator, or shows the command for it.
 fn log_in(app: &App, args: &InitCluster) -> Result<(), CliError> {
-    let first = node::security::first_login(&args.data, Timestamp::now().into())
+    let first = node::security::first_login(&args.data, crate::values::system_time())
         .map_err(|error| security::refused(&error))?;
     // The host names, and the loopback address, which the certificate also covers.
     let hosts = args.hosts.iter().map(String::as_str).chain(["127.0.0.1"]);

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use caxton_api::types::Accepts;
+use caxton_api::types::{Accepts, Schedule};
 use toml_edit::{Document, Item, TableLike};
 
 use super::env_file;
@@ -22,6 +22,8 @@ const FIELDS: &[&str] = &[
     "limits",
     "environment",
     "accepts",
+    "topics",
+    "schedules",
 ];
 const ACCEPTS_FIELDS: &[&str] = &["senders", "performatives", "rate", "signed"];
 
@@ -41,6 +43,8 @@ pub(crate) struct ProjectFile {
     pub(super) limits: Vec<(String, String)>,
     pub(super) environment: BTreeMap<String, String>,
     pub(super) accepts: Accepts,
+    pub(super) topics: Vec<String>,
+    pub(super) schedules: BTreeMap<String, Schedule>,
 }
 
 /// A problem and its line, from 1.
@@ -103,7 +107,33 @@ impl Reader<'_> {
             limits: self.limits(table),
             environment: self.environment(table),
             accepts: self.accepts(table),
+            topics: self.list(table, "topics").unwrap_or_default(),
+            schedules: self.schedules(table),
         }
+    }
+
+    /// Each is a table, or only its expression.
+    fn schedules(&mut self, project: &dyn TableLike) -> BTreeMap<String, Schedule> {
+        let mut schedules = BTreeMap::new();
+        for (name, item) in self.entries(project, "schedules") {
+            let (cron, time_zone) = match item
+                .as_table_like()
+                .filter(|table| table.contains_key("cron"))
+            {
+                Some(table) => {
+                    self.check_names(table, &["cron", "time_zone"]);
+                    (self.text(table, "cron"), self.text(table, "time_zone"))
+                }
+                None if item.is_str() => (item.as_str().map(str::to_owned), None),
+                None => {
+                    self.mismatch(name, "{ cron = \"30 2 * * *\", time_zone = \"UTC\" }", item);
+                    continue;
+                }
+            };
+            let time_zone = time_zone.unwrap_or_else(|| "UTC".to_owned());
+            schedules.extend(cron.map(|cron| (name.to_owned(), Schedule { cron, time_zone })));
+        }
+        schedules
     }
 
     fn limits(&mut self, project: &dyn TableLike) -> Vec<(String, String)> {

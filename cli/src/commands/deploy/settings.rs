@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use caxton_api::{
     codes, paths,
-    types::{Accepts, Agent, AgentSettings, Change, Deployed, Deployment, LimitInfo},
+    types::{Accepts, Agent, AgentSettings, Change, Deployed, Deployment, LimitInfo, Schedule},
 };
 use caxton_capabilities::{Address, Environment, environment::is_variable};
 
@@ -32,6 +32,8 @@ pub(crate) struct Overrides {
     environment: BTreeMap<String, String>,
     /// Whether the variables of the version before are removed: `--env ''`.
     clears_environment: bool,
+    /// The schedules that replace those of the version before.
+    schedules: Option<BTreeMap<String, Schedule>>,
     flags: SettingFlags,
 }
 
@@ -61,7 +63,12 @@ impl Overrides {
             env_file::check(name, value).map_err(invalid)?;
             environment.insert(name.to_owned(), value.to_owned());
         }
+        let schedules = flags.schedules.iter().filter(|text| !text.is_empty());
+        let schedules = schedules
+            .map(|text| schedule(text))
+            .collect::<Result<_, _>>()?;
         Ok(Self {
+            schedules: (!flags.schedules.is_empty()).then_some(schedules),
             limits: BTreeMap::new(),
             environment,
             clears_environment,
@@ -107,12 +114,35 @@ impl Overrides {
             limits,
             protocols: replaced(base.protocols, &flags.protocols),
             services: replaced(base.services, &flags.services),
+            topics: replaced(Some(base.topics), &flags.topics).unwrap_or_default(),
+            schedules: self.schedules.clone().unwrap_or(base.schedules),
             rights: replaced(base.rights, &flags.rights),
             accepts: (accepts != Accepts::default()).then_some(accepts),
             environment: (!environment.is_empty()).then_some(environment),
             ..Deployment::default()
         })
     }
+}
+
+/// Parses `NAME=CRON [ZONE]`. The node checks the expression and the zone.
+fn schedule(text: &str) -> Result<(String, Schedule), CliError> {
+    let (name, rest) = text.split_once('=').ok_or_else(|| {
+        CliError::new(&explain::INPUT, Exit::Usage, "invalid schedule in --schedule")
+            .why("expected NAME=CRON and optionally a time zone, such as 'nightly=30 2 * * * Europe/Vienna'")
+    })?;
+    // The last field of an expression is the weekday, which contains a letter only in a name or an `L`.
+    let is_zone = |word: &str| {
+        let first: String = word.chars().take_while(char::is_ascii_alphabetic).collect();
+        let weekdays = ["sun", "mon", "tue", "wed", "thu", "fri", "sat", "l", ""];
+        !weekdays.contains(&first.to_ascii_lowercase().as_str())
+    };
+    let split = rest
+        .trim()
+        .rsplit_once(' ')
+        .filter(|(_, last)| is_zone(last));
+    let (cron, time_zone) = split.unwrap_or((rest, "UTC"));
+    let (cron, time_zone) = (cron.trim().to_owned(), time_zone.to_owned());
+    Ok((name.trim().to_owned(), Schedule { cron, time_zone }))
 }
 
 /// The list that flags name, or else the one before. A single empty value resets the list to its default.
@@ -153,6 +183,8 @@ pub(super) async fn of_project(
         protocols: file.protocols.clone(),
         services: file.services.clone(),
         rights: file.rights.clone(),
+        topics: file.topics.clone(),
+        schedules: file.schedules.clone(),
         accepts: Some(file.accepts.clone()),
         environment: Some(file.environment.clone()),
         ..Deployment::default()
@@ -207,6 +239,8 @@ fn repeated(settings: AgentSettings, agent: &Address) -> Deployment {
         // The default needs no rights of the deployer, unlike the same right by name.
         rights: Some(settings.rights).filter(|rights| *rights != [default_right]),
         accepts: settings.accepts,
+        topics: settings.topics,
+        schedules: settings.schedules,
         environment: Some(settings.environment),
         ..Deployment::default()
     }
@@ -327,6 +361,8 @@ mod tests {
                 ("REGION".to_owned(), "eu".to_owned()),
                 ("LEVEL".to_owned(), "low".to_owned()),
             ]),
+            schedules: BTreeMap::new(),
+            topics: Vec::new(),
         }
     }
 

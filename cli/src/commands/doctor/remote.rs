@@ -157,7 +157,7 @@ fn skew(date: Option<&str>, now: Timestamp) -> Check {
 fn http_date(text: &str) -> Option<Timestamp> {
     let utc = DateTime::strptime("%a, %d %b %Y %H:%M:%S GMT", text).ok();
     let plain = utc
-        .and_then(|time| time.to_zoned(TimeZone::UTC).ok())
+        .and_then(|time| time.to_zoned_datetime(TimeZone::UTC).ok())
         .map(|zoned| zoned.timestamp());
     plain.or_else(|| rfc2822::parse(text).ok().map(|zoned| zoned.timestamp()))
 }

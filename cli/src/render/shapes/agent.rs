@@ -80,3 +80,16 @@ pub const STORED_KEY: Shape = Shape {
     name: |value| text(value, "key"),
     columns: &[column("KEY", "key", Text), column("SIZE", "bytes", Bytes)],
 };
+
+/// Schedules and timers of an agent.
+pub const TIMER: Shape = Shape {
+    kind: "Timer",
+    plural: "timers",
+    name: |value| text(value, "name"),
+    columns: &[
+        column("NAME", "name", Text),
+        column("KIND", "kind", Text),
+        column("DUE", "due_at", Time),
+        column("SCHEDULE", "schedule", Text),
+    ],
+};

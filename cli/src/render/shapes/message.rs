@@ -100,3 +100,27 @@ pub const DEAD_LETTER: Shape = Shape {
         column("REASON", "reason", Text),
     ],
 };
+
+/// A part of a reply.
+pub const PART: Shape = Shape {
+    kind: "Part",
+    plural: "parts",
+    name: |value| text(value, "id"),
+    columns: &[],
+};
+
+/// The result of a publication.
+pub const PUBLISHED: Shape = Shape {
+    kind: "Published",
+    plural: "publications",
+    name: |value| text(value, "topic"),
+    columns: &[],
+};
+
+/// A publication in a stream.
+pub const PUBLICATION: Shape = Shape {
+    kind: "Publication",
+    plural: "publications",
+    name: |value| text(value, "message"),
+    columns: &[],
+};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::Schedule;
 use crate::whole;
 
 /// A program in the store of the node.
@@ -60,6 +61,18 @@ pub struct Deployment {
     /// to everyone who may read the agent, so values that look like keys are refused. Absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment: Option<BTreeMap<String, String>>,
+    /// Schedules by name, at most 16.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub schedules: BTreeMap<String, Schedule>,
+    /// Topics of the tenant to which the agent is subscribed, at most 64.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+    /// Run the new version beside the current one at first. Absent: it replaces the current one, also if it is the canary now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<CanaryShare>,
+    /// Permit a program that declares an earlier format of keys than the stored one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// Permit a new version that needs more rights than the current one.
     #[serde(default)]
     pub grant: bool,
@@ -99,6 +112,57 @@ pub struct Deployment {
         deserialize_with = "whole::option"
     )]
     pub partition: Option<u64>,
+}
+
+/// What a canary handles, and for how long.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CanaryShare {
+    /// Percent of the conversations.
+    #[serde(deserialize_with = "whole::number")]
+    #[schema(minimum = 1, maximum = 99)]
+    pub percent: u64,
+    /// The time after which it becomes the current version, unless it was rolled back: a second to a week.
+    #[serde(deserialize_with = "whole::number")]
+    #[schema(minimum = 1000, maximum = 604_800_000)]
+    pub duration_ms: u64,
+}
+
+/// The last version that was deployed as a canary.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Canary {
+    /// Its version number.
+    pub version: u64,
+    /// `running`, `promoted` or `rolled-back`.
+    pub state: String,
+    /// Why it was rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Percent of the conversations, while it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub percent: Option<u64>,
+    /// The rest of its duration. It is promoted only after it has handled a message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_ms: Option<u64>,
+    /// What it has handled so far.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sample: Option<CanarySample>,
+    /// What the current version has handled in the same time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current_sample: Option<CanarySample>,
+}
+
+/// The first attempts of one version during a canary.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+pub struct CanarySample {
+    /// Messages.
+    pub messages: u64,
+    /// Those that failed.
+    pub failures: u64,
+    /// Median time of a reaction.
+    pub p50_us: u64,
+    /// Its 95th percentile.
+    pub p95_us: u64,
 }
 
 /// Restrictions on the messages that an agent accepts, in addition to the policies.
@@ -216,6 +280,18 @@ pub struct Agent {
     /// Why its program may not run now, whatever its state: a revocation, a blocked tenant or a freeze.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended: Option<String>,
+    /// The topics to which it is subscribed, by its deployment or its program.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+    /// The agent whose reply it waits for now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    /// The format of its keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state_format: Option<u64>,
+    /// Its canary, while that runs or is its newest version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Canary>,
 }
 
 /// What a version was deployed with. A deployment with the same program and settings changes nothing.
@@ -239,6 +315,12 @@ pub struct AgentSettings {
     /// Variables that the program reads, by name.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
+    /// Schedules by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub schedules: BTreeMap<String, Schedule>,
+    /// The topics of the deployment.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
 }
 
 /// A version of an agent.
@@ -262,13 +344,16 @@ pub struct AgentVersion {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rollback {
-    /// The version to restore; absent: the one before the current version.
+    /// The version to restore; absent: the one before the current version, or during a canary the current one.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
         deserialize_with = "whole::option"
     )]
     pub version: Option<u64>,
+    /// Permit a version with another format of keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Where an agent may run once it is no longer pinned.

@@ -89,6 +89,20 @@ pub struct Sent {
     pub state: Option<String>,
 }
 
+/// An event of a streamed reply. It has one of its fields.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReplyEvent {
+    /// A part of the reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<Message>,
+    /// The request with its reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent: Option<Sent>,
+    /// Why there is no reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<super::Problem>,
+}
+
 /// A message.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Message {

@@ -55,6 +55,8 @@ pub struct DeploymentRequest<'a> {
     pub services: &'a BTreeSet<Name>,
     /// SHA-256 of the value of each variable.
     pub environment: &'a BTreeMap<String, [u8; 32]>,
+    /// The digest of its schedules and topics.
+    pub triggers: Option<[u8; 32]>,
     /// What the program imports.
     pub imports: &'a [String],
     /// Their texts, sorted; none if the request did not name rights.
@@ -141,6 +143,7 @@ impl Manifests {
             protocols: request.protocols,
             services: request.services,
             environment: request.environment,
+            triggers: request.triggers,
         })?;
         verified.imports(request.imports.iter().map(String::as_str))?;
         let wanted = verified.manifest().contents().rights.as_ref();
@@ -213,6 +216,9 @@ fn is_as_signed(
     if signed.environment != digests(&version.environment) {
         return altered("environment");
     }
+    if signed.triggers != version.triggers.digest() {
+        return altered("triggers");
+    }
     let limits = signed.limits.iter();
     let same = signed.address == *address
         && signed.program == version.program.0
@@ -271,6 +277,9 @@ mod tests {
                 .into(),
             token: Vec::new(),
             manifest: Vec::new(),
+            is_rejected: false,
+            state_format: caxton_actors::ports::StateFormat::default(),
+            triggers: caxton_capabilities::Triggers::default(),
         }
     }
 
@@ -292,6 +301,7 @@ mod tests {
             rights: None,
             environment: digests(&version.environment),
             signed_at: Moment::EPOCH,
+            triggers: None,
         })
         .unwrap()
     }

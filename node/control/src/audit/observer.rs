@@ -1,4 +1,4 @@
-//! Records what a node observes without a request: the settings that it runs with, denied messages, failed agents, and
+//! Records what a node observes without a request: the settings that it runs with, denied messages, failed agents, ended canaries, and
 //! members that go down or return.
 //!
 //! Agents and members are polled. What changes and changes back between two polls is not recorded.
@@ -72,6 +72,7 @@ pub async fn observe(
     stop: CancellationToken,
 ) {
     let (mut agents, mut members) = (Agents::default(), Members::default());
+    let mut canaries = tree.gateway.canary_results();
     let mut tick = tokio::time::interval(LOOK_EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -84,6 +85,16 @@ pub async fn observe(
                     event.severity = Severity::Medium;
                     audit.append(event);
                 }
+            }
+            Ok((agent, result)) = canaries.recv() => {
+                let (action, words) = match &result.reason {
+                    Some(reason) => ("roll-back", format!("canary version {}: {reason}", result.version)),
+                    None => ("promote", format!("canary version {}", result.version)),
+                };
+                let event = audit.event(EventType::AgentUpdated, action, &agent.to_string());
+                let mut event = event.ended(Ending::Success, &words);
+                event.context.tenant = Some(Text::escape(agent.tenant.as_str()));
+                audit.append(event);
             }
             seen = changed(&mut view) => {
                 let others = seen.members.iter().filter(|member| !member.is_own);

@@ -312,6 +312,9 @@ pub(super) mod tests {
             current: 1,
             versions: Vec::new(),
             sequence,
+            canary: None,
+            last_canary: None,
+            subscribed: std::collections::BTreeSet::new(),
         }
     }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use caxton_actors::{
-    envelope::{Delivery, Envelope, Performative, Protocol, TraceParent},
+    envelope::{CALLERS_MAX, Delivery, Envelope, Performative, Protocol, TraceParent},
     ports::remote::{RepeatedRequest, WaitingOperator},
 };
 use caxton_capabilities::{
@@ -42,7 +42,7 @@ pub(super) struct Head<'a> {
     content_type: &'a str,
     delivery: Delivery,
     #[serde(borrow)]
-    handed_on: Option<&'a [u8]>,
+    attached: Attached<'a>,
     cause: Option<[u8; 16]>,
     /// The token that the message is sent with.
     #[serde(borrow)]
@@ -53,6 +53,30 @@ pub(super) struct Head<'a> {
     /// Of a durable message: the sender begins to send those of this receiver, or begins again. Of another one: its answer
     /// may be delayed.
     pub(super) flag: bool,
+}
+
+/// Delegated authority, and the callers of a request. The first two variants have the encoding of an option.
+#[derive(Debug, Serialize, Deserialize)]
+enum Attached<'a> {
+    Nothing,
+    Authority(&'a [u8]),
+    Call(#[serde(borrow)] Option<&'a [u8]>, Vec<(&'a str, &'a str)>),
+}
+
+impl<'a> Attached<'a> {
+    fn of(envelope: &'a Envelope) -> Self {
+        let authority = envelope.handed_on.as_deref();
+        if envelope.callers.is_empty() {
+            return authority.map_or(Self::Nothing, Self::Authority);
+        }
+        let callers = envelope.callers.iter();
+        Self::Call(
+            authority,
+            callers
+                .map(|one| (one.tenant.as_str(), one.agent.as_str()))
+                .collect(),
+        )
+    }
 }
 
 /// A sender or receiver.
@@ -163,7 +187,7 @@ pub(super) fn encode_message(
         reply_by: envelope.reply_by,
         content_type: &envelope.content_type,
         delivery: envelope.delivery,
-        handed_on: envelope.handed_on.as_deref(),
+        attached: Attached::of(envelope),
         cause: cause.map(|cause| *cause.uuid().as_bytes()),
         token,
         own,
@@ -200,6 +224,14 @@ pub(super) fn decode_repeated(bytes: &[u8]) -> Result<RepeatedRequest, Malformed
 impl Head<'_> {
     /// The message, without the facts that the receiving gateway finds out itself.
     pub(super) fn envelope(&self, content: &[u8]) -> Result<Envelope, Malformed> {
+        let (handed_on, callers) = match &self.attached {
+            Attached::Nothing => (None, &[][..]),
+            Attached::Authority(authority) => (Some(*authority), &[][..]),
+            Attached::Call(_, callers) if callers.len() > CALLERS_MAX => return Err(Malformed),
+            Attached::Call(authority, callers) => (*authority, callers.as_slice()),
+        };
+        let callers = (callers.iter())
+            .map(|(tenant, agent)| Ok(Address::new(tenant.parse()?, agent.parse()?)));
         Ok(Envelope {
             id: MessageId::from_uuid(Uuid::from_bytes(self.id)),
             performative: self.performative,
@@ -215,7 +247,8 @@ impl Head<'_> {
             delivery: self.delivery,
             tokens: Vec::new(),
             behalf: Vec::new(),
-            handed_on: self.handed_on.map(Arc::from),
+            handed_on: handed_on.map(Arc::from),
+            callers: callers.collect::<Result<_, Malformed>>()?,
             trace: TraceParent {
                 trace: TraceId::from_u128(u128::from_be_bytes(self.trace)).ok_or(Malformed)?,
                 span: self.span,

@@ -38,6 +38,7 @@ fn envelope(content: &[u8]) -> Envelope {
         tokens: Vec::new(),
         behalf: Vec::new(),
         handed_on: Some(Arc::from([7; 300])),
+        callers: vec!["acme/first".parse().unwrap()],
         trace: TraceParent {
             trace: TraceId::from_u128(3).unwrap(),
             span: 4,

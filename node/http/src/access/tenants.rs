@@ -274,6 +274,9 @@ mod tests {
             versions: Vec::new(),
             sequence: 0,
             partition: None,
+            canary: None,
+            last_canary: None,
+            subscribed: BTreeSet::new(),
         };
         let agents = vec![
             agent("default/second", 9),

@@ -45,7 +45,7 @@ impl Kind {
         }
         match (method, route) {
             (&Method::PUT, paths::AGENT) => Self::Deployment,
-            (&Method::POST, paths::MESSAGES) => Self::Message,
+            (&Method::POST, paths::MESSAGES | paths::REPLY_STREAM) => Self::Message,
             _ => Self::Ordinary,
         }
     }

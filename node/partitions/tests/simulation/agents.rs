@@ -53,6 +53,7 @@ fn envelope(message: Message, is_forwarded: bool) -> Arc<Envelope> {
         tokens: Vec::new(),
         behalf: Vec::new(),
         handed_on: None,
+        callers: Vec::new(),
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
             span: 0,
@@ -274,6 +275,9 @@ impl Led {
                 versions: Vec::new(),
                 sequence: 0,
                 partition: None,
+                canary: None,
+                last_canary: None,
+                subscribed: std::collections::BTreeSet::new(),
             };
             self.ledger.save_agent(record).await?;
         }

@@ -61,6 +61,7 @@ pub(crate) fn message(number: u128) -> Arc<Envelope> {
         tokens: Vec::new(),
         behalf: Vec::new(),
         handed_on: None,
+        callers: Vec::new(),
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
             span: 0,
@@ -123,6 +124,9 @@ pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
         environment: BTreeMap::new(),
         token: vec![1, 2, 3],
         manifest: vec![4, 5],
+        is_rejected: false,
+        state_format: caxton_actors::ports::StateFormat::default(),
+        triggers: caxton_capabilities::Triggers::default(),
     };
     AgentRecord {
         id: agent(of),
@@ -134,5 +138,8 @@ pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
         versions: vec![version],
         sequence: 0,
         partition: None,
+        canary: None,
+        last_canary: None,
+        subscribed: std::collections::BTreeSet::new(),
     }
 }

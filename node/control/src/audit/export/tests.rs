@@ -41,7 +41,7 @@ fn server(authority: &CertificateAuthority<P384Key>) -> TlsAcceptor {
     let key = P384Key::generate().unwrap();
     let id = SpiffeId::node(domain(), "collector").unwrap();
     let request = CertificateRequest::of_own(&key);
-    let now = SystemTime::from(jiff::Timestamp::now());
+    let now = SystemTime::try_from(jiff::Timestamp::now()).unwrap();
     let leaf = authority
         .issue_node(&request, &id, &loopback_hosts(), DAY, now)
         .unwrap();
@@ -96,7 +96,7 @@ fn domain() -> TrustDomain {
 }
 
 fn authority(ca: &Path) -> CertificateAuthority<P384Key> {
-    let now = SystemTime::from(jiff::Timestamp::now());
+    let now = SystemTime::try_from(jiff::Timestamp::now()).unwrap();
     let key = P384Key::generate().unwrap();
     let made = CertificateAuthority::web_root(&domain(), key, 9 * DAY, now).unwrap();
     fs::write(ca, pem::encode_certificate(made.certificate())).unwrap();

@@ -1,0 +1,365 @@
+//! The calls of one reaction: sends each request, and waits for its reply.
+//!
+//! A durable call of a durable message has an entry in the [journal](super::journal). Its reply is an ordinary durable message,
+//! which stays pending until a commit moves it into that entry: so at any moment the ledger has it in one of the two places.
+//!
+//! A refusal or a timeout is stored only with the next call, which may depend on it. Without one, a repetition tries again.
+
+use std::{mem, sync::Arc, time::Duration};
+
+use caxton_capabilities::{Address, MessageId, Principal};
+use futures_util::future::BoxFuture;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::{
+    actor::AgentArguments,
+    core::Job,
+    journal::{self, DIVERGED, Entry, Journal, Outcome},
+};
+use crate::{
+    envelope::{CALLERS_MAX, Delivery, Envelope, Step},
+    gateway::{Refusal, Reply, Wait},
+    labels,
+    new_message::NewMessage,
+    own_keys::Writes,
+    ports::{
+        Acceptance, CallFailure, CallResult, LedgerError, Mark, ProgramFailure, RefusedMessage,
+    },
+};
+
+/// Pending messages that are read at a time in search of a reply.
+const PAGE: usize = 64;
+
+/// What ends a call without a reply.
+enum Ended {
+    /// The program receives this, and continues.
+    Call(CallFailure),
+    /// The reaction has no effect.
+    Reaction(ProgramFailure),
+}
+
+impl From<LedgerError> for Ended {
+    fn from(error: LedgerError) -> Self {
+        match error {
+            LedgerError::Quota { .. } => failed("quota", error.to_string()),
+            error => Self::Reaction(ProgramFailure::unavailable(error.to_string())),
+        }
+    }
+}
+
+fn failed(kind: &str, reason: String) -> Ended {
+    Ended::Call(CallFailure::new(kind, reason))
+}
+
+/// The failure of a reaction that has not repeated its call with this number.
+pub(super) fn diverged(number: u32, receiver: &Principal) -> ProgramFailure {
+    let reason = format!(
+        "the repeated reaction did not repeat its call {} (to `{receiver}`), whose effect stands: a request may depend only on the \
+         message, the keys and earlier replies",
+        number + 1
+    );
+    ProgramFailure::lasting(DIVERGED, reason)
+}
+
+/// The calls of one reaction.
+pub(super) struct Caller<'a> {
+    arguments: &'a AgentArguments,
+    handled: &'a Envelope,
+    /// Whether the reaction is repeated after a failure.
+    is_repeatable: bool,
+    /// Calls that the journal has, or would have had without a failure.
+    pub(super) numbered: u32,
+    /// The request of the last one.
+    last: Option<MessageId>,
+    /// Failures that are not stored yet.
+    failures: Writes,
+    /// The commit that takes the last reply from the pending messages.
+    pub(super) receipt: Option<BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>>>,
+}
+
+impl<'a> Caller<'a> {
+    pub(super) fn new(arguments: &'a AgentArguments, job: &'a Job) -> Self {
+        Self {
+            arguments,
+            handled: &job.envelope,
+            is_repeatable: job.sequence.is_some(),
+            numbered: 0,
+            last: None,
+            failures: Writes::new(),
+            receipt: None,
+        }
+    }
+
+    /// Makes a call. The outer error ends the reaction.
+    ///
+    /// # Cancel safety
+    /// Safe: a repetition of the reaction finds a durable call in the journal.
+    pub(super) async fn call(
+        &mut self,
+        mut request: NewMessage,
+        timeout: Duration,
+    ) -> Result<CallResult, ProgramFailure> {
+        let AgentArguments { gateway, port, .. } = self.arguments;
+        let is_durable = request.delivery.unwrap_or(self.handled.delivery) == Delivery::AtLeastOnce;
+        let result = if is_durable && self.is_repeatable {
+            Box::pin(self.call_once(request, timeout)).await
+        } else {
+            let id = gateway.parts().ids.message();
+            request.id = Some(id);
+            request.reply_with = Some(labels::of_call(&port.address, id));
+            self.exchange(request, None, timeout).await
+        };
+        match result {
+            Ok(reply) if reply.sender == Principal::Node => Ok(Err(failure_in(&reply))),
+            Ok(reply) => Ok(Ok(reply)),
+            Err(Ended::Call(failure)) => Ok(Err(failure)),
+            Err(Ended::Reaction(fault)) => Err(fault),
+        }
+    }
+
+    /// Makes a call, unless the journal has it.
+    async fn call_once(
+        &mut self,
+        mut request: NewMessage,
+        timeout: Duration,
+    ) -> Result<Arc<Envelope>, Ended> {
+        let (port, number) = (&self.arguments.port, self.numbered);
+        let id = journal::request_id(port.id, self.handled, self.last, &request);
+        (self.numbered, self.last) = (number + 1, Some(id));
+        let call = journal::call_name(self.handled.id, number, id);
+        let (label, receiver) = (
+            labels::of_call(&port.address, &call),
+            request.receiver.clone(),
+        );
+        let journal = Journal(port.own_keys());
+        let result = match journal.entry(&call)?.map(|entry| entry.outcome) {
+            Some(Outcome::Replied(reply)) => return Ok(reply),
+            Some(Outcome::Failed(failure)) => return Err(Ended::Call(failure)),
+            Some(Outcome::Sent) => {
+                let wait = port.awaiting.begin(label, receiver.clone());
+                self.reply(&wait, &receiver, Some(&call), Search::Now, timeout)
+                    .await
+            }
+            None => {
+                if let Some(earlier) = journal.earlier(self.handled.id, number)? {
+                    return Err(Ended::Reaction(diverged(number, &earlier)));
+                }
+                (request.id, request.reply_with) = (Some(id), Some(label));
+                self.exchange(request, Some(&call), timeout).await
+            }
+        };
+        if let Err(Ended::Call(failure)) = &result {
+            let outcome = Outcome::Failed(failure.clone());
+            self.failures
+                .extend([journal::write(&call, &Entry { receiver, outcome })]);
+        }
+        result
+    }
+
+    /// Sends a request that has its id and label, and waits for the reply. `call` is its name in the journal.
+    async fn exchange(
+        &mut self,
+        request: NewMessage,
+        call: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Arc<Envelope>, Ended> {
+        let AgentArguments { gateway, port, .. } = self.arguments;
+        let receiver = request.receiver.clone();
+        let callers = self.callers(&receiver)?;
+        if timeout.is_zero() {
+            let reason =
+                "the reaction has waited for its limit `wait`, or the `reply-by` has passed";
+            return Err(failed("quota", reason.to_owned()));
+        }
+        let wait = port.awaiting.begin(
+            request.reply_with.clone().unwrap_or_default(),
+            receiver.clone(),
+        );
+        let prepared = gateway.prepare_call(port, self.handled, request, callers);
+        let prepared = prepared.map_err(|(envelope, refusal)| self.refused(envelope, &refusal))?;
+        let mut writes = Writes::new();
+        if let Some(call) = call {
+            let (receiver, outcome) = (receiver.clone(), Outcome::Sent);
+            writes.clone_from(&self.failures);
+            writes.extend([journal::write(call, &Entry { receiver, outcome })]);
+        }
+        let envelope = Arc::clone(&prepared.envelope);
+        let sent = gateway
+            .send_call(port, prepared, self.handled.id, writes)
+            .await;
+        let search = match sent {
+            Ok(None) => Search::After(0),
+            Ok(Some(acceptance)) if acceptance.duplicate => Search::Now,
+            Ok(Some(acceptance)) => Search::After(acceptance.sequence),
+            Err(Refusal::NotDurable(error)) => return Err(error.into()),
+            Err(refusal) => return Err(self.refused(envelope, &refusal)),
+        };
+        if call.is_some() {
+            mem::take(&mut self.failures);
+        }
+        self.reply(&wait, &receiver, call, search, timeout).await
+    }
+
+    /// The agents that wait for a request to `receiver`, this one last.
+    fn callers(&self, receiver: &Principal) -> Result<Vec<Address>, Ended> {
+        let Some(receiver) = receiver.as_agent() else {
+            return Err(failed("invalid", format!("`{receiver}` is not an agent")));
+        };
+        let own = &self.arguments.port.address;
+        let callers: Vec<Address> = self.handled.callers.iter().chain([own]).cloned().collect();
+        if let Some(first) = callers.iter().position(|caller| caller == receiver) {
+            let path = callers.iter().skip(first).chain([receiver]);
+            let path: Vec<String> = path.map(ToString::to_string).collect();
+            return Err(failed("cycle", path.join(" → ")));
+        }
+        if callers.len() > CALLERS_MAX {
+            let reason = format!("at most {CALLERS_MAX} agents may wait in one chain of calls");
+            return Err(failed("too-deep", reason));
+        }
+        Ok(callers)
+    }
+
+    fn refused(&self, envelope: Arc<Envelope>, refusal: &Refusal) -> Ended {
+        let AgentArguments { gateway, port, .. } = self.arguments;
+        let (kind, reason) = (refusal.kind(), refusal.to_string());
+        if matches!(refusal, Refusal::Draining)
+            || gateway.is_passing(&port.home, &envelope, refusal)
+        {
+            return Ended::Reaction(ProgramFailure::unavailable(reason));
+        }
+        let unsent = RefusedMessage {
+            envelope,
+            kind,
+            reason,
+        };
+        gateway.record_unsent(&unsent, self.handled.id);
+        failed(kind, unsent.reason)
+    }
+
+    /// Waits for the reply, and takes it from the ledger.
+    async fn reply(
+        &mut self,
+        wait: &Wait<'_>,
+        receiver: &Principal,
+        call: Option<&str>,
+        search: Search,
+        timeout: Duration,
+    ) -> Result<Arc<Envelope>, Ended> {
+        let gateway = &self.arguments.gateway;
+        let (mut is_due, mut read) = match search {
+            Search::Now => (true, 0),
+            Search::After(sequence) => (false, sequence),
+        };
+        let deadline = Instant::now() + timeout;
+        let reply = loop {
+            if is_due && let Some(reply) = Box::pin(self.search(&mut read, call)).await? {
+                break reply;
+            }
+            match gateway.until(deadline, wait.next()).await {
+                Some(Some(reply)) => break reply,
+                Some(None) => is_due = true,
+                None => {
+                    let ms = timeout.as_millis();
+                    let reason = format!(
+                        "`{receiver}` did not reply within {ms} ms, and may still handle the request"
+                    );
+                    return Err(failed("no-reply", reason));
+                }
+            }
+        };
+        self.take(reply, receiver, call)
+    }
+
+    /// Searches the pending messages after `read` for the reply, and then the journal, to which it may have moved meanwhile.
+    async fn search(
+        &mut self,
+        read: &mut u64,
+        call: Option<&str>,
+    ) -> Result<Option<Reply>, LedgerError> {
+        let port = &self.arguments.port;
+        loop {
+            let page = port.home.ledger().pending(port.id, *read, PAGE)?;
+            let Some(last) = page.last() else { break };
+            *read = last.sequence;
+            if let Some(found) = page
+                .into_iter()
+                .find(|one| port.awaiting.expects(&one.envelope))
+            {
+                let (envelope, is_stored) = (found.envelope, true);
+                return Ok(Some(Reply {
+                    envelope,
+                    is_stored,
+                }));
+            }
+            tokio::task::yield_now().await;
+        }
+        let entry = call
+            .map(|call| Journal(port.own_keys()).entry(call))
+            .transpose()?;
+        Ok(match entry.flatten().map(|entry| entry.outcome) {
+            Some(Outcome::Replied(envelope)) => Some(Reply {
+                envelope,
+                is_stored: false,
+            }),
+            Some(Outcome::Sent | Outcome::Failed(_)) | None => None,
+        })
+    }
+
+    /// Moves a reply into the journal. The commit is not awaited: any later one of the reaction follows it.
+    fn take(
+        &mut self,
+        reply: Reply,
+        receiver: &Principal,
+        call: Option<&str>,
+    ) -> Result<Arc<Envelope>, Ended> {
+        let AgentArguments { gateway, port, .. } = self.arguments;
+        let Reply {
+            envelope,
+            is_stored,
+        } = reply;
+        // SECURITY: a stored reply may have waited for long, and its sender may have been revoked since.
+        if is_stored && let Err(denied) = gateway.still_permits(&envelope) {
+            return Err(failed("reply-refused", denied.to_string()));
+        }
+        gateway.record(&envelope, Step::Answered);
+        let entry = call.map(|call| {
+            let (receiver, outcome) = (receiver.clone(), Outcome::Replied(Arc::clone(&envelope)));
+            journal::write(call, &Entry { receiver, outcome })
+        });
+        if is_stored {
+            let settlement = port
+                .own_keys()
+                .settlement(Mark::Done(envelope.id), Writes::from_iter(entry));
+            self.receipt = Some(port.home.ledger().settle(settlement));
+        } else {
+            self.failures.extend(entry);
+        }
+        Ok(envelope)
+    }
+}
+
+/// When the ledger is searched for a reply.
+#[derive(Clone, Copy)]
+enum Search {
+    /// At once: an earlier attempt has sent the request.
+    Now,
+    /// Only if an answer was stored without passing the gateway, and after this sequence.
+    After(u64),
+}
+
+/// The failure that an answer of the node reports.
+fn failure_in(answer: &Envelope) -> CallFailure {
+    #[derive(Deserialize)]
+    struct Content {
+        error: String,
+        reason: String,
+    }
+    match serde_json::from_slice(&answer.content) {
+        Ok(Content { error, reason }) => CallFailure::new(&error, reason),
+        Err(_) => CallFailure::new(
+            "unreachable",
+            "the answer of the receiver's node is malformed".to_owned(),
+        ),
+    }
+}

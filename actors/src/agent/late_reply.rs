@@ -1,0 +1,79 @@
+//! Answers to calls that arrive while no reaction waits for them. The program never receives one as a message.
+
+use std::sync::Arc;
+
+use caxton_capabilities::Principal;
+use ractor::ActorProcessingErr;
+
+use super::{
+    actor::AgentState,
+    core::Job,
+    journal::{self, Entry, Journal, Outcome},
+};
+use crate::{
+    envelope::{Envelope, Performative, Step},
+    own_keys::Writes,
+    ports::{LedgerError, Mark},
+};
+
+impl AgentState {
+    /// Keeps a reply for the next attempt of its reaction. If there is none, a durable reply becomes a dead letter: it shows that a
+    /// call took effect after its caller had given up.
+    pub(super) async fn late_reply(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
+        let (port, reply) = (Arc::clone(&self.arguments.port), &job.envelope);
+        if let Some(sequence) = job.sequence {
+            let next = port
+                .home
+                .ledger()
+                .pending(port.id, sequence.saturating_sub(1), 1)?;
+            if next.iter().all(|pending| pending.sequence != sequence) {
+                return Ok(()); // A reaction has taken it from the ledger.
+            }
+        }
+        if reply.performative == Performative::Agree {
+            return self
+                .skip(job, "answered", "a call waits only for the last reply")
+                .await;
+        }
+        if let Some(entry) = self.entry_with(reply)? {
+            let mark = job.sequence.map_or(Mark::None, |_| Mark::Done(reply.id));
+            match self.write(port.own_keys().settlement(mark, entry)).await {
+                Ok(_) => {
+                    self.arguments.gateway.record(reply, Step::Answered);
+                    return Ok(());
+                }
+                Err(LedgerError::Quota { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let (kind, reason) = ("too-late", "the call no longer waits for this reply");
+        let step = Step::Refused {
+            kind,
+            reason: reason.to_owned(),
+        };
+        self.arguments.gateway.record(reply, step);
+        let letter = self.dead_letter(&job, kind, reason);
+        self.end(&job, Mark::Dead(letter), None).await
+    }
+
+    /// The entry of the journal with this reply, if one still needs it.
+    fn entry_with(&self, reply: &Arc<Envelope>) -> Result<Option<Writes>, LedgerError> {
+        let journal = Journal(self.arguments.port.own_keys());
+        let call = reply.answered_call().unwrap_or_default();
+        let Some(Entry { receiver, outcome }) = journal.entry(call)? else {
+            return Ok(None);
+        };
+        let is_of_receiver = reply.sender == receiver;
+        let is_needed = match outcome {
+            Outcome::Sent => is_of_receiver || reply.sender == Principal::Node,
+            // The request has failed, and an operator has replayed it.
+            Outcome::Replied(first) => {
+                is_of_receiver && first.sender == Principal::Node && journal.is_last(call)?
+            }
+            Outcome::Failed(_) => false,
+        };
+        let outcome = Outcome::Replied(Arc::clone(reply));
+        let is_kept = is_needed && self.arguments.gateway.still_permits(reply).is_ok();
+        Ok(is_kept.then(|| [journal::write(call, &Entry { receiver, outcome })].into()))
+    }
+}

@@ -1,0 +1,273 @@
+//! Runs one message: chooses the version, passes the message to its instance, and makes the calls of the reaction.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use ractor::ActorProcessingErr;
+use tokio::{sync::OwnedMutexGuard, time::Instant};
+
+use super::{
+    actor::{AgentArguments, AgentState},
+    call::{Caller, diverged},
+    core::Job,
+    held::{held, may_keep},
+    journal::Journal,
+};
+use crate::{
+    envelope::{Performative, Step},
+    ports::{Call, Delivered, Instance, ProgramFailure, Progress, StartOrder, Usage, Version},
+};
+
+/// Which version handles a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Current,
+    Canary,
+}
+
+/// How an attempt has ended.
+enum Attempt {
+    /// With a result, after this number of calls that the journal has.
+    Ended(Delivered, u32),
+    /// The program must not run now. `true` if it has made a call.
+    Interrupted(bool),
+}
+
+fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered {
+    let (instance, result) = (None, Err(fault));
+    Delivered {
+        instance,
+        result,
+        usage,
+    }
+}
+
+impl AgentState {
+    /// Excludes migrations and the cancellation of timers.
+    pub(super) async fn lock(&mut self) -> OwnedMutexGuard<()> {
+        let reacting = &self.arguments.port.reacting;
+        match Arc::clone(reacting).try_lock_owned() {
+            Ok(lock) => lock,
+            Err(_) => Box::pin(Arc::clone(reacting).lock_owned()).await,
+        }
+    }
+
+    pub(super) async fn run(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
+        let (delivered, _lock) = loop {
+            let lock = self.lock().await;
+            if !self.may_run() {
+                drop(lock);
+                if Box::pin(self.released(&job)).await {
+                    continue;
+                }
+                self.leave_begun(job);
+                return Ok(());
+            }
+            if let Err(reason) = self.is_still_permitted(&job) {
+                let act = Performative::Refuse;
+                return Box::pin(self.refuse(job, act, "revoked", &reason)).await;
+            }
+            let port = &self.arguments.port;
+            if job.envelope.timer().is_some() && port.timers().is_cancelled(job.envelope.id)? {
+                return Box::pin(self.skip(job, "cancelled", "the timer was cancelled")).await;
+            }
+            let role = self.role(&job);
+            let begun = self.canary.as_ref().map(|_| Instant::now());
+            match self.attempt(&job, role).await {
+                Attempt::Ended(mut delivered, calls) => {
+                    if delivered.result.is_ok() && job.sequence.is_some() && self.has_journal {
+                        let journal = Journal(self.arguments.port.own_keys());
+                        if let Some(receiver) = journal.earlier(job.envelope.id, calls)? {
+                            delivered.result = Err(diverged(calls, &receiver));
+                        }
+                    }
+                    // After a failure of the node the program may have taken a key that could not be read for a missing one.
+                    let is_outage =
+                        (delivered.result.as_ref()).is_err_and(ProgramFailure::is_of_node);
+                    *self.instance_of(role) = delivered.instance.take().filter(|_| !is_outage);
+                    if let Some((canary, begun)) = self.canary.as_ref().zip(begun)
+                        && job.attempts == 0
+                        && !is_outage
+                    {
+                        canary.count(
+                            role == Role::Canary,
+                            delivered.result.is_err(),
+                            begun.elapsed(),
+                        );
+                    }
+                    break (delivered, lock);
+                }
+                Attempt::Interrupted(true) if job.sequence.is_none() && job.overdue.is_none() => {
+                    self.abandon(&job);
+                    return Ok(());
+                }
+                Attempt::Interrupted(true) if self.is_draining() => {
+                    self.leave_begun(job);
+                    return Ok(());
+                }
+                Attempt::Interrupted(_) => {}
+            }
+        };
+        let (usage, port) = (delivered.usage, &self.arguments.port);
+        port.status.add_cpu(usage.cpu);
+        (port.status.memory_bytes).store(usage.memory_peak, Ordering::Relaxed);
+        self.used(usage.cpu);
+        let kept = delivered.result.and_then(|reaction| {
+            let timers = reaction
+                .timers
+                .iter()
+                .filter_map(|(name, new)| Some(name.len() + new.as_ref()?.content.len()));
+            may_keep(
+                &self.arguments.gateway,
+                &port.address.tenant,
+                &reaction.writes,
+                timers.sum(),
+            )?;
+            Ok(reaction)
+        });
+        match kept {
+            Ok(reaction) => self.finish(job, reaction, usage).await,
+            Err(fault) => Box::pin(self.fail(job, fault)).await,
+        }
+    }
+
+    /// A canary makes only first attempts: the current version retries what it has failed on.
+    fn role(&self, job: &Job) -> Role {
+        let Some(canary) = &self.canary else {
+            return Role::Current;
+        };
+        let (trust, port) = (
+            self.arguments.gateway.parts().trust.now(),
+            &self.arguments.port,
+        );
+        let is_revoked = trust
+            .standing()
+            .stops(&port.address, canary.version.number)
+            .is_some();
+        if job.attempts == 0 && !is_revoked && canary.takes(job.envelope.conversation) {
+            Role::Canary
+        } else {
+            Role::Current
+        }
+    }
+
+    fn version_of(&self, role: Role) -> &Arc<Version> {
+        let canary = self.canary.as_ref().filter(|_| role == Role::Canary);
+        canary.map_or(&self.version, |canary| &canary.version)
+    }
+
+    const fn instance_of(&mut self, role: Role) -> &mut Option<Box<dyn Instance>> {
+        match role {
+            Role::Current => &mut self.instance,
+            Role::Canary => &mut self.canary_instance,
+        }
+    }
+
+    pub(super) async fn start_instance(
+        &mut self,
+        role: Role,
+    ) -> Result<Box<dyn Instance>, ProgramFailure> {
+        let version = Arc::clone(self.version_of(role));
+        let AgentArguments { port, programs, .. } = &self.arguments;
+        let order = StartOrder {
+            agent: port.id,
+            address: port.address.clone(),
+            version,
+            home: Arc::clone(&port.home),
+            copy: None,
+        };
+        let instance = programs.start(order).await?;
+        port.status.instances.fetch_add(1, Ordering::Relaxed);
+        Ok(instance)
+    }
+
+    async fn attempt(&mut self, job: &Job, role: Role) -> Attempt {
+        let instance = match self.instance_of(role).take() {
+            Some(instance) => instance,
+            None => match Box::pin(self.start_instance(role)).await {
+                Ok(instance) => instance,
+                Err(fault) => return Attempt::Ended(without_instance(fault, Usage::default()), 0),
+            },
+        };
+        let number = self.version_of(role).number;
+        let started = Step::Started {
+            waited: job.since.elapsed(),
+            version: number,
+            attempt: job.attempts + 1,
+        };
+        let arguments = &self.arguments;
+        arguments.gateway.record(&job.envelope, started);
+        // SECURITY: a frozen or revoked program is ended in the middle of a message, not after it.
+        let call = tokio::select! {
+            biased;
+            progress = instance.deliver(Arc::clone(&job.envelope)) => match progress {
+                Progress::Done(delivered) => return Attempt::Ended(delivered, 0),
+                Progress::Asks(call) => call,
+            },
+            () = held(arguments, number) => return Attempt::Interrupted(false),
+        };
+        self.has_journal |= job.sequence.is_some();
+        Box::pin(continue_with(arguments, job, number, call)).await
+    }
+
+    /// Leaves a message that was checked against its protocol. Its conversation is stored as it is after the message, which is not
+    /// checked again.
+    fn leave_begun(&mut self, mut job: Job) {
+        if job.sequence.is_some() || job.overdue.is_some() {
+            self.interrupted.insert(job.envelope.conversation);
+        }
+        job.attempts += 1;
+        self.leave(&job);
+    }
+
+    /// Ends a message that is not durable, and whose calls a second attempt would repeat.
+    fn abandon(&mut self, job: &Job) {
+        let (gateway, kind) = (&self.arguments.gateway, "interrupted");
+        let reason = "the agent was moved or suspended after it had called another one: send such messages at-least-once";
+        let step = Step::Failed {
+            kind,
+            reason: reason.to_owned(),
+            retry: false,
+        };
+        gateway.record(&job.envelope, step);
+        gateway.answer_for(&job.envelope, Performative::Failure, kind, reason);
+        self.core.answered_by_node(&job.envelope);
+    }
+}
+
+/// Continues a reaction of version `number` from its first call to its end.
+async fn continue_with(
+    arguments: &AgentArguments,
+    job: &Job,
+    number: u64,
+    mut call: Box<Call>,
+) -> Attempt {
+    let mut caller = Caller::new(arguments, job);
+    let reacting = async {
+        loop {
+            let Call {
+                request,
+                timeout,
+                resume,
+            } = *call;
+            match caller.call(request, timeout).await {
+                Ok(result) => match resume(result).await {
+                    Progress::Done(delivered) => return delivered,
+                    Progress::Asks(next) => call = next,
+                },
+                Err(fault) => return without_instance(fault, Usage::default()),
+            }
+        }
+    };
+    let delivered = tokio::select! {
+        biased;
+        delivered = reacting => delivered,
+        () = held(arguments, number) => return Attempt::Interrupted(true),
+        // The receiver leaves the request to the next start, too.
+        () = arguments.gateway.drained(), if job.sequence.is_some() => return Attempt::Interrupted(true),
+    };
+    if let Some(receipt) = caller.receipt.take().filter(|_| job.sequence.is_none()) {
+        // No commit of the reaction may follow it. After a failure the reply is still pending, and is read later.
+        let _pending = receipt.await;
+    }
+    Attempt::Ended(delivered, caller.numbered)
+}

@@ -1,0 +1,239 @@
+//! A canary: a new version that handles a share of the conversations, and is compared with the current one on the others.
+//!
+//! The comparison is in memory. After a restart or a failover it begins again, for the whole duration.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use caxton_capabilities::ConversationId;
+use tokio::time::Instant;
+
+use crate::{
+    gateway::recent::{BUCKETS, bucket, upper_bound},
+    ports::{Canary, Version},
+};
+
+/// Failures before the end that can roll a canary back.
+const FAILURES_MIN: u64 = 3;
+/// Standard deviations by which the rates of failures must differ before the end. The test is repeated after each failure.
+const SIGNIFICANCE: f64 = 3.5;
+/// For each percentile of the latency: the messages that each version needs, and the microseconds that it may rise in any case.
+const PERCENTILES: [(u64, u64, u64); 2] = [(50, 20, 1_000), (95, 200, 10_000)];
+
+/// The first attempts of one version.
+#[derive(Clone, Debug)]
+pub struct Sample {
+    /// Messages.
+    pub messages: u64,
+    /// Those that failed.
+    pub failures: u64,
+    latencies: [u64; BUCKETS],
+}
+
+impl Default for Sample {
+    fn default() -> Self {
+        Self {
+            messages: 0,
+            failures: 0,
+            latencies: [0; BUCKETS],
+        }
+    }
+}
+
+impl Sample {
+    fn add(&mut self, has_failed: bool, latency: Duration) {
+        self.messages += 1;
+        self.failures += u64::from(has_failed);
+        let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+        if let Some(count) = self.latencies.get_mut(bucket(us).min(BUCKETS - 1)) {
+            *count += 1;
+        }
+    }
+
+    /// The microseconds within which `percent` of the messages were handled; 0 without any.
+    #[must_use]
+    pub fn latency_us(&self, percent: u64) -> u64 {
+        let (rank, mut sum) = ((self.messages * percent).div_ceil(100), 0);
+        let reached = (0..).zip(&self.latencies).find(|(_, count)| {
+            sum += **count;
+            sum >= rank.max(1)
+        });
+        reached.map_or(0, |(bucket, _)| upper_bound(bucket))
+    }
+
+    fn rate(&self) -> f64 {
+        self.failures as f64 / self.messages.max(1) as f64
+    }
+}
+
+/// Both samples.
+#[derive(Clone, Debug, Default)]
+pub struct Comparison {
+    /// Of the new version.
+    pub canary: Sample,
+    /// Of the current one.
+    pub current: Sample,
+}
+
+impl Comparison {
+    /// Why the canary is worse than the current version, if it is. At the end a doubt is enough.
+    fn regression(&self, is_over: bool) -> Option<String> {
+        let Self { canary, current } = self;
+        let is_higher = canary.rate() > 1.5 * current.rate() + 0.01;
+        if is_higher && (is_over || (canary.failures >= FAILURES_MIN && self.is_significant())) {
+            return Some(format!(
+                "{} of its {} messages failed, and {} of {} of the current version",
+                canary.failures, canary.messages, current.failures, current.messages
+            ));
+        }
+        PERCENTILES.into_iter().find_map(|(percent, needed, margin_us)| {
+            let (new, old) = (canary.latency_us(percent), current.latency_us(percent));
+            (canary.messages.min(current.messages) >= needed && new > 2 * old + margin_us).then(|| {
+                format!("its latency (p{percent}) is {new} µs, and that of the current version {old} µs")
+            })
+        })
+    }
+
+    /// The z-test for two proportions. Without a second sample, most messages must have failed.
+    fn is_significant(&self) -> bool {
+        let Self { canary, current } = self;
+        if current.messages == 0 {
+            return canary.rate() > 0.5;
+        }
+        let (new, old) = (canary.messages as f64, current.messages as f64);
+        let pooled = (canary.failures + current.failures) as f64 / (new + old);
+        let deviation = (pooled * (1.0 - pooled) * (1.0 / new + 1.0 / old)).sqrt();
+        canary.rate() - current.rate() > SIGNIFICANCE * deviation
+    }
+}
+
+/// The decision about a canary.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Promote,
+    RollBack(String),
+}
+
+/// A canary on the node that runs its agent.
+#[derive(Debug)]
+pub struct RunningCanary {
+    pub(crate) terms: Canary,
+    pub(crate) version: Arc<Version>,
+    begun: Instant,
+    comparison: Mutex<Comparison>,
+    /// Once set, it receives no more messages.
+    regression: OnceLock<String>,
+}
+
+impl RunningCanary {
+    pub(crate) fn new(terms: Canary, version: Arc<Version>) -> Self {
+        Self {
+            terms,
+            version,
+            begun: Instant::now(),
+            comparison: Mutex::default(),
+            regression: OnceLock::new(),
+        }
+    }
+
+    /// The samples so far.
+    #[must_use]
+    pub fn comparison(&self) -> Comparison {
+        self.locked().clone()
+    }
+
+    /// The rest of its duration.
+    #[must_use]
+    pub fn left(&self) -> Duration {
+        Duration::from_millis(self.terms.share.duration_ms).saturating_sub(self.begun.elapsed())
+    }
+
+    /// Whether it handles this conversation. Each version has another share, the same on every node.
+    pub(crate) fn takes(&self, conversation: ConversationId) -> bool {
+        let (high, low) = conversation.uuid().as_u64_pair();
+        // The finalizer of SplitMix64: ids that clients choose need not be random.
+        let mut mixed = high.rotate_left(32) ^ low ^ self.version.number.rotate_left(48);
+        for (shift, factor) in [
+            (30, 0xbf58_476d_1ce4_e5b9),
+            (27, 0x94d0_49bb_1331_11eb),
+            (31, 1),
+        ] {
+            mixed = (mixed ^ (mixed >> shift)).wrapping_mul(factor);
+        }
+        self.regression.get().is_none() && mixed % 100 < u64::from(self.terms.share.percent)
+    }
+
+    /// Counts the first attempt of a message.
+    pub(crate) fn count(&self, is_of_canary: bool, has_failed: bool, latency: Duration) {
+        let mut comparison = self.locked();
+        if !is_of_canary {
+            return comparison.current.add(has_failed, latency);
+        }
+        comparison.canary.add(has_failed, latency);
+        if has_failed && let Some(reason) = comparison.regression(false) {
+            self.regression.get_or_init(|| reason);
+        }
+    }
+
+    /// The decision; `None` while it continues. A version that has handled nothing is not promoted.
+    pub(crate) fn verdict(&self) -> Option<Verdict> {
+        let comparison = self.locked();
+        let is_over = self.left().is_zero() && comparison.canary.messages > 0;
+        if let Some(reason) = comparison.regression(is_over) {
+            self.regression.get_or_init(|| reason);
+        }
+        let rolled_back = self.regression.get().cloned().map(Verdict::RollBack);
+        rolled_back.or(is_over.then_some(Verdict::Promote))
+    }
+
+    fn locked(&self) -> MutexGuard<'_, Comparison> {
+        self.comparison
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Messages, failures and latency in microseconds.
+    fn sample((messages, failures, us): (u64, u64, u64)) -> Sample {
+        let mut sample = Sample::default();
+        for number in 0..messages {
+            sample.add(number < failures, Duration::from_micros(us));
+        }
+        sample
+    }
+
+    #[test]
+    fn canary_is_rolled_back_only_if_it_is_worse() {
+        // The canary, the current version, and whether it is worse before the end and at the end.
+        for (canary, current, expected) in [
+            ((100, 0, 50), (900, 0, 50), (false, false)),
+            ((3, 3, 50), (27, 0, 50), (true, true)),
+            ((1, 1, 50), (9, 0, 50), (false, true)),
+            ((3, 3, 50), (0, 0, 0), (true, true)),
+            ((100, 12, 50), (900, 90, 50), (false, false)),
+            ((100, 40, 50), (900, 90, 50), (true, true)),
+            ((10, 3, 50), (90, 9, 50), (false, true)),
+            ((1_000, 4, 50), (9_000, 0, 50), (false, false)),
+            ((100, 0, 500), (900, 0, 50), (false, false)),
+            ((100, 0, 5_000), (900, 0, 50), (true, true)),
+            ((5, 0, 5_000), (900, 0, 50), (false, false)),
+            ((100, 0, 15_000), (900, 0, 10_000), (false, false)),
+        ] {
+            let both = Comparison {
+                canary: sample(canary),
+                current: sample(current),
+            };
+            let found = (
+                both.regression(false).is_some(),
+                both.regression(true).is_some(),
+            );
+            assert_eq!(found, expected, "{canary:?} {current:?}");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The encoding of an envelope in stores and between nodes.
+//!
+//! postcard has no optional fields, and other values can follow an envelope. So `callers`, which came later, is a third variant of
+//! what was the option `handed_on`: every other envelope has the same bytes as before.
+
+use std::sync::Arc;
+
+use caxton_capabilities::{Address, ConversationId, MessageId, Principal, TokenId};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Delivery, Envelope, Performative, Protocol, TraceParent, content_bytes};
+
+#[derive(Serialize, Deserialize)]
+enum Attached {
+    Nothing,
+    Authority(Arc<[u8]>),
+    Call(Option<Arc<[u8]>>, Vec<Address>),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Content(#[serde(with = "content_bytes")] Arc<[u8]>);
+
+/// The fields in their order.
+#[derive(Deserialize)]
+struct Fields {
+    id: MessageId,
+    performative: Performative,
+    sender: Principal,
+    receiver: Principal,
+    conversation: ConversationId,
+    protocol: Option<Protocol>,
+    reply_with: Option<Arc<str>>,
+    in_reply_to: Option<Arc<str>>,
+    reply_by: Option<u64>,
+    content_type: Arc<str>,
+    content: Content,
+    delivery: Delivery,
+    tokens: Vec<TokenId>,
+    behalf: Vec<Principal>,
+    attached: Attached,
+    trace: TraceParent,
+}
+
+impl Serialize for Envelope {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let attached = match self.handed_on.clone() {
+            authority if !self.callers.is_empty() => {
+                Attached::Call(authority, self.callers.clone())
+            }
+            Some(authority) => Attached::Authority(authority),
+            None => Attached::Nothing,
+        };
+        let fields = (
+            &self.id,
+            &self.performative,
+            &self.sender,
+            &self.receiver,
+            &self.conversation,
+            &self.protocol,
+            &self.reply_with,
+            &self.in_reply_to,
+            &self.reply_by,
+            &self.content_type,
+            Content(Arc::clone(&self.content)),
+            &self.delivery,
+            &self.tokens,
+            &self.behalf,
+            attached,
+            &self.trace,
+        );
+        fields.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Envelope {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let fields = Fields::deserialize(deserializer)?;
+        let (handed_on, callers) = match fields.attached {
+            Attached::Nothing => (None, Vec::new()),
+            Attached::Authority(authority) => (Some(authority), Vec::new()),
+            Attached::Call(authority, callers) => (authority, callers),
+        };
+        Ok(Self {
+            id: fields.id,
+            performative: fields.performative,
+            sender: fields.sender,
+            receiver: fields.receiver,
+            conversation: fields.conversation,
+            protocol: fields.protocol,
+            reply_with: fields.reply_with,
+            in_reply_to: fields.in_reply_to,
+            reply_by: fields.reply_by,
+            content_type: fields.content_type,
+            content: fields.content.0,
+            delivery: fields.delivery,
+            tokens: fields.tokens,
+            behalf: fields.behalf,
+            handed_on,
+            callers,
+            trace: fields.trace,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::testing::envelope;
+
+    #[test]
+    fn envelope_without_callers_is_encoded_as_an_option() {
+        let authority = Arc::<[u8]>::from([7, 8]);
+        let of_option = |option: Option<&Arc<[u8]>>| postcard::to_allocvec(&option).unwrap();
+        let of = |attached| postcard::to_allocvec(&attached).unwrap();
+        assert_eq!(of(Attached::Nothing), of_option(None));
+        assert_eq!(
+            of(Attached::Authority(authority.clone())),
+            of_option(Some(&authority))
+        );
+    }
+
+    #[test]
+    fn callers_and_authority_are_read_as_written() {
+        for handed_on in [None, Some(Arc::from([7]))] {
+            for callers in [vec![], vec!["acme/one".parse().unwrap()]] {
+                let written = Envelope {
+                    handed_on: handed_on.clone(),
+                    callers,
+                    ..envelope(Uuid::from_u128(1), "acme/one", "acme/two")
+                };
+                let bytes = postcard::to_allocvec(&(&written, 9_u8)).unwrap();
+                assert_eq!(postcard::from_bytes(&bytes), Ok((written, 9_u8)));
+            }
+        }
+    }
+}

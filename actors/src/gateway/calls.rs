@@ -1,0 +1,204 @@
+//! The requests of calls, and the reply that an agent waits for.
+//!
+//! A waiting agent reads no mailbox, which may therefore be full. So the awaited reply needs no place in it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use caxton_capabilities::{Address, MessageId, Principal};
+use tokio::{sync::Notify, time::Instant};
+
+use super::{AgentPort, Gateway, Prepared, Refusal};
+use crate::{
+    envelope::{Envelope, Performative},
+    new_message::NewMessage,
+    own_keys::Writes,
+    ports::{Acceptance, Mark, Settlement},
+};
+
+/// A reply, and whether it is pending in the ledger.
+pub(crate) struct Reply {
+    pub(crate) envelope: Arc<Envelope>,
+    pub(crate) is_stored: bool,
+}
+
+struct Awaited {
+    label: Arc<str>,
+    from: Principal,
+    reply: Option<Reply>,
+    /// Whether messages were stored that have not passed the gateway.
+    has_news: bool,
+}
+
+impl Awaited {
+    /// SECURITY: labels can be guessed, so only the receiver of the request can answer, or the node for it.
+    fn is_answered_by(&self, answer: &Envelope) -> bool {
+        answer.in_reply_to.as_ref() == Some(&self.label)
+            && (answer.sender == self.from || answer.sender == Principal::Node)
+    }
+}
+
+/// The call that an agent waits for, if any.
+#[derive(Default)]
+pub(crate) struct Awaiting {
+    call: Mutex<Option<Box<Awaited>>>,
+    changed: Notify,
+}
+
+impl std::fmt::Debug for Awaiting {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Awaiting")
+    }
+}
+
+impl Awaiting {
+    /// Waits for an answer of `from` with this label, until the result is dropped.
+    pub(crate) fn begin(&self, label: Arc<str>, from: Principal) -> Wait<'_> {
+        *self.call() = Some(Box::new(Awaited {
+            label,
+            from,
+            reply: None,
+            has_news: false,
+        }));
+        Wait(self)
+    }
+
+    /// The agent whose reply is awaited.
+    pub(crate) fn receiver(&self) -> Option<Principal> {
+        self.call().as_ref().map(|call| call.from.clone())
+    }
+
+    /// Whether this is the awaited reply.
+    pub(crate) fn expects(&self, answer: &Envelope) -> bool {
+        is_reply(answer)
+            && self
+                .call()
+                .as_ref()
+                .is_some_and(|call| call.is_answered_by(answer))
+    }
+
+    /// Delivers the awaited reply; `false` for any other message.
+    pub(super) fn offer(&self, answer: &Arc<Envelope>, is_stored: bool) -> bool {
+        if !is_reply(answer) {
+            return false;
+        }
+        let mut call = self.call();
+        let Some(awaited) =
+            (call.as_mut()).filter(|call| call.reply.is_none() && call.is_answered_by(answer))
+        else {
+            return false;
+        };
+        let envelope = Arc::clone(answer);
+        awaited.reply = Some(Reply {
+            envelope,
+            is_stored,
+        });
+        drop(call);
+        self.changed.notify_one();
+        true
+    }
+
+    /// Makes a waiting agent search the ledger for its reply.
+    pub(super) fn nudge(&self) {
+        if let Some(call) = &mut *self.call() {
+            call.has_news = true;
+            self.changed.notify_one();
+        }
+    }
+
+    fn call(&self) -> MutexGuard<'_, Option<Box<Awaited>>> {
+        self.call.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_reply(answer: &Envelope) -> bool {
+    answer.performative != Performative::Agree && answer.answered_call().is_some()
+}
+
+/// The wait for one reply.
+pub(crate) struct Wait<'a>(&'a Awaiting);
+
+impl Wait<'_> {
+    /// The reply; `None` if the ledger may have it.
+    ///
+    /// # Cancel safety
+    /// Safe: call the function again.
+    pub(crate) async fn next(&self) -> Option<Reply> {
+        loop {
+            if let Some(call) = &mut *self.0.call()
+                && (call.reply.is_some() || std::mem::take(&mut call.has_news))
+            {
+                return call.reply.take();
+            }
+            self.0.changed.notified().await;
+        }
+    }
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        *self.0.call() = None;
+    }
+}
+
+impl Gateway {
+    /// Authorizes, routes and admits the request of a call. `callers` ends with the agent of `from`.
+    pub(crate) fn prepare_call(
+        &self,
+        from: &AgentPort,
+        cause: &Envelope,
+        request: NewMessage,
+        callers: Vec<Address>,
+    ) -> Result<Prepared, (Arc<Envelope>, Refusal)> {
+        let (now, token) = (self.now(), request.authority.token.clone());
+        let envelope = Envelope {
+            callers,
+            ..self.envelope_of(from, cause, request, now)
+        };
+        let mut prepared = self.prepare(&from.home, envelope, token.as_ref(), false, now)?;
+        prepared.is_awaited = true;
+        Ok(prepared)
+    }
+
+    /// Sends a request. A durable one is stored together with `writes`; its acceptance is returned.
+    ///
+    /// # Cancel safety
+    /// Safe: a task of the gateway stores and delivers a durable request.
+    pub(crate) async fn send_call(
+        &self,
+        from: &AgentPort,
+        request: Prepared,
+        cause: MessageId,
+        writes: Writes,
+    ) -> Result<Option<Acceptance>, Refusal> {
+        let Some(stored) = request.stored() else {
+            let now = request.at;
+            return self
+                .dispatch(request, None, Some(cause), now)
+                .map(|()| None);
+        };
+        let settled = from.home.ledger().settle(Settlement {
+            agent: from.id,
+            mark: Mark::None,
+            writes,
+            outgoing: vec![stored],
+            replies: Vec::new(),
+        });
+        let gateway = self.clone();
+        let sent = self.0.tasks.spawn(async move {
+            let acceptance = settled.await.map_err(Refusal::NotDurable)?.pop();
+            gateway.dispatch(request, acceptance, Some(cause), gateway.now())?;
+            Ok(acceptance)
+        });
+        // The task fails only if the node stops.
+        sent.await.unwrap_or(Err(Refusal::Draining))
+    }
+
+    /// The output of `future`; `None` if the deadline passes first.
+    pub(crate) async fn until<T>(
+        &self,
+        deadline: Instant,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
+        self.0.timers.timeout_at(deadline, future).await
+    }
+}

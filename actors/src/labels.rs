@@ -1,0 +1,125 @@
+//! The labels (`reply-with`, `in-reply-to`) that begin with `caxton:`. They mark calls, timers, publications and parts of replies,
+//! so that all of these are ordinary messages for programs, stores and other nodes.
+//!
+//! SECURITY: any sender can write such a label, so none grants anything. A timer is recognized by its sender `node`, and the reply
+//! to a call is never passed to a program that does not wait for it.
+
+use std::sync::Arc;
+
+use caxton_capabilities::{Address, ConversationId, Principal, Topic};
+use uuid::Builder;
+
+use crate::envelope::{Envelope, Performative};
+
+const CALL: &str = "caxton:ask:";
+const TIMER: &str = "caxton:timer:";
+const SCHEDULE: &str = "caxton:schedule:";
+const TOPIC: &str = "caxton:topic:";
+const PART: &str = "caxton:part";
+
+/// FNV-1a with 128 bits: distinct, but not secure.
+fn hash(texts: &[&str]) -> u128 {
+    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = 0x0100_0000_0000_0000_0000_013b;
+    let bytes = texts.iter().flat_map(|text| text.bytes().chain([0]));
+    bytes.fold(BASIS, |hash, byte| {
+        (hash ^ u128::from(byte)).wrapping_mul(PRIME)
+    })
+}
+
+/// Identifies the caller in a label. An agent that forwards a request with its label still receives the answers.
+fn tag(caller: &Address) -> u128 {
+    hash(&[caller.tenant.as_str(), caller.agent.as_str()]) & 0xffff_ffff_ffff
+}
+
+/// The label of a request of `caller`.
+pub(crate) fn of_call(caller: &Address, call: impl std::fmt::Display) -> Arc<str> {
+    format!("{CALL}{:x}:{call}", tag(caller)).into()
+}
+
+/// The call of `receiver` that a message answers, if any.
+#[must_use]
+pub fn answered_call<'a>(receiver: &Principal, in_reply_to: Option<&'a str>) -> Option<&'a str> {
+    let (caller, call) = in_reply_to?.strip_prefix(CALL)?.split_once(':')?;
+    (u128::from_str_radix(caller, 16) == Ok(tag(receiver.as_agent()?))).then_some(call)
+}
+
+/// Whether the journal of its caller has a call: only those have a number.
+pub(crate) fn is_durable_call(call: &str) -> bool {
+    call.contains('/')
+}
+
+pub(crate) fn of_timer(name: &str) -> Arc<str> {
+    [TIMER, name].concat().into()
+}
+
+pub(crate) fn of_schedule(name: &str) -> Arc<str> {
+    [SCHEDULE, name].concat().into()
+}
+
+/// The label of a publication.
+#[must_use]
+pub fn of_topic(topic: &Topic) -> Arc<str> {
+    [TOPIC, topic.as_str()].concat().into()
+}
+
+/// The conversation in which a subscriber receives a topic, so that publications keep their order.
+pub(crate) fn topic_conversation(topic: &Topic, subscriber: &Address) -> ConversationId {
+    let (tenant, agent) = (subscriber.tenant.as_str(), subscriber.agent.as_str());
+    let bytes = hash(&[topic.as_str(), tenant, agent]).to_be_bytes();
+    ConversationId::from_uuid(Builder::from_custom_bytes(bytes).into_uuid())
+}
+
+impl Envelope {
+    /// The call of its receiver that this message answers, if any.
+    pub(crate) fn answered_call(&self) -> Option<&str> {
+        answered_call(&self.receiver, self.in_reply_to.as_deref())
+    }
+
+    /// The name of the timer that this message delivers, if any.
+    #[must_use]
+    pub fn timer(&self) -> Option<&str> {
+        let label = self.reply_with.as_deref();
+        label
+            .filter(|_| self.sender == Principal::Node)?
+            .strip_prefix(TIMER)
+    }
+
+    /// The topic on which this message was published, if any.
+    #[must_use]
+    pub fn topic(&self) -> Option<&str> {
+        self.reply_with.as_deref()?.strip_prefix(TOPIC)
+    }
+
+    /// Whether this is one of several parts of a reply.
+    pub(crate) fn is_part(&self) -> bool {
+        self.performative == Performative::Agree && self.reply_with.as_deref() == Some(PART)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::testing::envelope;
+
+    #[test]
+    fn only_the_caller_recognizes_the_answer_to_its_call() {
+        let label = of_call(&"acme/one".parse().unwrap(), "7");
+        let answered = |by: &str| answered_call(&by.parse().unwrap(), Some(&label));
+        assert_eq!(answered("acme/one"), Some("7"));
+        assert_eq!(answered("acme/two"), None);
+        assert_eq!(answered("operator:ann"), None);
+    }
+
+    #[test]
+    fn only_the_node_delivers_timers() {
+        let from = |sender| Envelope {
+            reply_with: Some(of_timer("tea")),
+            ..envelope(Uuid::from_u128(1), sender, "acme/one")
+        };
+        assert_eq!(from("node").timer(), Some("tea"));
+        assert_eq!(from("acme/two").timer(), None);
+    }
+}

@@ -1,0 +1,55 @@
+//! The runtime's own keys in an agent's store (docs/spec/store.md, "Keys of the runtime").
+//!
+//! Decision: replies, timers and subscriptions are keys of their agent. So they are committed with its reactions, and replicated,
+//! moved, backed up and removed with it, without a table of their own. The price: they count towards its storage limit.
+
+use std::collections::BTreeMap;
+
+use caxton_capabilities::AgentId;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::ports::{Ledger, LedgerError, Mark, Settlement};
+
+/// Keys to set (`Some`) and to delete (`None`).
+pub type Writes = BTreeMap<String, Option<Vec<u8>>>;
+
+/// The committed keys of one agent.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnKeys<'a> {
+    pub(crate) ledger: &'a dyn Ledger,
+    pub(crate) agent: AgentId,
+}
+
+impl OwnKeys<'_> {
+    pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LedgerError> {
+        let Some(bytes) = self.ledger.kv_get(self.agent, key)? else {
+            return Ok(None);
+        };
+        postcard::from_bytes(&bytes)
+            .map(Some)
+            .map_err(|_malformed| {
+                let text = format!("the runtime's key {key:?} is damaged, or of a later version");
+                LedgerError::Unreadable(text.into())
+            })
+    }
+
+    pub(crate) fn list(&self, prefix: &str, limit: usize) -> Result<Vec<String>, LedgerError> {
+        self.ledger.kv_keys(self.agent, prefix, None, limit)
+    }
+
+    /// A settlement that changes only these keys.
+    pub(crate) const fn settlement(&self, mark: Mark, writes: Writes) -> Settlement {
+        Settlement {
+            agent: self.agent,
+            mark,
+            writes,
+            outgoing: Vec::new(),
+            replies: Vec::new(),
+        }
+    }
+}
+
+/// The value of a key.
+pub(crate) fn encoded(value: &impl Serialize) -> Option<Vec<u8>> {
+    Some(postcard::to_allocvec(value).expect("texts, numbers and lists have an encoding"))
+}

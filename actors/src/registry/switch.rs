@@ -1,0 +1,161 @@
+//! Switches an agent to a version: tests it, migrates the keys if it has another format, stores it, and puts it to use.
+
+use std::sync::Arc;
+
+use tokio::{sync::OwnedMutexGuard, time::timeout};
+
+use super::{
+    core::{Change, Plan},
+    handle::RegistryError,
+    operation::{After, Runner},
+};
+use crate::{
+    agent::{AgentMessage, Trial, may_keep},
+    gateway::{AgentPort, Handover, REACTION_ENDS_WITHIN},
+    ports::{AgentRecord, Desired, Instance, StartOrder, StateFormat, Version},
+};
+
+/// A version that has passed its trial and is stored.
+struct Saved {
+    instance: Box<dyn Instance>,
+    /// After a migration the version before must not run again.
+    paused: Option<OwnedMutexGuard<()>>,
+}
+
+impl Runner {
+    /// Tests the planned version, stores it and switches to it.
+    pub(super) async fn switch(
+        self,
+        mut plan: Plan,
+        version: Arc<Version>,
+    ) -> (After, Result<Plan, RegistryError>) {
+        let is_new = plan.record.sequence == 0;
+        let saved = match self.try_and_save(&mut plan, version).await {
+            Ok(saved) => saved,
+            Err(error) => {
+                if is_new {
+                    self.leave(&plan.record).await;
+                }
+                return (After::Unchanged, Err(error));
+            }
+        };
+        let record = plan.record.clone();
+        let Some(version) = record.current_version().cloned().map(Arc::new) else {
+            return (After::Is(Box::new(record)), Ok(plan));
+        };
+        let instance = record.canary.is_none().then_some(saved.instance);
+        let port = self.hand_over(&record, Handover { version, instance });
+        drop(saved.paused);
+        if !is_new {
+            self.update_entry(&record).await;
+        }
+        let is_due = port.desired() == Desired::Stopped && record.desired == Desired::Running;
+        let running = if is_due {
+            self.start(&port).await
+        } else {
+            Ok(())
+        };
+        (After::Is(Box::new(record)), running.map(|()| plan))
+    }
+
+    async fn try_and_save(
+        &self,
+        plan: &mut Plan,
+        version: Arc<Version>,
+    ) -> Result<Saved, RegistryError> {
+        let record = &mut plan.record;
+        self.refuse_revived(record)?;
+        let version = self.with_token(record, version)?;
+        let trial = Trial {
+            programs: &*self.programs,
+            ids: &*self.gateway.parts().ids,
+            order: StartOrder {
+                agent: record.id,
+                address: record.address.clone(),
+                version: Arc::clone(&version),
+                home: Arc::clone(&self.home),
+                copy: None,
+            },
+        };
+        let tried = if record.sequence == 0 {
+            // The cluster agrees on the name while the program is tested.
+            let (tried, entered) = tokio::join!(trial.run(), self.enter(record));
+            entered?;
+            tried
+        } else {
+            trial.run().await
+        };
+        let (instance, declared) = tried.map_err(RegistryError::Trial)?;
+        let migration = plan.format.migration(declared, record.canary.is_some())?;
+        for kept in record
+            .versions
+            .iter_mut()
+            .filter(|kept| kept.number == version.number)
+        {
+            kept.state_format = declared;
+        }
+        // Agents of the tenant may have been entered elsewhere meanwhile.
+        self.check_cluster_quota(record)?;
+        let ledger = self.home.ledger();
+        let mut paused = None;
+        record.sequence = if let Some(from) = migration {
+            paused = self.pause(record).await?;
+            let writes = trial
+                .migrate(from, declared)
+                .await
+                .map_err(RegistryError::Trial)?;
+            may_keep(&self.gateway, &record.address.tenant, &writes, 0)
+                .map_err(RegistryError::Trial)?;
+            ledger.save_migrated(record.clone(), writes).await?
+        } else {
+            ledger.save_agent(record.clone()).await?
+        };
+        plan.note_format(declared);
+        Ok(Saved { instance, paused })
+    }
+
+    /// Keeps the agent from handling messages, so that its keys do not change.
+    async fn pause(
+        &self,
+        record: &AgentRecord,
+    ) -> Result<Option<OwnedMutexGuard<()>>, RegistryError> {
+        let Some(port) = self.gateway.routes().get(&record.address) else {
+            return Ok(None);
+        };
+        let paused = timeout(
+            REACTION_ENDS_WITHIN,
+            Arc::clone(&port.reacting).lock_owned(),
+        )
+        .await;
+        paused
+            .map(Some)
+            .map_err(|_elapsed| RegistryError::Reacting(record.address.clone()))
+    }
+
+    /// Makes the agent use the versions of a stored record from its next message on.
+    pub(super) fn hand_over(&self, record: &AgentRecord, handover: Handover) -> Arc<AgentPort> {
+        let routes = self.gateway.routes();
+        let port = routes
+            .get(&record.address)
+            .unwrap_or_else(|| self.open(record));
+        port.set_canary(record);
+        port.hand_over(handover);
+        routes.put(&port);
+        // Makes an idle agent drop its old instance; with a full mailbox it does so at the next message.
+        let _full = port.mailbox.try_send_control(AgentMessage::Adopt);
+        port
+    }
+}
+
+impl Plan {
+    /// Lists a change of the format, which is known only after the trial.
+    fn note_format(&mut self, declared: StateFormat) {
+        if let Some(stored) = self.format.stored.filter(|stored| *stored != declared) {
+            self.changes.push(Change {
+                field: "state_format".to_owned(),
+                from: Some(stored.to_string()),
+                to: Some(declared.to_string()),
+            });
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Changes of records that no operator requests: the end of a canary, and the subscriptions of a program.
+
+use std::{sync::Arc, time::Duration};
+
+use caxton_capabilities::Address;
+use tokio::sync::oneshot;
+
+use super::{
+    RegistryError,
+    actor::RegistryState,
+    operation::{After, Runner},
+};
+use crate::{
+    canary::Verdict,
+    gateway::{AgentPort, Handover},
+    ports::AgentRecord,
+};
+
+/// How often the registry compares its records with the running agents.
+pub(super) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
+
+impl RegistryState {
+    /// Starts the changes that are due. That of a busy agent starts at the next call.
+    pub(super) fn upkeep(&mut self) {
+        let gateway = self.arguments.runner.gateway.clone();
+        let trust = gateway.parts().trust.latest();
+        let verdict = |port: &AgentPort| {
+            let canary = port.canary()?;
+            let stops = |number| trust.standing().stops(&port.address, number);
+            match (stops(port.version().number), stops(canary.version.number)) {
+                (None, Some(reason)) => Some(Verdict::RollBack(reason.to_owned())),
+                (Some(_), Some(_)) => None,
+                (_, None) => canary.verdict(),
+            }
+        };
+        let due: Vec<(Address, Option<Verdict>)> = (self.records.values())
+            .filter_map(|record| {
+                let port = gateway.routes().get(&record.address)?;
+                let verdict = record.canary.and_then(|_| verdict(&port));
+                (verdict.is_some() || *port.subscribed() != record.subscribed)
+                    .then(|| (record.address.clone(), verdict))
+            })
+            .collect();
+        for (address, verdict) in due {
+            let (reply, _unread) = oneshot::channel();
+            match verdict {
+                Some(verdict) => self.change(&address, reply, |runner, record| {
+                    runner.end_canary(record, verdict)
+                }),
+                None => self.change(&address, reply, Runner::list_subscriptions),
+            }
+        }
+    }
+}
+
+impl Runner {
+    /// Copies the program's subscriptions into the record and the cluster's directory.
+    pub(super) async fn list_subscriptions(
+        self,
+        mut record: AgentRecord,
+    ) -> (After, Result<AgentRecord, RegistryError>) {
+        if let Some(port) = self.gateway.routes().get(&record.address) {
+            record.subscribed.clone_from(&port.subscribed());
+        }
+        record.sequence = match self.home.ledger().save_agent(record.clone()).await {
+            Ok(sequence) => sequence,
+            Err(error) => return (After::Unchanged, Err(error.into())),
+        };
+        self.update_entry(&record).await;
+        (After::Is(Box::new(record.clone())), Ok(record))
+    }
+
+    async fn end_canary(
+        self,
+        mut record: AgentRecord,
+        verdict: Verdict,
+    ) -> (After, Result<AgentRecord, RegistryError>) {
+        record.end_canary(match verdict {
+            Verdict::Promote => None,
+            Verdict::RollBack(reason) => Some(reason),
+        });
+        match self.save_and_use(&mut record).await {
+            Ok(()) => (After::Is(Box::new(record.clone())), Ok(record)),
+            Err(error) => {
+                tracing::warn!(agent = %record.address, %error, "canary not ended");
+                (After::Unchanged, Err(error))
+            }
+        }
+    }
+
+    async fn save_and_use(&self, record: &mut AgentRecord) -> Result<(), RegistryError> {
+        let (Some(version), Some(result)) = (record.current_version(), record.last_canary.clone())
+        else {
+            return Ok(());
+        };
+        let mut version = Arc::new(version.clone());
+        if result.reason.is_none() {
+            // Another node may have issued its token.
+            version = self.with_token(record, version)?;
+        }
+        record.sequence = self.home.ledger().save_agent(record.clone()).await?;
+        let port = self.hand_over(
+            record,
+            Handover {
+                version,
+                instance: None,
+            },
+        );
+        self.update_entry(record).await;
+        let (agent, version) = (&record.address, result.version);
+        if let Some(reason) = &result.reason {
+            tracing::warn!(%agent, version, reason, "canary rolled back");
+            (port.status).set_error(&format!("version {version} was rolled back: {reason}"));
+        } else {
+            tracing::info!(%agent, version, "canary promoted");
+        }
+        self.gateway.report_canary(agent.clone(), result);
+        Ok(())
+    }
+}

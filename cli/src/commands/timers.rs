@@ -1,0 +1,57 @@
+//! `caxton agent timers …`: the schedules and pending timers of an agent.
+
+use caxton_api::{paths, types::Timer};
+use reqwest::Method;
+use serde_json::Value;
+
+use super::{App, agent::path_of, confirm::Question, report_done, suggest_agent, watched};
+use crate::{args::TimerCommand, client::Request, error::CliError, exit::Exit, render::shapes};
+
+pub(super) async fn run(app: &App, command: TimerCommand) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    match command {
+        TimerCommand::List {
+            agent,
+            prefix,
+            paging,
+            watching,
+        } => {
+            let request = Request::get(path_of(&client, &agent, paths::AGENT_TIMERS)?)
+                .query_if("prefix", prefix);
+            watched(app, watching, async |app| {
+                match client
+                    .list_limited::<Timer>(request.clone(), paging.limit)
+                    .await
+                {
+                    Ok(timers) => app.terminal.list(&shapes::TIMER, &timers),
+                    Err(error) => Err(suggest_agent(&client, &agent.name, error).await),
+                }
+            })
+            .await
+        }
+        TimerCommand::Cancel { agent, timer, yes } => {
+            let effect = format!("cancels timer `{timer}` of agent {}", agent.name);
+            let question = Question {
+                effect: &effect,
+                answer: &timer,
+                yes,
+            };
+            let path = path_of(&client, &agent, paths::AGENT_TIMERS)?;
+            let request = Request::new(Method::DELETE, path).query("name", &timer);
+            match question.send(app, &client, request).await {
+                Err(error) if error.why.iter().any(|why| why.starts_with("unknown timer")) => {
+                    return Err(error.command(format!("caxton agent timers list {}", agent.name)));
+                }
+                Err(error) => return Err(suggest_agent(&client, &agent.name, error).await),
+                Ok(_) => {}
+            }
+            report_done(
+                app,
+                &shapes::OUTCOME,
+                &Value::Null,
+                &format!("{timer} cancelled"),
+            )?;
+            Ok(Exit::Ok)
+        }
+    }
+}

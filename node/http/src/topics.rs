@@ -1,0 +1,274 @@
+//! Topics for operators: publish, and subscribe as a stream.
+//!
+//! A topic is no resource of its own. Publishing is sending to each subscriber, and a publication is shown to those who may read the
+//! contents of its publisher's messages.
+
+use std::{collections::HashSet, sync::Arc};
+
+use axum::{Json, extract::State, http::HeaderMap, response::Response};
+use caxton_actors::{
+    envelope::{Delivery, Envelope},
+    gateway::{COPIES_MAX, Channel, DURABLE_COPY_BYTES_MAX, Lagged, Listener, Refusal},
+    labels,
+    new_message::NewMessage,
+    ports::unix_ms,
+};
+use caxton_api::{
+    codes, paths,
+    types::{Problem, Publication, Publish, Published, RefusedCopy, SendMessage, counted},
+};
+use caxton_capabilities::{Address, PolicyAction, Principal, ResourceId, TenantId, Topic};
+use futures_util::{StreamExt as _, stream};
+
+use super::{
+    convert,
+    dry_run::{DryRunQuery, Outcome, planned},
+    extract::{Caller, JsonBody, NoQuery, PathParams, QueryParams, RequestTrace, name},
+    messages::{refuse_on_excluded_node, refuse_on_full_disk},
+    new_message::{id_of, idempotency_key, new_message},
+    permit::{HandlerContext, RequestedAction, Shared},
+    problem::{Answer, Failure},
+    streams::{self, Next, Source, StreamRights},
+};
+
+/// Copies that are sent at the same time, and share their flushes.
+const COPIES_AT_ONCE: usize = 256;
+/// The content in an event, which other nodes forward only up to 1 MiB.
+const STREAMED_BYTES_MAX: usize = 128 << 10;
+/// Publishers for which a stream remembers that the audit log has its access.
+const AUDITED_MAX: usize = 4_096;
+
+/// The agent whose rights decide about the publications of operators. A policy for all agents of the tenant covers it.
+fn stand_in(tenant: &TenantId, topic: &Topic) -> Address {
+    Address::new(tenant.clone(), topic.service())
+}
+
+/// Publishes an `inform` to the agents that are subscribed to a topic, and to the clients that stream it.
+///
+/// Each copy is authorized and accepted by itself. With an `Idempotency-Key` the request can be repeated until none is refused, and
+/// each agent receives one.
+#[utoipa::path(post, path = paths::TOPIC_MESSAGES, tag = "messages", request_body = Publish,
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("topic" = String, Path, description = "Name of the topic"),
+        ("Idempotency-Key" = Option<String>, Header, description = "1 to 128 visible ASCII characters; only for at-least-once delivery, which it makes the default"), DryRunQuery),
+    responses((status = 200, description = "The copies that were accepted and refused", body = Published),
+        (status = 413, description = "The body or the content is too large", body = Problem, content_type = "application/problem+json"),
+        (status = 415, description = "The body is not JSON", body = Problem, content_type = "application/problem+json"),
+        (status = 422, description = "A value is out of bounds", body = Problem, content_type = "application/problem+json")))]
+pub(super) async fn publish(
+    State(plane): Shared,
+    caller: Caller,
+    RequestTrace(trace): RequestTrace,
+    PathParams(tenant, topic): PathParams,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+    headers: HeaderMap,
+    JsonBody(body): JsonBody<Publish>,
+) -> Answer<Outcome<Json<Published>>> {
+    let (tenant, topic): (TenantId, Topic) = (name("tenant", &tenant)?, name("topic", &topic)?);
+    let (key, stand_in) = (idempotency_key(&headers)?, stand_in(&tenant, &topic));
+    let body = SendMessage {
+        performative: Some("inform".to_owned()),
+        content: body.content,
+        content_base64: body.content_base64,
+        content_type: body.content_type,
+        delivery: body.delivery,
+        ..SendMessage::default()
+    };
+    let now_ms = unix_ms(plane.now());
+    let message = NewMessage {
+        id: None,
+        receiver: Principal::Node,
+        reply_with: Some(labels::of_topic(&topic)),
+        ..new_message(
+            body,
+            &caller.principal,
+            stand_in.clone(),
+            key,
+            trace,
+            now_ms,
+        )?
+    };
+    refuse_on_full_disk(&plane)?;
+    refuse_on_excluded_node(&plane, &message)?;
+    let node = plane.agent(&caller, PolicyAction::Send, &stand_in).await?;
+    let gateway = &node.tree.gateway;
+    if gateway.may_miss_subscribers() {
+        let detail = "this node has not caught up with its cluster since its start, and may not know all subscribers";
+        return Err(Failure::new(codes::NOT_READY, detail).retry_after(1));
+    }
+    let subscribers = gateway.subscribers(&tenant, &topic);
+    check_size(
+        &message,
+        subscribers.len(),
+        gateway.limits().message_bytes_max,
+    )?;
+    if dry_run {
+        return planned(format!(
+            "publishes on topic `{topic}` to {}",
+            counted(subscribers.len(), "subscriber")
+        ));
+    }
+    let send = |agent: Address| {
+        let copy = NewMessage {
+            id: key.map(|key| id_of(&caller.principal, &format!("{key} {topic} {agent}"))),
+            ..message.for_subscriber(&topic, agent.clone())
+        };
+        let (plane, caller) = (&plane, &caller);
+        async move {
+            let sent = async {
+                plane.agent(caller, PolicyAction::Send, &agent).await?;
+                Ok::<_, Failure>(gateway.send(copy).await?)
+            };
+            let reason = sent.await.err()?.detail().to_owned();
+            let agent = agent.to_string();
+            Some(RefusedCopy { agent, reason })
+        }
+    };
+    let results: Vec<_> = stream::iter(subscribers)
+        .map(send)
+        .buffered(COPIES_AT_ONCE)
+        .collect()
+        .await;
+    gateway.announce(tenant, topic.clone(), message);
+    Ok(Outcome::Done(Json(Published {
+        topic: topic.to_string(),
+        trace: trace.to_string(),
+        accepted: convert::count(results.iter().filter(|refused| refused.is_none()).count()),
+        refused: results.into_iter().flatten().collect(),
+    })))
+}
+
+fn check_size(message: &NewMessage, copies: usize, max: usize) -> Answer<()> {
+    let bytes = message.content.len();
+    if bytes > max {
+        return Err(Refusal::TooLarge { bytes, max }.into());
+    }
+    let is_durable = message.delivery == Some(Delivery::AtLeastOnce);
+    if copies > COPIES_MAX || (is_durable && copies.saturating_mul(bytes) > DURABLE_COPY_BYTES_MAX)
+    {
+        let detail = format!(
+            "the topic has {copies} subscribers; a publication may have {COPIES_MAX} copies, and {DURABLE_COPY_BYTES_MAX} bytes in durable ones"
+        );
+        return Err(Failure::new(codes::TOO_LARGE, detail));
+    }
+    Ok(())
+}
+
+/// Streams what is published on a topic from now on, on all nodes.
+///
+/// Events are named `message`. A client that falls behind by 1,024 messages or 4 MiB gets a last event `lagged`.
+#[utoipa::path(get, path = paths::TOPIC_STREAM, tag = "messages",
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("topic" = String, Path, description = "Name of the topic")),
+    responses((status = 200, description = "Server-sent events with a publication as data", body = Publication, content_type = "text/event-stream")))]
+pub(super) async fn subscribe(
+    State(plane): Shared,
+    caller: Caller,
+    PathParams(tenant, topic): PathParams,
+    _none: NoQuery,
+) -> Answer<Response> {
+    let (tenant, topic): (TenantId, Topic) = (name("tenant", &tenant)?, name("topic", &topic)?);
+    let node = plane
+        .agent(
+            &caller,
+            PolicyAction::ContentRead,
+            &stand_in(&tenant, &topic),
+        )
+        .await?;
+    let slot = plane.stream_slot()?;
+    let source = Publications {
+        listener: node.tree.gateway.listen(Channel::Topic(tenant, topic)),
+        plane: Arc::clone(&plane),
+        caller: caller.clone(),
+        next: None,
+        audited: HashSet::new(),
+        sent: 0,
+    };
+    let rights = StreamRights {
+        plane: Arc::clone(&plane),
+        caller,
+        rights: vec![node.requested().clone()],
+    };
+    Ok(streams::answer(source, rights, node.stop.clone(), slot))
+}
+
+struct Publications {
+    listener: Listener,
+    plane: Arc<HandlerContext>,
+    caller: Caller,
+    /// A publication whose access is being audited.
+    next: Option<Arc<Envelope>>,
+    audited: HashSet<Address>,
+    sent: u64,
+}
+
+impl Publications {
+    /// Whether the caller may read what this agent publishes. The first access is an event in the audit log.
+    async fn may_read(&mut self, agent: &Address) -> bool {
+        let (action, resource) = (
+            PolicyAction::ContentRead,
+            self.plane.resource(ResourceId::Agent(agent.clone())),
+        );
+        let requested = RequestedAction { action, resource };
+        if !self.plane.may(&self.caller, &requested) {
+            return false;
+        }
+        if !self.audited.contains(agent) {
+            if self
+                .plane
+                .permit_action(&self.caller, requested)
+                .await
+                .is_err()
+            {
+                return false;
+            }
+            if self.audited.len() == AUDITED_MAX {
+                self.audited.clear();
+            }
+            self.audited.insert(agent.clone());
+        }
+        true
+    }
+}
+
+impl Source for Publications {
+    type Item = Publication;
+    const EVENT: &'static str = "message";
+
+    async fn next(&mut self) -> Next<Publication> {
+        loop {
+            let envelope = match self.next.clone() {
+                Some(envelope) => envelope,
+                None => match self.listener.recv().await {
+                    Ok(envelope) => Arc::clone(self.next.insert(envelope)),
+                    Err(Lagged { lost }) => return Next::Lagged(lost),
+                },
+            };
+            let is_shown = match envelope.sender.as_agent() {
+                Some(agent) => self.may_read(agent).await,
+                None => true,
+            };
+            self.next = None;
+            if is_shown {
+                self.sent += 1;
+                return Next::Item(self.sent, publication(&envelope, &self.plane));
+            }
+        }
+    }
+}
+
+fn publication(envelope: &Envelope, plane: &HandlerContext) -> Publication {
+    let whole = &envelope.content;
+    let end = match std::str::from_utf8(whole) {
+        Ok(text) => text.floor_char_boundary(STREAMED_BYTES_MAX),
+        Err(_binary) => whole.len().min(STREAMED_BYTES_MAX),
+    };
+    let (content, content_base64) = convert::content(whole.get(..end).unwrap_or_default());
+    Publication {
+        message: envelope.id.to_string(),
+        at: convert::rfc3339(plane.now()),
+        sender: envelope.sender.to_string(),
+        content_type: envelope.content_type.to_string(),
+        bytes: convert::count(whole.len()),
+        content,
+        content_base64,
+    }
+}

@@ -1,0 +1,104 @@
+//! Passes the calls of a program to its agent's actor.
+//!
+//! The program's host call only leaves its request here. The future of the reaction then returns it to the actor, which makes the
+//! call on its own stack and continues the reaction with the reply.
+
+use std::{
+    future::poll_fn,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Poll, Waker},
+    time::Duration,
+};
+
+use caxton_actors::{
+    new_message::NewMessage,
+    ports::{Call, CallResult, Delivered, Progress},
+};
+use caxton_sandbox::{AwaitedReply, CallError};
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+
+use crate::messages::message_of;
+
+struct Request {
+    message: NewMessage,
+    timeout: Duration,
+    reply: oneshot::Sender<CallResult>,
+}
+
+#[derive(Default)]
+struct Slot {
+    request: Option<Box<Request>>,
+    /// The task that waits for the reaction, unless it is polling it: a long reaction runs on another thread.
+    waker: Option<Waker>,
+}
+
+/// The request of one instance that the actor has not taken yet.
+#[derive(Default)]
+pub(crate) struct Requests(Mutex<Slot>);
+
+impl Requests {
+    /// Leaves a request, and waits for its reply.
+    pub(crate) fn ask(&self, message: NewMessage, timeout: Duration) -> AwaitedReply {
+        let (reply, replied) = oneshot::channel();
+        let mut slot = self.slot();
+        slot.request = Some(Box::new(Request {
+            message,
+            timeout,
+            reply,
+        }));
+        if let Some(waker) = slot.waker.take() {
+            waker.wake();
+        }
+        Box::pin(async move {
+            match replied.await {
+                Ok(Ok(reply)) => Ok(message_of(&reply)),
+                Ok(Err(failure)) => Err(CallError::new(&failure.kind, failure.reason)),
+                Err(_dropped) => Err(CallError::new("stopped", "the reaction has ended")),
+            }
+        })
+    }
+
+    /// Runs a reaction until it ends or asks.
+    pub(crate) fn drive(
+        self: Arc<Self>,
+        mut reaction: BoxFuture<'static, Delivered>,
+    ) -> BoxFuture<'static, Progress> {
+        Box::pin(async move {
+            let next = poll_fn(|context| {
+                self.slot().waker = None;
+                if let Poll::Ready(delivered) = reaction.as_mut().poll(context) {
+                    return Poll::Ready(Ok(delivered));
+                }
+                let mut slot = self.slot();
+                if slot.request.is_none() {
+                    slot.waker = Some(context.waker().clone());
+                }
+                slot.request
+                    .take()
+                    .map_or(Poll::Pending, |request| Poll::Ready(Err(request)))
+            });
+            let Request {
+                message,
+                timeout,
+                reply,
+            } = match next.await {
+                Ok(delivered) => return Progress::Done(delivered),
+                Err(request) => *request,
+            };
+            let resume = move |result| {
+                let _ended = reply.send(result);
+                self.drive(reaction)
+            };
+            Progress::Asks(Box::new(Call {
+                request: message,
+                timeout,
+                resume: Box::new(resume),
+            }))
+        })
+    }
+
+    fn slot(&self) -> MutexGuard<'_, Slot> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
