@@ -2,7 +2,7 @@
 # Checks SDKs and templates, one or all languages at the same time. For each: runs the tests of the SDK, creates a
 # project with `caxton agent new`, runs its tests, builds it, deploys it to a running node and checks its answer. Then
 # the same project with a program of check/, which asks the node for the time, random numbers and a variable, and fails
-# with a text. In JavaScript and Python it also migrates its keys and uses calls, timers, topics and parts.
+# with a text. It also migrates its keys and uses calls, timers, topics and parts.
 #
 #   check.sh BINARY [LANG...]     rust, c, js, python; all without a language
 set -euo pipefail
@@ -30,7 +30,7 @@ prepare() {
     case $lang in
         rust)
             (cd "$root/sandbox/sdk-rust" \
-                && CARGO_TARGET_DIR="$cache/target-native" cargo test --quiet --locked --features authority,wasi)
+                && CARGO_TARGET_DIR="$cache/target-native" cargo test --quiet --locked --features authority,calls,wasi)
             cp "$root/rust-toolchain.toml" "$project/"
             # With the settings of sandbox/demos/build.sh, which has compiled the standard library and the SDK's libraries.
             mkdir "$project/.cargo"
@@ -161,9 +161,9 @@ check() {
         js | python)
             [[ $(grep -c ' error ' "$home/$name.log") == 1 ]] \
                 || { cat "$home/$name.log" >&2; fail "the log has more than one error"; }
-            [[ $(ask "$name" library) == ok ]] || fail "the standard library does not work"
-            check_calls "$name" "$lang" ;;
+            [[ $(ask "$name" library) == ok ]] || fail "the standard library does not work" ;;
     esac
+    check_calls "$name" "$lang"
     case $lang in
         js) check_promises "$name" "$project" ;;
         python) check_random "$name" generator ;;

@@ -3,6 +3,8 @@
 
 mod authority;
 mod busy_receivers;
+mod calls;
+mod crashes;
 mod denied;
 mod drain;
 mod faults;
@@ -16,6 +18,9 @@ mod registry;
 mod remote;
 mod remote_replies;
 mod reply_by;
+mod rollouts;
+mod script;
 mod sent;
 mod stage;
+mod timers;
 mod wire;

@@ -13,7 +13,7 @@ use caxton_actors::{
     agent::RetryPolicy,
     ca::{Certificates, Renewal},
     envelope::{Delivery, Envelope, Hop, Performative, Protocol},
-    gateway::AdmissionLimits,
+    gateway::{AdmissionLimits, Gateway},
     new_message::NewMessage,
     policy::PolicyMessage,
     ports::{
@@ -164,6 +164,8 @@ impl Certificates for World {
 pub(crate) struct Cast {
     plays: Mutex<HashMap<String, Play>>,
     held: Mutex<HashMap<String, Arc<Semaphore>>>,
+    /// That of the latest tree.
+    pub(crate) gateway: Arc<Mutex<Option<Gateway>>>,
 }
 
 struct Playing(Play, StartOrder);
@@ -370,7 +372,11 @@ impl Stage {
             grace: Duration::from_secs(1),
         };
         let programs = cast.clone();
-        let tree = Tree::start(parts, |_gateway| programs).await.unwrap();
+        let started = Tree::start(parts, |gateway| {
+            *programs.gateway.lock().unwrap() = Some(gateway.clone());
+            programs
+        });
+        let tree = started.await.unwrap();
         let stage = Self {
             tree,
             world,

@@ -95,11 +95,12 @@ fn longest_possible_manifest_round_trips() {
         services: (0..64).map(name).collect(),
         rights: Some(Rights::try_new(grants).unwrap()),
         environment: (0..64).map(|nth| (long(nth, 64), [0; 32])).collect(),
+        triggers: Some([0; 32]),
         ..least()
     };
     let signed = signed(largest);
     let bytes = signed.to_bytes();
-    assert_eq!(bytes.len(), 34_458);
+    assert_eq!(bytes.len(), 34_490);
     assert_eq!(SignedManifest::from_bytes(&bytes).as_ref(), Ok(&signed));
     assert_eq!(SignedManifest::from_text(&signed.to_text()), Ok(signed));
     let more = vec![0; MANIFEST_BYTES_MAX + 1];

@@ -54,7 +54,9 @@ impl Pieces {
         let environment: Vec<_> = environment
             .map(|(name, digest)| variable(name, digest))
             .collect();
-        let (magic, environment) = if environment.is_empty() {
+        let (magic, environment) = if contents.triggers.is_some() {
+            (b"CXM\x03", counted(&environment))
+        } else if environment.is_empty() {
             (b"CXM\x01", Vec::new())
         } else {
             (b"CXM\x02", counted(&environment))
@@ -86,6 +88,10 @@ impl Pieces {
             ),
             ("rights", vec![0]),
             ("environment", environment),
+            (
+                "triggers",
+                contents.triggers.map(Vec::from).unwrap_or_default(),
+            ),
             ("signatures", Vec::new()),
         ]);
         made.sign(seed, WORD);

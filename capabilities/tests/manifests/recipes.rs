@@ -54,6 +54,15 @@ fn every_right() -> Contents {
     }
 }
 
+/// The contents with schedules or topics, so that they are encoded as version 3.
+fn triggered(contents: Contents) -> Contents {
+    let triggers = Some([0x7c; 32]);
+    Contents {
+        triggers,
+        ..contents
+    }
+}
+
 /// Valid manifests, refused ones, and ones that are compared with another deployment.
 pub(crate) fn all() -> Vec<Made> {
     let mut all = vec![
@@ -62,6 +71,12 @@ pub(crate) fn all() -> Vec<Made> {
         made("another deployer", signed(full(), 2), "accepted"),
         made("every kind of right", signed(every_right(), 1), "accepted"),
         made("an environment", signed(configured(), 1), "accepted"),
+        made("triggers", signed(triggered(full()), 1), "accepted"),
+        made(
+            "triggers and an environment",
+            signed(triggered(configured()), 1),
+            "accepted",
+        ),
     ];
     all.extend(malformed());
     all.extend(refused());
@@ -94,6 +109,12 @@ fn refused() -> Vec<Made> {
         let mut pieces = Pieces::of(&configured(), 1);
         pieces.set("magic", b"CXM\x01".to_vec());
         pieces.set("environment", Vec::new());
+        pieces.bytes()
+    };
+    let without_triggers = || {
+        let mut pieces = Pieces::of(&triggered(configured()), 1);
+        pieces.set("magic", b"CXM\x02".to_vec());
+        pieces.set("triggers", Vec::new());
         pieces.bytes()
     };
     let other_value = || {
@@ -160,6 +181,11 @@ fn refused() -> Vec<Made> {
             signature,
         ),
         made("a variable changed afterwards", other_value(), signature),
+        made(
+            "triggers taken off afterwards",
+            without_triggers(),
+            signature,
+        ),
     ]
 }
 
@@ -175,9 +201,10 @@ fn altered() -> Vec<Made> {
             "services",
             "imports",
             "environment",
+            "triggers",
         ];
         let mut deployment: Value = json!({});
-        for field in fields {
+        for field in fields.into_iter().filter(|field| said.get(field).is_some()) {
             deployment[field] = said[field].clone();
         }
         change(&mut deployment);
@@ -248,6 +275,23 @@ fn altered() -> Vec<Made> {
             "an environment where none was signed",
             &|all| all["environment"]["CITY"] = json!("a5".repeat(32)),
             "altered: environment",
+        ),
+        held(
+            "triggers where none were signed",
+            &|all| all["triggers"] = json!("7c".repeat(32)),
+            "altered: triggers",
+        ),
+        compared(
+            triggered(full()),
+            "the signed triggers",
+            &|_| (),
+            "accepted",
+        ),
+        compared(
+            triggered(full()),
+            "other triggers",
+            &|all| all["triggers"] = json!("a5".repeat(32)),
+            "altered: triggers",
         ),
         with_environment("the signed environment", &|_| (), "accepted"),
         with_environment(

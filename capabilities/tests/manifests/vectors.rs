@@ -42,7 +42,7 @@ pub(crate) fn said(contents: &Contents) -> Value {
     let rights = contents.rights.iter().flat_map(|rights| rights.iter());
     let environment = contents.environment.iter();
     let environment = environment.map(|(name, digest)| (name, hex(digest)));
-    json!({
+    let mut said = json!({
         "trust_domain": contents.trust_domain.as_ref().map(ToString::to_string),
         "address": contents.address.to_string(),
         "program": hex(&contents.program),
@@ -54,7 +54,11 @@ pub(crate) fn said(contents: &Contents) -> Value {
         "services": contents.services.iter().map(Name::as_str).collect::<Vec<_>>(),
         "rights": rights.map(ToString::to_string).collect::<Vec<_>>(),
         "environment": environment.collect::<BTreeMap<_, _>>(),
-    })
+    });
+    if let Some(digest) = contents.triggers {
+        said["triggers"] = json!(hex(&digest));
+    }
+    said
 }
 
 fn vector(made: &Made) -> Value {

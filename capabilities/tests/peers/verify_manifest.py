@@ -44,9 +44,9 @@ def limits(reader):
     return dict(all)
 
 
-def environment(reader):
+def environment(reader, least):
     count = reader.number(1)
-    malformed(1 <= count <= 64)
+    malformed(least <= count <= 64)
     all = [(reader.text(VARIABLE), reader.take(32).hex()) for _ in range(count)]
     ascending([name for name, _ in all])
     return dict(all)
@@ -69,7 +69,7 @@ def read(raw):
     malformed(len(raw) <= 40960)
     reader = Reader(raw)
     magic = reader.take(4)
-    malformed(magic in (b"CXM\x01", b"CXM\x02"))
+    malformed(magic in (b"CXM\x01", b"CXM\x02", b"CXM\x03"))
     key = "key_" + reader.take(32).hex()
     named = reader.number(1)
     malformed(named <= 1)
@@ -77,7 +77,10 @@ def read(raw):
             "program": reader.take(32).hex(), "number": reader.number(8), "signed_at": reader.moment(),
             "limits": limits(reader), "imports": texts(reader, 64, IMPORT), "protocols": texts(reader, 16, PROTOCOL),
             "services": texts(reader, 64, NAME), "rights": rights(reader)}
-    said["environment"] = environment(reader) if magic == b"CXM\x02" else {}
+    version = magic[3]
+    said["environment"] = environment(reader, 1 if version == 2 else 0) if version > 1 else {}
+    if version == 3:
+        said["triggers"] = reader.take(32).hex()
     malformed(said["number"] >= 1)
     body = raw[4:reader.at]
     signatures = reader.take(ED), reader.take(PQ)
@@ -106,6 +109,7 @@ def hold(said, asked):
              ("name", said["address"] == asked["address"])]
     tests += [(name, said[name] == asked[name]) for name in ("program", "limits", "protocols", "services",
                                                               "environment")]
+    tests += [("triggers", said.get("triggers") == asked.get("triggers"))]
     tests += [("imports", set(asked["imports"]) <= set(said["imports"]))]
     for name, ok in tests:
         if not ok:

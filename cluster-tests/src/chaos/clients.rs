@@ -22,12 +22,12 @@ use tokio::time::{sleep, timeout};
 
 use super::site::Site;
 use crate::{
-    guest::recorder::{DIGITS, recorder},
+    guest::recorder::{DIGITS, Next, recorder},
     network::Seed,
     operator::{Operator, durable, until},
 };
 
-/// Pairs of agents: `first-N` forwards to `second-N`.
+/// Pairs of agents: `first-0` sends to `second-0`, `first-1` asks `second-1`, and `first-2` publishes to `second-2`.
 pub const PAIRS: u32 = 3;
 
 /// The pause between two messages of a client. Many clusters share a few cores.
@@ -49,6 +49,7 @@ pub async fn deploy_recorders(operator: &Operator) -> Result<()> {
                 &second,
                 &Deployment {
                     program: last.clone(),
+                    topics: vec![second.clone()],
                     spread: true,
                     ..Deployment::default()
                 },
@@ -56,9 +57,12 @@ pub async fn deploy_recorders(operator: &Operator) -> Result<()> {
             .await?;
     }
     for pair in 0..PAIRS {
-        let program = operator
-            .upload(recorder(Some(&format!("default/second-{pair}")))?)
-            .await?;
+        let next = match pair {
+            0 => Next::Send("default/second-0"),
+            1 => Next::Ask("default/second-1"),
+            _ => Next::Send("topic:second-2"),
+        };
+        let program = operator.upload(recorder(Some(next))?).await?;
         operator
             .deploy(
                 &format!("first-{pair}"),

@@ -22,14 +22,14 @@ use crate::BINARY;
 /// The contexts of the three nodes.
 const CONTEXTS: [&str; 3] = ["dev", "node-2", "node-3"];
 
-struct Cluster {
-    home: Home,
-    nodes: Vec<NodeProcess>,
-    operators: Vec<Operator>,
+pub(crate) struct Cluster {
+    pub(crate) home: Home,
+    pub(crate) nodes: Vec<NodeProcess>,
+    pub(crate) operators: Vec<Operator>,
 }
 
 /// Three nodes, once each of them accepts requests that the others forward.
-fn cluster() -> Result<Cluster> {
+pub(crate) fn cluster() -> Result<Cluster> {
     let home = Home::new(BINARY)?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;

@@ -9,6 +9,7 @@
 mod access;
 mod actor_restarts;
 mod audit;
+mod calls;
 mod certificates;
 mod contexts;
 mod cosign;
@@ -39,6 +40,7 @@ mod quotas;
 mod rate_limits;
 mod replies;
 mod revocations;
+mod rollouts;
 mod secrets;
 mod service;
 mod shell;
@@ -48,6 +50,8 @@ mod signed_messages;
 mod stop;
 mod stream;
 mod terminal;
+mod timers;
+mod topics;
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, NodeProcess, operator::Operator};

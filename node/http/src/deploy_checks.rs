@@ -57,6 +57,10 @@ pub(super) async fn refuse_widened(
         rights,
         imports,
     };
+    let topics = new.triggers.topics.difference(&old.triggers.topics);
+    let topics: Vec<String> = topics
+        .map(|topic| format!("a new topic: `{topic}`"))
+        .collect();
     let old = needs(&old.limits, &old.protocols, &old.services, &old.rights, had);
     let new = needs(
         &new.limits,
@@ -65,7 +69,8 @@ pub(super) async fn refuse_widened(
         &new.rights,
         imports,
     );
-    let more = widened(old, new);
+    let more = widened(old, new).into_iter().map(|one| one.to_string());
+    let more: Vec<String> = more.chain(topics).collect();
     if more.is_empty() {
         return Ok(());
     }

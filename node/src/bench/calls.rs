@@ -148,13 +148,14 @@ async fn publications(
     let mut ports = Vec::with_capacity(SUBSCRIBERS);
     for number in 0..SUBSCRIBERS {
         let agent = address("bench", &format!("reader-{number}"))?;
-        rig.deploy_with(None, &agent, "echo", |deployment| {
+        rig.deploy_with(None, &agent, "script", |deployment| {
             deployment.triggers.topics.insert(news.clone());
         })
         .await?;
         ports.extend(gateway.routes().get(&agent));
     }
-    let content = content(200);
+    // A script that has no effect.
+    let content: Arc<[u8]> = format!("say {}", "x".repeat(196)).into_bytes().into();
     let command: Arc<[u8]> = [b"publish news ", &*content].concat().into();
     let (mut figures, mut rounds) = (Vec::new(), 0);
     for (name, delivery) in [

@@ -346,6 +346,30 @@ mod tests {
         text.split_whitespace().map(str::to_owned).collect()
     }
 
+    #[test]
+    fn last_word_of_a_schedule_is_its_zone_unless_it_is_a_weekday() {
+        for (text, cron, time_zone) in [
+            ("a=30 2 * * *", "30 2 * * *", "UTC"),
+            (
+                "a = 30 2 * * *  Europe/Vienna ",
+                "30 2 * * *",
+                "Europe/Vienna",
+            ),
+            ("a=0 9 * * MON-FRI", "0 9 * * MON-FRI", "UTC"),
+            ("a=0 9 * * sat Singapore", "0 9 * * sat", "Singapore"),
+            ("a=0 9 * * 5L", "0 9 * * 5L", "UTC"),
+            ("a=@daily", "@daily", "UTC"),
+            ("a=@daily Etc/GMT+1", "@daily", "Etc/GMT+1"),
+        ] {
+            let (name, found) = schedule(text).unwrap();
+            assert_eq!(
+                (&*name, &*found.cron, &*found.time_zone),
+                ("a", cron, time_zone)
+            );
+        }
+        assert_eq!(schedule("30 2 * * *").unwrap_err().exit, Exit::Usage);
+    }
+
     fn current() -> AgentSettings {
         AgentSettings {
             limits: BTreeMap::from([("cpu".to_owned(), 2_000), ("wall".to_owned(), 9_000)]),

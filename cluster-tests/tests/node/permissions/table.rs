@@ -209,6 +209,8 @@ fn agents() -> Vec<Row> {
             .body(r#"{"content":"x"}"#),
         row("GET", paths::AGENT_KEY, Agent, Allowed::Roles("a")).query("?key=a%2Fb"),
         row("DELETE", paths::AGENT_KEY, Agent, Allowed::Roles("a")).query("?key=a%2Fb"),
+        row("GET", paths::AGENT_TIMERS, Agent, Allowed::Roles("a")),
+        row("DELETE", paths::AGENT_TIMERS, Agent, Allowed::Roles("a")).query("?name=tea"),
         row("POST", paths::AGENT_REINSTATE, Agent, Allowed::Roles("apo")),
         row("POST", paths::AGENT_STOP, Agent, runs).undone("POST", paths::AGENT_START),
         row("POST", paths::AGENT_START, Agent, runs),
@@ -226,6 +228,12 @@ fn messages() -> Vec<Row> {
         row("POST", paths::MESSAGES, Agent, Allowed::Roles("apd"))
             .body(r#"{"to":"{tenant}/{agent}","content":"x"}"#)
             .sent(),
+        row("POST", paths::REPLY_STREAM, Agent, Allowed::Roles("apd"))
+            .body(r#"{"to":"{tenant}/{agent}","content":"x","wait_ms":1}"#)
+            .sent(),
+        row("POST", paths::TOPIC_MESSAGES, Tenant, Allowed::Roles("apd"))
+            .body(r#"{"content":"x"}"#),
+        row("GET", paths::TOPIC_STREAM, Tenant, Allowed::Roles("a")),
         row("GET", paths::MESSAGES_STREAM, Whole, looks),
         row("GET", paths::MESSAGES_STREAM, Agent, follows)
             .query("?agents={tenant}/{agent}")

@@ -1,0 +1,263 @@
+//! Agents that ask each other.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use caxton_actors::{envelope::Delivery, ports::Desired};
+use tokio::time::Instant;
+
+use crate::{
+    script::{Do, add, ask, pass},
+    stage::{Stage, WAIT},
+};
+
+const BOTH: [Delivery; 2] = [Delivery::AtMostOnce, Delivery::AtLeastOnce];
+
+fn trap_once() -> Do {
+    Do::TrapOnce("once".to_owned())
+}
+
+#[tokio::test(start_paused = true)]
+async fn reaction_continues_with_the_reply() {
+    for delivery in BOTH {
+        let stage = Stage::scripted(&["a", "b", "c"]).await;
+        let script = [
+            ask("b", [add("n"), ask("c", [add("n"), add("n")])]),
+            ask("b", [add("n")]),
+        ];
+        assert_eq!(stage.run("a", &script, delivery).await, "1 1 2 2");
+        assert_eq!(stage.all_keys().len(), 2, "the journal is empty again");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_that_is_not_durable_writes_nothing() {
+    let stage = Stage::scripted(&["a", "b"]).await;
+    *stage.ledger.history.lock().unwrap() = Some(Vec::new());
+    assert_eq!(
+        stage.run("a", &[ask("b", [])], Delivery::AtMostOnce).await,
+        ""
+    );
+    assert_eq!(
+        stage.ledger.history.lock().unwrap().take().unwrap().len(),
+        0
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_receives_the_same_reply_without_a_second_request() {
+    let stage = Stage::scripted(&["a", "b"]).await;
+    let script = [ask("b", [add("n")]), ask("b", [add("n")]), trap_once()];
+    assert_eq!(stage.run("a", &script, Delivery::AtLeastOnce).await, "1 2");
+    assert_eq!(stage.keys(), ["b/n=2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_that_asks_something_else_has_diverged() {
+    let (first, others) = (
+        ask("b", [add("n")]),
+        [
+            vec![ask("b", [add("m")])],
+            vec![ask("c", [add("n")])],
+            vec![],
+        ],
+    );
+    for second in others {
+        let stage = Stage::scripted(&["a", "b", "c"]).await;
+        let varying = Do::Depending("once".to_owned(), vec![first.clone()], second);
+        stage.tell("a", &[add("own"), varying, trap_once()]).await;
+        pass(5).await;
+        assert_eq!(
+            (stage.letters(), stage.keys()),
+            (vec!["diverged".into()], vec!["b/n=1".into()])
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cycle_is_refused_at_once_with_its_path() {
+    for delivery in BOTH {
+        let (stage, begun) = (Stage::scripted(&["a", "b", "c"]).await, Instant::now());
+        let own = stage.run("a", &[ask("a", [])], delivery).await;
+        assert_eq!(own, "cycle: acme/a → acme/a");
+        let long = stage
+            .run(
+                "a",
+                &[ask("b", [ask("c", [ask("b", [add("n")])])])],
+                delivery,
+            )
+            .await;
+        assert_eq!(long, "cycle: acme/b → acme/c → acme/b");
+        assert!(begun.elapsed().as_secs() < 1 && stage.keys().is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_that_is_sent_during_a_call_begins_a_new_chain() {
+    let stage = Stage::scripted(&["a", "b", "c"]).await;
+    let back = Do::Send("c".to_owned(), vec![ask("a", [add("n")])]);
+    stage.tell("a", &[ask("b", [back])]).await;
+    pass(1).await;
+    assert_eq!(stage.keys(), ["a/n=1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn chain_of_calls_is_bounded() {
+    let names: Vec<String> = (0..18).map(|number| format!("n{number}")).collect();
+    let stage = Stage::scripted(&names.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    for (waiting, expected) in [
+        (16, "1"),
+        (
+            17,
+            "too-deep: at most 16 agents may wait in one chain of calls",
+        ),
+    ] {
+        let chain = names[1..=waiting]
+            .iter()
+            .rev()
+            .fold(add("n"), |inner, name| ask(name, [inner]));
+        assert_eq!(
+            stage.run("n0", &[chain], Delivery::AtMostOnce).await,
+            expected
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_agent_handles_no_other_message() {
+    for delivery in BOTH {
+        let (stage, begun) = (Stage::scripted(&["a", "b"]).await, Instant::now());
+        let (first, second) = ([ask("b", [Do::Quiet]), add("n")], [add("n")]);
+        let later = async {
+            pass(1).await;
+            (stage.run("a", &second, delivery).await, begun.elapsed())
+        };
+        let (first, (second, waited)) = tokio::join!(stage.run("a", &first, delivery), later);
+        assert!(
+            first.starts_with("no-reply: `acme/b` did not reply within 60000 ms"),
+            "{first}"
+        );
+        assert_eq!((second.as_str(), waited.as_secs()), ("2", WAIT.as_secs()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn independent_chains_that_wait_for_each_other_end_by_timeout() {
+    let stage = Stage::scripted(&["a", "b", "slow"]).await;
+    let slow = |name: &str| ask("slow", [Do::TrapOnce(name.to_owned())]);
+    stage
+        .tell(
+            "a",
+            &[slow("1"), ask("b", [add("n")]), Do::Keep("got".to_owned())],
+        )
+        .await;
+    stage
+        .tell(
+            "b",
+            &[slow("2"), ask("a", [add("n")]), Do::Keep("got".to_owned())],
+        )
+        .await;
+    pass(WAIT.as_secs() - 1).await;
+    assert_eq!(stage.keys(), [""; 0]);
+    pass(5).await;
+    let keys = stage.keys().join("\n");
+    assert!(
+        ["a/n=1", "b/n=1", "no-reply"]
+            .iter()
+            .all(|part| keys.contains(part)),
+        "{keys}"
+    );
+    assert_eq!(
+        stage.letters().len(),
+        keys.matches("no-reply").count(),
+        "each late reply is a dead letter"
+    );
+    assert!(stage.letters().iter().all(|kind| kind == "too-late") && !keys.contains("unexpected"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_passes_a_full_mailbox() {
+    let stage = Stage::scripted(&["a", "b"]).await;
+    let script = [ask("b", [trap_once(), add("n")])];
+    let flood = async {
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        let message = || stage.order("acme/a", "[]", Delivery::AtMostOnce);
+        while stage.tree.gateway.send(message()).await.is_ok() {}
+    };
+    let (reply, ()) = tokio::join!(stage.run("a", &script, Delivery::AtLeastOnce), flood);
+    assert_eq!(reply, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn failures_of_the_receiver_reach_the_caller() {
+    let stage = Stage::scripted(&["a", "b", "off"]).await;
+    stage
+        .tree
+        .registry
+        .set_desired("acme/off".parse().unwrap(), Desired::Stopped)
+        .await
+        .unwrap();
+    for (call, kind) in [
+        (ask("nobody", []), "unknown-receiver: "),
+        (ask("off", []), "stopped: "),
+        (ask("b", [trap_once()]), "trap: "),
+    ] {
+        let reply = stage.run("a", &[call], Delivery::AtMostOnce).await;
+        assert!(reply.starts_with(kind), "{reply}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failure_that_a_later_call_depends_on_is_repeated() {
+    let stage = Stage::scripted(&["a", "b"]).await;
+    let begun = Instant::now();
+    let script = [
+        ask("b", [add("n"), Do::Quiet]),
+        ask("b", [add("n")]),
+        trap_once(),
+    ];
+    let reply = stage.run("a", &script, Delivery::AtLeastOnce).await;
+    assert!(
+        reply.starts_with("no-reply: ") && reply.ends_with(" 2"),
+        "{reply}"
+    );
+    assert_eq!(
+        begun.elapsed().as_secs(),
+        WAIT.as_secs(),
+        "the retry does not wait again"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_continues_after_a_restart_and_after_a_full_disk() {
+    for is_restart in [true, false] {
+        let mut stage = Stage::scripted(&["a", "b"]).await;
+        let b = "acme/b".parse().unwrap();
+        stage
+            .tell(
+                "a",
+                &[
+                    ask("b", [trap_once(), add("n")]),
+                    Do::Keep("got".to_owned()),
+                ],
+            )
+            .await;
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        let port = stage
+            .tree
+            .gateway
+            .routes()
+            .get(&"acme/a".parse().unwrap())
+            .unwrap();
+        assert_eq!(port.waits_for(), Some(b));
+        if is_restart {
+            stage = stage.restarted().await;
+        } else {
+            let ledger = Arc::clone(&stage.ledger);
+            ledger.is_full.store(true, Ordering::Relaxed);
+            pass(3 * WAIT.as_secs()).await;
+            ledger.is_full.store(false, Ordering::Relaxed);
+        }
+        pass(2 * WAIT.as_secs()).await;
+        assert_eq!(stage.keys(), ["a/got=1", "b/n=1"], "restart: {is_restart}");
+    }
+}
