@@ -260,6 +260,10 @@ impl<'a> Caller<'a> {
                 Some(Some(reply)) => break reply,
                 Some(None) => is_due = true,
                 None => {
+                    // A failure of the node is not one of the receiver: the repeated reaction waits again.
+                    if let Some(outage) = gateway.outage(receiver).filter(|_| call.is_some()) {
+                        return Err(outage.into());
+                    }
                     let ms = timeout.as_millis();
                     let reason = format!(
                         "`{receiver}` did not reply within {ms} ms, and may still handle the request"

@@ -425,11 +425,11 @@ impl Gateway {
         // A protocol holds for one conversation and peer. A message to anyone else is not part of it.
         let is_answer = conversation == cause.conversation && message.receiver == cause.sender;
         let inherited = cause.protocol.filter(|_| is_answer);
-        // The label of a call is the node's. As for an operator who waits, an answer may name the request's id, or nothing.
+        // The label of a call is the node's. A reply may name the request's id instead, as it does for other requests.
         let is_for_cause = |named: &Arc<str>| named.parse() == Ok(cause.id);
         if is_answer
             && !cause.callers.is_empty()
-            && message.in_reply_to.as_ref().is_none_or(is_for_cause)
+            && message.in_reply_to.as_ref().is_some_and(is_for_cause)
         {
             message.in_reply_to.clone_from(&cause.reply_with);
         }

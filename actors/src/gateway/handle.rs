@@ -330,7 +330,7 @@ impl Gateway {
     }
 
     /// The outage of the ledger that affects an agent, if any.
-    pub(super) fn outage(&self, receiver: &Principal) -> Option<LedgerError> {
+    pub(crate) fn outage(&self, receiver: &Principal) -> Option<LedgerError> {
         let port = self.routes().get(receiver.as_agent()?)?;
         port.status.outage()
     }

@@ -19,22 +19,24 @@ fn trap_once() -> Do {
 #[tokio::test(start_paused = true)]
 async fn reaction_continues_with_the_reply() {
     for delivery in BOTH {
-        let stage = Stage::scripted(&["a", "b", "c"]).await;
+        let stage = Stage::scripted(&["ann", "bob", "cat"]).await;
         let script = [
-            ask("b", [add("n"), ask("c", [add("n"), add("n")])]),
-            ask("b", [add("n")]),
+            ask("bob", [add("n"), ask("cat", [add("n"), add("n")])]),
+            ask("bob", [add("n")]),
         ];
-        assert_eq!(stage.run("a", &script, delivery).await, "1 1 2 2");
+        assert_eq!(stage.run("ann", &script, delivery).await, "1 1 2 2");
         assert_eq!(stage.all_keys().len(), 2, "the journal is empty again");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn call_that_is_not_durable_writes_nothing() {
-    let stage = Stage::scripted(&["a", "b"]).await;
+    let stage = Stage::scripted(&["ann", "bob"]).await;
     *stage.ledger.history.lock().unwrap() = Some(Vec::new());
     assert_eq!(
-        stage.run("a", &[ask("b", [])], Delivery::AtMostOnce).await,
+        stage
+            .run("ann", &[ask("bob", [])], Delivery::AtMostOnce)
+            .await,
         ""
     );
     assert_eq!(
@@ -45,30 +47,33 @@ async fn call_that_is_not_durable_writes_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn retry_receives_the_same_reply_without_a_second_request() {
-    let stage = Stage::scripted(&["a", "b"]).await;
-    let script = [ask("b", [add("n")]), ask("b", [add("n")]), trap_once()];
-    assert_eq!(stage.run("a", &script, Delivery::AtLeastOnce).await, "1 2");
-    assert_eq!(stage.keys(), ["b/n=2"]);
+    let stage = Stage::scripted(&["ann", "bob"]).await;
+    let script = [ask("bob", [add("n")]), ask("bob", [add("n")]), trap_once()];
+    assert_eq!(
+        stage.run("ann", &script, Delivery::AtLeastOnce).await,
+        "1 2"
+    );
+    assert_eq!(stage.keys(), ["bob/n=2"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn retry_that_asks_something_else_has_diverged() {
     let (first, others) = (
-        ask("b", [add("n")]),
+        ask("bob", [add("n")]),
         [
-            vec![ask("b", [add("m")])],
-            vec![ask("c", [add("n")])],
+            vec![ask("bob", [add("m")])],
+            vec![ask("cat", [add("n")])],
             vec![],
         ],
     );
     for second in others {
-        let stage = Stage::scripted(&["a", "b", "c"]).await;
+        let stage = Stage::scripted(&["ann", "bob", "cat"]).await;
         let varying = Do::Depending("once".to_owned(), vec![first.clone()], second);
-        stage.tell("a", &[add("own"), varying, trap_once()]).await;
+        stage.tell("ann", &[add("own"), varying, trap_once()]).await;
         pass(5).await;
         assert_eq!(
             (stage.letters(), stage.keys()),
-            (vec!["diverged".into()], vec!["b/n=1".into()])
+            (vec!["diverged".into()], vec!["bob/n=1".into()])
         );
     }
 }
@@ -76,33 +81,52 @@ async fn retry_that_asks_something_else_has_diverged() {
 #[tokio::test(start_paused = true)]
 async fn cycle_is_refused_at_once_with_its_path() {
     for delivery in BOTH {
-        let (stage, begun) = (Stage::scripted(&["a", "b", "c"]).await, Instant::now());
-        let own = stage.run("a", &[ask("a", [])], delivery).await;
-        assert_eq!(own, "cycle: acme/a → acme/a");
+        let (stage, begun) = (
+            Stage::scripted(&["ann", "bob", "cat"]).await,
+            Instant::now(),
+        );
+        let own = stage.run("ann", &[ask("ann", [])], delivery).await;
+        assert_eq!(own, "cycle: acme/ann → acme/ann");
         let long = stage
             .run(
-                "a",
-                &[ask("b", [ask("c", [ask("b", [add("n")])])])],
+                "ann",
+                &[ask("bob", [ask("cat", [ask("bob", [add("n")])])])],
                 delivery,
             )
             .await;
-        assert_eq!(long, "cycle: acme/b → acme/c → acme/b");
+        assert_eq!(long, "cycle: acme/bob → acme/cat → acme/bob");
         assert!(begun.elapsed().as_secs() < 1 && stage.keys().is_empty());
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn message_that_is_sent_during_a_call_begins_a_new_chain() {
-    let stage = Stage::scripted(&["a", "b", "c"]).await;
-    let back = Do::Send("c".to_owned(), vec![ask("a", [add("n")])]);
-    stage.tell("a", &[ask("b", [back])]).await;
+    let stage = Stage::scripted(&["ann", "bob", "cat"]).await;
+    let back = Do::Send("cat".to_owned(), vec![ask("ann", [add("n")])]);
+    stage.tell("ann", &[ask("bob", [back])]).await;
     pass(1).await;
-    assert_eq!(stage.keys(), ["a/n=1"]);
+    assert_eq!(stage.keys(), ["ann/n=1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_message_of_the_receiver_is_not_its_reply() {
+    for delivery in BOTH {
+        let stage = Stage::scripted(&["ann", "bob"]).await;
+        let back = Do::Send("ann".to_owned(), vec![add("told")]);
+        assert_eq!(
+            stage
+                .run("ann", &[ask("bob", [back, add("n")])], delivery)
+                .await,
+            "1"
+        );
+        pass(1).await;
+        assert_eq!(stage.keys(), ["ann/told=1", "bob/n=1"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn chain_of_calls_is_bounded() {
-    let names: Vec<String> = (0..18).map(|number| format!("n{number}")).collect();
+    let names: Vec<String> = (0..18).map(|number| format!("no-{number}")).collect();
     let stage = Stage::scripted(&names.iter().map(String::as_str).collect::<Vec<_>>()).await;
     for (waiting, expected) in [
         (16, "1"),
@@ -116,7 +140,7 @@ async fn chain_of_calls_is_bounded() {
             .rev()
             .fold(add("n"), |inner, name| ask(name, [inner]));
         assert_eq!(
-            stage.run("n0", &[chain], Delivery::AtMostOnce).await,
+            stage.run("no-0", &[chain], Delivery::AtMostOnce).await,
             expected
         );
     }
@@ -125,15 +149,15 @@ async fn chain_of_calls_is_bounded() {
 #[tokio::test(start_paused = true)]
 async fn waiting_agent_handles_no_other_message() {
     for delivery in BOTH {
-        let (stage, begun) = (Stage::scripted(&["a", "b"]).await, Instant::now());
-        let (first, second) = ([ask("b", [Do::Quiet]), add("n")], [add("n")]);
+        let (stage, begun) = (Stage::scripted(&["ann", "bob"]).await, Instant::now());
+        let (first, second) = ([ask("bob", [Do::Quiet]), add("n")], [add("n")]);
         let later = async {
             pass(1).await;
-            (stage.run("a", &second, delivery).await, begun.elapsed())
+            (stage.run("ann", &second, delivery).await, begun.elapsed())
         };
-        let (first, (second, waited)) = tokio::join!(stage.run("a", &first, delivery), later);
+        let (first, (second, waited)) = tokio::join!(stage.run("ann", &first, delivery), later);
         assert!(
-            first.starts_with("no-reply: `acme/b` did not reply within 60000 ms"),
+            first.starts_with("no-reply: `acme/bob` did not reply within 60000 ms"),
             "{first}"
         );
         assert_eq!((second.as_str(), waited.as_secs()), ("2", WAIT.as_secs()));
@@ -142,18 +166,26 @@ async fn waiting_agent_handles_no_other_message() {
 
 #[tokio::test(start_paused = true)]
 async fn independent_chains_that_wait_for_each_other_end_by_timeout() {
-    let stage = Stage::scripted(&["a", "b", "slow"]).await;
+    let stage = Stage::scripted(&["ann", "bob", "slow"]).await;
     let slow = |name: &str| ask("slow", [Do::TrapOnce(name.to_owned())]);
     stage
         .tell(
-            "a",
-            &[slow("1"), ask("b", [add("n")]), Do::Keep("got".to_owned())],
+            "ann",
+            &[
+                slow("1"),
+                ask("bob", [add("n")]),
+                Do::Keep("got".to_owned()),
+            ],
         )
         .await;
     stage
         .tell(
-            "b",
-            &[slow("2"), ask("a", [add("n")]), Do::Keep("got".to_owned())],
+            "bob",
+            &[
+                slow("2"),
+                ask("ann", [add("n")]),
+                Do::Keep("got".to_owned()),
+            ],
         )
         .await;
     pass(WAIT.as_secs() - 1).await;
@@ -161,7 +193,7 @@ async fn independent_chains_that_wait_for_each_other_end_by_timeout() {
     pass(5).await;
     let keys = stage.keys().join("\n");
     assert!(
-        ["a/n=1", "b/n=1", "no-reply"]
+        ["ann/n=1", "bob/n=1", "no-reply"]
             .iter()
             .all(|part| keys.contains(part)),
         "{keys}"
@@ -176,20 +208,20 @@ async fn independent_chains_that_wait_for_each_other_end_by_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn reply_passes_a_full_mailbox() {
-    let stage = Stage::scripted(&["a", "b"]).await;
-    let script = [ask("b", [trap_once(), add("n")])];
+    let stage = Stage::scripted(&["ann", "bob"]).await;
+    let script = [ask("bob", [trap_once(), add("n")])];
     let flood = async {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-        let message = || stage.order("acme/a", "[]", Delivery::AtMostOnce);
+        let message = || stage.order("acme/ann", "[]", Delivery::AtMostOnce);
         while stage.tree.gateway.send(message()).await.is_ok() {}
     };
-    let (reply, ()) = tokio::join!(stage.run("a", &script, Delivery::AtLeastOnce), flood);
+    let (reply, ()) = tokio::join!(stage.run("ann", &script, Delivery::AtLeastOnce), flood);
     assert_eq!(reply, "1");
 }
 
 #[tokio::test(start_paused = true)]
 async fn failures_of_the_receiver_reach_the_caller() {
-    let stage = Stage::scripted(&["a", "b", "off"]).await;
+    let stage = Stage::scripted(&["ann", "bob", "off"]).await;
     stage
         .tree
         .registry
@@ -199,23 +231,23 @@ async fn failures_of_the_receiver_reach_the_caller() {
     for (call, kind) in [
         (ask("nobody", []), "unknown-receiver: "),
         (ask("off", []), "stopped: "),
-        (ask("b", [trap_once()]), "trap: "),
+        (ask("bob", [trap_once()]), "trap: "),
     ] {
-        let reply = stage.run("a", &[call], Delivery::AtMostOnce).await;
+        let reply = stage.run("ann", &[call], Delivery::AtMostOnce).await;
         assert!(reply.starts_with(kind), "{reply}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn failure_that_a_later_call_depends_on_is_repeated() {
-    let stage = Stage::scripted(&["a", "b"]).await;
+    let stage = Stage::scripted(&["ann", "bob"]).await;
     let begun = Instant::now();
     let script = [
-        ask("b", [add("n"), Do::Quiet]),
-        ask("b", [add("n")]),
+        ask("bob", [add("n"), Do::Quiet]),
+        ask("bob", [add("n")]),
         trap_once(),
     ];
-    let reply = stage.run("a", &script, Delivery::AtLeastOnce).await;
+    let reply = stage.run("ann", &script, Delivery::AtLeastOnce).await;
     assert!(
         reply.starts_with("no-reply: ") && reply.ends_with(" 2"),
         "{reply}"
@@ -230,13 +262,13 @@ async fn failure_that_a_later_call_depends_on_is_repeated() {
 #[tokio::test(start_paused = true)]
 async fn call_continues_after_a_restart_and_after_a_full_disk() {
     for is_restart in [true, false] {
-        let mut stage = Stage::scripted(&["a", "b"]).await;
-        let b = "acme/b".parse().unwrap();
+        let mut stage = Stage::scripted(&["ann", "bob"]).await;
+        let b = "acme/bob".parse().unwrap();
         stage
             .tell(
-                "a",
+                "ann",
                 &[
-                    ask("b", [trap_once(), add("n")]),
+                    ask("bob", [trap_once(), add("n")]),
                     Do::Keep("got".to_owned()),
                 ],
             )
@@ -246,7 +278,7 @@ async fn call_continues_after_a_restart_and_after_a_full_disk() {
             .tree
             .gateway
             .routes()
-            .get(&"acme/a".parse().unwrap())
+            .get(&"acme/ann".parse().unwrap())
             .unwrap();
         assert_eq!(port.waits_for(), Some(b));
         if is_restart {
@@ -258,6 +290,10 @@ async fn call_continues_after_a_restart_and_after_a_full_disk() {
             ledger.is_full.store(false, Ordering::Relaxed);
         }
         pass(2 * WAIT.as_secs()).await;
-        assert_eq!(stage.keys(), ["a/got=1", "b/n=1"], "restart: {is_restart}");
+        assert_eq!(
+            stage.keys(),
+            ["ann/got=1", "bob/n=1"],
+            "restart: {is_restart}"
+        );
     }
 }

@@ -4,6 +4,11 @@
 //! starts on each of these, and again on each content of that recovery. Every one must end as the model says: each step took effect
 //! once, each caller has the reply that its receiver gave, and the runtime has left nothing behind.
 
+#![expect(
+    clippy::indexing_slicing,
+    reason = "the model chooses indexes below the lengths"
+)]
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -17,7 +22,7 @@ use crate::{
 };
 
 /// An agent asks only those after it, so that none waits for another in a circle.
-const AGENTS: [&str; 3] = ["a", "b", "c"];
+const AGENTS: [&str; 3] = ["ann", "bob", "cat"];
 const SUBSCRIBERS: [usize; 2] = [1, 2];
 const TOPIC: &str = "news";
 const SCRIPTS: u64 = 40;
@@ -112,7 +117,9 @@ impl Model {
                     Do::After(100, self.name(), cancel),
                 ]
             }
-            _ if agent + 1 < AGENTS.len() => vec![Do::Ask("c".to_owned(), vec![self.count(&[2])])],
+            _ if agent + 1 < AGENTS.len() => {
+                vec![Do::Ask("cat".to_owned(), vec![self.count(&[2])])]
+            }
             _ => Vec::new(),
         }
     }
@@ -121,7 +128,11 @@ impl Model {
         let mut keys = stage.all_keys();
         for (given, received) in &self.replies {
             let given = keys.remove(given);
-            assert!(given.is_some(), "{what}: nothing replied to {received}");
+            assert!(
+                given.is_some(),
+                "{what}: nothing replied to {received}: {keys:?} {:?}",
+                stage.letters()
+            );
             assert_eq!(keys.remove(received), given, "{what}: {received}");
         }
         let totals = AGENTS
@@ -168,7 +179,7 @@ async fn every_step_takes_effect_once_after_a_crash_at_any_write() {
         }
         pass(2).await;
         *stage.ledger.history.lock().unwrap() = Some(Vec::new());
-        stage.tell("a", &script).await;
+        stage.tell("ann", &script).await;
         let (world, cast) = (Arc::clone(&stage.world), Arc::clone(&stage.cast));
         let recover = async |content, what: &str| {
             let (content, history) = (Mutex::new(content), Mutex::new(Some(Vec::new())));

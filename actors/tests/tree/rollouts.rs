@@ -15,7 +15,7 @@ use crate::{
     stage::{Move, Stage, draft},
 };
 
-const AGENT: &str = "acme/a";
+const AGENT: &str = "acme/ann";
 /// Programs, by their digest.
 const OLD: u8 = 1;
 const GOOD: u8 = 2;
@@ -102,7 +102,7 @@ async fn send(stage: &Stage, count: u32) {
 fn handled_by(stage: &Stage, program: u8) -> u32 {
     stage
         .all_keys()
-        .get(&format!("a/{program}"))
+        .get(&format!("ann/{program}"))
         .map_or(0, |count| count.parse().unwrap())
 }
 
@@ -222,11 +222,11 @@ async fn migration_changes_the_keys_together_with_the_version_or_not_at_all() {
         "{refused}"
     );
     send(&stage, 1).await;
-    assert_eq!(stage.keys(), ["a/1=4"]);
+    assert_eq!(stage.keys(), ["ann/1=4"]);
     *stage.ledger.history.lock().unwrap() = Some(Vec::new());
     deploy(&stage, FORMAT_2, |_| {}).await.unwrap();
     send(&stage, 1).await;
-    assert_eq!(stage.keys(), ["a/4=1", "a/moved=4"]);
+    assert_eq!(stage.keys(), ["ann/4=1", "ann/moved=4"]);
     for content in stage.ledger.history.lock().unwrap().take().unwrap() {
         let is_migrated = content.kv.keys().any(|(_, key)| key == "moved");
         assert!(

@@ -25,19 +25,19 @@ pub(crate) enum Do {
     /// Adds one to a key, and appends the new count to the reply.
     Add(String),
     /// Appends the agent's reply, or the kind and reason of the failure, to the reply.
-    Ask(String, Vec<Do>),
+    Ask(String, Vec<Self>),
     /// Stores the reply so far.
     Keep(String),
-    Send(String, Vec<Do>),
-    After(u64, String, Vec<Do>),
-    At(u64, String, Vec<Do>),
+    Send(String, Vec<Self>),
+    After(u64, String, Vec<Self>),
+    At(u64, String, Vec<Self>),
     Cancel(String),
-    Publish(String, Vec<Do>),
+    Publish(String, Vec<Self>),
     Subscribe(String, bool),
     /// Traps the first time that any agent reaches this step.
     TrapOnce(String),
     /// Runs the first steps until that `TrapOnce` was reached, and then the second ones.
-    Depending(String, Vec<Do>, Vec<Do>),
+    Depending(String, Vec<Self>, Vec<Self>),
     /// Leaves a request without a reply.
     Quiet,
 }

@@ -22,14 +22,14 @@ fn set_clock(stage: &Stage, by_seconds: i64) {
 
 /// An agent with the timers `after` and `at`, both due in 100 s.
 async fn with_two_timers() -> Stage {
-    let stage = Stage::scripted(&["a"]).await;
+    let stage = Stage::scripted(&["ann"]).await;
     let at = Do::At(
         stage.world.now_ms() + 100_000,
         "at".to_owned(),
         vec![add("at")],
     );
     stage
-        .run("a", &[after(100, "after"), at], Delivery::AtMostOnce)
+        .run("ann", &[after(100, "after"), at], Delivery::AtMostOnce)
         .await;
     stage
 }
@@ -42,18 +42,18 @@ async fn timers_fire_once_at_their_time_across_restarts() {
     pass(48).await;
     assert_eq!(stage.keys(), [""; 0]);
     pass(3).await;
-    assert_eq!(stage.keys(), ["a/after=1", "a/at=1"]);
+    assert_eq!(stage.keys(), ["ann/after=1", "ann/at=1"]);
     stage = stage.restarted().await;
     pass(200).await;
-    assert_eq!(stage.keys(), ["a/after=1", "a/at=1"]);
+    assert_eq!(stage.keys(), ["ann/after=1", "ann/at=1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn step_of_the_clock_moves_times_but_not_delays() {
     for restarts in [false, true] {
         for (step, before, later) in [
-            (HOUR, vec!["a/at=1"], vec!["a/after=1", "a/at=1"]),
-            (-HOUR, vec![], vec!["a/after=1"]),
+            (HOUR, vec!["ann/at=1"], vec!["ann/after=1", "ann/at=1"]),
+            (-HOUR, vec![], vec!["ann/after=1"]),
         ] {
             let mut stage = with_two_timers().await;
             pass(10).await;
@@ -67,28 +67,28 @@ async fn step_of_the_clock_moves_times_but_not_delays() {
             pass(10).await;
             assert_eq!(stage.keys(), later, "{step} {restarts}");
             pass(HOUR.unsigned_abs()).await;
-            assert_eq!(stage.keys(), ["a/after=1", "a/at=1"]);
+            assert_eq!(stage.keys(), ["ann/after=1", "ann/at=1"]);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn timer_is_replaced_by_its_name_and_cancelled_by_an_operator() {
-    let stage = Stage::scripted(&["a"]).await;
+    let stage = Stage::scripted(&["ann"]).await;
     stage
-        .tell("a", &[after(10, "moved"), after(10, "cancelled")])
+        .tell("ann", &[after(10, "moved"), after(10, "cancelled")])
         .await;
     stage
-        .run("a", &[after(30, "moved")], Delivery::AtLeastOnce)
+        .run("ann", &[after(30, "moved")], Delivery::AtLeastOnce)
         .await;
     let (gateway, now_ms) = (&stage.tree.gateway, stage.world.now_ms());
-    let port = gateway.routes().get(&"acme/a".parse().unwrap()).unwrap();
+    let port = gateway.routes().get(&"acme/ann".parse().unwrap()).unwrap();
     let listed = port.timers().list("", None, 9, now_ms).unwrap();
     assert_eq!(
         listed,
         [
-            ("cancelled".into(), now_ms + 10_000),
-            ("moved".into(), now_ms + 30_000)
+            ("cancelled".into(), now_ms + 10_001),
+            ("moved".into(), now_ms + 30_001)
         ]
     );
     assert!(gateway.cancel_timer(&port, "cancelled").await.unwrap());
@@ -98,23 +98,23 @@ async fn timer_is_replaced_by_its_name_and_cancelled_by_an_operator() {
     pass(20).await;
     assert_eq!(
         (stage.keys(), port.timers().count().unwrap()),
-        (vec!["a/moved=1".to_owned()], 0)
+        (vec!["ann/moved=1".to_owned()], 0)
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn timer_of_a_failed_reaction_is_not_set() {
-    let stage = Stage::scripted(&["a"]).await;
+    let stage = Stage::scripted(&["ann"]).await;
     let first = Do::Depending(
         "once".to_owned(),
         vec![after(1, "first")],
         vec![after(1, "second")],
     );
     stage
-        .tell("a", &[first, Do::TrapOnce("once".to_owned())])
+        .tell("ann", &[first, Do::TrapOnce("once".to_owned())])
         .await;
     pass(5).await;
-    assert_eq!(stage.keys(), ["a/second=1"]);
+    assert_eq!(stage.keys(), ["ann/second=1"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +128,7 @@ async fn timers_of_a_stopped_agent_and_of_a_full_disk_fire_afterwards() {
                 stage
                     .tree
                     .registry
-                    .set_desired("acme/a".parse().unwrap(), desired)
+                    .set_desired("acme/ann".parse().unwrap(), desired)
                     .await
                     .unwrap();
             } else {
@@ -149,21 +149,21 @@ async fn timers_of_a_stopped_agent_and_of_a_full_disk_fire_afterwards() {
 
 #[tokio::test(start_paused = true)]
 async fn many_timers_that_are_due_at_once_exceed_no_mailbox() {
-    let stage = Stage::scripted(&["a"]).await;
+    let stage = Stage::scripted(&["ann"]).await;
     let timers: Vec<Do> = (0..1_000)
         .map(|number| Do::After(1_000, format!("t{number}"), vec![add("n")]))
         .collect();
-    stage.tell("a", &timers).await;
+    stage.tell("ann", &timers).await;
     pass(5).await;
     assert_eq!(
         (stage.keys(), stage.letters()),
-        (vec!["a/n=1000".to_owned()], vec![])
+        (vec!["ann/n=1000".to_owned()], vec![])
     );
 }
 
 /// The clock of a stage begins on 12 January 1970 at 13:46:40 UTC. The agent counts each scheduled time.
 async fn deploy_schedule(stage: &Stage, cron: Option<&str>) {
-    let mut deployment: Deployment = Stage::deployment("acme/a", 1, &[]);
+    let mut deployment: Deployment = Stage::deployment("acme/ann", 1, &[]);
     let schedule = cron.map(|cron| Schedule {
         cron: cron.to_owned(),
         time_zone: "Asia/Kolkata".to_owned(),
@@ -179,13 +179,13 @@ fn times(stage: &Stage) -> String {
     stage
         .keys()
         .join(" ")
-        .replace("a/1970-01-12T", "")
+        .replace("ann/1970-01-12T", "")
         .replace(":00Z=1", "")
 }
 
 #[tokio::test(start_paused = true)]
 async fn schedule_fires_each_occurrence_once_in_its_time_zone() {
-    let mut stage = Stage::scripted(&["a"]).await;
+    let mut stage = Stage::scripted(&["ann"]).await;
     deploy_schedule(&stage, Some("0 * * * *")).await;
     pass(HOUR.unsigned_abs()).await;
     assert_eq!(times(&stage), "14:30");
@@ -214,7 +214,7 @@ async fn schedule_fires_each_occurrence_once_in_its_time_zone() {
 
 #[tokio::test(start_paused = true)]
 async fn schedule_continues_after_a_clock_that_was_far_ahead() {
-    let stage = Stage::scripted(&["a"]).await;
+    let stage = Stage::scripted(&["ann"]).await;
     deploy_schedule(&stage, Some("0 * * * *")).await;
     for step in [8 * HOUR, -8 * HOUR] {
         pass(10).await;

@@ -287,13 +287,15 @@ impl AgentHost {
         call(&mut self.effects().triggers, timers).map_err(|error| self.failed(&error))
     }
 
-    /// Whether a message answers a call, by its label or because it goes to the caller without one.
+    /// Whether a message answers a call, by its label or by the id of its request.
     fn answers_call(&self, receiver: &Principal, message: &Outgoing) -> bool {
-        match message.in_reply_to.as_deref() {
-            None => (self.authority.envelope())
-                .is_some_and(|asked| !asked.callers.is_empty() && asked.sender == *receiver),
-            label => labels::answered_call(receiver, label).is_some(),
-        }
+        let named = message.in_reply_to.as_deref();
+        let is_call =
+            |asked: &envelope::Envelope| !asked.callers.is_empty() && asked.sender == *receiver;
+        labels::answered_call(receiver, named).is_some()
+            || (self.authority.envelope()).is_some_and(|asked| {
+                is_call(&asked) && named.is_some_and(|id| id.parse() == Ok(asked.id))
+            })
     }
 
     /// The subscribers of a publication, if their copies are within the limits of the reaction.
