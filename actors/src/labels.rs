@@ -15,7 +15,8 @@ const CALL: &str = "caxton:ask:";
 const TIMER: &str = "caxton:timer:";
 const SCHEDULE: &str = "caxton:schedule:";
 const TOPIC: &str = "caxton:topic:";
-const PART: &str = "caxton:part";
+/// The label of one of several parts of a reply.
+pub const PART: &str = "caxton:part";
 
 /// FNV-1a with 128 bits: distinct, but not secure.
 fn hash(texts: &[&str]) -> u128 {
@@ -89,6 +90,14 @@ impl Envelope {
     #[must_use]
     pub fn topic(&self) -> Option<&str> {
         self.reply_with.as_deref()?.strip_prefix(TOPIC)
+    }
+
+    /// Whether this is a timer, an occurrence of a schedule or a publication: nobody receives an answer of the node to these.
+    pub(crate) fn is_triggered(&self) -> bool {
+        let is_schedule =
+            |label: &str| self.sender == Principal::Node && label.starts_with(SCHEDULE);
+        self.timer().or_else(|| self.topic()).is_some()
+            || self.reply_with.as_deref().is_some_and(is_schedule)
     }
 
     /// Whether this is one of several parts of a reply.

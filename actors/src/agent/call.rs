@@ -55,8 +55,8 @@ fn failed(kind: &str, reason: String) -> Ended {
 /// The failure of a reaction that has not repeated its call with this number.
 pub(super) fn diverged(number: u32, receiver: &Principal) -> ProgramFailure {
     let reason = format!(
-        "the repeated reaction did not repeat its call {} (to `{receiver}`), whose effect stands: a request may depend only on the \
-         message, the keys and earlier replies",
+        "the repeated reaction did not repeat its call {} (to `{receiver}`), whose effect stands: the request depends on the time, on \
+         chance or on a key that has changed, or another version made the first attempt",
         number + 1
     );
     ProgramFailure::lasting(DIVERGED, reason)
@@ -72,8 +72,8 @@ pub(super) struct Caller<'a> {
     pub(super) numbered: u32,
     /// The request of the last one.
     last: Option<MessageId>,
-    /// Failures that are not stored yet.
-    failures: Writes,
+    /// Changes of the journal that are stored with the next call.
+    unstored: Writes,
     /// The commit that takes the last reply from the pending messages.
     pub(super) receipt: Option<BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>>>,
 }
@@ -86,7 +86,7 @@ impl<'a> Caller<'a> {
             is_repeatable: job.sequence.is_some(),
             numbered: 0,
             last: None,
-            failures: Writes::new(),
+            unstored: Writes::new(),
             receipt: None,
         }
     }
@@ -145,13 +145,14 @@ impl<'a> Caller<'a> {
                 if let Some(earlier) = journal.earlier(self.handled.id, number)? {
                     return Err(Ended::Reaction(diverged(number, &earlier)));
                 }
+                journal.replace_from(self.handled.id, number, &mut self.unstored)?;
                 (request.id, request.reply_with) = (Some(id), Some(label));
                 self.exchange(request, Some(&call), timeout).await
             }
         };
         if let Err(Ended::Call(failure)) = &result {
             let outcome = Outcome::Failed(failure.clone());
-            self.failures
+            self.unstored
                 .extend([journal::write(&call, &Entry { receiver, outcome })]);
         }
         result
@@ -181,7 +182,7 @@ impl<'a> Caller<'a> {
         let mut writes = Writes::new();
         if let Some(call) = call {
             let (receiver, outcome) = (receiver.clone(), Outcome::Sent);
-            writes.clone_from(&self.failures);
+            writes.clone_from(&self.unstored);
             writes.extend([journal::write(call, &Entry { receiver, outcome })]);
         }
         let envelope = Arc::clone(&prepared.envelope);
@@ -196,7 +197,7 @@ impl<'a> Caller<'a> {
             Err(refusal) => return Err(self.refused(envelope, &refusal)),
         };
         if call.is_some() {
-            mem::take(&mut self.failures);
+            mem::take(&mut self.unstored);
         }
         self.reply(&wait, &receiver, call, search, timeout).await
     }
@@ -337,7 +338,7 @@ impl<'a> Caller<'a> {
                 .settlement(Mark::Done(envelope.id), Writes::from_iter(entry));
             self.receipt = Some(port.home.ledger().settle(settlement));
         } else {
-            self.failures.extend(entry);
+            self.unstored.extend(entry);
         }
         Ok(envelope)
     }
@@ -358,9 +359,27 @@ fn failure_in(answer: &Envelope) -> CallFailure {
     struct Content {
         error: String,
         reason: String,
+        receiver: String,
     }
     match serde_json::from_slice(&answer.content) {
-        Ok(Content { error, reason }) => CallFailure::new(&error, reason),
+        Ok(Content {
+            error,
+            reason,
+            receiver,
+        }) => {
+            // Otherwise a program's `denied` would look like a refusal of the node.
+            let Some(text) =
+                reason.strip_prefix(&format!("the program returned the error `{error}`"))
+            else {
+                return CallFailure::new(&error, reason);
+            };
+            // An error that passes through a chain of calls keeps its first cause.
+            let reason = match text.strip_prefix(": agent-error: ") {
+                Some(cause) => cause.to_owned(),
+                None => format!("`{receiver}` returned `{error}`{text}"),
+            };
+            CallFailure::new("agent-error", reason)
+        }
         Err(_) => CallFailure::new(
             "unreachable",
             "the answer of the receiver's node is malformed".to_owned(),

@@ -321,6 +321,14 @@ impl Core {
         self.conversations.overdue(now_ms)
     }
 
+    /// The delay before the next attempt, if a fault of the program leaves one.
+    pub(crate) fn wait_after(&self, job: &Job, fault: &ProgramFailure) -> Option<Duration> {
+        let is_retried =
+            job.sequence.is_some() && fault.own.is_none() && !fault.lasting && !fault.is_of_node();
+        let attempts = job.attempts + 1;
+        (is_retried && attempts < self.retry.attempts_max).then(|| self.retry.wait(attempts))
+    }
+
     /// Decides about a message that failed.
     pub(crate) fn failed(&mut self, mut job: Job, fault: &ProgramFailure) -> AfterFault {
         let is_of_node = fault.is_of_node();

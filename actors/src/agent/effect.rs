@@ -238,28 +238,68 @@ impl AgentState {
         refusals.refused(port.id, messages);
     }
 
+    fn record_failure(
+        &self,
+        envelope: &Arc<Envelope>,
+        waited: Duration,
+        fault: &ProgramFailure,
+        retry: bool,
+    ) {
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        port.status.failed.fetch_add(1, Ordering::Relaxed);
+        port.status.recent.add_failure(gateway.now(), waited);
+        port.status
+            .set_error(&format!("{}: {}", fault.kind, fault.reason));
+        let (kind, reason) = (fault.kind, fault.reason.clone());
+        gateway.record(
+            envelope,
+            Step::Failed {
+                kind,
+                reason,
+                retry,
+            },
+        );
+    }
+
+    /// Counts a failed attempt, and waits for the next one. No other message runs meanwhile.
+    pub(super) async fn pause(
+        &mut self,
+        job: &mut Job,
+        fault: &ProgramFailure,
+        wait: Duration,
+    ) -> Result<(), LedgerError> {
+        self.record_failure(&job.envelope, job.since.elapsed(), fault, true);
+        job.attempts += 1;
+        let (message, attempts) = (job.envelope.id, job.attempts);
+        self.settle(
+            Mark::Retry { message, attempts },
+            BTreeMap::new(),
+            Vec::new(),
+            Vec::new(),
+        )
+        .await?;
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        tokio::select! {
+            () = tokio::time::sleep(wait) => {}
+            () = gateway.drained() => {}
+            () = port.home.closed() => {}
+        }
+        Ok(())
+    }
+
     pub(super) async fn fail(
         &mut self,
         job: Job,
         fault: ProgramFailure,
     ) -> Result<(), ActorProcessingErr> {
         let gateway = self.arguments.gateway.clone();
-        let status = &self.arguments.port.status;
-        status.failed.fetch_add(1, Ordering::Relaxed);
-        status
-            .recent
-            .add_failure(gateway.now(), job.since.elapsed());
-        status.set_error(&format!("{}: {}", fault.kind, fault.reason));
-        let envelope = Arc::clone(&job.envelope);
+        let (envelope, waited) = (Arc::clone(&job.envelope), job.since.elapsed());
         let after = self.core.failed(job, &fault);
-        let retry = matches!(after, AfterFault::Retry { .. });
-        gateway.record(
+        self.record_failure(
             &envelope,
-            Step::Failed {
-                kind: fault.kind,
-                reason: fault.reason.clone(),
-                retry,
-            },
+            waited,
+            &fault,
+            matches!(after, AfterFault::Retry { .. }),
         );
         match after {
             AfterFault::Retry { wait, attempts } => {
@@ -280,10 +320,12 @@ impl AgentState {
                     fault.kind,
                     &fault.reason,
                 );
+                let is_removed = |sender| !gateway.exists(sender);
                 let is_unheard = job.sequence.is_some()
-                    && (envelope.sender.as_agent()).is_some_and(|sender| !gateway.exists(sender));
+                    && (envelope.is_triggered()
+                        || envelope.sender.as_agent().is_some_and(is_removed));
                 if is_unheard {
-                    // The sender was removed. Its message would vanish without effect, answer or dead letter.
+                    // The message would vanish without effect, answer or dead letter.
                     return self.bury(&job, &fault, None).await;
                 }
                 self.end(&job, Mark::Done(envelope.id), answer.as_ref())

@@ -128,6 +128,35 @@ impl Journal<'_> {
         Ok(self.0.get::<Entry>(&key)?.map(|entry| entry.receiver))
     }
 
+    /// After the replay of a diverged message: deletes its earlier calls from this number on, and the permission for other ones. Its
+    /// next attempt must repeat this one.
+    pub(super) fn replace_from(
+        &self,
+        handled: MessageId,
+        number: u32,
+        writes: &mut Writes,
+    ) -> Result<(), LedgerError> {
+        let prefix = format!("{ENTRIES}{handled}/");
+        if self.0.get::<()>(&[&prefix, DIVERGED].concat())?.is_none() {
+            return Ok(());
+        }
+        let is_kept = |key: &String| {
+            let called = key
+                .strip_prefix(&prefix)
+                .and_then(|call| call.split('/').next()?.parse().ok());
+            called.is_some_and(|called: u32| called < number)
+        };
+        let replaced = self
+            .0
+            .list(&prefix, usize::MAX)?
+            .into_iter()
+            .filter(|key| !is_kept(key));
+        for key in replaced {
+            writes.entry(key).or_insert(None);
+        }
+        Ok(())
+    }
+
     /// Whether no later call can depend on the result of this one.
     pub(super) fn is_last(&self, call: &str) -> Result<bool, LedgerError> {
         let OwnKeys { ledger, agent } = self.0;

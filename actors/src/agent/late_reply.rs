@@ -46,7 +46,10 @@ impl AgentState {
                 Err(error) => return Err(error.into()),
             }
         }
-        let (kind, reason) = ("too-late", "the call no longer waits for this reply");
+        let (kind, reason) = (
+            "too-late",
+            "no call waits for this reply: it is late, or its sender was not the one asked",
+        );
         let step = Step::Refused {
             kind,
             reason: reason.to_owned(),

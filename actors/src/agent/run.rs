@@ -41,6 +41,16 @@ fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered {
     }
 }
 
+/// Whether the sender gets a `failure`, of the node or of the program.
+fn has_failed(delivered: &Delivered, job: &Job) -> bool {
+    let Ok(reaction) = &delivered.result else {
+        return true;
+    };
+    (reaction.sent.iter()).any(|sent| {
+        sent.performative == Performative::Failure && sent.receiver == job.envelope.sender
+    })
+}
+
 impl AgentState {
     /// Excludes migrations and the cancellation of timers.
     pub(super) async fn lock(&mut self) -> OwnedMutexGuard<()> {
@@ -51,7 +61,7 @@ impl AgentState {
         }
     }
 
-    pub(super) async fn run(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
+    pub(super) async fn run(&mut self, mut job: Job) -> Result<(), ActorProcessingErr> {
         let (delivered, _lock) = loop {
             let lock = self.lock().await;
             if !self.may_run() {
@@ -90,11 +100,24 @@ impl AgentState {
                     {
                         canary.count(
                             role == Role::Canary,
-                            delivered.result.is_err(),
+                            has_failed(&delivered, &job),
                             begun.elapsed(),
                         );
                     }
-                    break (delivered, lock);
+                    self.count_usage(delivered.usage);
+                    // The effects of its calls stand. Another message could change the keys from which it has made its requests.
+                    let fault = delivered.result.as_ref().err().filter(|_| calls > 0);
+                    let Some((fault, wait)) =
+                        fault.and_then(|fault| Some((fault, self.core.wait_after(&job, fault)?)))
+                    else {
+                        break (delivered, lock);
+                    };
+                    drop(lock);
+                    Box::pin(self.pause(&mut job, fault, wait)).await?;
+                    if self.is_draining() {
+                        self.leave(&job);
+                        return Ok(());
+                    }
                 }
                 Attempt::Interrupted(true) if job.sequence.is_none() && job.overdue.is_none() => {
                     self.abandon(&job);
@@ -108,9 +131,6 @@ impl AgentState {
             }
         };
         let (usage, port) = (delivered.usage, &self.arguments.port);
-        port.status.add_cpu(usage.cpu);
-        (port.status.memory_bytes).store(usage.memory_peak, Ordering::Relaxed);
-        self.used(usage.cpu);
         let kept = delivered.result.and_then(|reaction| {
             let timers = reaction
                 .timers
@@ -128,6 +148,15 @@ impl AgentState {
             Ok(reaction) => self.finish(job, reaction, usage).await,
             Err(fault) => Box::pin(self.fail(job, fault)).await,
         }
+    }
+
+    fn count_usage(&self, usage: Usage) {
+        let status = &self.arguments.port.status;
+        status.add_cpu(usage.cpu);
+        status
+            .memory_bytes
+            .store(usage.memory_peak, Ordering::Relaxed);
+        self.used(usage.cpu);
     }
 
     /// A canary makes only first attempts: the current version retries what it has failed on.

@@ -78,6 +78,7 @@ impl Trial<'_> {
         let first = format!(r#"{{"from":{from},"to":{to}}}"#).into_bytes();
         let (deadline, mut content, mut instance, mut bytes) =
             (Instant::now() + MIGRATED_WITHIN, first.clone(), None, 0);
+        let mut steps = 0_u64;
         while Instant::now() < deadline {
             let started = self.or_new(instance, &order).await?;
             let step = self
@@ -104,14 +105,23 @@ impl Trial<'_> {
                     "a migration may write at most 32 MiB; convert other keys when they are read",
                 ));
             }
+            let is_idle = reaction.writes.is_empty();
             copy.changes().extend(std::mem::take(&mut reaction.writes));
             let Some(cursor) = cursor else {
                 return Ok(std::mem::take(&mut copy.changes()));
             };
-            content = [&first, b"\n".as_slice(), &cursor].concat();
+            let next = [&first, b"\n".as_slice(), &cursor].concat();
+            if is_idle && next == content {
+                return Err(failed(
+                    "a step has changed no key and returned the cursor that it was given",
+                ));
+            }
+            (content, steps) = (next, steps + 1);
             tokio::task::yield_now().await;
         }
-        Err(failed("a migration may take at most 60 s"))
+        Err(failed(&format!(
+            "a migration may take at most 60 s, and was not complete after {steps} steps"
+        )))
     }
 
     async fn or_new(

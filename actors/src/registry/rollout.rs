@@ -95,11 +95,12 @@ impl Plan {
         }
         self.record.canary = canary;
         self.outcome = PlanResult::Updated;
+        let ending = reason.map_or("promoted", |_| "rolled back");
         let shown = |canary: Canary| format!("version {}, {}", canary.version, canary.share);
         self.changes.push(Change {
             field: "canary".to_owned(),
             from: before.map(shown),
-            to: canary.map(shown),
+            to: Some(canary.map_or_else(|| ending.to_owned(), shown)),
         });
     }
 }

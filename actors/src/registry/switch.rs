@@ -106,7 +106,10 @@ impl Runner {
                 .map_err(RegistryError::Trial)?;
             may_keep(&self.gateway, &record.address.tenant, &writes, 0)
                 .map_err(RegistryError::Trial)?;
-            ledger.save_migrated(record.clone(), writes).await?
+            let keys = writes.len();
+            let sequence = ledger.save_migrated(record.clone(), writes).await?;
+            tracing::info!(agent = %record.address, %from, to = %declared, keys, "keys migrated");
+            sequence
         } else {
             ledger.save_agent(record.clone()).await?
         };

@@ -12,7 +12,7 @@ const CRON_BYTES_MAX: usize = 128;
 pub enum ScheduleError {
     /// The expression cannot be parsed.
     #[error(
-        "invalid cron expression ({0}); expected minute, hour, day, month and weekday, such as `30 2 * * mon-fri`"
+        "invalid cron expression ({0}); expected minute (0-59), hour (0-23), day, month and weekday, such as `30 2 * * mon-fri`; the time zone is a setting of its own, and a name such as `Europe/Vienna`"
     )]
     Cron(String),
     /// The zone does not exist.

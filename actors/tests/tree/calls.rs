@@ -57,6 +57,26 @@ async fn retry_receives_the_same_reply_without_a_second_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_message_changes_the_keys_between_two_attempts_with_calls() {
+    let stage = Stage::scripted(&["ann", "bob"]).await;
+    stage
+        .tell(
+            "ann",
+            &[
+                add("n"),
+                ask("bob", []),
+                Do::Keep("first".to_owned()),
+                trap_once(),
+            ],
+        )
+        .await;
+    assert_eq!(
+        stage.run("ann", &[add("n")], Delivery::AtLeastOnce).await,
+        "2"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn retry_that_asks_something_else_has_diverged() {
     let (first, others) = (
         ask("bob", [add("n")]),

@@ -20,8 +20,10 @@ const AGENT: &str = "acme/ann";
 const OLD: u8 = 1;
 const GOOD: u8 = 2;
 const TRAPS: u8 = 3;
+const REPLIES_FAILURE: u8 = 0;
 const FORMAT_2: u8 = 4;
 const FAILS_TO_MIGRATE: u8 = 5;
+const NEVER_MIGRATES: u8 = 6;
 
 /// An agent whose programs count their messages in a key of their number. A migration renames `1` to `moved`, in two steps.
 async fn stage() -> Stage {
@@ -39,6 +41,9 @@ async fn stage() -> Stage {
                 .sent
                 .push(answer(Performative::Inform, r#"{"state_format":2}"#)),
             (HEALTH_CONTENT_TYPE, _) => {}
+            (MIGRATE_CONTENT_TYPE, NEVER_MIGRATES) => {
+                reaction.sent.push(answer(Performative::Agree, "same"))
+            }
             (MIGRATE_CONTENT_TYPE, _) if !scene.text().contains('\n') => {
                 reaction
                     .writes
@@ -49,6 +54,11 @@ async fn stage() -> Stage {
                 reaction.writes.insert("1".into(), None);
                 reaction.sent.push(answer(Performative::Inform, ""));
             }
+            (_, REPLIES_FAILURE) => reaction.sent.push(draft(
+                world.message(),
+                Performative::Failure,
+                "operator:admin",
+            )),
             (_, TRAPS | FAILS_TO_MIGRATE) => return Move::End(Err(trap())),
             _ => {
                 let count = scene.key(&program.to_string()).parse().unwrap_or(0_u32) + 1;
@@ -164,6 +174,26 @@ async fn failing_canary_is_rolled_back_and_loses_no_durable_message() {
     let reason = record.last_canary.unwrap().reason.unwrap();
     assert!(reason.starts_with("3 of its 3 messages failed"), "{reason}");
     assert_eq!((record.current, record.canary), (1, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn canary_that_replies_failure_is_rolled_back() {
+    let stage = stage().await;
+    deploy(&stage, REPLIES_FAILURE, as_canary).await.unwrap();
+    send(&stage, 200).await;
+    assert!(record(&stage).await.last_canary.unwrap().reason.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn migration_without_progress_ends_at_once() {
+    let refused = deploy(&stage().await, NEVER_MIGRATES, |_| {})
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refused.contains("returned the cursor that it was given"),
+        "{refused}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

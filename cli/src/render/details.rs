@@ -131,8 +131,8 @@ fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
     let shown = match (value, value.as_u64()) {
         (_, Some(count)) if name.ends_with("_bytes") => values::bytes(count),
         (_, Some(us)) if name.ends_with("_us") => values::micros(us),
-        // `cpu` and `wall` are limits of programs.
-        (_, Some(ms)) if name.ends_with("_ms") || matches!(name, "cpu" | "wall") => {
+        // `cpu`, `wall` and `wait` are limits of programs.
+        (_, Some(ms)) if name.ends_with("_ms") || matches!(name, "cpu" | "wall" | "wait") => {
             values::micros(ms.saturating_mul(1_000))
         }
         (Value::String(time), _) if is_time(name) => moment(time, wide, now),

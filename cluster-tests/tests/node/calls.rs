@@ -58,7 +58,10 @@ async fn check_calls(operator: &Operator) -> Result<()> {
         for (text, start) in [
             ("ask nobody say x", "error unknown-receiver: "),
             ("ask topic:news say x", "error invalid: "),
-            ("ask two fail no money", "error agent-error: "),
+            (
+                "ask two fail no money",
+                "error agent-error: `default/two` returned `failed`: no money",
+            ),
             ("ask-within 500 two quiet", "error no-reply: "),
         ] {
             let output = ask(text).await?;
@@ -132,6 +135,25 @@ async fn waiting_has_its_own_limit_and_is_not_run_time() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn first_cause_passes_through_a_chain_of_calls() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["one"], "")?;
+    for (name, next) in [("first", "second"), ("second", "last"), ("last", "nobody")] {
+        succeed(
+            &home,
+            &format!("caxton agent deploy demo:relay --name {name} --env NEXT={next}"),
+        )?;
+    }
+    let output = script(&operator, "one", "ask first x").await?;
+    ensure!(
+        output
+            .starts_with("error agent-error: `default/last` returned `failed`: unknown-receiver: "),
+        "{output}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn call_needs_the_right_to_send() -> Result<()> {
     let (home, _node, operator) = node()?;
     succeed(&home, "caxton tenant create other")?;
@@ -163,6 +185,17 @@ async fn replay_repeats_no_call_and_a_varying_request_has_diverged() -> Result<(
     )?;
     until_key(&operator, "one", "done", "1").await?;
     assert_eq!(script(&operator, "two", "get n\nget m").await?, "1\n1");
+    // This replay permits other calls for one attempt.
+    succeed(
+        &home,
+        "caxton message dead-letters replay --agent one --fault diverged --yes",
+    )?;
+    until_key(&operator, "two", "m", "2").await?;
+    until("the next dead letter", async || {
+        Ok(operator.dead_letters().await?.pop())
+    })
+    .await?;
+    assert_eq!(script(&operator, "two", "get m").await?, "2");
     Ok(())
 }
 

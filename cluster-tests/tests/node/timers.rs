@@ -65,8 +65,8 @@ async fn schedule_of_a_project_fires_and_an_invalid_one_is_refused() -> Result<(
     until_key(&operator, "one", "heard", "yes").await?;
     for (schedule, cause) in [
         ("61 * * * *", "cron"),
-        ("* * * * * Mars/Olympus", "Mars/Olympus"),
-        ("0 0 30 2 *", "never"),
+        ("* * * * * Mars/Olympus", "unknown time zone"),
+        ("0 0 30 2 *", "matches no date"),
     ] {
         let refused = run(
             &home,
@@ -106,6 +106,30 @@ async fn program_that_sets_a_million_timers_meets_its_limit() -> Result<()> {
     until_key(&operator, "one", "n", "1").await?;
     let grown = resident_kib(&node)?.saturating_sub(before);
     ensure!(grown < 128 << 10, "the node grew by {grown} KiB");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn error_that_no_sender_receives_makes_a_dead_letter() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["one"], "--topic news")?;
+    script(
+        &operator,
+        "one",
+        "after 1 tea fail cold\nafter 1 more part late\npublish news fail old",
+    )
+    .await?;
+    let letters = until("three dead letters", async || {
+        let letters = operator.dead_letters().await?;
+        Ok((letters.len() == 3).then(|| format!("{letters:?}")))
+    });
+    let letters = letters.await?;
+    ensure!(
+        ["cold", "old", "a part cannot go to `node`"]
+            .iter()
+            .all(|cause| letters.contains(cause)),
+        "{letters}"
+    );
     Ok(())
 }
 

@@ -187,7 +187,13 @@ pub(super) fn traceparent(trace: TraceId) -> (HeaderName, String) {
 }
 
 fn set_headers(headers: &mut HeaderMap, trace: TraceId) {
-    let values = [(X_TRACE_ID, trace.to_string()), traceparent(trace)];
+    // hyper's own `Date` stands still after the clock was set back.
+    let date = jiff::Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT");
+    let values = [
+        (X_TRACE_ID, trace.to_string()),
+        traceparent(trace),
+        (header::DATE, date.to_string()),
+    ];
     for (name, value) in values {
         if let Ok(value) = HeaderValue::try_from(value) {
             headers.insert(name, value);

@@ -114,6 +114,12 @@ impl Failure {
         self
     }
 
+    /// Replaces the public detail.
+    pub(super) fn with_detail(mut self, detail: String) -> Self {
+        self.0.detail = detail;
+        self
+    }
+
     /// The public detail.
     pub(super) fn detail(&self) -> &str {
         &self.0.detail

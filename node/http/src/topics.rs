@@ -43,6 +43,14 @@ fn stand_in(tenant: &TenantId, topic: &Topic) -> Address {
     Address::new(tenant.clone(), topic.service())
 }
 
+/// A denial of the stand-in, in the words of a policy.
+fn for_all_agents(denial: &Failure, stand_in: &Address) -> Failure {
+    let detail = denial
+        .detail()
+        .replace(&stand_in.to_string(), &format!("{}/*", stand_in.tenant));
+    denial.clone().with_detail(detail)
+}
+
 /// Publishes an `inform` to the agents that are subscribed to a topic, and to the clients that stream it.
 ///
 /// Each copy is authorized and accepted by itself. With an `Idempotency-Key` the request can be repeated until none is refused, and
@@ -89,7 +97,8 @@ pub(super) async fn publish(
     };
     refuse_on_full_disk(&plane)?;
     refuse_on_excluded_node(&plane, &message)?;
-    let node = plane.agent(&caller, PolicyAction::Send, &stand_in).await?;
+    let permitted = plane.agent(&caller, PolicyAction::Send, &stand_in).await;
+    let node = permitted.map_err(|denial| for_all_agents(&denial, &stand_in))?;
     let gateway = &node.tree.gateway;
     if gateway.may_miss_subscribers() {
         let detail = "this node has not caught up with its cluster since its start, and may not know all subscribers";
@@ -166,13 +175,11 @@ pub(super) async fn subscribe(
     _none: NoQuery,
 ) -> Answer<Response> {
     let (tenant, topic): (TenantId, Topic) = (name("tenant", &tenant)?, name("topic", &topic)?);
-    let node = plane
-        .agent(
-            &caller,
-            PolicyAction::ContentRead,
-            &stand_in(&tenant, &topic),
-        )
-        .await?;
+    let stand_in = stand_in(&tenant, &topic);
+    let permitted = plane
+        .agent(&caller, PolicyAction::ContentRead, &stand_in)
+        .await;
+    let node = permitted.map_err(|denial| for_all_agents(&denial, &stand_in))?;
     let slot = plane.stream_slot()?;
     let source = Publications {
         listener: node.tree.gateway.listen(Channel::Topic(tenant, topic)),

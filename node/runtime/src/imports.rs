@@ -82,6 +82,12 @@ impl Host for AgentHost {
     fn admit(&self, message: &Outgoing) -> Result<String, AgentError> {
         let id = self.node.environment.message();
         let parsed = self.parse(message)?;
+        if parsed.receiver == Principal::Node && message.reply_with.as_deref() == Some(labels::PART)
+        {
+            return Err(invalid(
+                "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these",
+            ));
+        }
         let me = Principal::Agent(self.address.clone());
         let subscribers = match &parsed.topic {
             Some(topic) => self.subscribers(topic, parsed.delivery, message.content.len())?,

@@ -77,7 +77,7 @@ impl TriggerChanges {
         }
         if due_ms > DUE_MS_MAX {
             return Ok(Err(invalid(
-                "a timer must be due before the end of the year 9999",
+                "a timer must be due before 30 December 9999, 22:00 UTC",
             )));
         }
         if !self.contains(timers, &new.name)? {

@@ -63,10 +63,14 @@ impl Overrides {
             env_file::check(name, value).map_err(invalid)?;
             environment.insert(name.to_owned(), value.to_owned());
         }
-        let schedules = flags.schedules.iter().filter(|text| !text.is_empty());
-        let schedules = schedules
-            .map(|text| schedule(text))
-            .collect::<Result<_, _>>()?;
+        let mut schedules = BTreeMap::new();
+        for text in flags.schedules.iter().filter(|text| !text.is_empty()) {
+            let (name, schedule) = schedule(text)?;
+            let twice = format!("--schedule names `{name}` twice");
+            if schedules.insert(name, schedule).is_some() {
+                return Err(CliError::new(&explain::INPUT, Exit::Usage, twice));
+            }
+        }
         Ok(Self {
             schedules: (!flags.schedules.is_empty()).then_some(schedules),
             limits: BTreeMap::new(),
