@@ -116,6 +116,13 @@ check_calls() {
     done
 }
 
+# check_countdown NAME: timers send the parts and the reply for an earlier request.
+check_countdown() {
+    local answer
+    answer=$(caxton message send --quiet --to "$1" --content countdown --stream --timeout 60s)
+    [[ $answer == 210 ]] || fail "the countdown is \`$answer\`"
+}
+
 # check_node NAME TEXT...: the texts are parts of the failure in the agent's log.
 check_node() {
     local name=$1 off text
@@ -165,7 +172,7 @@ check() {
     esac
     check_calls "$name" "$lang"
     case $lang in
-        js) check_promises "$name" "$project" ;;
+        js) check_countdown "$name"; check_promises "$name" "$project" ;;
         python) check_random "$name" generator ;;
     esac
 }

@@ -97,8 +97,9 @@ void caxton_reply(const caxton_message_t *message, caxton_performative_t perform
 // The same for other content.
 void caxton_reply_bytes(const caxton_message_t *message, caxton_performative_t performative, const char *content_type,
                         const void *bytes, size_t bytes_len);
-// Sends one part of the reply. Parts leave in order with their reaction, outside any protocol, and an ordinary reply
-// ends them.
+// Sends one part of the reply. Parts leave in order with their reaction, and an ordinary reply ends them. A part to an
+// operator or a waiting caller is outside any protocol; to any other agent it is an ordinary `agree`. A part to `node`,
+// the sender of timers, is CAXTON_INVALID.
 void caxton_part(const caxton_message_t *message, const char *text);
 void caxton_part_bytes(const caxton_message_t *message, const char *content_type, const void *bytes, size_t bytes_len);
 // Answers `not-understood` with the reason. Sends nothing if the message is itself an error or comes from the node, so
@@ -164,7 +165,8 @@ typedef struct {
 //
 // The request leaves at once and stands if the reaction fails. So nothing is sent while an earlier error is pending. If
 // a durable message is handled again, its durable requests are not sent again and get the stored replies. They must
-// then be the same, so they must not contain the time or random numbers.
+// then be the same, so they must not contain the time or random numbers. They may depend on keys,
+// but other messages can change those before the replay of a dead letter.
 const caxton_message_t *caxton_ask(const char *receiver, const char *text);
 // The same with other content, another performative or delivery, or a timeout (`reply_within_ms`).
 const caxton_message_t *caxton_ask_with(caxton_outgoing_t request);

@@ -84,6 +84,9 @@ static void breaks_a_rule(const caxton_message_t *message) {
   if (is(message->content, "timer name")) caxton_after(1, "a\n", "x");
   if (is(message->content, "timer content")) caxton_after(1, "a", large);
   if (is(message->content, "delay")) caxton_after(UINT64_MAX, "a", "x");
+  if (is(message->content, "time")) caxton_at(253402207200001, "a", "x");
+  for (int n = 0; is(message->content, "timers") && n < 18; n++) caxton_after_bytes(1, "a", "a/b", large, 60000);
+  if (is(message->content, "request")) caxton_ask("stock", large);
   for (int n = 0; is(message->content, "number") && n <= 100; n++) caxton_reply(message, CAXTON_INFORM, "x");
 }
 
@@ -101,8 +104,11 @@ static void broken_rules_fail_the_reaction(void) {
       {"utf-8", "key: must be UTF-8"},
       {"topic", "topic: expected"},
       {"timer name", "timer name: expected"},
+      {"timers", "limit `kv_write_bytes` exceeded"},
+      {"request", "quota: limit `message_bytes` exceeded"},
       {"timer content", "limit `kv_value_bytes` exceeded"},
-      {"delay", "after the year 9999"},
+      {"delay", "before 30 December 9999, 22:00 UTC"},
+      {"time", "before 30 December 9999, 22:00 UTC"},
   };
   for (size_t at = 0; at < sizeof cases / sizeof *cases; at++) {
     assert(!fake_deliver(request(cases[at][0])));
@@ -336,13 +342,60 @@ static void other_or_fewer_calls_diverge(void) {
   assert(fake_redeliver() && is(fake_sent(0)->text, "5 2"));
 }
 
+static fake_response_t fails(const caxton_message_t *asked) { return fake_call_error("agent-error", asked->content); }
+
+// Logs the result of its first call, makes a second one if the message has content, and fails.
+static void pays_and_fails(const caxton_message_t *message) {
+  const caxton_message_t *reply = caxton_ask("bank", "paid");
+  caxton_log(CAXTON_INFO, "%s", reply ? reply->content : caxton_take_call_error()->kind);
+  if (*message->content) caxton_ask("stock", "");
+  caxton_fail(CAXTON_FAILED, "told to");
+}
+
+static void refusal_or_timeout_is_stored_only_with_a_later_call(void) {
+  program = pays_and_fails;
+  struct {
+    fake_response_t (*first)(const caxton_message_t *request);
+    const char *content, *log;
+  } cases[] = {
+      {is_stopped, "", "info: stopped\ninfo: paid\n"},
+      {only_agrees, "", "info: no-reply\ninfo: paid\n"},
+      {is_stopped, "more", "info: stopped\ninfo: stopped\n"},
+      {fails, "", "info: agent-error\ninfo: agent-error\n"},
+  };
+  for (size_t at = 0; at < sizeof cases / sizeof *cases; at++) {
+    fake_reset();
+    fake_on_ask("stock", stock);
+    fake_on_ask("bank", cases[at].first);
+    assert(!fake_deliver(durable(cases[at].content)));
+    fake_on_ask("bank", refuses);
+    assert(!fake_redeliver() && is(fake_log(), cases[at].log));
+  }
+}
+
+static void sets_latest_timers(const caxton_message_t *message) {
+  if (message->timer) {
+    caxton_log(CAXTON_INFO, "%s", message->timer);
+    if (is(message->timer, "z")) caxton_part(message, "");
+  } else {
+    caxton_at(253402207200000, "z", "");
+    caxton_at(253402207200000, "a", "");
+  }
+}
+
+static void simultaneous_timers_arrive_by_name_and_a_part_cannot_answer_them(void) {
+  program = sets_latest_timers;
+  assert(fake_deliver(request("")) && !fake_advance(UINT64_MAX));
+  assert(is(fake_log(), "info: a\ninfo: z\n") && has(fake_error(), "a part cannot go to `node`"));
+}
+
 static void sets_timers(const caxton_message_t *message) {
   if (message->timer) {
     assert(caxton_timers(message->timer)->name == NULL && message->delivery == CAXTON_AT_LEAST_ONCE);
     if (is(message->timer, "b")) caxton_after(1000, "d", "second");
     caxton_publish("log", caxton_format("%s %llu", message->content, (unsigned long long)caxton_now()));
   } else if (is(message->content, "fail")) {
-    assert(caxton_cancel_timer("a") && !caxton_cancel_timer("a"));
+    assert(caxton_cancel_timer("a") && !caxton_cancel_timer("a") && !caxton_cancel_timer(""));
     caxton_after(1, "b", "");
     caxton_after(1, "e", "");
     caxton_fail(CAXTON_FAILED, "told to");
@@ -492,6 +545,8 @@ int main(void) {
       requests_and_messages_share_their_limit,
       repeated_reaction_gets_the_stored_replies_to_durable_requests_only,
       other_or_fewer_calls_diverge,
+      refusal_or_timeout_is_stored_only_with_a_later_call,
+      simultaneous_timers_arrive_by_name_and_a_part_cannot_answer_them,
       due_timers_arrive_in_order_and_a_failed_reaction_changes_none,
       all_timers_are_listed_up_to_the_limit,
       only_the_node_sends_timers_and_schedules,

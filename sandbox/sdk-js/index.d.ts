@@ -190,6 +190,8 @@ export const kv: {
   delete(key: string): void;
   /** All keys with a prefix, in byte order, without a limit. */
   keys(prefix?: string): string[];
+  /** Up to `limit` of them (1,000 at most) after the key `after`: one step of a migration. */
+  page(prefix: string, after: string | undefined, limit: number): string[];
 };
 
 /** The agent's log. */

@@ -1,7 +1,7 @@
 // What an agent gets from its node, for `check.sh`: time, random numbers, a variable, a logged exception, calls, timers,
 // topics and a migration.
 
-import { CallError, after, ask, at, cancelTimer, decode, env, kv, publish, subscribe, timers } from 'caxton';
+import { CallError, Outgoing, after, ask, at, cancelTimer, decode, env, kv, publish, subscribe, timers } from 'caxton';
 import { later, soon } from 'deferred';
 
 class NoPrice extends Error {}
@@ -24,14 +24,22 @@ function resultOf(receiver) {
 
 const record = (event) => kv.set(`event/${event}`, '');
 
+/** One step of the reply to an earlier request. A timer's sender is `node`, so its content has the request's. */
+function countDown({ sender, inReplyTo, left }) {
+  if (left === 0) return new Outgoing('inform', sender, '0', { inReplyTo });
+  after(10, 'countdown', JSON.stringify({ sender, inReplyTo, left: left - 1 }));
+  return new Outgoing('agree', sender, String(left), { inReplyTo, replyWith: 'caxton:part' });
+}
+
 export const stateFormat = 2;
 
 export function migrate(from, cursor) {
   if (cursor === undefined) return 'second-step';
-  record(`format:${from}:${cursor}:${decode(kv.get('asked'))}`);
+  record(`format:${from}:${cursor}:${decode(kv.get(kv.page('a', undefined, 1)[0]))}`);
 }
 
 export default function handle(message) {
+  if (message.timer === 'countdown') return countDown(JSON.parse(message.text));
   if (message.timer) return record(`timer:${message.timer}:${message.text}`);
   if (message.topic) return record(`topic:${message.topic}:${message.text}`);
   switch (message.text) {
@@ -47,6 +55,8 @@ export default function handle(message) {
     case 'publish':
       publish('news-js', 'read');
       return [message.part('one'), message.part('two'), message.reply('inform', 'three')];
+    case 'countdown':
+      return after(10, 'countdown', JSON.stringify({ sender: message.sender, inReplyTo: message.replyToken, left: 2 }));
     case 'events':
       return message.reply('inform', kv.keys('event/').join(' ').replaceAll('event/', ''));
     case 'time':

@@ -29,7 +29,7 @@ def record(event: str) -> None:
 def migrate(from_format: int, cursor: str | None) -> str | None:
     if cursor is None:
         return "second-step"
-    return record(f"format:{from_format}:{cursor}:{int(caxton.kv.get('asked') or 0)}")
+    return record(f"format:{from_format}:{cursor}:{int(caxton.kv.get(caxton.kv.page('a', None, 1)[0]) or 0)}")
 
 
 @caxton.agent(state_format=2, migrate=migrate)

@@ -94,6 +94,20 @@ static entry_t stored_calls(void) {
   return stored ? *stored : (entry_t){.name = reaction.message.id};
 }
 
+static bool is_unanswered(const call_t *call) {
+  static const char *const kinds[] = {"denied",    "not-accepted", "unknown-receiver", "stopped", "busy",
+                                      "too-large", "quota",        "invalid",          "cycle",   "too-deep",
+                                      "no-reply",  "unreachable",  "reply-refused"};
+  for (size_t at = 0; call->error.kind && at < sizeof kinds / sizeof *kinds; at++)
+    if (strcmp(call->error.kind, kinds[at]) == 0) return true;
+  return false;
+}
+
+void drop_unanswered_calls(void) {
+  entry_t *stored = table_find(&node.stored_calls, reaction.message.id);
+  while (stored && stored->len > 0 && is_unanswered((const call_t *)stored->data + stored->len - 1)) stored->len--;
+}
+
 // Sends a request, unless it has a stored result.
 static call_t send_or_replay(caxton_outgoing_t sent, caxton_message_t request) {
   bool is_durable = reaction.message.delivery == CAXTON_AT_LEAST_ONCE && request.delivery == CAXTON_AT_LEAST_ONCE;

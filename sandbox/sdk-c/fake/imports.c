@@ -91,6 +91,8 @@ static bool is_protocol(const char *name) {
 static const char *invalid_field(const caxton_outgoing_t *message) {
   if (!is_receiver(message->receiver))
     return "receiver: expected `agent`, `tenant/agent`, `operator:name`, `topic:name` or `node`";
+  if (strcmp(message->receiver, "node") == 0 && is_part(message->performative, message->reply_with))
+    return "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these";
   if (message->conversation && !is_conversation(message->conversation))
     return "conversation-id: an id is a prefix followed by 26 characters of Crockford's base 32";
   if (!is_protocol(message->protocol)) return "protocol: expected request, query, contract-net or none";

@@ -82,7 +82,7 @@ const caxton_outgoing_t *fake_sent(size_t index) { return messages_at(node.sent,
 
 const char *new_id(void) { return keep_format("msg_%026llu", (unsigned long long)++node.ids); }
 
-static bool is_part(caxton_performative_t performative, const char *reply_with) {
+bool is_part(caxton_performative_t performative, const char *reply_with) {
   return performative == CAXTON_AGREE && reply_with && strcmp(reply_with, "caxton:part") == 0;
 }
 
@@ -194,6 +194,7 @@ bool run_reaction(caxton_message_t message) {
                                          message.performative, false, false);
   if (reaction.error) return false; // The node refuses it; the agent does not receive it.
   if (message.content_bytes > node.received_bytes_max) node.received_bytes_max = message.content_bytes;
+  drop_unanswered_calls();
   // Timers are copied at their first change, because there may be many.
   table_t keys = table_copy(&node.keys), topics = table_copy(&node.topics), timers = node.timers;
   bool is_ok = react(&message);

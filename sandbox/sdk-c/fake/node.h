@@ -98,6 +98,9 @@ bool admit_message(const caxton_agent_types_outgoing_t *from, caxton_outgoing_t 
 // Whether a text has 1 to `bytes_max` bytes without control characters.
 bool is_label(const char *text, size_t bytes_max);
 bool has_prefix(const char *text, const char *prefix);
+bool is_part(caxton_performative_t performative, const char *reply_with);
+// Drops the refusals and timeouts that end the stored calls: a node stores these only with a later durable call.
+void drop_unanswered_calls(void);
 // The error of a reaction whose calls diverged; otherwise NULL. A successful reaction drops its stored replies.
 const char *settle_calls(bool is_ok);
 

@@ -7,11 +7,11 @@
 #include "node.h"
 
 #define NAME_BYTES_MAX 100
-#define DUE_MS_MAX 253402300799999 // The end of the year 9999.
+#define DUE_MS_MAX 253402207200000
 
 typedef struct {
   uint64_t due_ms;
-  caxton_message_t message; // Its id orders timers that are due at the same time.
+  caxton_message_t message;
 } pending_t;
 
 static caxton_message_t from_node(const char *label, const char *name, const char *content) {
@@ -36,7 +36,7 @@ bool host_set_timer(const char *name, host_due_t due, uint64_t ms, const char *c
     return host_fail(error, CAXTON_INVALID, "timer name: expected 1 to 100 bytes without control characters");
   uint64_t due_ms = due == HOST_AFTER_MS ? node.now_ms + ms : ms;
   if (ms > DUE_MS_MAX || due_ms > DUE_MS_MAX)
-    return host_fail(error, CAXTON_INVALID, keep_format("timer `%s` is due after the year 9999", name));
+    return host_fail(error, CAXTON_INVALID, "a timer must be due before 30 December 9999, 22:00 UTC");
   size_t total = reaction.write_bytes + strlen(name) + strlen(content_type) + len;
   if (!check_content_type(content_type, error) || !is_within("kv_value_bytes", len, VALUE_BYTES_MAX, error) ||
       !is_within("kv_write_bytes", total, WRITE_BYTES_MAX, error) ||
@@ -82,16 +82,12 @@ const caxton_timer_t *fake_timers(void) {
   return timers;
 }
 
-static bool is_earlier(const pending_t *one, const pending_t *other) {
-  return one->due_ms != other->due_ms ? one->due_ms < other->due_ms : strcmp(one->message.id, other->message.id) < 0;
-}
-
-// Removes the earliest timer, if it is due by this time.
+// Removes the earliest timer, if it is due by this time; of several, the first by name, which is the table's order.
 static const pending_t *take_first(uint64_t end_ms) {
   const entry_t *first = NULL;
   for (size_t at = 0; at < node.timers.len; at++) {
     const entry_t *entry = &node.timers.entries[at];
-    if (!first || is_earlier(pending_of(entry), pending_of(first))) first = entry;
+    if (!first || pending_of(entry)->due_ms < pending_of(first)->due_ms) first = entry;
   }
   if (!first || pending_of(first)->due_ms > end_ms) return NULL;
   const pending_t *timer = pending_of(first);
@@ -118,7 +114,7 @@ bool fake_advance(uint64_t ms) {
 caxton_message_t fake_schedule(const char *name) {
   char text[sizeof "2026-01-01T00:00:00Z"];
   time_t seconds = (time_t)(node.now_ms / 1000);
-  if (node.now_ms > DUE_MS_MAX) end_test("the clock is after the year 9999");
+  if (node.now_ms > DUE_MS_MAX) end_test("the clock is after 30 December 9999, 22:00 UTC");
   strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", gmtime(&seconds));
   caxton_message_t message = from_node("schedule", name, keep_text(text));
   message.conversation = keep_format("cnv_1%025llu", (unsigned long long)node.ids);

@@ -9,6 +9,23 @@ import { addressOf, copyOf, message, newId } from './messages.js';
 /** Waiting agents in one chain of calls, as on a node. */
 const DEPTH_MAX = 16;
 
+/** The kinds of refusals and timeouts. A node stores these only with a later durable call, which may depend on them. */
+const UNANSWERED = [
+  'denied',
+  'not-accepted',
+  'unknown-receiver',
+  'stopped',
+  'busy',
+  'too-large',
+  'quota',
+  'invalid',
+  'cycle',
+  'too-deep',
+  'no-reply',
+  'unreachable',
+  'reply-refused',
+];
+
 /** The agents that wait for a reply. More than one if a responder delivers to another fake node. @type {string[]} */
 const chain = [];
 
@@ -46,6 +63,7 @@ export class Calls {
     this.asked = asked;
     this.cause = cause;
     this.stored = stored;
+    while (isUnanswered(stored.at(-1)?.result)) stored.pop();
   }
 
   /** The reply to a request. `admit` throws if a node would not send it. @param {Outgoing} request @param {() => void} admit */
@@ -130,6 +148,9 @@ export class Calls {
     }
   }
 }
+
+/** @param {Message | CallError | undefined} result */
+const isUnanswered = (result) => result instanceof CallError && UNANSWERED.includes(result.kind);
 
 /** The reply among the answers of a responder. @param {import('./index.js').Response} response @param {Message} request */
 function replyIn(response, request) {

@@ -96,8 +96,9 @@ export class Node {
    */
   deliver(program: Program, message: Message, options?: { delegated?: boolean }): Outgoing[];
   /**
-   * Repeats the last durable message whose reaction ended with a fault, as `deliver` does for an equal message. The agent
-   * receives the stored replies to its durable requests. Throws `Diverged` if it asks something else, or less.
+   * Repeats the last durable message that a node would retry or keep as a dead letter, as `deliver` does for an equal
+   * message. The agent receives the stored replies to its durable requests. Throws `Diverged` if it asks something
+   * else, or less.
    */
   redeliver(program: Program): Outgoing[];
   /**

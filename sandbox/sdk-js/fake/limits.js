@@ -1,7 +1,7 @@
 // A node's default limits, and its checks of keys and messages.
 
 import { Invalid, Quota } from '../src/errors.js';
-import { TOPIC_RECEIVER } from '../src/messages.js';
+import { PART_MARK, TOPIC_RECEIVER } from '../src/messages.js';
 import { encode } from '../src/text.js';
 import { PROTOCOLS } from './conversations.js';
 
@@ -21,7 +21,7 @@ const TOPIC = /^[a-z0-9][a-z0-9._-]{0,63}$/;
 const CONTENT_TYPE = /^(?=.{1,127}$)[\w!#$%&'*+.^`|~-]+\/[\w!#$%&'*+.^`|~-]+ *(;[ -~]*)?$/;
 
 /** Byte order, which is not that of UTF-16. @param {string} left @param {string} right */
-const compare = (left, right) => Buffer.compare(encode(left), encode(right));
+export const compare = (left, right) => Buffer.compare(encode(left), encode(right));
 
 /** @param {Iterable<string>} texts */
 export const sorted = (texts) => [...texts].sort(compare);
@@ -66,15 +66,21 @@ export function checkContentType(contentType) {
 /** Whether a text has 1 to `bytesMax` bytes and no control characters. @param {string} text @param {number} bytesMax */
 export const isLabel = (text, bytesMax) => /^[^\p{Cc}]+$/u.test(text) && encode(text).length <= bytesMax;
 
+/** @param {{ performative: string, replyWith?: string }} message */
+export const isPart = ({ performative, replyWith }) => performative === 'agree' && replyWith === PART_MARK;
+
 /**
  * The checks of a node that do not depend on rights.
  * @param {import('../index.js').Outgoing} message
  * @param {import('../index.js').Message} cause
  */
-export function checkMessage(
-  { receiver, conversationId, protocol, contentType, content, replyWith, inReplyTo },
-  cause,
-) {
+export function checkMessage(message, cause) {
+  const { receiver, conversationId, protocol, contentType, content, replyWith, inReplyTo } = message;
+  if (receiver === 'node' && isPart(message)) {
+    throw new Invalid(
+      'a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these',
+    );
+  }
   if (receiver.startsWith(TOPIC_RECEIVER)) checkTopic(receiver.slice(TOPIC_RECEIVER.length));
   else if (receiver !== cause.sender && !RECEIVER.test(receiver)) {
     throw new Invalid(`receiver: \`${receiver}\` is no \`agent\`, \`tenant/agent\` or \`operator:name\``);

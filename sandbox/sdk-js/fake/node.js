@@ -3,12 +3,12 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import { ContractError } from '../src/errors.js';
-import { MIGRATE_CONTENT_TYPE, PART_MARK, TOPIC_RECEIVER, milliseconds } from '../src/messages.js';
+import { MIGRATE_CONTENT_TYPE, TOPIC_RECEIVER, milliseconds } from '../src/messages.js';
 import { agentOf } from '../src/program.js';
 import { Authority } from './authority.js';
 import { Calls } from './calls.js';
 import { Conversations, Refused } from './conversations.js';
-import { sorted } from './limits.js';
+import { isPart, sorted } from './limits.js';
 import { addressOf, message } from './messages.js';
 import { Reaction } from './reaction.js';
 import { TIMERS_MAX, Timers } from './timers.js';
@@ -32,7 +32,7 @@ export class Node {
   /** @type {Map<string, import('./index.js').Responder>} */
   #responders = new Map();
   /**
-   * The durable messages that a node would repeat, the latest last.
+   * The durable messages that a node would retry or keep as dead letters, the latest last.
    * @type {{ received: Message, delegated: boolean, stored: StoredCall[] }[]}
    */
   #failed = [];
@@ -101,10 +101,11 @@ export class Node {
     try {
       reaction.run(program);
     } catch (exception) {
-      // A node retries a durable message after a fault. Otherwise it answers for the program.
-      const isRetried = received.delivery === 'at-least-once' && !(exception instanceof ContractError);
-      if (isRetried) this.#failed.push({ received, delegated, stored });
-      else {
+      // A node retries a durable message after a fault. Otherwise it answers, or makes a dead letter.
+      const isDurable = received.delivery === 'at-least-once';
+      const isRetried = isDurable && !(exception instanceof ContractError);
+      if (isRetried || (isDurable && isOneWay(received))) this.#failed.push({ received, delegated, stored });
+      if (!isRetried) {
         this.#conversations.end(conversation, peer);
         this.#timers = this.#timers.without(received);
       }
@@ -122,7 +123,7 @@ export class Node {
   /** @param {Program} program */
   redeliver(program) {
     const failed = this.#failed.at(-1);
-    if (!failed) throw new Error('no message to repeat: a node repeats only a durable message, and only after a fault');
+    if (!failed) throw new Error('no message to repeat: only a durable message is retried or becomes a dead letter');
     return this.deliver(program, failed.received, { delegated: failed.delegated });
   }
 
@@ -208,8 +209,8 @@ export class Node {
   }
 }
 
-/** Protocols do not apply to parts. @param {Message | Outgoing} message */
-const isPart = ({ performative, replyWith }) => performative === 'agree' && replyWith === PART_MARK;
+/** Whether no sender receives an error of the reaction. @param {Message} message */
+const isOneWay = ({ timer, schedule, topic }) => (timer ?? schedule ?? topic) !== undefined;
 
 /** @param {Outgoing} message */
 const isPublication = ({ receiver }) => receiver.startsWith(TOPIC_RECEIVER);

@@ -2,18 +2,11 @@
 
 import { promiseHooks } from 'node:v8';
 
-import { CallError, Denied, Quota } from '../src/errors.js';
-import { Message } from '../src/messages.js';
+import { Denied, Quota } from '../src/errors.js';
+import { Message, YEAR_MS } from '../src/messages.js';
 import { agentOf, react, refusePromise } from '../src/program.js';
 import { encode, toBytes, wellFormed } from '../src/text.js';
-import {
-  CALLS_MAX,
-  MESSAGES_MAX,
-  MESSAGE_BYTES_MAX,
-  SENT_BYTES_MAX,
-  VALUE_BYTES_MAX,
-  WRITE_BYTES_MAX,
-} from './limits.js';
+import { CALLS_MAX, MESSAGES_MAX, SENT_BYTES_MAX, VALUE_BYTES_MAX, WRITE_BYTES_MAX } from './limits.js';
 import { checkKey, checkLimit, checkMessage, pageOf, sorted } from './limits.js';
 import { copyOf } from './messages.js';
 
@@ -152,10 +145,10 @@ export class Reaction {
     this.#count();
     return this.calls.ask(request, () => {
       if (this.isMigration) throw new Denied(ONLY_KEYS);
-      if (request.content.length > MESSAGE_BYTES_MAX) {
-        throw new CallError('too-large', `content: larger than ${MESSAGE_BYTES_MAX} bytes`);
-      }
       this.#admit(request);
+      const { replyBy = Infinity } = request;
+      const timeoutMs = replyBy > YEAR_MS ? replyBy - this.node.now.getTime() : replyBy;
+      if (timeoutMs <= 0) throw new Quota('the `reply-by` has passed');
     });
   }
 
@@ -163,7 +156,10 @@ export class Reaction {
   setTimer(name, { tag, val }, contentType, content) {
     this.#countEffect();
     const dueMs = tag === 'after-ms' ? this.node.now.getTime() + val : val;
+    const total = this.#writeBytes + encode(name + contentType).length + content.length;
+    checkLimit('kv_write_bytes', total, WRITE_BYTES_MAX);
     this.timers.set(name, dueMs, { contentType, content }, this.received);
+    this.#writeBytes = total;
   }
 
   /** @param {string} name */

@@ -2,18 +2,18 @@
 
 import { Invalid, Quota } from '../src/errors.js';
 import { TIMER_MARK } from '../src/messages.js';
-import { VALUE_BYTES_MAX, checkContentType, checkLimit, isLabel, pageOf } from './limits.js';
+import { VALUE_BYTES_MAX, checkContentType, checkLimit, compare, isLabel, pageOf } from './limits.js';
 import { message, newId } from './messages.js';
 
 /** A node's default limit. */
 export const TIMERS_MAX = 10_000;
 const NAME_BYTES_MAX = 100;
-const DUE_MS_MAX = Date.UTC(10_000, 0) - 1;
+const DUE_MS_MAX = 253_402_207_200_000;
 
 /** @typedef {import('../index.js').Message} Message */
 
 export class Timers {
-  /** By name, in the order in which they were set. */
+  /** By name. */
   #timers;
 
   /** @param {Iterable<[string, { dueMs: number, message: Message }]>} [timers] */
@@ -37,7 +37,7 @@ export class Timers {
   set(name, dueMs, { contentType, content }, { receiver, conversationId }) {
     checkName(name);
     checkContentType(contentType);
-    if (dueMs > DUE_MS_MAX) throw new Invalid(`timer \`${name}\` is due after the year 9999`);
+    if (dueMs > DUE_MS_MAX) throw new Invalid('a timer must be due before 30 December 9999, 22:00 UTC');
     if (content.length > VALUE_BYTES_MAX) {
       throw new Quota(`the content of timer \`${name}\` is larger than ${VALUE_BYTES_MAX} bytes`);
     }
@@ -49,7 +49,6 @@ export class Timers {
 
   /** @param {string} name */
   cancel(name) {
-    checkName(name);
     return this.#timers.delete(name);
   }
 
@@ -59,11 +58,13 @@ export class Timers {
     return names.map((name) => ({ name, dueMs: Number(this.#timers.get(name)?.dueMs) }));
   }
 
-  /** The earliest timer that is due by a time. @param {number} timeMs */
+  /** The earliest timer that is due by a time; of several, the first by name. @param {number} timeMs */
   firstDue(timeMs) {
     let first;
-    for (const timer of this.#timers.values()) {
-      if (timer.dueMs <= timeMs && timer.dueMs < (first?.dueMs ?? Infinity)) first = timer;
+    let firstName = '';
+    for (const [name, timer] of this.#timers) {
+      if (timer.dueMs > timeMs) continue;
+      if (!first || (timer.dueMs - first.dueMs || compare(name, firstName)) < 0) [firstName, first] = [name, timer];
     }
     return first;
   }

@@ -93,6 +93,12 @@ export const kv = {
     toText(prefix, 'prefix');
     return allPages((/** @type {string | undefined} */ last) => current().listKeys(prefix, last, PAGE));
   },
+  /** @param {string} prefix @param {string | undefined} after @param {number} limit */
+  page(prefix, after, limit) {
+    if (!Number.isInteger(limit) || limit < 0) throw new RangeError(`limit: expected a whole number, not ${limit}`);
+    const startAfter = after === undefined ? undefined : toText(after, 'after');
+    return current().listKeys(toText(prefix, 'prefix'), startAfter, Math.min(limit, PAGE));
+  },
 };
 
 /**

@@ -17,7 +17,7 @@ export const TOPIC_MARK = 'caxton:topic:';
 export const TOPIC_RECEIVER = 'topic:';
 
 /** The node reads a `replyBy` up to this as a duration from now. */
-const YEAR_MS = 365 * 24 * 60 * 60 * 1000;
+export const YEAR_MS = 365 * 24 * 60 * 60 * 1000;
 
 const PERFORMATIVES = [
   'request',

@@ -79,7 +79,11 @@ test('refused request is a call error and is not sent', () => {
   assert.deepEqual(kinds, ['cycle', 'invalid', 'invalid', 'invalid', 'invalid', 'denied']);
   assert.equal(
     resultOf(node, () => ask('stock', new Uint8Array((256 << 10) + 1))),
-    'too-large',
+    'quota',
+  );
+  assert.equal(
+    resultOf(node, () => ask('stock', '', { replyWithin: 0 })),
+    'quota',
   );
   assert.deepEqual(node.asked, []);
 });
@@ -139,7 +143,7 @@ test('chain has at most 16 waiting agents', () => {
   assert.equal(depth, 17);
 });
 
-/** A node whose agent asked twice for a durable message, and then crashed. */
+/** A node whose agent made three durable calls for a durable message, and then crashed. */
 function crashed() {
   const node = new Node();
   let count = 0;
@@ -148,6 +152,7 @@ function crashed() {
     ask('stock', 'pen');
     ask('stock', 'price', { delivery: 'at-most-once' });
     assert.throws(() => ask('bank', 'charge'), CallError);
+    ask('stock', 'ink');
     throw new RangeError('bug');
   };
   assert.throws(() => node.deliver(crashes, durable('order')), RangeError);
@@ -160,11 +165,12 @@ test('repeated reaction receives the stored results of its durable requests', ()
   const fixed = (/** @type {Message} */ received) => {
     const replies = [ask('acme/stock', 'pen'), ask('stock', 'price', { delivery: 'at-most-once' })];
     assert.throws(() => ask('bank', 'charge'), { kind: 'unknown-receiver' });
-    return received.reply('inform', [...replies, ask('bank', 'again')].map(({ text }) => text).join());
+    replies.push(ask('stock', 'ink'), ask('bank', 'again'));
+    return received.reply('inform', replies.map(({ text }) => text).join());
   };
-  assert.equal(node.redeliver(fixed)[0].text, '1,3,paid');
-  assert.deepEqual(askedOf(node).slice(3), ['stock price', 'bank again']);
-  assert.equal(node.deliver((received) => received.reply('inform', ask('stock').text), durable('order'))[0].text, '4');
+  assert.equal(node.redeliver(fixed)[0].text, '1,4,3,paid');
+  assert.deepEqual(askedOf(node).slice(4), ['stock price', 'bank again']);
+  assert.equal(node.deliver((received) => received.reply('inform', ask('stock').text), durable('order'))[0].text, '5');
 });
 
 test('repeated reaction diverges if it asks something else or less', () => {
@@ -174,8 +180,26 @@ test('repeated reaction diverges if it asks something else or less', () => {
     assert.throws(() => ask('stock', 'book'));
   };
   assert.throws(() => node.deliver(catches, durable('order')), new Diverged('call 1 differs from the stored call'));
-  assert.throws(() => node.redeliver(() => void ask('stock', 'pen')), /made 1 of its 2 stored calls/);
-  assert.deepEqual([node.keys(), node.asked.length], [[], 3]);
+  assert.throws(() => node.redeliver(() => void ask('stock', 'pen')), /made 1 of its 3 stored calls/);
+  assert.deepEqual([node.keys(), node.asked.length], [[], 4]);
   node.deliver(() => void ask('stock', 'book'), durable('another order'));
-  assert.equal(node.asked.length, 4);
+  assert.equal(node.asked.length, 5);
+});
+
+test('last call is made again after a refusal or a timeout, but not after an error of the receiver', () => {
+  for (const [kind, expected] of Object.entries({ busy: 'paid', 'no-reply': 'paid', 'agent-error': 'agent-error' })) {
+    const node = new Node();
+    const pays = () => {
+      try {
+        ask('bank');
+      } catch (error) {
+        throw new RangeError(/** @type {CallError} */ (error).kind);
+      }
+      throw new RangeError('paid');
+    };
+    node.onAsk('bank', new CallError(kind));
+    assert.throws(() => node.deliver(pays, durable()), { message: kind });
+    node.onAsk('bank', 'paid');
+    assert.throws(() => node.redeliver(pays), { message: expected });
+  }
 });

@@ -45,7 +45,7 @@ test('step is answered with its cursor and the content type of migrations', () =
 
 test('keys are adopted only after the last step', () => {
   const program = version((_, cursor) => {
-    const key = kv.keys().find((key) => key > (cursor ?? ''));
+    const [key] = kv.page('', cursor, 1);
     if (key) kv.set(key, String(BigInt(decode(kv.get(key))) * 100n));
     return key;
   });
@@ -79,4 +79,16 @@ test('wrong migrations fail with their cause', () => {
   for (const effect of [() => publish('a'), () => subscribe('a'), () => after(1, 'a'), () => ask('stock')]) {
     assert.throws(migrate(effect), /may change only keys/);
   }
+});
+
+test('page has the keys after its cursor, 1,000 at most', () => {
+  const node = new Node();
+  for (let n = 1000; n < 2100; n++) node.kv.set(`a/${n}`, encode(''));
+  node.kv.set('b', encode(''));
+  node.deliver(() => {
+    assert.deepEqual(kv.page('a/', undefined, 2), ['a/1000', 'a/1001']);
+    assert.deepEqual([kv.page('a/', 'a/2098', 5), kv.page('a/', 'a/2099', 5)], [['a/2099'], []]);
+    assert.equal(kv.page('', undefined, 2 ** 32).length, 1000);
+    for (const limit of [-1, 1.5, NaN]) assert.throws(() => kv.page('', undefined, limit), RangeError);
+  }, message());
 });

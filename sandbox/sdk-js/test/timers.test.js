@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { Failed, Invalid, Outgoing, Quota, after, at, cancelTimer, subConversation, timers } from 'caxton';
-import { Node, message, schedule } from 'caxton/fake';
+import { Failed, Invalid, Outgoing, Quota, after, at, cancelTimer, kv, subConversation, timers } from 'caxton';
+import { Node, message, publication, schedule } from 'caxton/fake';
 
 /** @typedef {import('caxton').Message} Message */
 
@@ -17,7 +17,7 @@ function nodeAfter(program, received = message()) {
 
 const reports = (/** @type {Message} */ received) => new Outgoing('inform', 'audit', received.timer);
 
-test('timers arrive when they are due, in order', () => {
+test('timers arrive when they are due, by time and then by name', () => {
   const node = nodeAfter(() => {
     after(1, 'late');
     after(2000, 'late');
@@ -26,9 +26,10 @@ test('timers arrive when they are due, in order', () => {
     at(-5, 'past');
     after(1, 'cancelled');
     assert.deepEqual([cancelTimer('cancelled'), cancelTimer('cancelled')], [true, false]);
+    assert.deepEqual([cancelTimer(''), cancelTimer('a'.repeat(200))], [false, false]);
   });
   const names = (/** @type {number} */ duration) => node.advance(duration, reports).map(({ text }) => text);
-  assert.deepEqual(names(1999), ['past', 'second', 'also-second']);
+  assert.deepEqual(names(1999), ['past', 'also-second', 'second']);
   assert.deepEqual([node.timers, node.now], [[{ name: 'late', due: new Date(2000) }], new Date(1999)]);
   assert.deepEqual([names(1), node.timers], [['late'], []]);
 });
@@ -89,7 +90,7 @@ test('wrong timers are refused', () => {
     [() => after(1, 'é'.repeat(51)), Invalid],
     [() => after(1, 'a\n'), Invalid],
     [() => after(1, 'a', '', { contentType: 'text' }), Invalid],
-    [() => at(Date.UTC(10_000, 0), 'a'), Invalid],
+    [() => at(new Date('9999-12-30T22:00:00.001Z'), 'a'), /before 30 December 9999, 22:00 UTC/],
     [() => after(1, 'a', new Uint8Array((64 << 10) + 1)), Quota],
     [() => after(-1, 'a'), RangeError],
     [() => at(new Date('never'), 'a'), RangeError],
@@ -97,7 +98,7 @@ test('wrong timers are refused', () => {
     [() => after(1, 'a', '', /** @type {any} */ ({ type: 'a/b' })), TypeError],
   ]);
   for (const [program, error] of wrong) assert.throws(() => nodeAfter(program), error);
-  assert.equal(nodeAfter(() => at(Date.UTC(10_000, 0) - 1, 'é'.repeat(50))).timers.length, 1);
+  assert.equal(nodeAfter(() => at(new Date('9999-12-30T22:00:00Z'), 'é'.repeat(50))).timers.length, 1);
 });
 
 test('only the node names a timer or a schedule', () => {
@@ -105,4 +106,33 @@ test('only the node names a timer or a schedule', () => {
   assert.deepEqual([nightly.schedule, nightly.timer, nightly.text], ['nightly', undefined, '2030-01-02T02:30:00Z']);
   assert.equal(message('', 'inform', { replyWith: 'caxton:timer:a' }).timer, undefined);
   assert.equal(message('', 'inform', { replyWith: 'caxton:schedule:a' }).schedule, undefined);
+});
+
+test('timers count towards the writes of a reaction', () => {
+  const content = new Uint8Array(60_000);
+  nodeAfter(() => {
+    for (let n = 0; n < 17; n++) after(1, 'a', content);
+    assert.throws(() => after(1, 'a', content), /`kv_write_bytes`/);
+    assert.throws(() => kv.set('a', content), /`kv_write_bytes`/);
+  });
+});
+
+test('part cannot answer a timer', () => {
+  const node = nodeAfter(() => after(1, 'a'));
+  assert.throws(() => node.advance(1, (timer) => timer.part('1')), { name: 'Invalid', message: /cannot go to `node`/ });
+});
+
+test('error for a timer, a schedule or a durable publication makes a dead letter that can be replayed', () => {
+  const fails = () => {
+    throw new Failed();
+  };
+  const node = nodeAfter(() => after(1, 'a'));
+  assert.throws(() => node.advance(1, fails), Failed);
+  assert.deepEqual([node.timers, node.redeliver(reports)[0].text], [[], 'a']);
+  for (const received of [schedule('nightly'), publication('news', '', { delivery: 'at-least-once' })]) {
+    assert.throws(() => node.deliver(fails, received), Failed);
+    assert.equal(node.redeliver(reports).length, 1);
+  }
+  assert.throws(() => node.deliver(fails, publication('news')), Failed);
+  assert.throws(() => node.redeliver(reports), /no message to repeat/);
 });

@@ -78,7 +78,7 @@ def test_options_and_whole_messages_are_asked_with_their_fields() -> None:
         ("topic:orders", 0, "invalid"),
         ("Stock", 0, "invalid"),
         ("vault", 0, "denied"),
-        ("stock", (256 << 10) + 1, "too-large"),
+        ("stock", (256 << 10) + 1, "quota"),
     ],
 )
 def test_refused_request_is_a_call_error_and_is_not_sent(receiver: str, size: int, kind: str) -> None:
@@ -88,6 +88,12 @@ def test_refused_request_is_a_call_error_and_is_not_sent(receiver: str, size: in
 
     node = Node(rule=rule)
     assert (result_of(node, lambda: ask(receiver, bytes(size))), node.asked) == (kind, [])
+
+
+@pytest.mark.parametrize("reply_by", [0, 1_700_000_000_000])
+def test_request_whose_reply_by_has_passed_is_not_sent(reply_by: int) -> None:
+    node = Node()
+    assert (result_of(node, lambda: ask(Outgoing("request", "stock", reply_by=reply_by))), node.asked) == ("quota", [])
 
 
 def test_requests_and_messages_share_the_limit_of_a_reaction() -> None:
@@ -149,13 +155,14 @@ def test_chain_has_at_most_16_waiting_agents() -> None:
 
 @pytest.fixture
 def crashed() -> Node:
-    """A node whose agent made two durable calls for a durable message, and then crashed."""
+    """A node whose agent made three durable calls for a durable message, and then crashed."""
 
     def crashes(_: Message) -> None:
         ask("stock", "pen")
         ask("stock", "price", delivery="at-most-once")
         with suppress(CallError):
             ask("bank", "charge")
+        ask("stock", "ink")
         raise KeyError("bug")
 
     node = Node()
@@ -171,13 +178,14 @@ def test_repeated_reaction_receives_the_stored_results_of_its_durable_requests(c
         replies = [ask("acme/stock", "pen"), ask("stock", "price", delivery="at-most-once")]
         with pytest.raises(CallError, match="unknown-receiver"):
             ask("bank", "charge")
-        return received.reply("inform", ",".join(reply.text for reply in [*replies, ask("bank", "again")]))
+        replies += [ask("stock", "ink"), ask("bank", "again")]
+        return received.reply("inform", ",".join(reply.text for reply in replies))
 
     crashed.on_ask("bank", "paid")
-    assert crashed.redeliver(fixed)[0].text == "1,3,paid"
-    assert asked_of(crashed)[3:] == ["stock price", "bank again"]
+    assert crashed.redeliver(fixed)[0].text == "1,4,3,paid"
+    assert asked_of(crashed)[4:] == ["stock price", "bank again"]
     [answer] = crashed.deliver(lambda received: received.reply("inform", ask("stock").text), durable("order"))
-    assert answer.text == "4"
+    assert answer.text == "5"
 
 
 def test_repeated_reaction_diverges_if_it_asks_something_else_or_less(crashed: Node) -> None:
@@ -191,8 +199,25 @@ def test_repeated_reaction_diverges_if_it_asks_something_else_or_less(crashed: N
 
     with pytest.raises(Diverged, match="call 1 differs"):
         crashed.deliver(asks("book"), durable("order"))
-    with pytest.raises(Diverged, match="made 1 of its 2 stored calls"):
+    with pytest.raises(Diverged, match="made 1 of its 3 stored calls"):
         crashed.redeliver(asks("pen"))
-    assert (crashed.keys(), len(crashed.asked)) == ([], 3)
+    assert (crashed.keys(), len(crashed.asked)) == ([], 4)
     crashed.deliver(asks("book"), durable("another order"))
-    assert len(crashed.asked) == 4
+    assert len(crashed.asked) == 5
+
+
+@pytest.mark.parametrize(("kind", "expected"), [("busy", "paid"), ("no-reply", "paid"), ("agent-error", "agent-error")])
+def test_last_call_is_made_again_only_after_a_refusal_or_a_timeout(kind: str, expected: str) -> None:
+    def pays(_: Message) -> None:
+        try:
+            raise KeyError(ask("bank").text)
+        except CallError as error:
+            raise KeyError(error.kind) from error
+
+    node = Node()
+    node.on_ask("bank", CallError(kind))
+    with pytest.raises(KeyError, match=kind):
+        node.deliver(pays, durable())
+    node.on_ask("bank", "paid")
+    with pytest.raises(KeyError, match=expected):
+        node.redeliver(pays)

@@ -72,7 +72,7 @@ def test_step_is_answered_with_its_cursor_and_the_content_type_of_migrations() -
 
 def test_keys_are_adopted_only_after_the_last_step() -> None:
     def migrate(_: int, cursor: str | None) -> str | None:
-        key = next((key for key in kv.keys("") if key > (cursor or "")), None)
+        key = next(iter(kv.page("", cursor, 1)), None)
         if key:
             kv.set(key, str(int(kv.get(key) or 0) * 100))
         return key
@@ -103,3 +103,16 @@ def test_keys_are_adopted_only_after_the_last_step() -> None:
 def test_wrong_migrations_fail_with_their_cause(migrate: Migrate | None, text: str) -> None:
     with pytest.raises(Exception, match=text):
         Node().migrate(version(migrate), 1)
+
+
+def test_page_has_the_keys_after_its_cursor_1000_at_most() -> None:
+    def lists(_: Message) -> None:
+        assert kv.page("a/", None, 2) == ["a/1000", "a/1001"]
+        assert (kv.page("a/", "a/2098", 5), kv.page("a/", "a/2099", 5)) == (["a/2099"], [])
+        assert len(kv.page("", None, 2**32)) == 1000
+        with pytest.raises(ValueError, match="limit: expected"):
+            kv.page("", None, -1)
+
+    node = Node()
+    node.kv = {f"a/{number}": b"" for number in range(1000, 2100)} | {"b": b""}
+    node.deliver(lists, message())

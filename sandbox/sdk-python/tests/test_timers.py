@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta, timezone
 import pytest
 
 from caxton import Failed, Invalid, Message, Outgoing, Quota, Timer, after, at, cancel_timer, sub_conversation, timers
-from caxton.fake import Node, message, schedule
+from caxton.fake import Node, message, publication, schedule
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
 
@@ -19,7 +19,7 @@ def reports(received: Message) -> Outgoing:
     return Outgoing("inform", "audit", str(received.timer))
 
 
-def test_timers_arrive_when_they_are_due_in_order() -> None:
+def test_timers_arrive_when_they_are_due_by_time_and_then_by_name() -> None:
     def sets(_: Message) -> None:
         after(0.001, "late")
         after(timedelta(seconds=2), "late")
@@ -28,10 +28,11 @@ def test_timers_arrive_when_they_are_due_in_order() -> None:
         at(datetime(1969, 1, 1, tzinfo=UTC), "past")
         after(1, "cancelled")
         assert [cancel_timer("cancelled"), cancel_timer("cancelled")] == [True, False]
+        assert [cancel_timer(""), cancel_timer("a" * 200)] == [False, False]
 
     node = Node(now=START)
     node.deliver(sets, message())
-    assert [sent.text for sent in node.advance(1.999, reports)] == ["past", "second", "also-second"]
+    assert [sent.text for sent in node.advance(1.999, reports)] == ["past", "also-second", "second"]
     assert (node.timers, node.now) == ([Timer("late", second(2))], second(1.999))
     assert ([sent.text for sent in node.advance(0.001, reports)], node.timers) == (["late"], [])
 
@@ -103,7 +104,7 @@ def test_timers_are_listed_beyond_one_page_up_to_their_limit() -> None:
         (lambda _: after(1, "é" * 51), Invalid),
         (lambda _: after(1, "a\n"), Invalid),
         (lambda _: after(1, "a", content_type="text"), Invalid),
-        (lambda _: after(timedelta(days=3_000_000), "a"), Invalid),
+        (lambda _: at(datetime(9999, 12, 30, 22, 0, 0, 1000, UTC), "a"), Invalid),
         (lambda _: after(1, "a", bytes((64 << 10) + 1)), Quota),
         (lambda _: after(-1, "a"), ValueError),
         (lambda _: at(datetime(2030, 1, 1), "a"), ValueError),
@@ -116,7 +117,7 @@ def test_wrong_timers_are_refused(program: Callable[[Message], None], error: typ
 
 
 def test_last_time_and_longest_name_are_accepted() -> None:
-    last = Timer("é" * 50, datetime(9999, 12, 31, 23, 59, 59, 999_000, UTC))
+    last = Timer("é" * 50, datetime(9999, 12, 30, 22, tzinfo=UTC))
     node = Node()
     node.deliver(lambda _: at(last.due, last.name), message())
     assert node.timers == [last]
@@ -127,3 +128,39 @@ def test_only_the_node_names_a_timer_or_a_schedule() -> None:
     assert (nightly.schedule, nightly.timer, nightly.text) == ("nightly", None, "2030-01-01T00:01:30Z")
     assert message(reply_with="caxton:timer:a").timer is None
     assert message(reply_with="caxton:schedule:a").schedule is None
+
+
+def test_timers_count_towards_the_writes_of_a_reaction() -> None:
+    def sets(received: Message) -> None:
+        for _ in range(int(received.text)):
+            after(1, "a", bytes(60_000))
+
+    Node().deliver(sets, message("17"))
+    with pytest.raises(Quota, match="`kv_write_bytes`"):
+        Node().deliver(sets, message("18"))
+
+
+def test_part_cannot_answer_a_timer() -> None:
+    node = Node()
+    node.deliver(lambda _: after(1, "a"), message())
+    with pytest.raises(Invalid, match="cannot go to `node`"):
+        node.advance(1, lambda timer: timer.part("1"))
+
+
+def test_error_for_a_timer_a_schedule_or_a_durable_publication_makes_a_dead_letter_that_can_be_replayed() -> None:
+    def fails(_: Message) -> None:
+        raise Failed
+
+    node = Node()
+    node.deliver(lambda _: after(1, "a"), message())
+    with pytest.raises(Failed):
+        node.advance(1, fails)
+    assert (node.timers, node.redeliver(reports)[0].text) == ([], "a")
+    for received in (schedule("nightly"), publication("news", delivery="at-least-once")):
+        with pytest.raises(Failed):
+            node.deliver(fails, received)
+        assert len(node.redeliver(reports)) == 1
+    with pytest.raises(Failed):
+        node.deliver(fails, publication("news"))
+    with pytest.raises(RuntimeError, match="no message to repeat"):
+        node.redeliver(reports)

@@ -30,8 +30,8 @@ impl Message {
         self.name_after(TOPIC)
     }
 
-    /// One part of the reply. Parts leave in order with their reaction, outside any protocol, and an ordinary
-    /// [`Message::reply`] ends them.
+    /// One part of the reply. Parts leave in order with their reaction, and a [`Message::reply`] ends them. Only a part
+    /// to an operator or a waiting caller is outside any protocol. One to `node` is [`Error::Invalid`].
     #[must_use]
     pub fn part(&self, content: impl Into<Vec<u8>>) -> Outgoing {
         self.reply(Performative::Agree, content).reply_with(PART)

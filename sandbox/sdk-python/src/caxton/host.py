@@ -215,5 +215,12 @@ class Kv:
         to_text(prefix, "prefix")
         return _all_pages(lambda last: current().list_keys(prefix, last, _PAGE))
 
+    def page(self, prefix: str, after: str | None, limit: int) -> list[str]:
+        """Up to `limit` keys with a prefix (1,000 at most) after the key `after`: one step of a migration."""
+        if not isinstance(limit, int) or limit < 0:
+            raise ValueError(f"limit: expected a whole number, not {limit!r}")
+        start_after = None if after is None else to_text(after, "after")
+        return current().list_keys(to_text(prefix, "prefix"), start_after, min(limit, _PAGE))
+
 
 kv = Kv()

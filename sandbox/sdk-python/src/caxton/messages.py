@@ -21,7 +21,7 @@ TOPIC_MARK = "caxton:topic:"
 TOPIC_RECEIVER = "topic:"
 """The prefix of a receiver that is a topic."""
 
-_YEAR_MS = 365 * 24 * 60 * 60 * 1_000
+YEAR_MS = 365 * 24 * 60 * 60 * 1_000
 """The node reads a `reply_by` up to this as a duration from now."""
 
 
@@ -117,7 +117,7 @@ class Outgoing:
         if self.delivery is not None:
             self.delivery = Delivery(self.delivery)
         if reply_within is not None:
-            self.reply_by = min(milliseconds(reply_within), _YEAR_MS)
+            self.reply_by = min(milliseconds(reply_within), YEAR_MS)
 
     if not TYPE_CHECKING:  # A type checker would accept misspelt attributes.
 

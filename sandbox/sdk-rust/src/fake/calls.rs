@@ -8,7 +8,24 @@ use std::fmt;
 use std::rc::Rc;
 
 use super::{Node, State};
-use crate::{CallError, Delivery, Error, Message, Outgoing, Performative};
+use crate::{CallError, Delivery, Error, Message, Outgoing, Performative, YEAR_MS};
+
+/// The kinds of refusals and timeouts. A node stores these only with a later durable call, which may depend on them.
+const UNANSWERED: [&str; 13] = [
+    "denied",
+    "not-accepted",
+    "unknown-receiver",
+    "stopped",
+    "busy",
+    "too-large",
+    "quota",
+    "invalid",
+    "cycle",
+    "too-deep",
+    "no-reply",
+    "unreachable",
+    "reply-refused",
+];
 
 #[derive(Debug, Default)]
 pub(super) struct Calls {
@@ -111,6 +128,10 @@ impl State {
         if receiver == handled.receiver {
             return Err(CallError::new("cycle", &format!("{receiver} → {receiver}")));
         }
+        let has_passed = |ms| ms == 0 || (u128::from(ms) > YEAR_MS && ms <= self.clock.now_ms);
+        if request.reply_by.is_some_and(has_passed) {
+            return Err(CallError::new("quota", "the `reply-by` has passed"));
+        }
         Ok(Message {
             receiver,
             reply_with: Some(id.clone()),
@@ -131,6 +152,10 @@ impl State {
 
 impl Calls {
     pub(super) fn begin(&mut self, message: &Message) {
+        if let Some(stored) = self.stored.get_mut(&message.id) {
+            let answered = stored.iter().rposition(StoredCall::is_answered);
+            stored.truncate(answered.map_or(0, |last| last + 1));
+        }
         self.reaction = Some(Reaction {
             handled: message.clone(),
             durable_calls: 0,
@@ -194,6 +219,12 @@ impl Calls {
         found
             .map(|(_, responder)| responder.clone())
             .ok_or_else(|| CallError::new("unknown-receiver", &reason()))
+    }
+}
+
+impl StoredCall {
+    fn is_answered(&self) -> bool {
+        !matches!(&self.result, Err(error) if UNANSWERED.contains(&&*error.kind))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::is_part;
 use super::protocol::PROTOCOLS;
 use crate::{Error, Message, Outgoing, labels};
 
@@ -141,6 +142,11 @@ impl Limits {
     }
 
     fn check_texts(&self, message: &Outgoing) -> Result<(), Error> {
+        if message.receiver == "node" && is_part(message.performative, &message.reply_with) {
+            return Err(invalid(
+                "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these",
+            ));
+        }
         let is_new = |text: &&str| !self.received.contains(*text);
         if let Some(topic) = message.receiver.strip_prefix(labels::TOPIC_RECEIVER) {
             check_topic(topic)?;

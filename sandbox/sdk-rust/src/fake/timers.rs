@@ -12,8 +12,7 @@ const TIMERS_MAX: usize = 10_000;
 const NAME_BYTES_MAX: usize = 100;
 /// Timers that one call of the contract lists.
 const PAGE_MAX: u32 = 1_000;
-/// The end of the year 9999.
-const DUE_MS_MAX: u64 = 253_402_300_799_999;
+const DUE_MS_MAX: u64 = 253_402_207_200_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
@@ -30,8 +29,6 @@ pub(super) struct Timers {
 #[derive(Debug)]
 struct Pending {
     due_ms: u64,
-    /// Orders timers that are due at the same time.
-    number: u64,
     message: Message,
 }
 
@@ -107,8 +104,8 @@ impl Timers {
             return Err(Error::Invalid(text.to_owned()));
         }
         if due_ms > DUE_MS_MAX {
-            let text = format!("timer `{name}` is due after the year 9999");
-            return Err(Error::Invalid(text));
+            let text = "a timer must be due before 30 December 9999, 22:00 UTC";
+            return Err(Error::Invalid(text.to_owned()));
         }
         check_content_type(content_type)?;
         if !self.by_name.contains_key(name) {
@@ -118,7 +115,6 @@ impl Timers {
         let id = format!("msg_timer{}", self.count);
         let timer = Pending {
             due_ms,
-            number: self.count,
             message: Message {
                 sender: "node".to_owned(),
                 receiver: self.agent.clone(),
@@ -155,11 +151,11 @@ impl Timers {
         })
     }
 
-    /// Removes the earliest timer, if it is due by this time.
+    /// Removes the earliest timer, if it is due by this time; of several, the first by name.
     fn take_first(&mut self, end_ms: u64) -> Option<Pending> {
         let timers = self.by_name.iter();
         let due = timers.filter(|(_, timer)| timer.due_ms <= end_ms);
-        let (name, _) = due.min_by_key(|(_, timer)| (timer.due_ms, timer.number))?;
+        let (name, _) = due.min_by_key(|(name, timer)| (timer.due_ms, *name))?;
         let name = name.clone();
         self.by_name.remove(&name)
     }

@@ -22,6 +22,23 @@ _DEPTH_MAX = 16
 
 _KINDS = {Denied: "denied", Invalid: "invalid", Quota: "quota"}
 
+_UNANSWERED = {
+    "denied",
+    "not-accepted",
+    "unknown-receiver",
+    "stopped",
+    "busy",
+    "too-large",
+    "quota",
+    "invalid",
+    "cycle",
+    "too-deep",
+    "no-reply",
+    "unreachable",
+    "reply-refused",
+}
+"""The kinds of refusals and timeouts. A node stores these only with a later durable call, which may depend on them."""
+
 _chain: list[str] = []
 """The agents that wait for a reply. More than one if a responder delivers to another fake node."""
 
@@ -51,6 +68,8 @@ class Calls:
         self._asked = asked
         self._cause = cause
         self._stored = stored
+        while stored and isinstance(last := stored[-1].result, CallError) and last.kind in _UNANSWERED:
+            stored.pop()
         self._count = 0
         """The number of durable calls so far."""
         self._divergence: Diverged | None = None

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 
 from ..errors import Invalid, Quota
-from ..messages import TOPIC_RECEIVER, Message, Outgoing, to_bytes
+from ..messages import PART_MARK, TOPIC_RECEIVER, Message, Outgoing, to_bytes
 from .conversations import PROTOCOLS
 
 _KEY_BYTES_MAX = 256
@@ -35,6 +35,10 @@ def is_label(text: str, bytes_max: int) -> bool:
     return 1 <= len(text.encode()) <= bytes_max and not _CONTROL.search(text)
 
 
+def is_part(message: Message | Outgoing) -> bool:
+    return message.performative == "agree" and message.reply_with == PART_MARK
+
+
 def check_limit(limit: str, value: int, allowed: int) -> None:
     if value > allowed:
         raise Quota(f"limit `{limit}` exceeded: {value}, allowed are {allowed}")
@@ -61,6 +65,10 @@ def check_content_type(content_type: str) -> None:
 
 def check_message(message: Outgoing, cause: Message) -> None:
     """The checks of a node that do not depend on rights."""
+    if message.receiver == "node" and is_part(message):
+        raise Invalid(
+            "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these"
+        )
     if message.receiver.startswith(TOPIC_RECEIVER):
         check_topic(message.receiver.removeprefix(TOPIC_RECEIVER))
     elif message.receiver != cause.sender and not _RECEIVER.fullmatch(message.receiver):

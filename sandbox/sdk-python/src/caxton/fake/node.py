@@ -6,11 +6,12 @@ from datetime import UTC, datetime, timedelta
 
 from ..errors import Error
 from ..host import Timer, epoch_ms_of, time_of
-from ..messages import MIGRATE_CONTENT_TYPE, PART_MARK, TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds
+from ..messages import MIGRATE_CONTENT_TYPE, TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds
 from ..program import Instance, Program
 from .authority import Authority, Call, Rule
 from .calls import Calls, Responder, StoredCall
 from .conversations import Conversations, Refused
+from .limits import is_part
 from .messages import address_of, message
 from .reaction import Draft, Reaction
 from .timers import TIMERS_MAX, Timers
@@ -68,7 +69,7 @@ class Node:
         self._now_ms = epoch_ms_of(now or datetime.now(UTC))
         self._responders: dict[str, Responder] = {}
         self._failed: list[_Attempt] = []
-        """The durable messages that a node would repeat, the latest last."""
+        """The durable messages that a node would retry or keep as dead letters, the latest last."""
 
     @property
     def now(self) -> datetime:
@@ -104,7 +105,7 @@ class Node:
         may be discarded between two.
         """
         conversations = self._conversations.copy()
-        if not _is_part(received) and received.topic is None:
+        if not is_part(received) and received.topic is None:
             conversations.step(
                 received.conversation_id, received.sender, received.protocol, received.performative, is_sent=False
             )
@@ -117,10 +118,12 @@ class Node:
         try:
             reaction.run(program)
         except (Exception, SystemExit) as exception:
-            # A node retries a durable message after a fault. Otherwise it answers for the program.
-            if received.delivery == Delivery.AT_LEAST_ONCE and not isinstance(exception, Error):
+            # A node retries a durable message after a fault. Otherwise it answers, or makes a dead letter.
+            is_durable = received.delivery == Delivery.AT_LEAST_ONCE
+            is_retried = is_durable and not isinstance(exception, Error)
+            if is_retried or (is_durable and _is_one_way(received)):
                 self._failed.append(attempt)
-            else:
+            if not is_retried:
                 self._conversations.end(received.conversation_id, received.sender)
                 self._timers = self._timers.without(received)
             raise
@@ -131,13 +134,14 @@ class Node:
         return sent
 
     def redeliver(self, program: Program) -> list[Outgoing]:
-        """Repeats the last durable message whose reaction ended with a fault, as `deliver` does for an equal message.
+        """Repeats the last durable message that a node would retry or keep as a dead letter, as `deliver` does for
+        an equal message.
 
         The agent receives the stored replies to its durable requests. Raises `Diverged` if it asks something else, or
         less.
         """
         if not self._failed:
-            raise RuntimeError("no message to repeat: a node repeats only a durable message, and only after a fault")
+            raise RuntimeError("no message to repeat: only a durable message is retried or becomes a dead letter")
         return self.deliver(program, self._failed[-1].received, delegated=self._failed[-1].delegated)
 
     def advance(self, duration: float | timedelta, program: Program) -> list[Outgoing]:
@@ -193,7 +197,7 @@ class Node:
 
     def _route(self, message: Outgoing, cause: Message) -> bool:
         """Whether the message is legal in its conversation. A refusal does not undo the reaction."""
-        if _is_part(message) or _is_publication(message):
+        if is_part(message) or _is_publication(message):
             return True
         conversation = message.conversation_id or cause.conversation_id
         peer = address_of(message.receiver, cause.receiver)
@@ -211,9 +215,9 @@ class Node:
         return True
 
 
-def _is_part(message: Message | Outgoing) -> bool:
-    """Protocols do not apply to parts."""
-    return message.performative == "agree" and message.reply_with == PART_MARK
+def _is_one_way(message: Message) -> bool:
+    """Whether no sender receives an error of the reaction."""
+    return bool(message.timer or message.schedule or message.topic)
 
 
 def _is_publication(message: Outgoing) -> bool:

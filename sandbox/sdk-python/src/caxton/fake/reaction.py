@@ -6,15 +6,14 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from ..authority import Narrowing
-from ..errors import CallError, Denied, Quota
+from ..errors import Denied, Quota
 from ..host import Due, Timer, epoch_ms_of
-from ..messages import Message, Outgoing, to_bytes
+from ..messages import YEAR_MS, Message, Outgoing, to_bytes
 from ..program import Instance, Program, react
 from .authority import Authority, Call
 from .calls import Calls
 from .limits import (
     CALLS_MAX,
-    MESSAGE_BYTES_MAX,
     MESSAGES_MAX,
     SENT_BYTES_MAX,
     VALUE_BYTES_MAX,
@@ -124,15 +123,19 @@ class Reaction:
 
     def _admit_request(self, request: Outgoing) -> None:
         self._check_effect()
-        if len(to_bytes(request.content)) > MESSAGE_BYTES_MAX:
-            raise CallError("too-large", f"content: larger than {MESSAGE_BYTES_MAX} bytes")
         self._admit(request)
+        by_ms = request.reply_by
+        if by_ms is not None and (by_ms == 0 or YEAR_MS < by_ms <= epoch_ms_of(self._node.now)):
+            raise Quota("the `reply-by` has passed")
 
     def set_timer(self, name: str, due: Due, content_type: str, content: bytes) -> None:
         self._count_effect()
         case, ms = due
         due_ms = epoch_ms_of(self._node.now) + ms if case == "after-ms" else ms
+        total = self._write_bytes + len((name + content_type).encode()) + len(content)
+        check_limit("kv_write_bytes", total, WRITE_BYTES_MAX)
         self._draft.timers.set(name, due_ms, content_type, content, self._received)
+        self._write_bytes = total
 
     def cancel_timer(self, name: str) -> bool:
         self._count_effect()

@@ -12,8 +12,7 @@ from .messages import message, new_id
 TIMERS_MAX = 10_000
 """A node's default limit."""
 _NAME_BYTES_MAX = 100
-_DUE_MS_MAX = 253_402_300_799_999
-"""The end of the year 9999."""
+_DUE_MS_MAX = 253_402_207_200_000
 
 
 @dataclass(frozen=True)
@@ -25,7 +24,7 @@ class Pending:
 
 
 class Timers:
-    """The timers by name, in the order in which they were set."""
+    """The timers by name."""
 
     def __init__(self, timers: Mapping[str, Pending]) -> None:
         self._timers = dict(timers)
@@ -42,7 +41,7 @@ class Timers:
         _check_name(name)
         check_content_type(content_type)
         if due_ms > _DUE_MS_MAX:
-            raise Invalid(f"timer `{name}` is due after the year 9999")
+            raise Invalid("a timer must be due before 30 December 9999, 22:00 UTC")
         if len(content) > VALUE_BYTES_MAX:
             raise Quota(f"the content of timer `{name}` is larger than {VALUE_BYTES_MAX} bytes")
         if not self.cancel(name):
@@ -61,7 +60,6 @@ class Timers:
         self._timers[name] = Pending(due_ms, delivered)
 
     def cancel(self, name: str) -> bool:
-        _check_name(name)
         return self._timers.pop(name, None) is not None
 
     def page(self, prefix: str, start_after: str | None, limit: int) -> list[Timer]:
@@ -69,9 +67,9 @@ class Timers:
         return [Timer(name, time_of(self._timers[name].due_ms)) for name in names]
 
     def first_due(self, time_ms: int) -> Pending | None:
-        """The earliest timer that is due by a time."""
-        due = (timer for timer in self._timers.values() if timer.due_ms <= time_ms)
-        return min(due, key=lambda timer: timer.due_ms, default=None)
+        """The earliest timer that is due by a time; of several, the first by name."""
+        due = [(timer.due_ms, name) for name, timer in self._timers.items() if timer.due_ms <= time_ms]
+        return self._timers[min(due)[1]] if due else None
 
 
 def _check_name(name: str) -> None:

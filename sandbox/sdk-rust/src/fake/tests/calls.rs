@@ -144,6 +144,49 @@ fn other_or_fewer_calls_diverge_even_if_the_agent_ignores_the_error() {
     assert_eq!((repeat(Some(first())), node.asked().len()), (Ok(vec![]), 1));
 }
 
+#[test]
+fn large_or_expired_request_is_above_a_quota_and_is_not_sent() {
+    let node = with_stock();
+    node.set_now(1_700_000_000_000);
+    let due = |reply_by| Outgoing {
+        reply_by: Some(reply_by),
+        ..Outgoing::new(Performative::Request, "stock", "")
+    };
+    let large = Outgoing::new(Performative::Request, "stock", vec![0; 300_000]);
+    let sent = react_to(&node, request(), |_, ctx| {
+        for refused in [large.clone(), due(0), due(1_700_000_000_000)] {
+            assert_eq!(ctx.ask_with(refused).unwrap_err().kind, "quota");
+        }
+        ctx.ask_with(due(1))?;
+        Ok(vec![])
+    });
+    assert_eq!((sent, node.asked().len()), (Ok(vec![]), 1));
+}
+
+#[test]
+fn refusal_or_timeout_is_stored_only_with_a_later_call() {
+    for (kind, is_followed, is_stored) in [
+        ("stopped", false, false),
+        ("no-reply", false, false),
+        ("stopped", true, true),
+        ("agent-error", false, true),
+    ] {
+        let (node, mut errors) = (with_stock(), 0);
+        let mut agent = Doing(|_: &Message, ctx: &Context| {
+            errors += usize::from(ctx.ask("bank", "").is_err());
+            if is_followed {
+                ctx.ask("stock", "")?;
+            }
+            failure()
+        });
+        node.on_ask("bank", move |_| Err(CallError::new(kind, "")));
+        assert_eq!(node.deliver(&mut agent, durable()), failure());
+        node.on_ask("bank", |asked| Ok(asked.reply(Performative::Inform, "")));
+        assert_eq!(node.redeliver(&mut agent), failure());
+        assert_eq!(errors, 1 + usize::from(is_stored), "{kind}");
+    }
+}
+
 #[cfg(feature = "authority")]
 #[test]
 fn rule_of_the_test_denies_a_request() {

@@ -95,6 +95,8 @@ fn malformed_or_large_timer_is_refused() {
     let set = |name: &str, delay, bytes| run(&node, |ctx| ctx.after(delay, name, vec![0; bytes]));
     for name in ["", "a\n", &"a".repeat(101)] {
         assert!(matches!(set(name, SECOND, 0), Err(Error::Invalid(_))));
+        let cancel = |ctx: &Context| ctx.cancel_timer(name).map(|existed| assert!(!existed));
+        assert_eq!(run(&node, cancel), Ok(()));
     }
     assert!(matches!(set("a", Duration::MAX, 0), Err(Error::Invalid(_))));
     assert!(matches!(set("a", SECOND, 65_537), Err(Error::Quota(_))));
@@ -103,4 +105,35 @@ fn malformed_or_large_timer_is_refused() {
     assert!(
         matches!(run(&node, large), Err(Error::Quota(text)) if text.contains("`kv_write_bytes`"))
     );
+}
+
+#[test]
+fn latest_time_is_that_of_a_node() {
+    let node = Node::default();
+    let at = |ms| UNIX_EPOCH + Duration::from_millis(ms);
+    let set = |ms| run(&node, |ctx| ctx.at(at(ms), "a", ""));
+    assert_eq!(set(253_402_207_200_000), Ok(()));
+    let text = "a timer must be due before 30 December 9999, 22:00 UTC".to_owned();
+    assert_eq!(set(253_402_207_200_001), Err(Error::Invalid(text)));
+}
+
+#[test]
+fn simultaneous_timers_arrive_by_name() {
+    let node = Node::default();
+    let set = |ctx: &Context| ctx.after(SECOND, "z", "2").and(ctx.after(SECOND, "a", "1"));
+    run(&node, set).unwrap();
+    let mut agent = Doing(|message: &Message, _: &Context| {
+        Ok(vec![Outgoing::publication("log", message.content.clone())])
+    });
+    let sent = node.advance(SECOND, &mut agent).unwrap();
+    assert_eq!([&*sent[0].content, &*sent[1].content], [b"1", b"2"]);
+}
+
+#[test]
+fn part_cannot_answer_a_timer() {
+    let node = Node::default();
+    run(&node, |ctx| ctx.after(SECOND, "a", "")).unwrap();
+    let mut agent = Doing(|message: &Message, _: &Context| Ok(vec![message.part("1")]));
+    let sent = node.advance(SECOND, &mut agent);
+    assert!(matches!(sent, Err(Error::Invalid(text)) if text.contains("cannot go to `node`")));
 }
