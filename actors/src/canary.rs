@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-use caxton_capabilities::ConversationId;
 use tokio::time::Instant;
 
 use crate::{
+    envelope::Envelope,
     gateway::recent::{BUCKETS, bucket, upper_bound},
     ports::{Canary, Version},
 };
@@ -150,9 +150,13 @@ impl RunningCanary {
         Duration::from_millis(self.terms.share.duration_ms).saturating_sub(self.begun.elapsed())
     }
 
-    /// Whether it handles this conversation. Each version has another share, the same on every node.
-    pub(crate) fn takes(&self, conversation: ConversationId) -> bool {
-        let (high, low) = conversation.uuid().as_u64_pair();
+    /// Whether it handles this message. Each version has another share of the conversations, the same on every node.
+    pub(crate) fn takes(&self, message: &Envelope) -> bool {
+        // All publications of a topic are in one conversation.
+        let id = message
+            .topic()
+            .map_or(message.conversation.uuid(), |_| message.id.uuid());
+        let (high, low) = id.as_u64_pair();
         // The finalizer of SplitMix64: ids that clients choose need not be random.
         let mut mixed = high.rotate_left(32) ^ low ^ self.version.number.rotate_left(48);
         for (shift, factor) in [

@@ -95,7 +95,6 @@ pub(crate) struct ReactionDraft {
     write_bytes: usize,
     /// Requests of calls, which have left already.
     asked: usize,
-    waited: Duration,
 }
 
 impl ReactionDraft {
@@ -151,7 +150,7 @@ impl ReactionDraft {
         Ok(total)
     }
 
-    /// Counts the request of a call. Returns how long the reaction may still wait.
+    /// Counts the request of a call. Returns how long it may wait.
     pub(crate) fn begin_call(
         &mut self,
         limits: &Limits,
@@ -159,17 +158,14 @@ impl ReactionDraft {
     ) -> Result<Duration, CallError> {
         self.sent_bytes = self.sent_with(limits, request).map_err(AgentError::from)?;
         self.asked += 1;
-        Ok(limits.wait.saturating_sub(self.waited))
+        Ok(limits.wait)
     }
 
-    /// Counts the time of a call, and checks the size of its reply.
-    pub(crate) fn end_call(
-        &mut self,
+    /// Checks the size of the reply to a call.
+    pub(crate) fn check_reply(
         limits: &Limits,
-        waited: Duration,
         reply: Result<Message, CallError>,
     ) -> Result<Message, CallError> {
-        self.waited = self.waited.saturating_add(waited);
         let reply = reply?;
         Over::check("message_bytes", reply.bytes(), limits.message_bytes)
             .map_err(|over| CallError::new("reply-refused", AgentError::from(over).text()))?;

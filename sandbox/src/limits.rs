@@ -200,9 +200,9 @@ limits! {
     /// Share of `memory_bytes` at which the instance is replaced by a new one.
     recycle_at_memory_percent: u64 = 75, 1 => 100, "percent",
         "a language runtime that leaks is replaced before it traps; small values replace more often";
-    /// Time that one reaction may wait for replies, in all its calls together. It counts neither as `wall` nor as `cpu`.
+    /// Time that one call may wait for its reply. It counts neither as `wall` nor as `cpu`.
     wait: Duration = 60_000, 1 => 3_600_000, "ms",
-        "how long a mailbox can stand still behind calls of other agents";
+        "how long a mailbox can stand still behind each call of another agent";
     /// Pending timers of the agent.
     timers: u64 = 10_000, 1 => 1_000_000, "timers",
         "two keys in the store each, with the content; no memory";

@@ -66,8 +66,11 @@ impl calls::Host for State {
             Ok(timeout) => timeout,
             Err(error) => return Ok(Err(error)),
         };
-        let (reply, waited) = self.wait(self.host.ask(request, timeout)).await?;
-        Ok(self.draft.end_call(&self.limits, waited, reply))
+        let reply = self.wait(self.host.ask(request, timeout)).await?;
+        Ok(crate::draft::ReactionDraft::check_reply(
+            &self.limits,
+            reply,
+        ))
     }
 }
 

@@ -179,21 +179,17 @@ impl State {
         Ok(())
     }
 
-    /// Waits without running: the deadline moves, and the ticker may sleep. Returns how long that took; `Err` traps the program
+    /// Waits without running: the deadline moves, and the ticker may sleep. `Err` traps the program
     /// because the engine was stopped meanwhile.
-    pub(crate) async fn wait<T>(
-        &mut self,
-        future: impl Future<Output = T>,
-    ) -> Result<(T, Duration)> {
+    pub(crate) async fn wait<T>(&mut self, future: impl Future<Output = T>) -> Result<T> {
         let paused = self.running.take().map(Running::pause);
         self.clock.wait_begins();
         let output = future.await;
-        let waited = self.clock.wait_ends();
-        self.deadline += waited;
+        self.deadline += self.clock.wait_ends();
         if let Some(paused) = paused {
             self.running = Some(paused.resume().ok_or_else(|| self.stop(Fault::Stopped))?);
         }
-        Ok((output, waited))
+        Ok(output)
     }
 
     /// Ends the program with `fault`: a host call must return the error.

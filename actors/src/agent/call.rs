@@ -169,8 +169,7 @@ impl<'a> Caller<'a> {
         let receiver = request.receiver.clone();
         let callers = self.callers(&receiver)?;
         if timeout.is_zero() {
-            let reason =
-                "the reaction has waited for its limit `wait`, or the `reply-by` has passed";
+            let reason = "the `reply-by` of the request has passed";
             return Err(failed("quota", reason.to_owned()));
         }
         let wait = port.awaiting.begin(

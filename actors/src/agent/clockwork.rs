@@ -72,9 +72,11 @@ impl Clockwork {
                 sleep_until(at).await;
             }
             // Without a slot: each incarnation has one of these at a time.
-            let _ending = port
-                .mailbox
-                .send_unmetered(AgentMessage::TimerDue(port.missed.last()));
+            let due = || AgentMessage::TimerDue(port.missed.last());
+            // The mailbox leads to a new incarnation only a moment after its start. The task ends with its incarnation.
+            while port.mailbox.send_unmetered(due()).is_err() {
+                sleep_until(Instant::now() + POSTPONED_BY).await;
+            }
         });
         self.sleeper = Some((at, task));
     }

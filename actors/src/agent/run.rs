@@ -172,7 +172,7 @@ impl AgentState {
             .standing()
             .stops(&port.address, canary.version.number)
             .is_some();
-        if job.attempts == 0 && !is_revoked && canary.takes(job.envelope.conversation) {
+        if job.attempts == 0 && !is_revoked && canary.takes(&job.envelope) {
             Role::Canary
         } else {
             Role::Current

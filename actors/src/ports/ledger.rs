@@ -143,6 +143,12 @@ pub fn has_idempotency_key(message: MessageId) -> bool {
     message.uuid().get_version_num() == 8
 }
 
+/// The id of a request whose reply the ledger stores, as for an idempotency key. It keeps its order in time.
+#[must_use]
+pub fn with_stored_reply(id: MessageId) -> MessageId {
+    MessageId::from_uuid(uuid::Builder::from_custom_bytes(id.uuid().into_bytes()).into_uuid())
+}
+
 /// A message that could not be delivered or handled.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DeadLetter {

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use caxton_actors::{
     agent::{HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE},
     envelope::{Delivery, Performative},
+    labels,
     new_message::NewMessage,
     ports::{AgentRecord, CanaryShare, Ids as _, Reaction},
     registry::{Deployment, RegistryError},
@@ -162,6 +163,20 @@ async fn conversation_stays_with_one_version() {
         assert_eq!(handled_by(&stage, GOOD) % 7, 0);
     }
     assert!(handled_by(&stage, GOOD) > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn publications_of_one_topic_are_shared() {
+    let (stage, topic) = (stage().await, "news".parse().unwrap());
+    deploy(&stage, GOOD, as_canary).await.unwrap();
+    let mut publication = stage.order(AGENT, "", Delivery::AtLeastOnce);
+    publication.reply_with = Some(labels::of_topic(&topic));
+    for _ in 0..200 {
+        let copy = publication.for_subscriber(&topic, AGENT.parse().unwrap());
+        stage.tree.gateway.send(copy).await.unwrap();
+        pass(1).await;
+    }
+    assert!((10..30).contains(&handled_by(&stage, GOOD)));
 }
 
 #[tokio::test(start_paused = true)]

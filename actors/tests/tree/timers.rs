@@ -7,7 +7,7 @@ use caxton_capabilities::Schedule;
 
 use crate::{
     script::{Do, add, pass},
-    stage::Stage,
+    stage::{Stage, WAIT},
 };
 
 const HOUR: i64 = 3_600;
@@ -210,6 +210,34 @@ async fn schedule_fires_each_occurrence_once_in_its_time_zone() {
             .count(),
         4
     );
+}
+
+/// On several threads an actor can run before its mailbox leads to it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn every_start_of_an_agent_arms_its_schedule() {
+    let stage = Stage::scripted(&["ann"]).await;
+    let is_armed = || stage.all_keys().contains_key("ann/\u{1}schedule/tick");
+    deploy_schedule(&stage, Some("0 0 1 1 *")).await;
+    for start in 0..3_000 {
+        let armed = async {
+            while !is_armed() {
+                tokio::task::yield_now().await;
+            }
+        };
+        assert!(
+            tokio::time::timeout(WAIT, armed).await.is_ok(),
+            "start {start}"
+        );
+        for desired in [Desired::Stopped, Desired::Running] {
+            stage.ledger.content.lock().unwrap().kv.clear();
+            stage
+                .tree
+                .registry
+                .set_desired("acme/ann".parse().unwrap(), desired)
+                .await
+                .unwrap();
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -113,6 +113,9 @@ async fn programs_ask_each_other_across_nodes_and_partitions() -> Result<()> {
     check_calls(&operators[2]).await?;
     let parts = "caxton --context node-3 message send --to two --content $'part a\\npart b\\nsay c' --stream -q";
     assert_eq!(succeed(&home, parts)?, "abc");
+    // Longer than the time after which a node asks the partition for the reply again.
+    let long = "caxton message send --to three --content $'ask-within 3000 two quiet\\npart a' --delivery at-least-once --stream -q";
+    ensure!(succeed(&home, long)?.starts_with("aerror no-reply"));
     Ok(())
 }
 
@@ -126,11 +129,7 @@ async fn waiting_has_its_own_limit_and_is_not_run_time() -> Result<()> {
         .lines()
         .filter_map(|line| line.split(':').next())
         .collect();
-    assert_eq!(
-        kinds,
-        ["error no-reply", "error quota", "alive"],
-        "{output}"
-    );
+    assert_eq!(kinds, ["error no-reply", "x", "alive"], "{output}");
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use axum::{
 };
 use caxton_actors::{
     gateway::{Channel, Lagged, Listener},
-    ports::Ids as _,
+    ports::{Ids as _, with_stored_reply},
 };
 use caxton_api::{
     paths,
@@ -72,7 +72,16 @@ pub(super) async fn stream_reply(
     // `send_here` authorizes the request; until then the listener receives nothing.
     let node = plane.seen(&caller);
     let keyed = idempotency_key(&headers)?.map(|key| id_of(&caller.principal, key));
-    let id = keyed.unwrap_or_else(|| node.environment.message());
+    let id = keyed.unwrap_or_else(|| {
+        let id = node.environment.message();
+        // The next leader of a partition finds a durable request by its stored reply.
+        let is_durable = body.delivery.as_deref() == Some("at-least-once");
+        if is_durable {
+            with_stored_reply(id)
+        } else {
+            id
+        }
+    });
     let slot = plane.stream_slot()?;
     let requested = RequestedAction {
         action: PolicyAction::Send,

@@ -102,19 +102,16 @@ impl Session {
         session: &Mutex<Self>,
         request: Outgoing,
     ) -> Result<Result<Message, CallError>, Fault> {
-        let (reply, begun) = {
+        let reply = {
             let this = &mut *lock(session);
             let timeout = this.draft.begin_call(&this.limits, &request);
             let timeout = timeout.map_err(|error| Fault::WorkerLost {
                 detail: error.reason,
             })?;
-            (this.host.ask(request, timeout), clock::now())
+            this.host.ask(request, timeout)
         };
         let reply = reply.await;
-        let this = &mut *lock(session);
-        Ok(this
-            .draft
-            .end_call(&this.limits, clock::now() - begun, reply))
+        Ok(ReactionDraft::check_reply(&lock(session).limits, reply))
     }
 
     /// Ends a reaction, or a start, with the result that the worker reports.

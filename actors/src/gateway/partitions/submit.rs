@@ -10,7 +10,6 @@ use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
 };
-use uuid::Builder;
 
 use crate::{
     envelope::{Delivery, Envelope},
@@ -22,6 +21,7 @@ use crate::{
     ports::{
         LedgerError, PartitionId, Submission,
         remote::{NotDelivered, RepeatedRequest},
+        with_stored_reply,
     },
 };
 
@@ -356,9 +356,4 @@ impl Gateway {
                 refusal => refusal,
             })
     }
-}
-
-/// The id of a request whose reply the ledger stores, as for an idempotency key. It keeps its order in time.
-fn with_stored_reply(id: MessageId) -> MessageId {
-    MessageId::from_uuid(Builder::from_custom_bytes(id.uuid().into_bytes()).into_uuid())
 }
