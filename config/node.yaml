@@ -291,6 +291,12 @@ limits:
   # Percentage of memory_bytes in use at which the program's instance is replaced, 1 to 100.
   #recycle_at_memory_percent: 75
 
+  # Time that a call of another agent may wait for its reply, 1ms to 1h; it counts neither as wall nor as cpu.
+  #wait: 60s
+
+  # Pending timers of an agent, 1 to 1000000.
+  #timers: 10000
+
 # Compilation of a program, once at deployment, in a separate process.
 compile:
   # CPU time, 1s to 10m; not above wall_max.

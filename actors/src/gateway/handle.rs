@@ -329,6 +329,14 @@ impl Gateway {
         }
     }
 
+    /// Runs a task that outlives its caller.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> tokio::task::JoinHandle<T> {
+        self.0.tasks.spawn(task)
+    }
+
     /// The outage of the ledger that affects an agent, if any.
     pub(crate) fn outage(&self, receiver: &Principal) -> Option<LedgerError> {
         let port = self.routes().get(receiver.as_agent()?)?;

@@ -12,15 +12,9 @@ use super::{
 use crate::{
     agent::{AgentMessage, Trial, may_keep},
     gateway::{AgentPort, Handover, REACTION_ENDS_WITHIN},
-    ports::{AgentRecord, Desired, Instance, StartOrder, StateFormat, Version},
+    own_keys::Writes,
+    ports::{AgentRecord, Desired, Instance, LedgerError, StartOrder, StateFormat, Version},
 };
-
-/// A version that has passed its trial and is stored.
-struct Saved {
-    instance: Box<dyn Instance>,
-    /// After a migration the version before must not run again.
-    paused: Option<OwnedMutexGuard<()>>,
-}
 
 impl Runner {
     /// Tests the planned version, stores it and switches to it.
@@ -30,8 +24,8 @@ impl Runner {
         version: Arc<Version>,
     ) -> (After, Result<Plan, RegistryError>) {
         let is_new = plan.record.sequence == 0;
-        let saved = match self.try_and_save(&mut plan, version).await {
-            Ok(saved) => saved,
+        let instance = match self.try_and_save(&mut plan, version).await {
+            Ok(instance) => instance,
             Err(error) => {
                 if is_new {
                     self.leave(&plan.record).await;
@@ -43,9 +37,8 @@ impl Runner {
         let Some(version) = record.current_version().cloned().map(Arc::new) else {
             return (After::Is(Box::new(record)), Ok(plan));
         };
-        let instance = record.canary.is_none().then_some(saved.instance);
+        let instance = record.canary.is_none().then_some(instance);
         let port = self.hand_over(&record, Handover { version, instance });
-        drop(saved.paused);
         if !is_new {
             self.update_entry(&record).await;
         }
@@ -62,7 +55,7 @@ impl Runner {
         &self,
         plan: &mut Plan,
         version: Arc<Version>,
-    ) -> Result<Saved, RegistryError> {
+    ) -> Result<Box<dyn Instance>, RegistryError> {
         let record = &mut plan.record;
         self.refuse_revived(record)?;
         let version = self.with_token(record, version)?;
@@ -97,9 +90,8 @@ impl Runner {
         // Agents of the tenant may have been entered elsewhere meanwhile.
         self.check_cluster_quota(record)?;
         let ledger = self.home.ledger();
-        let mut paused = None;
         record.sequence = if let Some(from) = migration {
-            paused = self.pause(record).await?;
+            let paused = self.pause(record).await?;
             let writes = trial
                 .migrate(from, declared)
                 .await
@@ -107,14 +99,39 @@ impl Runner {
             may_keep(&self.gateway, &record.address.tenant, &writes, 0)
                 .map_err(RegistryError::Trial)?;
             let keys = writes.len();
-            let sequence = ledger.save_migrated(record.clone(), writes).await?;
+            let sequence = self.save_migrated(record, writes, paused).await?;
             tracing::info!(agent = %record.address, %from, to = %declared, keys, "keys migrated");
             sequence
         } else {
             ledger.save_agent(record.clone()).await?
         };
         plan.note_format(declared);
-        Ok(Saved { instance, paused })
+        Ok(instance)
+    }
+
+    /// Stores the keys with their version, which the agent has before it continues. That happens in a task of the gateway: a restart of
+    /// the registry must not let the version before run on the new keys.
+    async fn save_migrated(
+        &self,
+        record: &AgentRecord,
+        writes: Writes,
+        paused: Option<OwnedMutexGuard<()>>,
+    ) -> Result<u64, LedgerError> {
+        let saved = self.home.ledger().save_migrated(record.clone(), writes);
+        let port = self.gateway.routes().get(&record.address);
+        let version = record.current_version().cloned().map(Arc::new);
+        let switched = self.gateway.spawn(async move {
+            let sequence = saved.await?;
+            if let Some((port, version)) = port.zip(version) {
+                port.hand_over(Handover {
+                    version,
+                    instance: None,
+                });
+            }
+            drop(paused);
+            Ok(sequence)
+        });
+        switched.await.unwrap_or(Err(LedgerError::Closed))
     }
 
     /// Keeps the agent from handling messages, so that its keys do not change.

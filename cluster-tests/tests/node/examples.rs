@@ -83,6 +83,9 @@ fn interrupt(home: &Home, line: &str) -> Result<()> {
     // Streams print only when something happens.
     while !reader.is_finished() {
         succeed(home, "caxton message send --to ping --content hello --wait")?;
+        if line.contains("subscribe") {
+            succeed(home, "caxton message publish prices --content 'pen 2.50'")?;
+        }
         if line.contains("--changes") {
             succeed(home, "caxton cluster drain && caxton cluster drain --undo")?;
         }

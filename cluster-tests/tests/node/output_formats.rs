@@ -238,7 +238,11 @@ async fn limits_in_the_deploy_help_are_accepted() -> Result<()> {
     let (home, _node, _operator) = node()?;
     let help = home.run(["agent", "deploy", "--help"])?.expect(0)?.text();
     let is_example = |word: &&str| {
-        let value = word.split_once('=').map(|(_name, value)| value);
+        // A quoted example is a schedule.
+        let value = word
+            .split_once('=')
+            .filter(|_| !word.starts_with('\''))
+            .map(|(_name, value)| value);
         value.is_some_and(|value| value.starts_with(|first: char| first.is_ascii_digit()))
     };
     let examples: Vec<&str> = help.split_whitespace().filter(is_example).collect();

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_capabilities::{MessageId, Name, Principal};
+use caxton_capabilities::{Name, Principal};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
