@@ -292,7 +292,7 @@ limits:
   #recycle_at_memory_percent: 75
 
   # Time that a call of another agent may wait for its reply, 1ms to 1h; it counts neither as wall nor as cpu.
-  #wait: 60s
+  #wait: 1m
 
   # Pending timers of an agent, 1 to 1000000.
   #timers: 10000

@@ -183,8 +183,11 @@ async fn publications_of_one_topic_are_shared() {
 async fn failing_canary_is_rolled_back_and_loses_no_durable_message() {
     let stage = stage().await;
     deploy(&stage, TRAPS, as_canary).await.unwrap();
-    send(&stage, 200).await;
-    assert_eq!((handled_by(&stage, OLD), stage.letters()), (200, vec![]));
+    // One by one, so that all attempts of the first failed message come before the rollback.
+    for _ in 0..100 {
+        send(&stage, 1).await;
+    }
+    assert_eq!((handled_by(&stage, OLD), stage.letters()), (100, vec![]));
     let record = record(&stage).await;
     let reason = record.last_canary.unwrap().reason.unwrap();
     assert!(reason.starts_with("3 of its 3 messages failed"), "{reason}");
