@@ -44,7 +44,7 @@ async fn canary_is_rolled_back_for_errors_or_latency_and_otherwise_promoted() ->
     }
     ensure!(operator.dead_letters().await?.is_empty());
     until("the audit events", async || {
-        let events = succeed(&home, "caxton audit list --tail 200 -o ndjson")?;
+        let events = succeed(&home, "caxton audit list --all -o ndjson")?;
         Ok((events.contains("messages failed") && events.contains("its latency")).then_some(()))
     })
     .await
