@@ -309,6 +309,8 @@ pub enum Step {
         #[serde(with = "content_bytes")]
         start: Arc<[u8]>,
     },
+    /// What the node is in an accepted message: `timer` or `schedule NAME` as its sender, `topic NAME` as its receiver.
+    NodeRole(Arc<str>),
 }
 
 impl Step {
@@ -316,7 +318,7 @@ impl Step {
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
-            Self::Accepted { .. } | Self::Content { .. } => "accepted",
+            Self::Accepted { .. } | Self::Content { .. } | Self::NodeRole(_) => "accepted",
             Self::Started { .. } => "started",
             Self::Handled { .. } => "handled",
             Self::Answered => "answered",

@@ -100,6 +100,19 @@ impl Envelope {
             || self.reply_with.as_deref().is_some_and(is_schedule)
     }
 
+    /// See [`Step::NodeRole`](crate::envelope::Step::NodeRole). The name of a timer is data of its agent, and is left out.
+    pub(crate) fn node_role(&self) -> Option<String> {
+        let label = self.reply_with.as_deref()?;
+        if self.sender == Principal::Node {
+            let schedule = label
+                .strip_prefix(SCHEDULE)
+                .map(|name| format!("schedule {name}"));
+            return schedule.or_else(|| self.timer().map(|_| "timer".to_owned()));
+        }
+        let topic = self.topic().filter(|_| self.receiver == Principal::Node)?;
+        Some(format!("topic {}", topic.parse::<Topic>().ok()?))
+    }
+
     /// Whether this is one of several parts of a reply.
     pub(crate) fn is_part(&self) -> bool {
         self.performative == Performative::Agree && self.reply_with.as_deref() == Some(PART)

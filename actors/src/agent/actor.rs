@@ -78,6 +78,8 @@ pub(crate) struct AgentState {
     pub(super) canary_instance: Option<Box<dyn Instance>>,
     /// Whether the journal may have entries. Otherwise it is not read.
     pub(super) has_journal: bool,
+    /// Whether the agent has interrupted a reaction with calls, because it stops.
+    pub(super) has_left_call: bool,
     pub(super) clockwork: Clockwork,
     /// The delays of retries.
     pub(super) timers: JoinSet<()>,
@@ -177,7 +179,7 @@ fn restored(arguments: &AgentArguments, version: &Version) -> Result<Core, Ledge
 impl AgentState {
     fn restore(arguments: AgentArguments) -> Result<Self, LedgerError> {
         let (port, version) = (&arguments.port, arguments.port.version());
-        subscriptions::load(&arguments)?;
+        subscriptions::load(&arguments.gateway, port)?;
         Ok(Self {
             core: restored(&arguments, &version)?,
             version,
@@ -185,6 +187,7 @@ impl AgentState {
             canary: port.canary(),
             canary_instance: None,
             has_journal: !Journal(port.own_keys()).is_empty()?,
+            has_left_call: false,
             clockwork: Clockwork::new(port, unix_ms(arguments.gateway.now()))?,
             timers: JoinSet::new(),
             left: HashMap::new(),
@@ -317,7 +320,7 @@ impl AgentState {
     /// Reports each missing answer to the program, as a `failure` of the node.
     async fn report_overdue(&mut self) -> Result<(), ActorProcessingErr> {
         let now_ms = self.now_ms();
-        while !self.is_handed_over()
+        while !self.leaves_all()
             && let Some(overdue) = self.core.overdue(now_ms)
         {
             let port = &self.arguments.port;

@@ -5,7 +5,11 @@
 //!
 //! A refusal or a timeout is stored only with the next call, which may depend on it. Without one, a repetition tries again.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use caxton_capabilities::{Address, MessageId, Principal};
 use futures_util::future::BoxFuture;
@@ -15,7 +19,7 @@ use tokio::time::Instant;
 use super::{
     actor::AgentArguments,
     core::Job,
-    journal::{self, DIVERGED, Entry, Journal, Outcome},
+    journal::{self, Asked, DIVERGED, Entry, Found, Journal, Outcome},
 };
 use crate::{
     envelope::{CALLERS_MAX, Delivery, Envelope, Step},
@@ -62,14 +66,27 @@ pub(super) fn diverged(number: u32, receiver: &Principal) -> ProgramFailure {
     ProgramFailure::lasting(DIVERGED, reason)
 }
 
+/// A call with an entry in the journal.
+struct Durable {
+    name: String,
+    asked: Asked,
+}
+
+impl Durable {
+    fn write(&self, outcome: Outcome) -> (String, Option<Vec<u8>>) {
+        let request = self.asked.clone();
+        journal::write(&self.name, &Entry { request, outcome })
+    }
+}
+
 /// The calls of one reaction.
 pub(super) struct Caller<'a> {
     arguments: &'a AgentArguments,
     handled: &'a Envelope,
     /// Whether the reaction is repeated after a failure.
     is_repeatable: bool,
-    /// Calls that the journal has, or would have had without a failure.
-    pub(super) numbered: u32,
+    /// The calls that the journal has, or would have had without a failure.
+    names: Vec<String>,
     /// The request of the last one.
     last: Option<MessageId>,
     /// Changes of the journal that are stored with the next call.
@@ -84,11 +101,16 @@ impl<'a> Caller<'a> {
             arguments,
             handled: &job.envelope,
             is_repeatable: job.sequence.is_some(),
-            numbered: 0,
+            names: Vec::new(),
             last: None,
             unstored: Writes::new(),
             receipt: None,
         }
+    }
+
+    /// The number of its durable calls.
+    pub(super) fn numbered(&self) -> u32 {
+        u32::try_from(self.names.len()).unwrap_or(u32::MAX)
     }
 
     /// Makes a call. The outer error ends the reaction.
@@ -110,12 +132,17 @@ impl<'a> Caller<'a> {
             request.reply_with = Some(labels::of_call(&port.address, id));
             self.exchange(request, None, timeout).await
         };
-        match result {
-            Ok(reply) if reply.sender == Principal::Node => Ok(Err(failure_in(&reply))),
-            Ok(reply) => Ok(Ok(reply)),
-            Err(Ended::Call(failure)) => Ok(Err(failure)),
-            Err(Ended::Reaction(fault)) => Err(fault),
-        }
+        let failure = match result {
+            Ok(reply) if reply.sender == Principal::Node => failure_in(&reply),
+            Ok(reply) => return Ok(Ok(reply)),
+            Err(Ended::Call(failure)) => failure,
+            Err(Ended::Reaction(fault)) => return Err(fault),
+        };
+        gateway
+            .totals()
+            .calls_failed
+            .fetch_add(1, Ordering::Relaxed);
+        Ok(Err(failure))
     }
 
     /// Makes a call, unless the journal has it.
@@ -124,45 +151,49 @@ impl<'a> Caller<'a> {
         mut request: NewMessage,
         timeout: Duration,
     ) -> Result<Arc<Envelope>, Ended> {
-        let (port, number) = (&self.arguments.port, self.numbered);
-        let id = journal::request_id(port.id, self.handled, self.last, &request);
-        (self.numbered, self.last) = (number + 1, Some(id));
-        let call = journal::call_name(self.handled.id, number, id);
-        let (label, receiver) = (
-            labels::of_call(&port.address, &call),
-            request.receiver.clone(),
-        );
+        let (port, number) = (&self.arguments.port, self.numbered());
+        let asked = Asked::of(self.handled, &request);
+        let id = asked.id(port.id, self.handled, self.last);
+        self.last = Some(id);
+        let name = journal::call_name(self.handled.id, number, id);
         let journal = Journal(port.own_keys());
-        let result = match journal.entry(&call)?.map(|entry| entry.outcome) {
+        let (name, outcome) =
+            match journal.find(self.handled.id, (number, &name), &asked, &self.names)? {
+                Found::Made(name, outcome) => (name, Some(outcome)),
+                Found::Other(receiver) => return Err(Ended::Reaction(diverged(number, &receiver))),
+                Found::Nothing => (name, None),
+            };
+        self.names.push(name.clone());
+        let (label, call) = (
+            labels::of_call(&port.address, &name),
+            Durable { name, asked },
+        );
+        let result = match outcome {
             Some(Outcome::Replied(reply)) => return Ok(reply),
             Some(Outcome::Failed(failure)) => return Err(Ended::Call(failure)),
             Some(Outcome::Sent) => {
-                let wait = port.awaiting.begin(label, receiver.clone());
-                self.reply(&wait, &receiver, Some(&call), Search::Now, timeout)
+                let wait = port.awaiting.begin(label, request.receiver.clone());
+                self.reply(&wait, &request.receiver, Some(&call), Search::Now, timeout)
                     .await
             }
             None => {
-                if let Some(earlier) = journal.earlier(self.handled.id, number)? {
-                    return Err(Ended::Reaction(diverged(number, &earlier)));
-                }
-                journal.replace_from(self.handled.id, number, &mut self.unstored)?;
+                journal.replace(self.handled.id, &mut self.unstored)?;
                 (request.id, request.reply_with) = (Some(id), Some(label));
                 self.exchange(request, Some(&call), timeout).await
             }
         };
         if let Err(Ended::Call(failure)) = &result {
-            let outcome = Outcome::Failed(failure.clone());
             self.unstored
-                .extend([journal::write(&call, &Entry { receiver, outcome })]);
+                .extend([call.write(Outcome::Failed(failure.clone()))]);
         }
         result
     }
 
-    /// Sends a request that has its id and label, and waits for the reply. `call` is its name in the journal.
+    /// Sends a request that has its id and label, and waits for the reply.
     async fn exchange(
         &mut self,
         request: NewMessage,
-        call: Option<&str>,
+        call: Option<&Durable>,
         timeout: Duration,
     ) -> Result<Arc<Envelope>, Ended> {
         let AgentArguments { gateway, port, .. } = self.arguments;
@@ -180,9 +211,8 @@ impl<'a> Caller<'a> {
         let prepared = prepared.map_err(|(envelope, refusal)| self.refused(envelope, &refusal))?;
         let mut writes = Writes::new();
         if let Some(call) = call {
-            let (receiver, outcome) = (receiver.clone(), Outcome::Sent);
             writes.clone_from(&self.unstored);
-            writes.extend([journal::write(call, &Entry { receiver, outcome })]);
+            writes.extend([call.write(Outcome::Sent)]);
         }
         let envelope = Arc::clone(&prepared.envelope);
         let sent = gateway
@@ -242,7 +272,7 @@ impl<'a> Caller<'a> {
         &mut self,
         wait: &Wait<'_>,
         receiver: &Principal,
-        call: Option<&str>,
+        call: Option<&Durable>,
         search: Search,
         timeout: Duration,
     ) -> Result<Arc<Envelope>, Ended> {
@@ -272,14 +302,14 @@ impl<'a> Caller<'a> {
                 }
             }
         };
-        self.take(reply, receiver, call)
+        self.take(reply, call)
     }
 
     /// Searches the pending messages after `read` for the reply, and then the journal, to which it may have moved meanwhile.
     async fn search(
         &mut self,
         read: &mut u64,
-        call: Option<&str>,
+        call: Option<&Durable>,
     ) -> Result<Option<Reply>, LedgerError> {
         let port = &self.arguments.port;
         loop {
@@ -299,7 +329,7 @@ impl<'a> Caller<'a> {
             tokio::task::yield_now().await;
         }
         let entry = call
-            .map(|call| Journal(port.own_keys()).entry(call))
+            .map(|call| Journal(port.own_keys()).entry(&call.name))
             .transpose()?;
         Ok(match entry.flatten().map(|entry| entry.outcome) {
             Some(Outcome::Replied(envelope)) => Some(Reply {
@@ -311,12 +341,7 @@ impl<'a> Caller<'a> {
     }
 
     /// Moves a reply into the journal. The commit is not awaited: any later one of the reaction follows it.
-    fn take(
-        &mut self,
-        reply: Reply,
-        receiver: &Principal,
-        call: Option<&str>,
-    ) -> Result<Arc<Envelope>, Ended> {
+    fn take(&mut self, reply: Reply, call: Option<&Durable>) -> Result<Arc<Envelope>, Ended> {
         let AgentArguments { gateway, port, .. } = self.arguments;
         let Reply {
             envelope,
@@ -327,10 +352,7 @@ impl<'a> Caller<'a> {
             return Err(failed("reply-refused", denied.to_string()));
         }
         gateway.record(&envelope, Step::Answered);
-        let entry = call.map(|call| {
-            let (receiver, outcome) = (receiver.clone(), Outcome::Replied(Arc::clone(&envelope)));
-            journal::write(call, &Entry { receiver, outcome })
-        });
+        let entry = call.map(|call| call.write(Outcome::Replied(Arc::clone(&envelope))));
         if is_stored {
             let settlement = port
                 .own_keys()

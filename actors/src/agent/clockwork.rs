@@ -1,6 +1,9 @@
 //! Fires the timers and schedules of an agent, between two of its messages. One sleeping task for each agent waits for the earliest.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use jiff::Timestamp;
 use tokio::{
@@ -199,6 +202,11 @@ impl AgentState {
             gateway.record_accepted(message, &permit, *cause, gateway.now());
         }
         if let Some(last) = accepted.last() {
+            let fired = u64::try_from(messages.len()).unwrap_or(u64::MAX);
+            gateway
+                .totals()
+                .timers_fired
+                .fetch_add(fired, Ordering::Relaxed);
             port.missed.note(last.sequence);
         }
         Ok(())

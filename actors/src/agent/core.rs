@@ -81,6 +81,15 @@ impl Job {
             overdue: None,
         }
     }
+
+    pub(crate) fn count_failure(&mut self, fault: &ProgramFailure) {
+        self.attempts = if fault.is_of_node() {
+            // Not counted as an attempt, but not the first either: the protocol was already checked.
+            self.attempts.max(1)
+        } else {
+            self.attempts + 1
+        };
+    }
 }
 
 impl fmt::Debug for Job {
@@ -321,23 +330,22 @@ impl Core {
         self.conversations.overdue(now_ms)
     }
 
-    /// The delay before the next attempt, if a fault of the program leaves one.
+    /// The delay before the next attempt, if the message has one after this failure.
     pub(crate) fn wait_after(&self, job: &Job, fault: &ProgramFailure) -> Option<Duration> {
-        let is_retried =
-            job.sequence.is_some() && fault.own.is_none() && !fault.lasting && !fault.is_of_node();
+        if job.sequence.is_none() || fault.own.is_some() || fault.lasting {
+            return None;
+        }
+        if fault.is_of_node() {
+            return Some(OUTAGE_WAIT.min(self.retry.longest));
+        }
         let attempts = job.attempts + 1;
-        (is_retried && attempts < self.retry.attempts_max).then(|| self.retry.wait(attempts))
+        (attempts < self.retry.attempts_max).then(|| self.retry.wait(attempts))
     }
 
     /// Decides about a message that failed.
     pub(crate) fn failed(&mut self, mut job: Job, fault: &ProgramFailure) -> AfterFault {
-        let is_of_node = fault.is_of_node();
-        job.attempts = if is_of_node {
-            // Not counted as an attempt, but not the first either: the protocol was already checked.
-            job.attempts.max(1)
-        } else {
-            job.attempts + 1
-        };
+        let wait = self.wait_after(&job, fault);
+        job.count_failure(fault);
         if let Some(not_understood) = fault.own {
             let performative = if not_understood {
                 Performative::NotUnderstood
@@ -346,17 +354,10 @@ impl Core {
             };
             return AfterFault::Answer { job, performative };
         }
-        let may_again = is_of_node || job.attempts < self.retry.attempts_max;
-        let again = job.sequence.is_some() && !fault.lasting && may_again;
-        if !again {
+        let Some(wait) = wait else {
             return AfterFault::GiveUp(job);
-        }
-        let attempts = job.attempts;
-        let wait = if is_of_node {
-            OUTAGE_WAIT.min(self.retry.longest)
-        } else {
-            self.retry.wait(attempts)
         };
+        let attempts = job.attempts;
         let conversation = job.envelope.conversation;
         let parked = self.parked.entry(conversation).or_insert_with(|| Parked {
             head: None,

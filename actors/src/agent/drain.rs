@@ -1,7 +1,8 @@
 //! An agent of a draining node finishes the message in progress. Durable messages that wait stay in the ledger for the next
 //! start: handling them could take longer than the node may take to stop.
 //!
-//! An agent whose partition is handed over leaves all messages to the next leader.
+//! An agent whose partition is handed over leaves all messages to the next leader. One that has interrupted a call runs no further
+//! message either: that could change the keys from which the repetition makes its requests.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +12,22 @@ use super::{
     actor::{AgentArguments, AgentState},
     core::Job,
 };
-use crate::ports::Mark;
+use crate::ports::{Desired, Mark};
 
 impl AgentState {
-    /// Whether the node drains, or hands the partition over. The agent then stops in any case.
+    /// Whether the node drains, or the agent leaves all messages. The agent then stops in any case.
     pub(super) fn is_draining(&self) -> bool {
-        self.arguments.gateway.is_draining() || self.is_handed_over()
+        self.arguments.gateway.is_draining() || self.leaves_all()
+    }
+
+    /// The same, or an operator stops the agent.
+    pub(super) fn is_ending(&self) -> bool {
+        self.is_draining() || self.arguments.port.desired() == Desired::Stopped
+    }
+
+    /// Whether the agent runs no further message.
+    pub(super) fn leaves_all(&self) -> bool {
+        self.has_left_call || self.is_handed_over()
     }
 
     /// Whether this node no longer leads the agent's partition, or is about to cease.
@@ -57,7 +68,7 @@ impl AgentState {
             return false;
         }
         self.note_left(job);
-        self.left.contains_key(&job.envelope.conversation) || self.is_handed_over()
+        self.left.contains_key(&job.envelope.conversation) || self.leaves_all()
     }
 
     pub(super) fn note_left(&mut self, job: &Job) {

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     envelope::{Delivery, Envelope, Performative, Step},
-    gateway::{FinalAnswer, Prepared, Refusal, replied},
+    gateway::{FinalAnswer, Pause, Prepared, Refusal, replied},
     new_message::ProtocolChoice,
     own_keys::Writes,
     ports::{
@@ -269,7 +269,7 @@ impl AgentState {
         wait: Duration,
     ) -> Result<(), LedgerError> {
         self.record_failure(&job.envelope, job.since.elapsed(), fault, true);
-        job.attempts += 1;
+        job.count_failure(fault);
         let (message, attempts) = (job.envelope.id, job.attempts);
         self.settle(
             Mark::Retry { message, attempts },
@@ -279,8 +279,10 @@ impl AgentState {
         )
         .await?;
         let AgentArguments { gateway, port, .. } = &self.arguments;
+        let _paused = port.show_paused(Pause::Retry);
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
+            () = port.stopped() => {}
             () = gateway.drained() => {}
             () = port.home.closed() => {}
         }

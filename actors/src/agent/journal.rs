@@ -28,8 +28,16 @@ const BURIED_MAX: usize = 1_000;
 /// One call.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Entry {
-    pub(super) receiver: Principal,
+    pub(super) request: Asked,
     pub(super) outcome: Outcome,
+}
+
+/// A request, whatever its number.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Asked {
+    pub(super) receiver: Principal,
+    /// Of receiver, performative, conversation and content.
+    digest: [u8; 32],
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,41 +48,67 @@ pub(super) enum Outcome {
     Failed(CallFailure),
 }
 
-/// The id of a durable request. `before` is that of the reaction's previous one, so each id covers the number of its call and all
-/// requests so far.
-///
-/// Its version is not 8, which marks idempotency keys.
-pub(super) fn request_id(
-    agent: AgentId,
-    handled: &Envelope,
-    before: Option<MessageId>,
-    request: &NewMessage,
-) -> MessageId {
-    let conversation = request.conversation.unwrap_or(handled.conversation);
-    let ids = [
-        agent.uuid().as_u128(),
-        handled.id.uuid().as_u128(),
-        // An idempotency key, and with it the id of a message, can be used again after a day.
-        handled.trace.trace.as_u128(),
-        before.map_or(0, |id| id.uuid().as_u128()),
-        conversation.uuid().as_u128(),
-    ];
-    let texts = format!(
-        "{} {} {}",
-        request.receiver, request.performative, request.content_type
-    );
-    let all = [
-        ids.map(u128::to_be_bytes).as_flattened(),
-        &Digest::of(&request.content).0,
-        texts.as_bytes(),
-    ]
-    .concat();
-    let mut bytes = [0; 16];
-    bytes
-        .iter_mut()
-        .zip(Digest::of(&all).0)
-        .for_each(|(byte, hashed)| *byte = hashed);
-    MessageId::from_uuid(Builder::from_random_bytes(bytes).into_uuid())
+/// The mark of a message that has diverged.
+#[derive(Debug, Serialize, Deserialize)]
+enum Divergence {
+    /// Its replay may make other calls.
+    Permitted,
+    /// It has done so, and need not repeat the calls of these names.
+    Replaced(Vec<String>),
+}
+
+/// What the journal has for the next call of a reaction.
+pub(super) enum Found {
+    /// An earlier attempt has made the call, under this name.
+    Made(String, Outcome),
+    /// An earlier attempt has made another call under its number, to this receiver.
+    Other(Principal),
+    Nothing,
+}
+
+impl Asked {
+    pub(super) fn of(handled: &Envelope, request: &NewMessage) -> Self {
+        let conversation = request.conversation.unwrap_or(handled.conversation).uuid();
+        let texts = format!(
+            "{} {} {}",
+            request.receiver, request.performative, request.content_type
+        );
+        let all = [
+            conversation.as_bytes().as_slice(),
+            &Digest::of(&request.content).0,
+            texts.as_bytes(),
+        ];
+        Self {
+            receiver: request.receiver.clone(),
+            digest: Digest::of(&all.concat()).0,
+        }
+    }
+
+    /// The id of the request. `before` is that of the reaction's previous one, so each id covers the number of its call and all
+    /// requests so far.
+    ///
+    /// Its version is not 8, which marks idempotency keys.
+    pub(super) fn id(
+        &self,
+        agent: AgentId,
+        handled: &Envelope,
+        before: Option<MessageId>,
+    ) -> MessageId {
+        let ids = [
+            agent.uuid().as_u128(),
+            handled.id.uuid().as_u128(),
+            // An idempotency key, and with it the id of a message, can be used again after a day.
+            handled.trace.trace.as_u128(),
+            before.map_or(0, |id| id.uuid().as_u128()),
+        ];
+        let all = [ids.map(u128::to_be_bytes).as_flattened(), &self.digest].concat();
+        let mut bytes = [0; 16];
+        bytes
+            .iter_mut()
+            .zip(Digest::of(&all).0)
+            .for_each(|(byte, hashed)| *byte = hashed);
+        MessageId::from_uuid(Builder::from_random_bytes(bytes).into_uuid())
+    }
 }
 
 /// The name of a call in its label and its key.
@@ -85,6 +119,20 @@ pub(super) fn call_name(handled: MessageId, number: u32, request: MessageId) -> 
 /// The write of an entry.
 pub(super) fn write(call: &str, entry: &Entry) -> (String, Option<Vec<u8>>) {
     ([ENTRIES, call].concat(), encoded(entry))
+}
+
+fn mark_key(handled: MessageId) -> String {
+    format!("{ENTRIES}{handled}/{DIVERGED}")
+}
+
+impl Divergence {
+    /// Whether a repetition may omit this call.
+    fn frees(&self, call: &str) -> bool {
+        match self {
+            Self::Permitted => true,
+            Self::Replaced(names) => names.iter().any(|name| name == call),
+        }
+    }
 }
 
 /// The journal of one agent.
@@ -104,57 +152,94 @@ impl Journal<'_> {
         self.0.get(&[ENTRIES, call].concat())
     }
 
-    /// The receiver of the call that an earlier attempt made under this number. `None` also after the replay of a diverged
-    /// message, with which an operator permits other calls.
+    /// Whether a message has made a durable call.
+    pub(super) fn has_calls(&self, handled: MessageId) -> Result<bool, LedgerError> {
+        Ok(!self.0.list(&format!("{ENTRIES}{handled}/"), 1)?.is_empty())
+    }
+
+    /// Looks up a call with this number and name. `used` has the names of the reaction's earlier calls.
+    ///
+    /// After the replay of a diverged message, a request that was sent before is found under any number: its effect stands.
+    pub(super) fn find(
+        &self,
+        handled: MessageId,
+        (number, call): (u32, &str),
+        request: &Asked,
+        used: &[String],
+    ) -> Result<Found, LedgerError> {
+        let divergence = self.divergence(handled)?;
+        let is_optional = |name: &str| divergence.as_ref().is_some_and(|mark| mark.frees(name));
+        let is_unused = |name: &str| used.iter().all(|one| one != name);
+        if !is_optional(call)
+            && let Some(entry) = self.entry(call)?
+        {
+            return Ok(Found::Made(call.to_owned(), entry.outcome));
+        }
+        if let Some(receiver) = self.required(handled, number, divergence.as_ref())? {
+            return Ok(Found::Other(receiver));
+        }
+        if divergence.is_some() {
+            for name in self.calls(&format!("{handled}/"))? {
+                if is_optional(&name)
+                    && is_unused(&name)
+                    && let Some(entry) =
+                        self.entry(&name)?.filter(|entry| entry.request == *request)
+                {
+                    return Ok(Found::Made(name, entry.outcome));
+                }
+            }
+        }
+        Ok(Found::Nothing)
+    }
+
+    /// The receiver of the call that a repetition must make under this number.
     pub(super) fn earlier(
         &self,
         handled: MessageId,
         number: u32,
     ) -> Result<Option<Principal>, LedgerError> {
-        let Some(key) = self
-            .0
-            .list(&format!("{ENTRIES}{handled}/{number:03}/"), 1)?
-            .pop()
-        else {
-            return Ok(None);
-        };
-        if self
-            .0
-            .get::<()>(&format!("{ENTRIES}{handled}/{DIVERGED}"))?
-            .is_some()
-        {
-            return Ok(None);
-        }
-        Ok(self.0.get::<Entry>(&key)?.map(|entry| entry.receiver))
+        self.required(handled, number, self.divergence(handled)?.as_ref())
     }
 
-    /// After the replay of a diverged message: deletes its earlier calls from this number on, and the permission for other ones. Its
-    /// next attempt must repeat this one.
-    pub(super) fn replace_from(
+    fn required(
         &self,
         handled: MessageId,
         number: u32,
+        divergence: Option<&Divergence>,
+    ) -> Result<Option<Principal>, LedgerError> {
+        let mut calls = self.calls(&format!("{handled}/{number:03}/"))?.into_iter();
+        let Some(call) = calls.find(|name| divergence.is_none_or(|mark| !mark.frees(name))) else {
+            return Ok(None);
+        };
+        Ok(self.entry(&call)?.map(|entry| entry.request.receiver))
+    }
+
+    /// Ends the permission of a replayed message to make other calls, before it makes its first new one. Its next attempt must repeat
+    /// the new calls, and may repeat the former ones.
+    pub(super) fn replace(
+        &self,
+        handled: MessageId,
         writes: &mut Writes,
     ) -> Result<(), LedgerError> {
-        let prefix = format!("{ENTRIES}{handled}/");
-        if self.0.get::<()>(&[&prefix, DIVERGED].concat())?.is_none() {
-            return Ok(());
-        }
-        let is_kept = |key: &String| {
-            let called = key
-                .strip_prefix(&prefix)
-                .and_then(|call| call.split('/').next()?.parse().ok());
-            called.is_some_and(|called: u32| called < number)
-        };
-        let replaced = self
-            .0
-            .list(&prefix, usize::MAX)?
-            .into_iter()
-            .filter(|key| !is_kept(key));
-        for key in replaced {
-            writes.entry(key).or_insert(None);
+        if let Some(Divergence::Permitted) = self.divergence(handled)? {
+            let replaced = Divergence::Replaced(self.calls(&format!("{handled}/"))?);
+            writes.insert(mark_key(handled), encoded(&replaced));
         }
         Ok(())
+    }
+
+    fn divergence(&self, handled: MessageId) -> Result<Option<Divergence>, LedgerError> {
+        self.0.get(&mark_key(handled))
+    }
+
+    /// The names of the calls that begin with `prefix`, by number.
+    fn calls(&self, prefix: &str) -> Result<Vec<String>, LedgerError> {
+        let keys = self.0.list(&[ENTRIES, prefix].concat(), usize::MAX)?;
+        let names = keys.iter().filter_map(|key| key.strip_prefix(ENTRIES));
+        Ok(names
+            .filter(|name| !name.ends_with(DIVERGED))
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Whether no later call can depend on the result of this one.
@@ -179,10 +264,10 @@ impl Journal<'_> {
 
     /// Keeps the entries of a dead letter, and deletes those of the oldest one if there are too many.
     pub(super) fn bury(&self, letter: &DeadLetter, writes: &mut Writes) -> Result<(), LedgerError> {
-        let handled = letter.envelope.id.to_string();
-        if self.0.list(&format!("{ENTRIES}{handled}/"), 1)?.is_empty() {
+        if !self.has_calls(letter.envelope.id)? {
             return Ok(());
         }
+        let handled = letter.envelope.id.to_string();
         let buried = self.0.list(BURIED, BURIED_MAX)?;
         let again = buried.iter().find(|key| key.ends_with(&handled));
         if let Some(key) = again {
@@ -196,7 +281,10 @@ impl Journal<'_> {
             encoded(&()),
         );
         if letter.kind == DIVERGED {
-            writes.insert(format!("{ENTRIES}{handled}/{DIVERGED}"), encoded(&()));
+            writes.insert(
+                mark_key(letter.envelope.id),
+                encoded(&Divergence::Permitted),
+            );
         }
         Ok(())
     }

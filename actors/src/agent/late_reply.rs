@@ -63,10 +63,10 @@ impl AgentState {
     fn entry_with(&self, reply: &Arc<Envelope>) -> Result<Option<Writes>, LedgerError> {
         let journal = Journal(self.arguments.port.own_keys());
         let call = reply.answered_call().unwrap_or_default();
-        let Some(Entry { receiver, outcome }) = journal.entry(call)? else {
+        let Some(Entry { request, outcome }) = journal.entry(call)? else {
             return Ok(None);
         };
-        let is_of_receiver = reply.sender == receiver;
+        let is_of_receiver = reply.sender == request.receiver;
         let is_needed = match outcome {
             Outcome::Sent => is_of_receiver || reply.sender == Principal::Node,
             // The request has failed, and an operator has replayed it.
@@ -77,6 +77,6 @@ impl AgentState {
         };
         let outcome = Outcome::Replied(Arc::clone(reply));
         let is_kept = is_needed && self.arguments.gateway.still_permits(reply).is_ok();
-        Ok(is_kept.then(|| [journal::write(call, &Entry { receiver, outcome })].into()))
+        Ok(is_kept.then(|| [journal::write(call, &Entry { request, outcome })].into()))
     }
 }

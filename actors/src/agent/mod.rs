@@ -15,7 +15,7 @@ mod message;
 mod order;
 mod run;
 mod shared;
-mod subscriptions;
+pub(crate) mod subscriptions;
 mod trial;
 
 pub(crate) use actor::{AgentActor, AgentArguments};

@@ -4,6 +4,8 @@
 //! - The task that has stored the message is late: meanwhile the sender has repeated it through another node, was told that it is
 //!   stored, and has sent the next one.
 
+use std::{collections::HashSet, sync::Arc};
+
 use ractor::ActorProcessingErr;
 use tokio::time::Instant;
 
@@ -23,6 +25,8 @@ pub(super) struct Reading {
     arrived: u64,
     /// The sequence in the last `CatchUp` that the actor has sent to itself.
     reminded: u64,
+    /// The message that ran before older ones, because it had made calls.
+    resumed: u64,
 }
 
 impl Reading {
@@ -32,6 +36,7 @@ impl Reading {
             has_begun: false,
             arrived: 0,
             reminded: 0,
+            resumed: 0,
         }
     }
 
@@ -62,7 +67,10 @@ impl AgentState {
     /// Runs the pending messages up to the sequence `last`, merged with those of the former leader. Those that also arrive in the
     /// mailbox are then duplicates.
     pub(super) async fn catch_up(&mut self, last: u64) -> Result<(), ActorProcessingErr> {
-        while self.reading.arrived < last && !self.is_handed_over() {
+        if !self.reading.has_begun && self.has_journal {
+            self.resume_calls().await?;
+        }
+        while self.reading.arrived < last && !self.leaves_all() {
             let port = &self.arguments.port;
             let ledger = port.home.ledger();
             let mut page = ledger.pending(port.id, self.reading.arrived, PAGE)?;
@@ -81,6 +89,30 @@ impl AgentState {
         self.run_carried(|_| true).await
     }
 
+    /// Runs the message whose calls the last incarnation has interrupted. Older ones may be pending, because they waited for a retry or
+    /// were overtaken, and could change the keys from which it has made its requests.
+    async fn resume_calls(&mut self) -> Result<(), ActorProcessingErr> {
+        let port = Arc::clone(&self.arguments.port);
+        let (mut read, mut passed) = (0, HashSet::new());
+        while read < self.reading.at_start {
+            let page = port.home.ledger().pending(port.id, read, PAGE)?;
+            read = page.last().map_or(u64::MAX, |pending| pending.sequence);
+            for pending in page {
+                let (sequence, job) = (pending.sequence, Job::stored(pending));
+                // A replayed dead letter has calls too, and keeps its place behind the messages of its sender.
+                let is_next =
+                    passed.insert((job.envelope.conversation, job.envelope.sender.clone()));
+                if is_next && sequence <= self.reading.at_start && self.has_calls(&job)? {
+                    self.run_stored(job).await?;
+                    self.reading.resumed = sequence;
+                    return Ok(());
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
     async fn run_stored(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
         let conversation = job.envelope.conversation;
         self.run_carried(|carried| {
@@ -90,7 +122,8 @@ impl AgentState {
         if self.is_left(&job) {
             return Ok(());
         }
-        if self.arguments.port.home.partition().is_some() && self.core.is_new(&job) {
+        let is_new = self.core.is_new(&job) || job.sequence < Some(self.reading.resumed);
+        if self.arguments.port.home.partition().is_some() && is_new {
             self.arguments.gateway.record_taken_over(&job.envelope);
         }
         let decision = self.core.recovered(job, self.now_ms());

@@ -1,6 +1,9 @@
 //! Runs one message: chooses the version, passes the message to its instance, and makes the calls of the reaction.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use ractor::ActorProcessingErr;
 use tokio::{sync::OwnedMutexGuard, time::Instant};
@@ -14,8 +17,14 @@ use super::{
 };
 use crate::{
     envelope::{Performative, Step},
-    ports::{Call, Delivered, Instance, ProgramFailure, Progress, StartOrder, Usage, Version},
+    ports::{
+        Call, Delivered, Instance, LedgerError, ProgramFailure, Progress, StartOrder, Usage,
+        Version,
+    },
 };
+
+/// How long a reaction with calls may delay the stop of its agent. The rest of the agent's five seconds is for the answers to senders.
+const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// Which version handles a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,7 +61,7 @@ fn has_failed(delivered: &Delivered, job: &Job) -> bool {
 }
 
 impl AgentState {
-    /// Excludes migrations and the cancellation of timers.
+    /// Excludes migrations, and an operator's changes of timers and subscriptions.
     pub(super) async fn lock(&mut self) -> OwnedMutexGuard<()> {
         let reacting = &self.arguments.port.reacting;
         match Arc::clone(reacting).try_lock_owned() {
@@ -62,8 +71,12 @@ impl AgentState {
     }
 
     pub(super) async fn run(&mut self, mut job: Job) -> Result<(), ActorProcessingErr> {
+        let mut kept_lock = None;
         let (delivered, _lock) = loop {
-            let lock = self.lock().await;
+            let lock = match kept_lock.take() {
+                Some(lock) => lock,
+                None => self.lock().await,
+            };
             if !self.may_run() {
                 drop(lock);
                 if Box::pin(self.released(&job)).await {
@@ -105,25 +118,29 @@ impl AgentState {
                         );
                     }
                     self.count_usage(delivered.usage);
-                    // The effects of its calls stand. Another message could change the keys from which it has made its requests.
-                    let fault = delivered.result.as_ref().err().filter(|_| calls > 0);
-                    let Some((fault, wait)) =
-                        fault.and_then(|fault| Some((fault, self.core.wait_after(&job, fault)?)))
-                    else {
-                        break (delivered, lock);
+                    // The effects of its calls stand. Another message or a migration could change the keys from which it has made its
+                    // requests.
+                    let retry = (delivered.result.as_ref().err())
+                        .and_then(|fault| Some((fault, self.core.wait_after(&job, fault)?)));
+                    let (fault, wait) = match retry {
+                        Some(retry) if self.has_calls(&job)? => retry,
+                        Some(_) | None => break (delivered, lock),
                     };
-                    drop(lock);
                     Box::pin(self.pause(&mut job, fault, wait)).await?;
-                    if self.is_draining() {
+                    if self.is_ending() {
+                        self.has_left_call = true;
                         self.leave(&job);
                         return Ok(());
                     }
+                    kept_lock = Some(lock);
                 }
                 Attempt::Interrupted(true) if job.sequence.is_none() && job.overdue.is_none() => {
+                    self.has_left_call |= self.is_ending();
                     self.abandon(&job);
                     return Ok(());
                 }
-                Attempt::Interrupted(true) if self.is_draining() => {
+                Attempt::Interrupted(true) if self.is_ending() => {
+                    self.has_left_call = true;
                     self.leave_begun(job);
                     return Ok(());
                 }
@@ -148,6 +165,12 @@ impl AgentState {
             Ok(reaction) => self.finish(job, reaction, usage).await,
             Err(fault) => Box::pin(self.fail(job, fault)).await,
         }
+    }
+
+    /// Whether an attempt has made a durable call for this message.
+    pub(super) fn has_calls(&self, job: &Job) -> Result<bool, LedgerError> {
+        let journal = Journal(self.arguments.port.own_keys());
+        Ok(self.has_journal && journal.has_calls(job.envelope.id)?)
     }
 
     fn count_usage(&self, usage: Usage) {
@@ -251,7 +274,7 @@ impl AgentState {
     /// Ends a message that is not durable, and whose calls a second attempt would repeat.
     fn abandon(&mut self, job: &Job) {
         let (gateway, kind) = (&self.arguments.gateway, "interrupted");
-        let reason = "the agent was moved or suspended after it had called another one: send such messages at-least-once";
+        let reason = "the agent was stopped, moved or suspended after it had called another one: send such messages at-least-once";
         let step = Step::Failed {
             kind,
             reason: reason.to_owned(),
@@ -287,10 +310,15 @@ async fn continue_with(
             }
         }
     };
+    let stop_is_due = async {
+        arguments.port.stopped().await;
+        Box::pin(tokio::time::sleep(STOP_GRACE)).await;
+    };
     let delivered = tokio::select! {
         biased;
         delivered = reacting => delivered,
         () = held(arguments, number) => return Attempt::Interrupted(true),
+        () = stop_is_due => return Attempt::Interrupted(true),
         // The receiver leaves the request to the next start, too.
         () = arguments.gateway.drained(), if job.sequence.is_some() => return Attempt::Interrupted(true),
     };
@@ -298,5 +326,5 @@ async fn continue_with(
         // No commit of the reaction may follow it. After a failure the reply is still pending, and is read later.
         let _pending = receipt.await;
     }
-    Attempt::Ended(delivered, caller.numbered)
+    Attempt::Ended(delivered, caller.numbered())
 }

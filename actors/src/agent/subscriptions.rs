@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::actor::{AgentArguments, AgentState};
 use crate::{
+    gateway::{AgentPort, Gateway},
     own_keys::{Writes, encoded},
     ports::LedgerError,
 };
@@ -21,7 +22,7 @@ const TOPICS: &str = "\u{1}topic/";
 const LISTED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Adds the writes for changed subscriptions.
-pub(super) fn write(changes: &BTreeMap<Topic, bool>, writes: &mut Writes) {
+pub(crate) fn write(changes: &BTreeMap<Topic, bool>, writes: &mut Writes) {
     for (topic, is_subscribed) in changes {
         writes.insert(
             format!("{TOPICS}{topic}"),
@@ -31,9 +32,7 @@ pub(super) fn write(changes: &BTreeMap<Topic, bool>, writes: &mut Writes) {
 }
 
 /// Makes the routes of this node follow the committed keys. Returns whether they have changed.
-pub(super) fn load(
-    AgentArguments { gateway, port, .. }: &AgentArguments,
-) -> Result<bool, LedgerError> {
+pub(crate) fn load(gateway: &Gateway, port: &Arc<AgentPort>) -> Result<bool, LedgerError> {
     let keys = port.own_keys().list(TOPICS, TOPICS_MAX)?;
     let topics = keys
         .iter()
@@ -50,7 +49,7 @@ pub(super) fn load(
 impl AgentState {
     /// Publishes the subscriptions after a reaction has changed them, before its messages leave.
     pub(super) async fn list_subscriptions(&mut self) -> Result<(), LedgerError> {
-        if load(&self.arguments)? {
+        if load(&self.arguments.gateway, &self.arguments.port)? {
             let AgentArguments { registry, port, .. } = &self.arguments;
             let _later = timeout(
                 LISTED_WITHIN,

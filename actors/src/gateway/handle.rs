@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::task::TaskTracker;
 
 use super::{
-    Home,
+    Home, Totals,
     admission::{AdmissionLimits, TenantBudgets},
     authority::HANDED_ON_MAX,
     observers::{Observer, Observers},
@@ -96,6 +96,7 @@ pub(super) struct Inner {
     pub(super) labelled: Labelled,
     pub(super) tasks: TaskTracker,
     canaries: broadcast::Sender<(Address, CanaryResult)>,
+    totals: Totals,
 }
 
 /// Every message of the node passes through it. Cheap to clone; survives restarts of the gateway's actor.
@@ -133,6 +134,7 @@ impl Gateway {
             labelled: Labelled::new(),
             tasks: TaskTracker::new(),
             canaries: broadcast::Sender::new(CANARY_RESULTS_MAX),
+            totals: Totals::default(),
         }))
     }
 
@@ -146,6 +148,12 @@ impl Gateway {
     #[must_use]
     pub fn limits(&self) -> &AdmissionLimits {
         &self.0.parts.limits
+    }
+
+    /// Counts of rare events.
+    #[must_use]
+    pub fn totals(&self) -> &Totals {
+        &self.0.totals
     }
 
     /// The epoch of the current trust.
@@ -418,6 +426,9 @@ impl Gateway {
                 delivery: envelope.delivery,
             },
         );
+        if let Some(role) = envelope.node_role() {
+            self.record_at(now, envelope, Step::NodeRole(role.into()));
+        }
         self.record_content(now, envelope);
     }
 

@@ -18,7 +18,7 @@ use caxton_capabilities::{
 use tokio::sync::Notify;
 
 use super::{
-    Home, accepts::Terms, admission::TenantBudget, backlog::Backlog, calls::Awaiting,
+    Home, Pause, accepts::Terms, admission::TenantBudget, backlog::Backlog, calls::Awaiting,
     missed::Missed, recent::RecentMessages,
 };
 use crate::{
@@ -142,12 +142,13 @@ pub struct AgentPort {
     pub(crate) changed: Notify,
     /// The call whose reply its reaction waits for.
     pub(crate) awaiting: Awaiting,
-    /// Locked during a reaction and its commit, and by whoever changes keys or timers between two reactions.
+    /// Locked during a reaction and its commit, and by whoever changes keys, timers or subscriptions between two reactions.
     pub(crate) reacting: Arc<tokio::sync::Mutex<()>>,
     /// The topics to which its program has subscribed.
     pub(crate) subscribed: ArcSwap<BTreeSet<Topic>>,
     /// Whether the wall clock was set since the actor has looked at its timers.
     pub(crate) clock_stepped: AtomicBool,
+    pub(super) pause: Mutex<Option<Pause>>,
     canary: ArcSwapOption<RunningCanary>,
     /// Messages that the former leader of its partition has left. The actor merges them with those in the ledger.
     carried: Mutex<VecDeque<Job>>,
@@ -187,6 +188,7 @@ impl AgentPort {
             reacting: Arc::default(),
             subscribed: ArcSwap::from_pointee(record.subscribed.clone()),
             clock_stepped: AtomicBool::new(false),
+            pause: Mutex::new(None),
             canary: ArcSwapOption::empty(),
             id: record.id,
             address: record.address.clone(),
@@ -264,6 +266,16 @@ impl AgentPort {
             Desired::Running
         } else {
             Desired::Stopped
+        }
+    }
+
+    /// Waits until the operator wants it to stop. Only for its actor.
+    ///
+    /// # Cancel safety
+    /// Safe: the function only waits.
+    pub(crate) async fn stopped(&self) {
+        while self.desired() == Desired::Running {
+            self.changed.notified().await;
         }
     }
 

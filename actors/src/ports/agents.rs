@@ -93,12 +93,12 @@ pub struct CanaryShare {
 
 impl fmt::Display for CanaryShare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}% for {} s",
-            self.percent,
-            self.duration_ms.div_ceil(1_000)
-        )
+        let seconds = self.duration_ms.div_ceil(1_000);
+        let (length, unit) = [(3_600, "h"), (60, "min")]
+            .into_iter()
+            .find(|(length, _)| seconds.is_multiple_of(*length))
+            .unwrap_or((1, "s"));
+        write!(f, "{}% for {} {unit}", self.percent, seconds / length)
     }
 }
 

@@ -199,10 +199,10 @@ impl Registry {
     }
 
     /// Enters the subscriptions of a program in its record and in the cluster's directory.
-    pub(crate) async fn list_subscriptions(
-        &self,
-        address: Address,
-    ) -> Result<AgentRecord, RegistryError> {
+    ///
+    /// # Errors
+    /// The agent is unknown or being changed, or the ledger has failed. The registry then tries again by itself.
+    pub async fn list_subscriptions(&self, address: Address) -> Result<AgentRecord, RegistryError> {
         self.ask(|reply| RegistryMessage::ListSubscriptions(address, reply))
             .await
     }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     agent::{AgentMessage, Trial, may_keep},
-    gateway::{AgentPort, Handover, REACTION_ENDS_WITHIN},
+    gateway::{AgentPort, Handover, Pause, REACTION_ENDS_WITHIN},
     own_keys::Writes,
     ports::{AgentRecord, Desired, Instance, LedgerError, StartOrder, StateFormat, Version},
 };
@@ -92,10 +92,13 @@ impl Runner {
         let ledger = self.home.ledger();
         record.sequence = if let Some(from) = migration {
             let paused = self.pause(record).await?;
+            let port = self.gateway.routes().get(&record.address);
+            let shown = port.as_ref().map(|port| port.show_paused(Pause::Migration));
             let writes = trial
                 .migrate(from, declared)
                 .await
                 .map_err(RegistryError::Trial)?;
+            drop(shown);
             may_keep(&self.gateway, &record.address.tenant, &writes, 0)
                 .map_err(RegistryError::Trial)?;
             let keys = writes.len();

@@ -1,6 +1,9 @@
 //! Changes of records that no operator requests: the end of a canary, and the subscriptions of a program.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use caxton_capabilities::Address;
 use tokio::sync::oneshot;
@@ -110,6 +113,10 @@ impl Runner {
         let (agent, version) = (&record.address, result.version);
         if let Some(reason) = &result.reason {
             tracing::warn!(%agent, version, reason, "canary rolled back");
+            self.gateway
+                .totals()
+                .canaries_rolled_back
+                .fetch_add(1, Ordering::Relaxed);
             (port.status).set_error(&format!("version {version} was rolled back: {reason}"));
         } else {
             tracing::info!(%agent, version, "canary promoted");

@@ -1,8 +1,16 @@
 //! Agents that ask each other.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use caxton_actors::{envelope::Delivery, ports::Desired};
+use caxton_actors::{
+    envelope::{Delivery, Performative},
+    gateway::Pause,
+    new_message::NewMessage,
+    ports::Desired,
+};
 use tokio::time::Instant;
 
 use crate::{
@@ -231,7 +239,7 @@ async fn reply_passes_a_full_mailbox() {
     let stage = Stage::scripted(&["ann", "bob"]).await;
     let script = [ask("bob", [trap_once(), add("n")])];
     let flood = async {
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
         let message = || stage.order("acme/ann", "[]", Delivery::AtMostOnce);
         while stage.tree.gateway.send(message()).await.is_ok() {}
     };
@@ -293,7 +301,7 @@ async fn call_continues_after_a_restart_and_after_a_full_disk() {
                 ],
             )
             .await;
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
         let port = stage
             .tree
             .gateway
@@ -315,5 +323,147 @@ async fn call_continues_after_a_restart_and_after_a_full_disk() {
             ["ann/got=1", "bob/n=1"],
             "restart: {is_restart}"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replay_of_a_diverged_message_sends_only_the_calls_that_are_new() {
+    let call = |key| ask("bob", [add(key)]);
+    let before = vec![call("old"), call("twice"), call("twice"), call("last")];
+    for (after, expected) in [
+        (
+            vec![call("new"), call("twice"), call("twice"), call("last")],
+            vec![
+                "ann/got=1 1 2 1",
+                "bob/last=1",
+                "bob/new=1",
+                "bob/old=1",
+                "bob/twice=2",
+            ],
+        ),
+        (
+            vec![call("last"), call("twice"), call("twice"), call("twice")],
+            vec!["ann/got=1 1 2 3", "bob/last=1", "bob/old=1", "bob/twice=3"],
+        ),
+    ] {
+        let stage = Stage::scripted(&["ann", "bob"]).await;
+        let varying = Do::Depending("once".to_owned(), before.clone(), after);
+        let (in_replay, keep) = (
+            Do::TrapOnce("replay".to_owned()),
+            Do::Keep("got".to_owned()),
+        );
+        stage
+            .tell("ann", &[varying, trap_once(), in_replay, keep])
+            .await;
+        pass(5).await;
+        assert_eq!(stage.letters(), ["diverged"]);
+        let port = stage
+            .tree
+            .gateway
+            .routes()
+            .get(&"acme/ann".parse().unwrap())
+            .unwrap();
+        stage.ledger.content.lock().unwrap().replay(port.id);
+        let stage = stage.restarted().await;
+        pass(5).await;
+        assert_eq!(stage.keys(), expected);
+        assert_eq!(stage.letters(), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_reaction_is_repeated_before_any_other_message() {
+    for is_restart in [true, false] {
+        let mut stage = Stage::scripted(&["ann", "bob"]).await;
+        let set = async |stage: &Stage, agent: &str, desired| {
+            let registry = &stage.tree.registry;
+            registry
+                .set_desired(agent.parse().unwrap(), desired)
+                .await
+                .unwrap();
+        };
+        set(&stage, "acme/bob", Desired::Stopped).await;
+        // The older message waits for its retry, and the newer one is not durable.
+        stage.tell("ann", &[trap_once(), add("key")]).await;
+        stage
+            .tell("ann", &[Do::AskAbout("bob".to_owned(), "key".to_owned())])
+            .await;
+        let newer = stage.script("ann", &[add("key")], Delivery::AtMostOnce);
+        stage.tree.gateway.send(newer).await.unwrap();
+        pass(1).await;
+        if is_restart {
+            stage = stage.restarted().await;
+        } else {
+            set(&stage, "acme/ann", Desired::Stopped).await;
+            set(&stage, "acme/ann", Desired::Running).await;
+        }
+        set(&stage, "acme/bob", Desired::Running).await;
+        pass(5).await;
+        assert_eq!(stage.letters(), [""; 0], "restart: {is_restart}");
+        assert_eq!(
+            stage.keys(),
+            ["ann/key=1", "bob/key-=1"],
+            "restart: {is_restart}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_during_a_call_answers_all_senders() {
+    let stage = Stage::scripted(&["ann", "bob"]).await;
+    let answer = async |steps: &[Do]| {
+        let request = NewMessage {
+            performative: Performative::Request,
+            ..stage.script("ann", steps, Delivery::AtMostOnce)
+        };
+        let (_, reply) = stage.tree.gateway.request(request, WAIT).await.unwrap();
+        serde_json::from_slice::<serde_json::Value>(&reply.content).unwrap()["error"].clone()
+    };
+    let waiting = [ask("bob", [Do::Quiet])];
+    let later = async {
+        pass(1).await;
+        answer(&waiting).await
+    };
+    let stop = async {
+        pass(2).await;
+        let ann = "acme/ann".parse().unwrap();
+        stage
+            .tree
+            .registry
+            .set_desired(ann, Desired::Stopped)
+            .await
+            .unwrap();
+    };
+    let (first, second, ()) = tokio::join!(answer(&waiting), later, stop);
+    assert_eq!([first, second], ["interrupted", "stopped"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_between_attempts_is_shown_and_delays_an_operator_but_no_stop() {
+    for is_stopped in [false, true] {
+        let stage = Stage::scripted(&["ann", "bob"]).await;
+        let (gateway, ann) = (&stage.tree.gateway, "acme/ann".parse().unwrap());
+        let timer = Do::After(60_000, "tea".to_owned(), Vec::new());
+        stage
+            .tell("ann", &[ask("bob", []), timer, trap_once()])
+            .await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let (port, begun) = (gateway.routes().get(&ann).unwrap(), Instant::now());
+        assert_eq!(port.paused_for(), Some(Pause::Retry));
+        if is_stopped {
+            stage
+                .tree
+                .registry
+                .set_desired(ann, Desired::Stopped)
+                .await
+                .unwrap();
+            assert!(begun.elapsed() < Duration::from_millis(50));
+        }
+        // Only the second attempt sets the timer.
+        assert_eq!(
+            gateway.cancel_timer(&port, "tea").await.unwrap(),
+            !is_stopped
+        );
+        assert_eq!(port.paused_for(), None);
     }
 }

@@ -102,6 +102,14 @@ impl Content {
         }
     }
 
+    /// Makes the dead letters pending again.
+    pub(crate) fn replay(&mut self, agent: AgentId) {
+        for letter in std::mem::take(&mut self.letters) {
+            self.known.remove(&letter.envelope.id);
+            self.accept(agent, letter.envelope);
+        }
+    }
+
     fn save(&mut self, record: AgentRecord) -> u64 {
         self.next += 1;
         let sequence = self.next;

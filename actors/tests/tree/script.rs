@@ -38,6 +38,8 @@ pub(crate) enum Do {
     TrapOnce(String),
     /// Runs the first steps until that `TrapOnce` was reached, and then the second ones.
     Depending(String, Vec<Self>, Vec<Self>),
+    /// Asks the agent to add one to the key that is named like the value of this one.
+    AskAbout(String, String),
     /// Leaves a request without a reply.
     Quiet,
 }
@@ -163,6 +165,10 @@ impl Run<'_> {
                 let steps = if has_trapped { after } else { before };
                 return steps.iter().find_map(|step| self.step(step));
             }
+            Do::AskAbout(agent, key) => {
+                let named = format!("{key}-{}", self.scene.key(key));
+                return self.step(&ask(agent, [add(&named)]));
+            }
             Do::Quiet => self.reply = None,
         }
         None
@@ -236,7 +242,7 @@ impl Stage {
         stage
     }
 
-    fn script(&self, agent: &str, steps: &[Do], delivery: Delivery) -> NewMessage {
+    pub(crate) fn script(&self, agent: &str, steps: &[Do], delivery: Delivery) -> NewMessage {
         NewMessage {
             content: content(steps),
             ..self.order(&format!("acme/{agent}"), "", delivery)

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use caxton_capabilities::Topic;
 use clap::{Args, Subcommand, ValueEnum};
 use clap_complete::ArgValueCandidates;
 
@@ -36,6 +37,9 @@ pub enum AgentCommand {
     /// List and cancel the timers of an agent
     #[command(subcommand, alias = "timer")]
     Timers(TimerCommand),
+    /// List and cancel the subscriptions of agents to topics
+    #[command(subcommand, alias = "subscription", alias = "topics")]
+    Subscriptions(SubscriptionCommand),
     /// Start a stopped agent
     Start(AgentRef),
     /// Stop an agent once it has handled its mailbox; durable messages are kept until it starts again
@@ -204,6 +208,34 @@ pub enum TimerCommand {
         agent: AgentRef,
         /// Name of the timer
         timer: String,
+        /// Skip the confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// `caxton agent subscriptions …`.
+#[derive(Subcommand, Debug)]
+pub enum SubscriptionCommand {
+    /// List the topics of a tenant with their subscribers
+    List {
+        /// List only the subscribers of this topic
+        #[arg(long)]
+        topic: Option<Topic>,
+        /// The flag `--limit`.
+        #[command(flatten)]
+        paging: Paging,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
+    },
+    /// Cancel a subscription that a program has made
+    Cancel {
+        /// The agent.
+        #[command(flatten)]
+        agent: AgentRef,
+        /// Name of the topic
+        topic: Topic,
         /// Skip the confirmation
         #[arg(short, long)]
         yes: bool,

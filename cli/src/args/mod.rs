@@ -29,7 +29,7 @@ pub use access::{
 };
 pub use agent::{
     AgentCommand, AgentRef, Delete, Freeze, KvCommand, Lang, ListAgents, Logs, NewAgent, Rollback,
-    SetKey, TimerCommand,
+    SetKey, SubscriptionCommand, TimerCommand,
 };
 pub use audit::{AuditCommand, VerifyAudit};
 pub use backup::{Backup, Restore};

@@ -31,6 +31,7 @@ const CHANGING: &[&str] = &[
     "agent rollback",
     "agent start",
     "agent stop",
+    "agent subscriptions cancel",
     "agent timers cancel",
     "agent unfreeze",
     "agent unpin",

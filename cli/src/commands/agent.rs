@@ -37,6 +37,7 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         }
         AgentCommand::Logs(args) => logs::run(app, args).await,
         AgentCommand::Kv(command) => kv::run(app, command).await,
+        AgentCommand::Subscriptions(command) => super::subscriptions::run(app, command).await,
         AgentCommand::Timers(command) => super::timers::run(app, command).await,
         AgentCommand::Start(agent) => {
             act(app, &agent, Method::POST, paths::AGENT_START, "started").await

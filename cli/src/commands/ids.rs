@@ -13,7 +13,7 @@ use super::App;
 use crate::{
     args::{
         AgentCommand, Command, DeadLetterCommand, KvCommand, MessageCommand, RevokeCommand,
-        TimerCommand,
+        SubscriptionCommand, TimerCommand,
     },
     client::{Client, Request},
     error::CliError,
@@ -86,6 +86,7 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
             | AgentCommand::Start(agent)
             | AgentCommand::Stop(agent)
             | AgentCommand::Reinstate(agent)
+            | AgentCommand::Subscriptions(SubscriptionCommand::Cancel { agent, .. })
             | AgentCommand::Timers(
                 TimerCommand::List { agent, .. } | TimerCommand::Cancel { agent, .. },
             )

@@ -38,6 +38,7 @@ mod revoke;
 mod security;
 mod send;
 mod store;
+mod subscriptions;
 mod templates;
 mod tenant;
 mod timers;

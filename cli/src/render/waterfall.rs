@@ -183,7 +183,10 @@ fn row(line: &Line<'_>) -> [String; 9] {
     let took = message
         .ended_us
         .map(|end| end.saturating_sub(message.accepted_us));
-    let (sender, receiver) = (short(&message.sender), short(&message.receiver));
+    let [sender, receiver] = [&message.sender, &message.receiver].map(|party| {
+        let role = message.node_role.as_deref().filter(|_| party == "node");
+        role.unwrap_or_else(|| short(party))
+    });
     [
         message.node.clone(),
         format!("{}{sender} → {receiver}", line.branch),
@@ -314,6 +317,7 @@ mod tests {
             state: "answered".into(),
             reason: None,
             content: None,
+            node_role: None,
         }
     }
 

@@ -169,7 +169,7 @@ async fn replay_repeats_no_call_and_a_varying_request_has_diverged() -> Result<(
     deploy_scripts(&home, &["one", "two"], "")?;
     for text in [
         "ask two add n\ntrap-unless repaired\nadd done",
-        "ask two add m\\nsay $random\ntrap",
+        "ask two add m\\nsay $random\nask two add same\ntrap",
     ] {
         ensure!(script(&operator, "one", text).await.is_err());
     }
@@ -194,7 +194,7 @@ async fn replay_repeats_no_call_and_a_varying_request_has_diverged() -> Result<(
         Ok(operator.dead_letters().await?.pop())
     })
     .await?;
-    assert_eq!(script(&operator, "two", "get m").await?, "2");
+    assert_eq!(script(&operator, "two", "get m\nget same").await?, "2\n1");
     Ok(())
 }
 
@@ -212,6 +212,11 @@ async fn waiting_agent_is_shown_and_can_be_revoked_at_once() -> Result<()> {
         .await
     };
     waits_for(Some("default/two")).await?;
+    script(&operator, "two", "ask nobody hello").await?;
+    let metrics = succeed(&home, "caxton api get /metrics")?;
+    for line in ["caxton_calls_waiting 1\n", "caxton_calls_failed_total 1\n"] {
+        ensure!(metrics.contains(line), "{metrics}");
+    }
     run(&home, "caxton revoke agent one --reason test --yes")?.expect(0)?;
     waits_for(None).await
 }

@@ -164,3 +164,35 @@ async fn parts_are_streamed_in_order_and_only_if_their_reaction_succeeds() -> Re
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operator_lists_traces_and_cancels_subscriptions() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["fixed"], "--topic news")?;
+    deploy_scripts(&home, &["free"], "")?;
+    script(&operator, "free", "subscribe news\nsubscribe other").await?;
+    let list = "caxton agent subscriptions list --topic news -o name";
+    assert_eq!(succeed(&home, list)?, "fixed\nfree\n");
+    succeed(&home, "caxton agent subscriptions cancel free news --yes")?;
+    assert_eq!(succeed(&home, list)?, "fixed\n");
+    for (agent, cause) in [
+        ("free", "unknown subscription"),
+        ("fixed", "part of the agent's deployment"),
+    ] {
+        let refused = run(
+            &home,
+            &format!("caxton agent subscriptions cancel {agent} news --yes"),
+        )?;
+        ensure!(refused.stderr.contains(cause), "{}", refused.stderr);
+    }
+    let timer = message("free", "inform", "after 1 tea publish news add n");
+    let trace = operator.send(&timer, None).await?.trace;
+    until_key(&operator, "fixed", "n", "1").await?;
+    assert_eq!(script(&operator, "free", "get n").await?, "");
+    let shown = succeed(&home, &format!("caxton trace show {trace}"))?;
+    ensure!(
+        shown.contains("timer → free") && shown.contains("free → topic news"),
+        "{shown}"
+    );
+    Ok(())
+}

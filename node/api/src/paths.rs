@@ -60,6 +60,8 @@ pub const AGENT_KEYS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv";
 pub const AGENT_KEY: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv/value";
 /// `GET`: an agent's schedules and timers. `DELETE`: cancels the timer in the query parameter `name`.
 pub const AGENT_TIMERS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/timers";
+/// The subscriptions of an agent's program.
+pub const AGENT_SUBSCRIPTIONS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/subscriptions";
 /// `POST`: publishes on a topic.
 pub const TOPIC_MESSAGES: &str = "/api/v1/tenants/{tenant}/topics/{topic}/messages";
 /// `GET`: publications on a topic as server-sent events.

@@ -138,6 +138,9 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         waits_for: port
             .as_ref()
             .and_then(|port| Some(port.waits_for()?.to_string())),
+        paused_for: port
+            .as_ref()
+            .and_then(|port| Some(port.paused_for()?.as_str().to_owned())),
         state_format: version.map(|version| version.state_format.0.into()),
         canary: canary(record, port.as_deref()),
     }
@@ -195,6 +198,15 @@ pub(super) fn whole_agent(app: &App, record: &AgentRecord) -> types::Agent {
         .map(|version| types::AgentVersion {
             version: version.number,
             current: version.number == record.current,
+            canary: if record
+                .canary
+                .is_some_and(|canary| canary.version == version.number)
+            {
+                Some("running".to_owned())
+            } else {
+                (version.is_rejected && version.number != record.current)
+                    .then(|| "rolled-back".to_owned())
+            },
             program: version.program.to_string(),
             source: version.source.clone(),
             deployed_at: rfc3339_ms(version.deployed_ms),

@@ -84,6 +84,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
             crate::timers::list_timers,
             crate::timers::cancel_timer
         ))
+        .routes(routes!(crate::subscriptions::cancel_subscription))
         .routes(routes!(crate::topics::publish))
         .routes(routes!(crate::topics::subscribe))
         .routes(routes!(crate::reply_stream::stream_reply))

@@ -27,6 +27,7 @@ pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str
         | paths::CLUSTER_LEAVE
         | paths::AGENT_START
         | paths::AGENT_STOP
+        | paths::AGENT_SUBSCRIPTIONS
         | paths::AGENT_TIMERS
             if method != Method::GET =>
         {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Json, extract::State, http::StatusCode};
 use caxton_actors::{
-    gateway::{AgentPort, CancelTimerError},
+    gateway::{AgentPort, CancelError},
     ports::unix_ms,
     registry::RegistryError,
     timers::StoredTimers,
@@ -107,11 +107,7 @@ pub(super) async fn cancel_timer(
     let exists = if dry_run {
         port.timers().contains(&name, None)?
     } else {
-        let cancelled = node.tree.gateway.cancel_timer(&port, &name).await;
-        cancelled.map_err(|error| match error {
-            CancelTimerError::Reacting => Failure::new(codes::CONFLICT, error.to_string()),
-            CancelTimerError::Ledger(error) => error.into(),
-        })?
+        node.tree.gateway.cancel_timer(&port, &name).await?
     };
     let timer = format!("timer `{}`", shown(&name));
     if !exists {
@@ -136,7 +132,16 @@ pub(super) async fn cancel_timer(
     Ok(Outcome::Done(StatusCode::NO_CONTENT))
 }
 
-async fn port(node: &Permitted<'_>, address: &Address) -> Answer<Arc<AgentPort>> {
+impl From<CancelError> for Failure {
+    fn from(error: CancelError) -> Self {
+        match error {
+            CancelError::Reacting => Self::new(codes::CONFLICT, error.to_string()),
+            CancelError::Ledger(error) => error.into(),
+        }
+    }
+}
+
+pub(super) async fn port(node: &Permitted<'_>, address: &Address) -> Answer<Arc<AgentPort>> {
     agent_record(node, address).await?;
     Ok(node
         .tree

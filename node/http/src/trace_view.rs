@@ -158,6 +158,7 @@ fn begun(node: &str, hop: &Hop, start: u64) -> Option<TracedMessage> {
         state: hop.step.as_str().to_owned(),
         reason,
         content: None,
+        node_role: None,
     })
 }
 
@@ -235,10 +236,16 @@ fn step(message: &mut TracedMessage, hop: &Hop, start: u64) {
     if matches!(hop.step, Step::Content { .. }) {
         return; // Contents are only for callers who may read them: see `add_contents`.
     }
+    if let Step::NodeRole(role) = &hop.step {
+        message.node_role = Some(role.to_string());
+        return;
+    }
     let at = hop.at_us.saturating_sub(start);
     message.ended_us = Some(at);
     match &hop.step {
-        Step::Accepted { .. } | Step::Unsent { .. } | Step::Content { .. } => return,
+        Step::Accepted { .. } | Step::Unsent { .. } | Step::Content { .. } | Step::NodeRole(_) => {
+            return;
+        }
         Step::Started {
             waited,
             version,

@@ -93,3 +93,15 @@ pub const TIMER: Shape = Shape {
         column("SCHEDULE", "schedule", Text),
     ],
 };
+
+/// Subscriptions of agents to topics.
+pub const SUBSCRIPTION: Shape = Shape {
+    kind: "Subscription",
+    plural: "subscriptions",
+    name: |value| text(value, "agent"),
+    columns: &[
+        column("TOPIC", "topic", Text),
+        column("AGENT", "agent", Id),
+        column("STATE", "state", State),
+    ],
+};

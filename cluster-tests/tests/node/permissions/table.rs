@@ -211,6 +211,13 @@ fn agents() -> Vec<Row> {
         row("DELETE", paths::AGENT_KEY, Agent, Allowed::Roles("a")).query("?key=a%2Fb"),
         row("GET", paths::AGENT_TIMERS, Agent, Allowed::Roles("a")),
         row("DELETE", paths::AGENT_TIMERS, Agent, Allowed::Roles("a")).query("?name=tea"),
+        row(
+            "DELETE",
+            paths::AGENT_SUBSCRIPTIONS,
+            Agent,
+            Allowed::Roles("a"),
+        )
+        .query("?topic=news"),
         row("POST", paths::AGENT_REINSTATE, Agent, Allowed::Roles("apo")),
         row("POST", paths::AGENT_STOP, Agent, runs).undone("POST", paths::AGENT_START),
         row("POST", paths::AGENT_START, Agent, runs),

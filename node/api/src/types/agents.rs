@@ -286,6 +286,9 @@ pub struct Agent {
     /// The agent whose reply it waits for now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
+    /// What else it waits for now: the `retry` of a message that has made calls, or the `migration` of its keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_for: Option<String>,
     /// The format of its keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_format: Option<u64>,
@@ -330,6 +333,9 @@ pub struct AgentVersion {
     pub version: u64,
     /// Whether this is the current version.
     pub current: bool,
+    /// `running` or `rolled-back`, if the version is or was a canary that has not been promoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<String>,
     /// Program of the version.
     pub program: String,
     /// Origin of the program.

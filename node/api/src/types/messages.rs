@@ -255,6 +255,9 @@ pub struct TracedMessage {
     /// The content, with `content=true` and for callers who may read it; absent if it is empty or was not kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<TracedContent>,
+    /// What the party `node` stands for: `timer` or `schedule NAME` as the sender, `topic NAME` as the receiver.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_role: Option<String>,
 }
 
 /// The content of a message of a trace, up to `trace.content_bytes` of the node.

@@ -72,6 +72,7 @@ const PLACES: &[(&str, Method, Responder)] = &[
     (paths::AGENT_KEY, GET, Responder::Agent),
     (paths::AGENT_KEY, PUT, Responder::Agent),
     (paths::AGENT_KEY, DELETE, Responder::Agent),
+    (paths::AGENT_SUBSCRIPTIONS, DELETE, Responder::Agent),
     (paths::AGENT_TIMERS, GET, Responder::Agent),
     (paths::AGENT_TIMERS, DELETE, Responder::Agent),
     (paths::REPLY_STREAM, POST, Responder::Here),

@@ -158,6 +158,7 @@ fn add(messages: &mut HashMap<String, TracedMessage>, message: TracedMessage) {
         accepted_us: receiver.accepted_us.min(sender.accepted_us),
         cause: receiver.cause.or(sender.cause),
         content: receiver.content.or(sender.content),
+        node_role: receiver.node_role.or(sender.node_role),
         ..receiver
     };
     messages.insert(id, whole);

@@ -1,6 +1,6 @@
 //! Metrics of agents, their messages, and restarts of actors.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 use caxton_actors::{ports::Desired, supervision::ChildStatus};
 use caxton_store::StoredLedger;
@@ -21,6 +21,7 @@ struct ActorLabel {
 pub(super) fn register(app: &App, registry: &mut Registry) {
     agents(app, registry);
     messages(app, registry);
+    calls(app, registry);
     restarts(app, registry);
 }
 
@@ -149,6 +150,46 @@ fn messages(app: &App, registry: &mut Registry) {
         "Lines of agents' logs that were not saved to disk",
         counter_of(lines),
     );
+}
+
+/// Calls, timers and canaries.
+fn calls(app: &App, registry: &mut Registry) {
+    let (ports, totals) = (app.tree.gateway.routes().all(), app.tree.gateway.totals());
+    let waiting = ports.iter().filter(|port| port.waits_for().is_some());
+    let canaries = ports.iter().filter(|port| port.canary().is_some());
+    for (name, help, number) in [
+        (
+            "caxton_calls_waiting",
+            "Agents that wait for the reply to a call",
+            waiting.count(),
+        ),
+        (
+            "caxton_canaries",
+            "Versions that run as a canary",
+            canaries.count(),
+        ),
+    ] {
+        registry.register(name, help, gauge_of(count(number)));
+    }
+    for (name, help, total) in [
+        (
+            "caxton_calls_failed",
+            "Calls that returned an error to their program",
+            &totals.calls_failed,
+        ),
+        (
+            "caxton_timers_fired",
+            "Timers and occurrences of schedules that fired",
+            &totals.timers_fired,
+        ),
+        (
+            "caxton_canaries_rolled_back",
+            "Canaries that the node rolled back",
+            &totals.canaries_rolled_back,
+        ),
+    ] {
+        registry.register(name, help, counter_of(total.load(Ordering::Relaxed)));
+    }
 }
 
 /// Restarts of the node's own actors, and of all agents together: a series for each agent would be too many.

@@ -204,6 +204,7 @@ pub(super) mod tests {
                 content_type: "text/plain".into(),
                 start: Arc::from(&b"hello\xff"[..]),
             },
+            Step::NodeRole("topic news".into()),
         ]
     }
 

@@ -67,7 +67,8 @@ impl Counts {
             | Step::Handled { .. }
             | Step::Answered
             | Step::DeadLettered { .. }
-            | Step::Content { .. } => {}
+            | Step::Content { .. }
+            | Step::NodeRole(_) => {}
         }
         counts
     }
