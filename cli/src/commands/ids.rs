@@ -104,6 +104,7 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
             AgentCommand::New(_)
             | AgentCommand::List(_)
             | AgentCommand::Freeze(_)
+            | AgentCommand::Subscriptions(SubscriptionCommand::List { .. })
             | AgentCommand::Unfreeze => Vec::new(),
         },
         Command::Message(MessageCommand::Send(args)) => vec![&mut args.to],
