@@ -172,9 +172,9 @@ async fn operator_lists_traces_and_cancels_subscriptions() -> Result<()> {
     deploy_scripts(&home, &["free"], "")?;
     script(&operator, "free", "subscribe news\nsubscribe other").await?;
     let list = "caxton agent subscriptions list --topic news -o name";
-    assert_eq!(succeed(&home, list)?, "fixed\nfree\n");
+    assert_eq!(succeed(&home, list)?, "fixed\nfree");
     succeed(&home, "caxton agent subscriptions cancel free news --yes")?;
-    assert_eq!(succeed(&home, list)?, "fixed\n");
+    assert_eq!(succeed(&home, list)?, "fixed");
     for (agent, cause) in [
         ("free", "unknown subscription"),
         ("fixed", "part of the agent's deployment"),
@@ -189,10 +189,10 @@ async fn operator_lists_traces_and_cancels_subscriptions() -> Result<()> {
     let trace = operator.send(&timer, None).await?.trace;
     until_key(&operator, "fixed", "n", "1").await?;
     assert_eq!(script(&operator, "free", "get n").await?, "");
-    let shown = succeed(&home, &format!("caxton trace show {trace}"))?;
-    ensure!(
-        shown.contains("timer → free") && shown.contains("free → topic news"),
-        "{shown}"
-    );
-    Ok(())
+    let mut shown = String::new();
+    let traced = until("the timer and the topic in the trace", async || {
+        shown = succeed(&home, &format!("caxton trace show {trace}"))?;
+        Ok((shown.contains("timer → free") && shown.contains("free → topic news")).then_some(()))
+    });
+    traced.await.context(shown)
 }

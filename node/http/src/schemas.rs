@@ -37,6 +37,7 @@ const MEDIA_TYPE: &str = "^[A-Za-z0-9!#$%&'*+.^_`|~-]+/[A-Za-z0-9!#$%&'*+.^_`|~-
 const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$";
 const KEY: &str = "^[!-~]{1,128}$";
 const ROLE: &str = "^(administrator|project-manager|agent-designer|operator|viewer)(@[a-z0-9][a-z0-9-]{1,62}[a-z0-9])?$";
+const TOPIC: &str = "^[a-z0-9][a-z0-9._-]{0,63}$";
 const GROUP: &str = "^[!-~]{1,64}$";
 /// A time as in `reply_by`: RFC 3339 in UTC.
 const TIME: &str = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$";
@@ -69,6 +70,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("", "tenant", NAME),
     ("", "operator", NAME),
     ("", "policy", NAME),
+    ("", "topic", TOPIC),
     ("", "program", PROGRAM),
     ("", "message", MESSAGE),
     ("", "Idempotency-Key", KEY),
