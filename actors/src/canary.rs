@@ -22,6 +22,17 @@ const SIGNIFICANCE: f64 = 3.5;
 /// For each percentile of the latency: the messages that each version needs, and the microseconds that it may rise in any case.
 const PERCENTILES: [(u64, u64, u64); 2] = [(50, 20, 1_000), (95, 200, 10_000)];
 
+/// What the sender of a message gets from its first attempt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Served {
+    /// A reply, or it needs none.
+    Well,
+    /// A fault, an error, or a reply that reports one.
+    Failed,
+    /// Nothing for a request. Counted apart, because some agents always reply later.
+    Unanswered,
+}
+
 /// The first attempts of one version.
 #[derive(Clone, Debug)]
 pub struct Sample {
@@ -29,6 +40,7 @@ pub struct Sample {
     pub messages: u64,
     /// Those that failed.
     pub failures: u64,
+    unanswered: u64,
     latencies: [u64; BUCKETS],
 }
 
@@ -37,15 +49,17 @@ impl Default for Sample {
         Self {
             messages: 0,
             failures: 0,
+            unanswered: 0,
             latencies: [0; BUCKETS],
         }
     }
 }
 
 impl Sample {
-    fn add(&mut self, has_failed: bool, latency: Duration) {
+    fn add(&mut self, served: Served, latency: Duration) {
         self.messages += 1;
-        self.failures += u64::from(has_failed);
+        self.failures += u64::from(served == Served::Failed);
+        self.unanswered += u64::from(served == Served::Unanswered);
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.latencies.get_mut(bucket(us).min(BUCKETS - 1)) {
             *count += 1;
@@ -63,8 +77,8 @@ impl Sample {
         reached.map_or(0, |(bucket, _)| upper_bound(bucket))
     }
 
-    fn rate(&self) -> f64 {
-        self.failures as f64 / self.messages.max(1) as f64
+    fn rate(&self, count: u64) -> f64 {
+        count as f64 / self.messages.max(1) as f64
     }
 }
 
@@ -81,12 +95,17 @@ impl Comparison {
     /// Why the canary is worse than the current version, if it is. At the end a doubt is enough.
     fn regression(&self, is_over: bool) -> Option<String> {
         let Self { canary, current } = self;
-        let is_higher = canary.rate() > 1.5 * current.rate() + 0.01;
-        if is_higher && (is_over || (canary.failures >= FAILURES_MIN && self.is_significant())) {
-            return Some(format!(
-                "{} of its {} messages failed, and {} of {} of the current version",
-                canary.failures, canary.messages, current.failures, current.messages
-            ));
+        for (what, new, old) in [
+            ("failed", canary.failures, current.failures),
+            ("got no reply", canary.unanswered, current.unanswered),
+        ] {
+            let is_higher = canary.rate(new) > 1.5 * current.rate(old) + 0.01;
+            if is_higher && (is_over || (new >= FAILURES_MIN && self.is_significant(new, old))) {
+                return Some(format!(
+                    "{new} of its {} messages {what}, and {old} of {} of the current version",
+                    canary.messages, current.messages
+                ));
+            }
         }
         PERCENTILES.into_iter().find_map(|(percent, needed, margin_us)| {
             let (new, old) = (canary.latency_us(percent), current.latency_us(percent));
@@ -97,15 +116,15 @@ impl Comparison {
     }
 
     /// The z-test for two proportions. Without a second sample, most messages must have failed.
-    fn is_significant(&self) -> bool {
+    fn is_significant(&self, new: u64, old: u64) -> bool {
         let Self { canary, current } = self;
         if current.messages == 0 {
-            return canary.rate() > 0.5;
+            return canary.rate(new) > 0.5;
         }
-        let (new, old) = (canary.messages as f64, current.messages as f64);
-        let pooled = (canary.failures + current.failures) as f64 / (new + old);
-        let deviation = (pooled * (1.0 - pooled) * (1.0 / new + 1.0 / old)).sqrt();
-        canary.rate() - current.rate() > SIGNIFICANCE * deviation
+        let (first, second) = (canary.messages as f64, current.messages as f64);
+        let pooled = (new + old) as f64 / (first + second);
+        let deviation = (pooled * (1.0 - pooled) * (1.0 / first + 1.0 / second)).sqrt();
+        canary.rate(new) - current.rate(old) > SIGNIFICANCE * deviation
     }
 }
 
@@ -170,13 +189,15 @@ impl RunningCanary {
     }
 
     /// Counts the first attempt of a message.
-    pub(crate) fn count(&self, is_of_canary: bool, has_failed: bool, latency: Duration) {
+    pub(crate) fn count(&self, is_of_canary: bool, served: Served, latency: Duration) {
         let mut comparison = self.locked();
         if !is_of_canary {
-            return comparison.current.add(has_failed, latency);
+            return comparison.current.add(served, latency);
         }
-        comparison.canary.add(has_failed, latency);
-        if has_failed && let Some(reason) = comparison.regression(false) {
+        comparison.canary.add(served, latency);
+        if served != Served::Well
+            && let Some(reason) = comparison.regression(false)
+        {
             self.regression.get_or_init(|| reason);
         }
     }
@@ -207,9 +228,35 @@ mod tests {
     fn sample((messages, failures, us): (u64, u64, u64)) -> Sample {
         let mut sample = Sample::default();
         for number in 0..messages {
-            sample.add(number < failures, Duration::from_micros(us));
+            let served = if number < failures {
+                Served::Failed
+            } else {
+                Served::Well
+            };
+            sample.add(served, Duration::from_micros(us));
         }
         sample
+    }
+
+    #[test]
+    fn agent_that_always_replies_later_is_compared_by_its_failures() {
+        let later = |failures| Sample {
+            unanswered: 100 - failures,
+            ..sample((100, failures, 50))
+        };
+        let regression = |canary| {
+            Comparison {
+                canary,
+                current: later(0),
+            }
+            .regression(true)
+        };
+        assert_eq!(regression(later(0)), None);
+        assert!(
+            regression(later(9))
+                .unwrap()
+                .starts_with("9 of its 100 messages failed")
+        );
     }
 
     #[test]

@@ -83,7 +83,7 @@ pub enum DeniedReason {
     #[error("no right covers this request")]
     Right,
     /// The token is not valid yet.
-    #[error("the token is not valid yet")]
+    #[error("the token is not valid yet; the clock of this node or of its issuer may be wrong")]
     NotYet,
     /// The token has expired.
     #[error("the token has expired")]

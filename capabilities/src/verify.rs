@@ -58,7 +58,9 @@ pub enum TokenRefused {
         key: KeyId,
     },
     /// The token is not valid yet.
-    #[error("block {block}: the token is not valid yet")]
+    #[error(
+        "block {block}: the token is not valid yet; the clock of this node or of its issuer may be wrong"
+    )]
     NotYet {
         /// The block, from 0.
         block: usize,

@@ -82,6 +82,8 @@ impl Invocation {
             {
                 "caxton doctor"
             }
+            // No list shows why a version conflicts with the one in use.
+            "CX0409" if matches!(&*self.path, "agent deploy" | "agent rollback") => return help(),
             "CX0404" | "CX0409" | "CX1014" => match self.list() {
                 Some(list) => list,
                 None => return help(),

@@ -60,7 +60,7 @@ fn failed(kind: &str, reason: String) -> Ended {
 pub(super) fn diverged(number: u32, receiver: &Principal) -> ProgramFailure {
     let reason = format!(
         "the repeated reaction did not repeat its call {} (to `{receiver}`), whose effect stands: the request depends on the time, on \
-         chance or on a key that has changed, or another version made the first attempt",
+         chance or on a key that has changed, or another version made the first attempt. A replay sends the changed requests too",
         number + 1
     );
     ProgramFailure::lasting(DIVERGED, reason)
@@ -375,7 +375,7 @@ enum Search {
 }
 
 /// The failure that an answer of the node reports.
-fn failure_in(answer: &Envelope) -> CallFailure {
+pub(super) fn failure_in(answer: &Envelope) -> CallFailure {
     #[derive(Deserialize)]
     struct Content {
         error: String,

@@ -7,6 +7,7 @@ use ractor::ActorProcessingErr;
 
 use super::{
     actor::AgentState,
+    call::failure_in,
     core::Job,
     journal::{self, Entry, Journal, Outcome},
 };
@@ -50,6 +51,10 @@ impl AgentState {
             "too-late",
             "no call waits for this reply: it is late, or its sender was not the one asked",
         );
+        if reply.sender == Principal::Node && failure_in(reply).kind == kind {
+            let reason = "the call has ended, and its request has expired without an effect";
+            return self.skip(job, "answered", reason).await;
+        }
         let step = Step::Refused {
             kind,
             reason: reason.to_owned(),

@@ -16,6 +16,7 @@ use super::{
     journal::Journal,
 };
 use crate::{
+    canary::Served,
     envelope::{Performative, Step},
     ports::{
         Call, Delivered, Instance, LedgerError, ProgramFailure, Progress, StartOrder, Usage,
@@ -50,14 +51,19 @@ fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered {
     }
 }
 
-/// Whether the sender gets a `failure`, of the node or of the program.
-fn has_failed(delivered: &Delivered, job: &Job) -> bool {
-    let Ok(reaction) = &delivered.result else {
-        return true;
+fn served(delivered: &Delivered, job: &Job) -> Served {
+    use Performative::{Failure, NotUnderstood, Query, Request};
+    let (Ok(reaction), message) = (&delivered.result, &job.envelope) else {
+        return Served::Failed;
     };
-    (reaction.sent.iter()).any(|sent| {
-        sent.performative == Performative::Failure && sent.receiver == job.envelope.sender
-    })
+    let replies = || (reaction.sent.iter()).filter(|sent| sent.receiver == message.sender);
+    if replies().any(|reply| matches!(reply.performative, Failure | NotUnderstood)) {
+        Served::Failed
+    } else if matches!(message.performative, Request | Query) && replies().next().is_none() {
+        Served::Unanswered
+    } else {
+        Served::Well
+    }
 }
 
 impl AgentState {
@@ -113,7 +119,7 @@ impl AgentState {
                     {
                         canary.count(
                             role == Role::Canary,
-                            has_failed(&delivered, &job),
+                            served(&delivered, &job),
                             begun.elapsed(),
                         );
                     }

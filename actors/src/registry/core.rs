@@ -158,7 +158,7 @@ pub enum PlanError {
     NoCanary(String),
     /// The version was not written for the stored keys.
     #[error(
-        "the agent's keys have format {stored}, but the version uses format {declared}: permit that with --force, or `force` in the body of a request"
+        "the agent's keys have format {stored}, but the version uses format {declared}. --force, or `force` in the body of a request, permits that but converts no key: the version reads them as they are, and a later deployment of a higher format migrates them again"
     )]
     OtherFormat {
         /// The format of the keys.
@@ -238,6 +238,13 @@ impl Deployment {
             replaced,
         );
         plan.outcome = PlanResult::Updated;
+        if record.desired == Desired::Stopped {
+            plan.changes.push(Change {
+                field: "state".to_owned(),
+                from: Some("stopped".to_owned()),
+                to: Some("running".to_owned()),
+            });
+        }
         let planned = &mut plan.record;
         planned.desired = Desired::Running;
         planned.versions.push(version);

@@ -282,7 +282,7 @@ pub struct Rollback {
     /// The agent.
     #[command(flatten)]
     pub agent: AgentRef,
-    /// Version to run; if absent, the one with the next lower number, or during a canary the current one
+    /// Version to run; if absent, the next lower one that is no failed canary, or during a canary the current one
     #[arg(long, value_name = "N")]
     pub to: Option<u64>,
     /// Permit a version with another format of keys

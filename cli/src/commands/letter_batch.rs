@@ -3,7 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use caxton_api::types::{DeadLetterBatch, DeadLetterSelection, counted};
+use caxton_api::{
+    paths::DEAD_LETTERS_REPLAY,
+    types::{DeadLetterBatch, DeadLetterSelection, counted},
+};
 use reqwest::Method;
 use serde_json::json;
 
@@ -14,6 +17,9 @@ use crate::{
     exit::Exit,
     render::shapes,
 };
+
+/// The fault of a message whose repetition has made other calls.
+const DIVERGED: &str = "diverged";
 
 /// An action on the selected dead letters.
 pub(super) struct Batch {
@@ -39,18 +45,17 @@ impl Batch {
         self.selection.dry_run = true;
         let (counted, until) = self.repeat(client, |_| {}).await?;
         let count = counted.matched;
+        let effect = format!("{} {}", self.verb, self.named(count)) + &self.warning(client).await?;
         if dry_run || count == 0 {
             let verb = if count == 1 { "matches" } else { "match" };
             let text = format!("{} {verb}; nothing was done", letters(count));
-            let effect = dry_run.then(|| format!("{} {}", self.verb, self.named(count)));
-            report(app, &counted, &text, effect)?;
+            report(app, &counted, &text, dry_run.then_some(effect))?;
             if count == 0 && self.selection.fault.is_some() {
                 app.terminal
                     .hint("  caxton message dead-letters list shows the faults that exist");
             }
             return Ok(Exit::Ok);
         }
-        let effect = format!("{} {}", self.verb, self.named(count));
         Question {
             effect: &effect,
             answer: &count.to_string(),
@@ -77,6 +82,25 @@ impl Batch {
             ));
         }
         Ok(Exit::Ok)
+    }
+
+    /// What an operator must know before a replay of messages that have diverged; otherwise empty.
+    async fn warning(&self, client: &Client) -> Result<String, CliError> {
+        let fault = self.selection.fault.as_deref();
+        if self.path != DEAD_LETTERS_REPLAY || fault.is_some_and(|fault| fault != DIVERGED) {
+            return Ok(String::new());
+        }
+        let selection = DeadLetterSelection {
+            fault: Some(DIVERGED.to_owned()),
+            ..self.selection.clone()
+        };
+        let (counted, _until) = Self { selection, ..*self }.repeat(client, |_| {}).await?;
+        Ok(match counted.matched {
+            0 => String::new(),
+            count => format!(
+                " ({count} diverged: calls that have changed are sent, and the effects of earlier ones stand)"
+            ),
+        })
     }
 
     /// Sends the request for each part. Returns the totals, and the time up to which dead letters were selected.
@@ -108,7 +132,7 @@ impl Batch {
             (Some(tenant), None) => format!("tenant {tenant}"),
             (None, _) => "all tenants".to_owned(),
         };
-        let condition = if self.path == caxton_api::paths::DEAD_LETTERS_REPLAY {
+        let condition = if self.path == DEAD_LETTERS_REPLAY {
             ", if their agents exist"
         } else {
             ""

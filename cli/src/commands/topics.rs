@@ -52,13 +52,18 @@ pub(super) async fn publish(app: &App, args: PublishArgs) -> Result<Exit, CliErr
         args.topic,
         counted(published.accepted, "agent")
     );
-    report_done(
-        app,
-        &shapes::PUBLISHED,
-        &document::value(&published)?,
-        &done,
-    )?;
+    let has_failed = published.accepted == 0 && !published.refused.is_empty();
+    if !(has_failed && app.terminal.format.is_human()) {
+        let answer = document::value(&published)?;
+        report_done(app, &shapes::PUBLISHED, &answer, &done)?;
+    }
     if published.refused.is_empty() {
+        if published.accepted == 0 {
+            app.terminal.hint(&format!(
+                "  no agent of tenant `{}` is subscribed to it, and nothing is kept for later subscribers",
+                client.target().tenant
+            ));
+        }
         return Ok(Exit::Ok);
     }
     let what = format!(

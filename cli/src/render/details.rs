@@ -130,10 +130,14 @@ fn label(name: &str) -> String {
 fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
     let shown = match (value, value.as_u64()) {
         (_, Some(count)) if name.ends_with("_bytes") => values::bytes(count),
+        (_, Some(0)) if name == "left_ms" => "none; it waits for a message".to_owned(),
         (_, Some(us)) if name.ends_with("_us") => values::micros(us),
         // `cpu`, `wall` and `wait` are limits of programs.
         (_, Some(ms)) if name.ends_with("_ms") || matches!(name, "cpu" | "wall" | "wait") => {
             values::micros(ms.saturating_mul(1_000))
+        }
+        (Value::String(pause), _) if name == "paused_for" && pause == "retry" => {
+            "the next attempt of a message that has made calls".to_owned()
         }
         (Value::String(time), _) if is_time(name) => moment(time, wide, now),
         (other, _) => table::plain(other),

@@ -34,6 +34,8 @@ pub enum Show {
     Micros,
     /// A relative time, or RFC 3339 in wide tables.
     Time,
+    /// The same for a time that should be in the future.
+    Due,
     /// A shortened digest, or the full one in wide tables.
     Digest,
 }
@@ -263,6 +265,10 @@ fn cell(column: &Column, row: &Value, is_wide: bool, now: Timestamp) -> String {
         (Show::Number, value) => value.as_f64().map_or_else(|| plain(value), values::number),
         (Show::Time, Value::String(time)) if values::is_unknown_time(time) => "-".to_owned(),
         (Show::Time, Value::String(time)) if !is_wide => values::relative(now, time),
+        (Show::Due, Value::String(time)) if !is_wide => match values::relative(now, time) {
+            ahead if ahead.starts_with("in ") => ahead,
+            late => format!("{late} ago"),
+        },
         (Show::Digest, Value::String(digest)) if !is_wide => short_digest(digest),
         (Show::LastId, Value::Array(ids)) if !is_wide => ids.last().map(plain).unwrap_or_default(),
         (_, value) => plain(value),
@@ -351,6 +357,15 @@ mod tests {
             json!({ "name": "größe", "state": "failed", "memory_bytes": 512, "last_error": "trap: out of fuel while\u{1b} counting", "created_at": "2026-11-21T11:59:58Z", "program": "demo:ping" }),
         ];
         anstream::adapter::strip_str(&render(COLUMNS, &rows, is_wide, width, now)).to_string()
+    }
+
+    #[test]
+    fn overdue_time_differs_from_a_future_one() {
+        let now = "2026-11-21T12:00:00Z".parse().unwrap();
+        let due = column("DUE", "at", Show::Due);
+        let shown = |at: &str| cell(&due, &json!({ "at": at }), false, now);
+        assert_eq!(shown("2026-11-21T12:00:08Z"), "in 8s");
+        assert_eq!(shown("2026-11-21T11:59:52Z"), "8s ago");
     }
 
     #[test]

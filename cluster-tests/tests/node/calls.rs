@@ -134,6 +134,28 @@ async fn waiting_has_its_own_limit_and_is_not_run_time() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn expired_request_is_the_only_dead_letter_of_its_call() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["one", "two"], "")?;
+    succeed(&home, "caxton agent stop two")?;
+    let output = script(&operator, "one", "ask-within 50 two add n").await?;
+    ensure!(output.starts_with("error no-reply"), "{output}");
+    // The deployment says that it starts the agent.
+    let deploy = "caxton agent deploy demo:script --name two --env A=b --jq '.changes[-1].to'";
+    assert_eq!(succeed(&home, deploy)?, "running");
+    // Each of these follows what the call has left for its agent.
+    assert_eq!(script(&operator, "two", "get n").await?, "");
+    script(&operator, "one", "say done").await?;
+    let letters = operator.dead_letters().await?;
+    let letters: Vec<_> = letters
+        .iter()
+        .map(|one| (&*one.receiver, &*one.fault))
+        .collect();
+    assert_eq!(letters, [("default/two", "too-late")]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn first_cause_passes_through_a_chain_of_calls() -> Result<()> {
     let (home, _node, operator) = node()?;
     deploy_scripts(&home, &["one"], "")?;
@@ -178,6 +200,22 @@ async fn replay_repeats_no_call_and_a_varying_request_has_diverged() -> Result<(
         faults.contains("\"trap\"") && faults.contains("\"diverged\""),
         "{faults}"
     );
+    for (selection, has_warning) in [
+        ("--all", true),
+        ("--fault trap", false),
+        (
+            "$(caxton message dead-letters list --fault diverged -o name)",
+            true,
+        ),
+        (
+            "$(caxton message dead-letters list --fault trap -o name)",
+            false,
+        ),
+    ] {
+        let replay = format!("caxton message dead-letters replay {selection} --dry-run");
+        let effect = succeed(&home, &replay)?;
+        assert_eq!(effect.contains("have changed"), has_warning, "{effect}");
+    }
     succeed(
         &home,
         "caxton agent kv set one repaired yes; caxton message dead-letters replay --agent one --fault trap --yes",

@@ -1,7 +1,7 @@
 //! Canaries and migrations of real programs, by the commands of an operator.
 
 use anyhow::{Context as _, Result, ensure};
-use caxton_cluster_tests::operator::{Operator, until};
+use caxton_cluster_tests::operator::{Operator, durable, until};
 
 use crate::{
     calls::{deploy_scripts, script},
@@ -48,6 +48,31 @@ async fn canary_is_rolled_back_for_errors_or_latency_and_otherwise_promoted() ->
         Ok((events.contains("messages failed") && events.contains("its latency")).then_some(()))
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn canary_that_does_not_reply_is_rolled_back() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["one"], "")?;
+    succeed(
+        &home,
+        &format!("{DEPLOY} --env BEFORE=quiet --canary 50% --for 10m"),
+    )?;
+    let reason = until("the rollback", async || {
+        for _ in 0..20 {
+            operator
+                .send(&durable("one", "request", "say x"), None)
+                .await?;
+        }
+        Ok(operator
+            .agent("one")
+            .await?
+            .canary
+            .and_then(|canary| canary.reason))
+    })
+    .await?;
+    ensure!(reason.contains("got no reply, and 0 of"), "{reason}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,6 +46,13 @@ async fn publication_reaches_the_subscribers_of_its_tenant_in_order() -> Result<
             "caxton message publish news --content 'append seen 3' --idempotency-key third",
         )?;
     }
+    let other = "caxton message publish news --content other --idempotency-key third";
+    let refused = run(&home, other)?;
+    ensure!(
+        refused.stdout.is_empty() && refused.stderr.contains("used for a message with another"),
+        "{}",
+        refused.stderr
+    );
     script(&operator, "writer", "publish news append seen 4").await?;
     for (agent, seen) in [
         ("fixed", "1,2,3,4,"),
@@ -185,6 +192,15 @@ async fn operator_lists_traces_and_cancels_subscriptions() -> Result<()> {
         )?;
         ensure!(refused.stderr.contains(cause), "{}", refused.stderr);
     }
+    let lost = run(
+        &home,
+        "caxton message publish news --tenant typo --content x",
+    )?;
+    ensure!(
+        lost.stderr.contains("no agent of tenant `typo`"),
+        "{}",
+        lost.stderr
+    );
     let timer = message("free", "inform", "after 1 tea publish news add n");
     let trace = operator.send(&timer, None).await?.trace;
     until_key(&operator, "fixed", "n", "1").await?;

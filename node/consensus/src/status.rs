@@ -19,6 +19,8 @@ pub struct Status {
     pub term: u64,
     /// The members whose majority commits.
     pub voters: BTreeSet<VoterId>,
+    /// Whether the voters are being changed: until then, a majority of the earlier ones is needed too.
+    pub is_changing: bool,
     /// The members that only receive entries.
     pub learners: BTreeSet<VoterId>,
     /// The last entry that is in the local state.
@@ -52,6 +54,7 @@ impl Status {
             leads: metrics.state.is_leader() && applied_term == Some(metrics.current_term),
             term: metrics.current_term,
             voters: membership.voter_ids().map(VoterId).collect(),
+            is_changing: membership.get_joint_config().len() > 1,
             learners: membership.membership().learner_ids().map(VoterId).collect(),
             applied: metrics.last_applied.map_or(0, |id| id.index()),
             positions: others

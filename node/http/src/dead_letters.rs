@@ -254,7 +254,12 @@ pub(super) async fn replay_dead_letter(
         None => agent_record(&node, address).await?.id,
     };
     if dry_run {
-        return planned(format!("delivers message {id} to {address} again"));
+        let calls = if letter.kind == "diverged" {
+            "; calls that have changed are sent, and the effects of its earlier ones stand"
+        } else {
+            ""
+        };
+        return planned(format!("delivers message {id} to {address} again{calls}"));
     }
     let replayed = ledger.replay(id, agent).await?;
     let replayed = replayed.ok_or_else(|| missing(&text))?;

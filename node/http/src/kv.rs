@@ -52,7 +52,7 @@ pub(super) struct KeysQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct KeyQuery {
-    /// The key, at most 256 bytes.
+    /// The key, within the agent's limit `kv_key_bytes`.
     key: String,
 }
 
@@ -61,7 +61,7 @@ pub(super) struct KeyQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ChangedKeyQuery {
-    /// The key, at most 256 bytes.
+    /// The key, within the agent's limit `kv_key_bytes`.
     key: String,
     /// Change the key only if its value has this `digest`, or with `none` if it does not exist.
     if_digest: Option<String>,

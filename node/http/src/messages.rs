@@ -245,13 +245,13 @@ enum Earlier {
 }
 
 /// What must be the same in each request with one idempotency key.
-struct KeyedMessage {
+pub(super) struct KeyedMessage {
     receiver: Principal,
     content: Digest,
 }
 
 impl KeyedMessage {
-    fn of(message: &NewMessage) -> Self {
+    pub(super) fn of(message: &NewMessage) -> Self {
         Self {
             receiver: message.receiver.clone(),
             content: Digest::of(&message.content),
@@ -271,7 +271,7 @@ impl KeyedMessage {
 }
 
 /// Repeats the check of [`earlier`] for a request that was accepted at the same time as the first one.
-fn refuse_other(
+pub(super) fn refuse_other(
     node: &Permitted<'_>,
     accepted: &Accepted,
     keyed: Option<&KeyedMessage>,

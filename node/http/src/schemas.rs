@@ -42,7 +42,7 @@ const GROUP: &str = "^[!-~]{1,64}$";
 /// A time as in `reply_by`: RFC 3339 in UTC.
 const TIME: &str = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$";
 /// A key of an agent. The parser limits the bytes, the pattern the characters.
-const STORED_KEY: &str = r"^[^\u0001][\s\S]{0,255}$";
+const STORED_KEY: &str = r"^[^\u0001][\s\S]{0,1023}$";
 const STORED_PREFIX: &str = r"^([^\u0001][\s\S]*)?$";
 const IF_DIGEST: &str = "^(none|sha256:[0-9a-f]{64})$";
 const STATE: &str = "^(running|starting|restarting|stopped|failed)$";

@@ -24,7 +24,7 @@ use super::{
     convert,
     dry_run::{DryRunQuery, Outcome, planned},
     extract::{Caller, JsonBody, NoQuery, PathParams, QueryParams, RequestTrace, name},
-    messages::{refuse_on_excluded_node, refuse_on_full_disk},
+    messages::{KeyedMessage, refuse_on_excluded_node, refuse_on_full_disk, refuse_other},
     new_message::{id_of, idempotency_key, new_message},
     permit::{HandlerContext, RequestedAction, Shared},
     problem::{Answer, Failure},
@@ -124,8 +124,9 @@ pub(super) async fn publish(
         let (plane, caller) = (&plane, &caller);
         async move {
             let sent = async {
-                plane.agent(caller, PolicyAction::Send, &agent).await?;
-                Ok::<_, Failure>(gateway.send(copy).await?)
+                let node = plane.agent(caller, PolicyAction::Send, &agent).await?;
+                let keyed = key.map(|_| KeyedMessage::of(&copy));
+                refuse_other(&node, &gateway.send(copy).await?, keyed.as_ref())
             };
             let reason = sent.await.err()?.detail().to_owned();
             let agent = agent.to_string();

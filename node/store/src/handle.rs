@@ -29,6 +29,8 @@ use super::{
 
 /// How long a read blocks its thread while the database is reopened. Only a large one takes longer.
 const REOPENING_MAX: Duration = Duration::from_secs(2);
+/// How often it does so. On a full disk each attempt to save closes the database again, after a pause that doubles.
+const REOPENINGS_MAX: usize = 6;
 
 /// Where the rows of a ledger are.
 #[derive(Clone)]
@@ -187,7 +189,16 @@ impl StoredLedger {
         read: impl Fn(&Reader<'_>) -> Result<T, ReadError>,
     ) -> Result<T, LedgerError> {
         let mut done = read(&Reader(&self.0));
-        if let (Err(ReadError::Reopening(_)), Source::Node(shared, _)) = (&done, &self.0) {
+        let mut seen = None;
+        for _ in 0..REOPENINGS_MAX {
+            let (Err(ReadError::Reopening(_)), Source::Node(shared, _)) = (&done, &self.0) else {
+                break;
+            };
+            // Another wait helps only if the last one has ended with an open database.
+            let reopenings = shared.reopenings.load(Ordering::Acquire);
+            if seen.replace(reopenings) == Some(reopenings) {
+                break;
+            }
             let _ended_or_late = self.reopen(shared).recv_timeout(REOPENING_MAX);
             done = read(&Reader(&self.0));
         }

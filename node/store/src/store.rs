@@ -32,8 +32,8 @@ use super::{
     writer::{Access, FreePages, Shared, Unsaved, Writer},
 };
 
-/// Longest name of a key in bytes. Names are short because each lookup compares several.
-pub const KEY_BYTES_MAX: usize = 256;
+/// Longest name of a key in bytes: the highest value of the limit `kv_key_bytes`.
+pub const KEY_BYTES_MAX: usize = 1_024;
 /// The assumed size of an operation without content.
 pub(super) const SMALL_BYTES: usize = 128;
 
@@ -138,6 +138,7 @@ impl Store {
             gate: Gate::default(),
             trouble: RwLock::new(None),
             has_failed_read: AtomicBool::new(false),
+            reopenings: AtomicU64::new(0),
             dropped: AtomicU64::new(counters.dropped),
         });
         // One place more than the gate admits, so that closing never has to wait for one.

@@ -1,7 +1,7 @@
 // What a node offers to a program, and the host behind it: the node in a compiled program, `Node` of fake/ in tests.
 
 import { Message, Outgoing, TOPIC_RECEIVER, checked, milliseconds } from './messages.js';
-import { nameOf, toBytes, toText } from './text.js';
+import { nameOf, toBytes, toOptions, toText } from './text.js';
 
 /**
  * The imports of the contract. Each function may throw the errors of errors.js.
@@ -149,7 +149,8 @@ export function at(time, name, content, options) {
  * @param {string | Uint8Array} [content]
  * @param {import('../index.js').ContentOptions} [options]
  */
-function setTimer(name, due, content = '', { contentType = 'text/plain', ...unknown } = {}) {
+function setTimer(name, due, content = '', options = {}) {
+  const { contentType = 'text/plain', ...unknown } = toOptions(options);
   const [wrong] = Object.keys(unknown);
   if (wrong) throw new TypeError(`unknown option \`${wrong}\`; expected contentType`);
   current().setTimer(toText(name, 'name'), due, toText(contentType, 'contentType'), toBytes(content));

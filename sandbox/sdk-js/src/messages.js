@@ -1,6 +1,6 @@
 // The messages that an agent receives and sends.
 
-import { decode, encode, nameOf, toBytes, toText } from './text.js';
+import { decode, encode, nameOf, toBytes, toOptions, toText } from './text.js';
 
 /** @typedef {import('../index.js').Performative} Performative */
 
@@ -57,7 +57,7 @@ export class Outgoing {
     if (!PERFORMATIVES.includes(performative)) {
       throw new TypeError(`unknown performative \`${performative}\`; expected one of ${PERFORMATIVES.join(', ')}`);
     }
-    const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
+    const unknown = Object.keys(toOptions(options)).find((name) => !OPTIONS.includes(name));
     if (unknown) throw new TypeError(`unknown option \`${unknown}\`; expected one of ${OPTIONS.join(', ')}`);
     TEXTS.forEach((name) => toText(options[name] ?? '', name));
     if (options.delivery && !DELIVERIES.includes(options.delivery)) {
@@ -129,14 +129,14 @@ export class Message {
    * @param {import('../index.js').ReplyOptions} [options]
    */
   reply(performative, content = '', options = {}) {
-    const answer = new Outgoing(performative, this.sender, content, { ...options, inReplyTo: this.replyToken });
+    const answer = new Outgoing(performative, this.sender, content, { ...toOptions(options), inReplyTo: this.replyToken });
     answer.protocol ??= this.protocol;
     return answer;
   }
 
   /** @param {string | Uint8Array} content @param {import('../index.js').ContentOptions} [options] */
   part(content, options = {}) {
-    return this.reply('agree', content, { ...options, replyWith: PART_MARK });
+    return this.reply('agree', content, { ...toOptions(options), replyWith: PART_MARK });
   }
 
   /** @param {string} reason */

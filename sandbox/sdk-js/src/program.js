@@ -41,12 +41,17 @@ export function agentOf(program) {
   const isModule = program?.[Symbol.toStringTag] === 'Module' && 'default' in program;
   const handler = isModule ? program.default : program;
   const handle = handlerOf(handler);
-  const stateFormat = program.stateFormat ?? handler.stateFormat ?? 1;
+  const declared = program.stateFormat ?? handler.stateFormat;
+  const stateFormat = declared ?? 1;
   if (!Number.isInteger(stateFormat) || stateFormat < 1 || stateFormat > FORMAT_MAX) {
     throw new TypeError(`stateFormat: expected a whole number from 1 to ${FORMAT_MAX}`);
   }
   const owner = program.migrate === undefined ? handler : program;
-  return { handle, stateFormat, migrate: typeof owner.migrate === 'function' ? owner.migrate.bind(owner) : undefined };
+  const migrate = typeof owner.migrate === 'function' ? owner.migrate.bind(owner) : undefined;
+  if (migrate && declared === undefined) {
+    throw new TypeError('`migrate` would never run: export `stateFormat`, the format to which it converts the keys');
+  }
+  return { handle, stateFormat, migrate };
 }
 
 /**

@@ -3,6 +3,7 @@
 /** Code points that become text at once. */
 const CHUNK = 4096;
 const REPLACEMENT = 0xfffd;
+const NOT_ASCII = /[^\0-\x7f]/;
 
 /** Half of a surrogate pair, which a cut text can end with. The engine panics if an import gets one. */
 const LONE_SURROGATE = /[\ud800-\udfff]/gu;
@@ -12,18 +13,12 @@ const LONE_SURROGATE = /[\ud800-\udfff]/gu;
  * @param {string} text
  */
 export function encode(text) {
-  /** @type {number[]} */
-  const bytes = [];
-  for (const char of text) {
-    const found = char.codePointAt(0) ?? 0;
-    const code = found >= 0xd800 && found <= 0xdfff ? REPLACEMENT : found;
-    if (code < 0x80) bytes.push(code);
-    else if (code < 0x800) bytes.push(0xc0 | (code >> 6), 0x80 | (code & 0x3f));
-    else if (code < 0x10000) bytes.push(0xe0 | (code >> 12), 0x80 | ((code >> 6) & 0x3f), 0x80 | (code & 0x3f));
-    else
-      bytes.push(0xf0 | (code >> 18), 0x80 | ((code >> 12) & 0x3f), 0x80 | ((code >> 6) & 0x3f), 0x80 | (code & 0x3f));
-  }
-  return Uint8Array.from(bytes);
+  // The engine's own functions are many times faster than a loop over code points. They make one character of each byte.
+  const binary = NOT_ASCII.test(text) ? unescape(encodeURIComponent(wellFormed(text))) : text;
+  const { length } = binary;
+  const bytes = new Uint8Array(length);
+  for (let at = 0; at < length; at++) bytes[at] = binary.charCodeAt(at);
+  return bytes;
 }
 
 /**
@@ -31,6 +26,23 @@ export function encode(text) {
  * @param {Uint8Array} [bytes]
  */
 export function decode(bytes = new Uint8Array()) {
+  let binary = '';
+  for (let at = 0; at < bytes.length; at += CHUNK) {
+    binary += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + CHUNK));
+  }
+  if (!NOT_ASCII.test(binary)) return binary;
+  try {
+    return decodeURIComponent(escape(binary));
+  } catch {
+    return repaired(bytes);
+  }
+}
+
+/**
+ * The text of bytes that are not valid UTF-8.
+ * @param {Uint8Array} bytes
+ */
+function repaired(bytes) {
   let text = '';
   /** @type {number[]} */
   let codes = [];
@@ -82,6 +94,16 @@ export function toText(value, name) {
   const at = value.search(LONE_SURROGATE);
   if (at >= 0) throw new TypeError(`${name}: half of a surrogate pair at index ${at} cannot be encoded as UTF-8`);
   return value;
+}
+
+/**
+ * Options as they are. A number or a boolean in their place would be ignored.
+ * @template T
+ * @param {T} options
+ */
+export function toOptions(options) {
+  if (typeof options === 'object' && options !== null) return options;
+  throw new TypeError(`options: expected an object, not ${nameOf(options)}`);
 }
 
 /**

@@ -203,3 +203,11 @@ test('last call is made again after a refusal or a timeout, but not after an err
     assert.throws(() => node.redeliver(pays), { message: expected });
   }
 });
+
+test('value in place of the options is refused', () => {
+  /** @type {any} */
+  const wrong = 5000;
+  for (const use of [() => ask('bank', '', wrong), () => message().reply('inform', '', wrong)]) {
+    assert.throws(() => new Node().deliver(use, message()), /options: expected an object, not number/);
+  }
+});

@@ -23,6 +23,10 @@ test('health answer declares a format above 1', () => {
   }
 });
 
+test('migration without a format is refused', () => {
+  assert.throws(() => healthOf({ handle, migrate: () => undefined }), /`migrate` would never run/);
+});
+
 test('module declares its format and migration as exports', async () => {
   const source = 'export default () => {}; export const stateFormat = 2; export function migrate() {}';
   const module = await import(`data:text/javascript,${source}`);

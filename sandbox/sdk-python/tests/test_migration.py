@@ -35,6 +35,11 @@ def test_wrong_format_is_refused_when_it_is_declared(state_format: Any) -> None:
         version(None, state_format)
 
 
+def test_migration_without_a_format_is_refused() -> None:
+    with pytest.raises(ValueError, match="`migrate` would never run"):
+        caxton.agent(lambda _: None, migrate=lambda *_: None)
+
+
 def test_class_declares_its_migration_as_members_or_arguments() -> None:
     @caxton.agent
     class Members:

@@ -6,7 +6,7 @@ use super::{Shape, own_name, text};
 use crate::{
     context::agent_name,
     render::table::{
-        Show::{Bytes, Count, Digest, Id, Micros, State, Text, Time},
+        Show::{Bytes, Count, Digest, Due, Id, Micros, State, Text, Time},
         column, wide,
     },
 };
@@ -89,7 +89,7 @@ pub const TIMER: Shape = Shape {
     columns: &[
         column("NAME", "name", Text),
         column("KIND", "kind", Text),
-        column("DUE", "due_at", Time),
+        column("DUE", "due_at", Due),
         column("SCHEDULE", "schedule", Text),
     ],
 };

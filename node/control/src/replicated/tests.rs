@@ -248,14 +248,15 @@ async fn until_leader<'a>(nodes: &[&'a Arc<ControlState>]) -> &'a Arc<ControlSta
     leader().unwrap()
 }
 
-/// Waits until the node is a member of a group with this many voters.
+/// Waits until the node is a member of a group with this many voters, and no change of them is under way.
 async fn until_voters(node: &ControlState, count: usize) {
     let voters = || {
-        let part = node.part.borrow().clone();
-        part.map_or(0, |part| part.group.status().borrow().voters.len())
+        let part = node.part.borrow().clone()?;
+        let status = part.group.status().borrow().clone();
+        (!status.is_changing).then_some(status.voters.len())
     };
     let what = format!("`{}` knows {count} voters", node.parts.name);
-    eventually(&what, || std::future::ready(voters() == count)).await;
+    eventually(&what, || std::future::ready(voters() == Some(count))).await;
 }
 
 /// The members of the group that can open the certificate authority.

@@ -2,7 +2,7 @@
 
 use std::{
     error::Error as _,
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -132,6 +132,7 @@ impl Writer {
                 self.excess = Cursor::default();
                 self.aged = Cursor::default();
                 self.shared.set_access(Access::Open(complete.open));
+                self.shared.reopenings.fetch_add(1, Ordering::Release);
                 Ok(())
             }
             Err(error) => {

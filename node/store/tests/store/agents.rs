@@ -79,7 +79,7 @@ async fn usage_limit_counts_names_and_values_exactly() {
     let name = "n".repeat(KEY_BYTES_MAX + 1);
     assert!(matches!(
         store.settle(writes(2, &[(&name, None)])).await,
-        Err(LedgerError::Quota { max: 256, .. })
+        Err(LedgerError::Quota { max: 1_024, .. })
     ));
 }
 

@@ -66,9 +66,9 @@ async fn keys_of_operators_count_towards_the_limit_and_survive_a_restart() {
         matches!(full, Err(LedgerError::Quota { max: 10, .. })),
         "{full:?}"
     );
-    let long = write(&"k".repeat(257), b"").await;
+    let long = write(&"k".repeat(1_025), b"").await;
     assert!(
-        matches!(long, Err(LedgerError::Quota { max: 256, .. })),
+        matches!(long, Err(LedgerError::Quota { max: 1_024, .. })),
         "{long:?}"
     );
     drop(store);

@@ -129,6 +129,8 @@ class Instance:
         self.state_format: int = getattr(program, "state_format", 1)
         if type(self.state_format) is not int or not 1 <= self.state_format <= _FORMAT_MAX:
             raise ValueError(f"state_format: expected a whole number from 1 to {_FORMAT_MAX}")
+        if hasattr(program, "migrate") and not hasattr(program, "state_format"):
+            raise ValueError("`migrate` would never run: declare `state_format`, the format to which it converts")
 
     def __call__(self, message: Message) -> Returned:
         if self._made is None:
