@@ -123,6 +123,14 @@ impl AgentState {
                             begun.elapsed(),
                         );
                     }
+                    // No sender would receive the canary's error and try again, so the current version does.
+                    if let Err(fault) = &mut delivered.result
+                        && role == Role::Canary
+                        && job.sequence.is_some()
+                        && job.envelope.is_triggered()
+                    {
+                        fault.own = None;
+                    }
                     self.count_usage(delivered.usage);
                     // The effects of its calls stand. Another message or a migration could change the keys from which it has made its
                     // requests.

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use caxton_capabilities::{
-    Denied, DeniedReason, Permit, Principal, Refusal as WhyDenied, Right, RuleName, TokenRefused,
-    TraceId, Trust,
+    Address, Denied, DeniedReason, Permit, Principal, Refusal as WhyDenied, Right, RuleName,
+    TokenRefused, TraceId, Trust,
 };
 
 use super::{
@@ -37,6 +37,34 @@ impl Gateway {
         self.route(passage, self.now())
             .map(drop)
             .map_err(|reason| self.not_sent(passage, None, reason))
+    }
+
+    /// Checks that the sender of a publication has a valid token. Other refusals concern only one of its copies.
+    ///
+    /// # Errors
+    /// No subscriber would receive it.
+    pub fn may_publish(
+        &self,
+        passage: &Passage<'_>,
+        subscribers: &[Address],
+    ) -> Result<(), Refusal> {
+        for subscriber in subscribers {
+            let receiver = &Principal::Agent(subscriber.clone());
+            let copy = Passage {
+                receiver,
+                ..*passage
+            };
+            match self.route(&copy, self.now()) {
+                Ok(_) => break,
+                Err(NoRoute::Denied(why))
+                    if matches!(why.refusal, WhyDenied::TokenRefused(_) | WhyDenied::NoToken) =>
+                {
+                    return Err(self.not_sent(&copy, None, NoRoute::Denied(why)));
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(())
     }
 
     /// The rule that would permit a message of an operator. Nothing is sent, reserved or counted towards a rate.

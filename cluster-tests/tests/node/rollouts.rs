@@ -76,6 +76,29 @@ async fn canary_that_does_not_reply_is_rolled_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn current_version_retries_an_error_that_no_sender_receives() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["one"], "--topic news")?;
+    succeed(
+        &home,
+        &format!("{DEPLOY} --env 'BEFORE=fail no' --canary 99% --for 10m"),
+    )?;
+    for _ in 0..5 {
+        succeed(
+            &home,
+            "caxton message publish news --content 'add n' --delivery at-least-once",
+        )?;
+    }
+    until("all publications", async || {
+        let count = run(&home, "caxton agent kv get one n")?;
+        Ok((count.text().trim() == "5").then_some(()))
+    })
+    .await?;
+    ensure!(operator.dead_letters().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_are_migrated_on_a_copy_and_a_rollback_needs_force() -> Result<()> {
     let (home, node, operator) = stored_node()?;
     deploy_scripts(&home, &["one"], "")?;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use caxton_api::paths::{self, fill};
 use caxton_cli::client::Request;
-use caxton_cluster_tests::operator::{message, until};
+use caxton_cluster_tests::operator::{durable, message, until};
 
 use crate::{
     calls::{deploy_scripts, script, until_key},
@@ -73,6 +73,31 @@ async fn publication_reaches_the_subscribers_of_its_tenant_in_order() -> Result<
         wider.stderr
     );
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_with_a_revoked_token_fails_its_reaction() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["writer"], "")?;
+    succeed(
+        &home,
+        "caxton revoke token $(caxton token list -o name) --reason test --yes",
+    )?;
+    deploy_scripts(&home, &["reader"], "--topic news")?;
+    operator
+        .send(
+            &durable("writer", "inform", "after 1 tick publish news add n"),
+            None,
+        )
+        .await?;
+    let letter = until("the dead letter", async || {
+        Ok(operator.dead_letters().await?.pop())
+    })
+    .await?;
+    ensure!(letter.reason.contains("was revoked"), "{}", letter.reason);
+    deploy_scripts(&home, &["writer"], "")?;
+    succeed(&home, "caxton message dead-letters replay --all --yes")?;
+    until_key(&operator, "reader", "n", "1").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

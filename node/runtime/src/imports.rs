@@ -108,8 +108,12 @@ impl Host for AgentHost {
             is_signed: false,
             answers_call: self.answers_call(&parsed.receiver, message),
         };
-        self.node.gateway.may_send(&passage).map_err(|refusal| {
-            if self.node.gateway.is_caused_by_node(&passage, &refusal) {
+        let gateway = &self.node.gateway;
+        let permitted = gateway
+            .may_send(&passage)
+            .and_then(|()| gateway.may_publish(&passage, &subscribers));
+        permitted.map_err(|refusal| {
+            if gateway.is_caused_by_node(&passage, &refusal) {
                 self.failed(&refusal)
             } else {
                 let is_stopped = matches!(refusal, Refusal::Stopped(_));

@@ -7,7 +7,7 @@ import { checkTopic } from './limits.js';
 /** @type {typeof import('./index.js').message} */
 export function message(content = '', performative = 'request', fields = {}) {
   return new Message({
-    id: 'msg_00000000000000000000000001',
+    id: newId(),
     sender: 'acme/tester',
     receiver: 'acme/agent',
     conversationId: 'cnv_00000000000000000000000001',

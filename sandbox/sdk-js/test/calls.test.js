@@ -8,7 +8,7 @@ import { Diverged, Node, message } from 'caxton/fake';
 
 /** @typedef {import('caxton').Message} Message */
 
-const durable = (text = '') => message(text, 'request', { delivery: 'at-least-once' });
+const durable = (text = '') => message(text, 'request', { id: `msg_${text}`, delivery: 'at-least-once' });
 const askedOf = (/** @type {Node} */ node) => node.asked.map(({ receiver, text }) => `${receiver} ${text}`);
 
 /** The result of a call, as text. @param {Node} node @param {() => Message} call */

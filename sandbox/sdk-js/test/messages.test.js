@@ -69,3 +69,5 @@ test('reply can leave the protocol', () => {
   const received = message('?', 'cfp', { protocol: 'contract-net' });
   assert.equal(received.reply('inform', 'news', { protocol: 'none' }).protocol, 'none');
 });
+
+test('each message has its own id', () => assert.notEqual(message().id, message().id));

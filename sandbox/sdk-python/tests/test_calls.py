@@ -11,7 +11,7 @@ from caxton.fake import Call, Diverged, Node, Responder, message
 
 
 def durable(text: str = "") -> Message:
-    return message(text, delivery="at-least-once")
+    return message(text, id=f"msg_{text}", delivery="at-least-once")
 
 
 def asked_of(node: Node) -> list[str]:

@@ -54,3 +54,7 @@ def test_wrong_words_and_types_are_reported() -> None:
 def test_reply_can_leave_the_protocol() -> None:
     received = message("?", "cfp", protocol="contract-net")
     assert received.reply("inform", "news", protocol="none").protocol == "none"
+
+
+def test_each_message_has_its_own_id() -> None:
+    assert message().id != message().id

@@ -15,7 +15,7 @@ def message(
     content: str | bytes = b"",
     performative: Performative | str = "request",
     *,
-    id: str = "msg_00000000000000000000000001",
+    id: str | None = None,
     sender: str = "acme/tester",
     receiver: str = "acme/agent",
     conversation_id: str = "cnv_00000000000000000000000001",
@@ -28,7 +28,7 @@ def message(
 ) -> Message:
     """A message as a node delivers it."""
     return Message(
-        id=id,
+        id=id or new_id(),
         performative=Performative(performative),
         sender=sender,
         receiver=receiver,
