@@ -7,6 +7,7 @@ import { decode, kv, log } from 'caxton';
  * @param {import('caxton').Message} message
  */
 export default function handle(message) {
+  // A timer, a schedule or a publication is an `inform`: handle it before this line.
   if (message.performative !== 'request') return message.notUnderstood('{{name}} takes requests');
   const asked = Number(decode(kv.get('asked'))) + 1; // Memory may be discarded between two messages; kv is persistent.
   kv.set('asked', String(asked));

@@ -7,6 +7,7 @@ from caxton import Message, kv, log
 @caxton.agent
 def handle(message: Message):
     """Handles one message. An exception rolls the reaction back."""
+    # A timer, a schedule or a publication is an `inform`: handle it before this line.
     if message.performative != "request":
         return message.not_understood("{{name}} takes requests")
     asked = int(kv.get("asked") or 0) + 1  # Memory may be discarded between two messages; kv is persistent.
