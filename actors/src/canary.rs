@@ -56,20 +56,26 @@ impl Default for Sample {
 }
 
 impl Sample {
-    fn add(&mut self, served: Served, latency: Duration) {
+    fn add(&mut self, served: Served, latency: Option<Duration>) {
         self.messages += 1;
         self.failures += u64::from(served == Served::Failed);
         self.unanswered += u64::from(served == Served::Unanswered);
+        let Some(latency) = latency else { return };
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.latencies.get_mut(bucket(us).min(BUCKETS - 1)) {
             *count += 1;
         }
     }
 
+    /// The messages whose latency counts.
+    fn timed(&self) -> u64 {
+        self.latencies.iter().sum()
+    }
+
     /// The microseconds within which `percent` of the messages were handled; 0 without any.
     #[must_use]
     pub fn latency_us(&self, percent: u64) -> u64 {
-        let (rank, mut sum) = ((self.messages * percent).div_ceil(100), 0);
+        let (rank, mut sum) = ((self.timed() * percent).div_ceil(100), 0);
         let reached = (0..).zip(&self.latencies).find(|(_, count)| {
             sum += **count;
             sum >= rank.max(1)
@@ -109,7 +115,7 @@ impl Comparison {
         }
         PERCENTILES.into_iter().find_map(|(percent, needed, margin_us)| {
             let (new, old) = (canary.latency_us(percent), current.latency_us(percent));
-            (canary.messages.min(current.messages) >= needed && new > 2 * old + margin_us).then(|| {
+            (canary.timed().min(current.timed()) >= needed && new > 2 * old + margin_us).then(|| {
                 format!("its latency (p{percent}) is {new} µs, and that of the current version {old} µs")
             })
         })
@@ -189,7 +195,15 @@ impl RunningCanary {
     }
 
     /// Counts the first attempt of a message.
-    pub(crate) fn count(&self, is_of_canary: bool, served: Served, latency: Duration) {
+    pub(crate) fn count(
+        &self,
+        is_of_canary: bool,
+        message: &Envelope,
+        served: Served,
+        latency: Duration,
+    ) {
+        // A timer that sets itself again stays with one version, whose sample would have other work than the second.
+        let latency = message.timer().is_none().then_some(latency);
         let mut comparison = self.locked();
         if !is_of_canary {
             return comparison.current.add(served, latency);
@@ -233,7 +247,7 @@ mod tests {
             } else {
                 Served::Well
             };
-            sample.add(served, Duration::from_micros(us));
+            sample.add(served, Some(Duration::from_micros(us)));
         }
         sample
     }

@@ -97,6 +97,9 @@ pub struct RefusedMessage {
 pub trait Refusals: Send + Sync + 'static {
     /// Reports the refused messages of one reaction of `agent`, in order.
     fn refused(&self, agent: AgentId, messages: &[RefusedMessage]);
+
+    /// Reports a reaction to `handled` that the node has discarded, although its program has not failed.
+    fn discarded(&self, agent: AgentId, handled: &Envelope, fault: &ProgramFailure);
 }
 
 /// Finds agents of a tenant by the services they offer.

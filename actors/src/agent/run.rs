@@ -13,7 +13,7 @@ use super::{
     call::{Caller, diverged},
     core::Job,
     held::{held, may_keep},
-    journal::Journal,
+    journal::{DIVERGED, Journal},
 };
 use crate::{
     canary::Served,
@@ -119,6 +119,7 @@ impl AgentState {
                     {
                         canary.count(
                             role == Role::Canary,
+                            &job.envelope,
                             served(&delivered, &job),
                             begun.elapsed(),
                         );
@@ -128,8 +129,9 @@ impl AgentState {
                         && role == Role::Canary
                         && job.sequence.is_some()
                         && job.envelope.is_triggered()
+                        && fault.own.is_some()
                     {
-                        fault.own = None;
+                        (fault.own, fault.lasting) = (None, false);
                     }
                     self.count_usage(delivered.usage);
                     // The effects of its calls stand. Another message or a migration could change the keys from which it has made its
@@ -162,6 +164,13 @@ impl AgentState {
             }
         };
         let (usage, port) = (delivered.usage, &self.arguments.port);
+        let refusals = &self.arguments.gateway.parts().refusals;
+        let discarded = |fault: &ProgramFailure| refusals.discarded(port.id, &job.envelope, fault);
+        if let Err(fault) = &delivered.result
+            && fault.kind == DIVERGED
+        {
+            discarded(fault);
+        }
         let kept = delivered.result.and_then(|reaction| {
             let timers = reaction
                 .timers
@@ -172,7 +181,8 @@ impl AgentState {
                 &port.address.tenant,
                 &reaction.writes,
                 timers.sum(),
-            )?;
+            )
+            .inspect_err(discarded)?;
             Ok(reaction)
         });
         match kept {

@@ -117,6 +117,8 @@ impl Refusals for World {
         let messages = messages.iter().map(|message| (agent, message.clone()));
         self.refused.lock().unwrap().extend(messages);
     }
+
+    fn discarded(&self, _: AgentId, _: &Envelope, _: &ProgramFailure) {}
 }
 
 impl World {

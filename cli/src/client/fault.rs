@@ -46,8 +46,18 @@ pub fn of_transport(error: &reqwest::Error, server: &str, target: &Target) -> Cl
     let what = format!("no node answers at {server}");
     let unreachable = CliError::new(&explain::NO_NODE, Exit::Unreachable, what);
     let unreachable = match root_cause(error) {
+        // The TLS library appends a link to its manual.
+        Some(cause) if cause.contains("close_notify") => {
+            unreachable.why("the connection was closed")
+        }
         Some(cause) => unreachable.why(cause),
         None => unreachable,
+    };
+    let unreachable = if error.is_connect() {
+        unreachable
+    } else {
+        unreachable
+            .why("the request may have taken effect; repeat a message with its idempotency key")
     };
     match &target.context {
         Some(name) => unreachable.why(format!("the context is `{name}`")),

@@ -99,6 +99,32 @@ async fn current_version_retries_an_error_that_no_sender_receives() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn timers_do_not_count_for_the_latency_of_a_canary() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    deploy_scripts(&home, &["one"], "")?;
+    succeed(&home, "caxton agent kv set one again 'after 1 tick $again'")?;
+    script(&operator, "one", "after 1 tick $again").await?;
+    succeed(&home, &format!("{DEPLOY} --env A=b --canary 50% --for 10m"))?;
+    let latencies = until("a timer in one of the samples", async || {
+        let canary = operator.agent("one").await?.canary.context("no canary")?;
+        let samples = [canary.sample, canary.current_sample].into_iter().flatten();
+        let used: Vec<_> = samples
+            .filter(|one| one.messages > 0)
+            .map(|one| one.p95_us)
+            .collect();
+        Ok((!used.is_empty()).then_some(used))
+    })
+    .await?;
+    assert_eq!(latencies, [0]);
+    let effect = succeed(
+        &home,
+        "caxton agent stop one; caxton agent delete one --dry-run",
+    )?;
+    ensure!(effect.contains("1 timer besides"), "{effect}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_are_migrated_on_a_copy_and_a_rollback_needs_force() -> Result<()> {
     let (home, node, operator) = stored_node()?;
     deploy_scripts(&home, &["one"], "")?;

@@ -6,6 +6,7 @@ use axum::{Json, extract::State};
 use caxton_actors::{
     ports::{AgentRecord, Desired, Ledger as _},
     registry::{PageOf, PlanResult, RegistryError},
+    timers::StoredTimers,
 };
 use caxton_api::{
     paths,
@@ -268,7 +269,11 @@ pub(super) async fn remove_agent(
 fn removal(node: &Permitted<'_>, record: &AgentRecord) -> Answer<String> {
     let versions = counted(record.versions.len(), "version");
     let ledger = node.ledger(record.partition)?;
-    let keys = counted(ledger.usage(record.id)?.keys, "stored key");
+    // Timers are stored as keys, and would be counted among them.
+    let keys = match StoredTimers::of(&ledger, record.id).count()? {
+        0 => counted(ledger.usage(record.id)?.keys, "stored key"),
+        timers => format!("{} besides its stored keys", counted(timers, "timer")),
+    };
     let waiting = match ledger.pending(record.id, 0, COUNTED_MAX)?.len() {
         0 => "no durable message waits".to_owned(),
         COUNTED_MAX => format!("{COUNTED_MAX} or more durable messages become dead letters"),

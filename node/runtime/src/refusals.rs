@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use caxton_actors::ports::{Clock, Refusals, RefusedMessage};
+use caxton_actors::{
+    envelope::Envelope,
+    ports::{Clock, ProgramFailure, Refusals, RefusedMessage},
+};
 use caxton_capabilities::AgentId;
 use caxton_store::history::logs::{LineMessage, Logs};
 
@@ -39,6 +42,19 @@ impl<C: Clock> Refusals for RefusalLog<C> {
             write(None, &format!("{more} more messages were refused"));
         }
     }
+
+    fn discarded(&self, agent: AgentId, handled: &Envelope, fault: &ProgramFailure) {
+        let about = LineMessage {
+            id: handled.id,
+            trace: handled.trace.trace,
+        };
+        let text = format!(
+            "the reaction was discarded: {}: {}",
+            fault.kind, fault.reason
+        );
+        self.logs
+            .write(agent, Some(about), line_time(&*self.clock), "node", &text);
+    }
 }
 
 /// The time of a log line: UTC with six decimals, so that times sort as texts.
@@ -51,7 +67,7 @@ pub(crate) fn line_time(clock: &impl Clock) -> String {
 mod tests {
     use std::time::{Duration, SystemTime};
 
-    use caxton_actors::envelope::{Delivery, Envelope, Performative, TraceParent};
+    use caxton_actors::envelope::{Delivery, Performative, TraceParent};
     use caxton_capabilities::{Principal, TraceId};
 
     use super::*;

@@ -7,7 +7,7 @@ use std::{
     sync::{
         Arc, PoisonError,
         atomic::Ordering,
-        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel},
     },
     time::Duration,
 };
@@ -189,18 +189,17 @@ impl StoredLedger {
         read: impl Fn(&Reader<'_>) -> Result<T, ReadError>,
     ) -> Result<T, LedgerError> {
         let mut done = read(&Reader(&self.0));
-        let mut seen = None;
         for _ in 0..REOPENINGS_MAX {
             let (Err(ReadError::Reopening(_)), Source::Node(shared, _)) = (&done, &self.0) else {
                 break;
             };
-            // Another wait helps only if the last one has ended with an open database.
-            let reopenings = shared.reopenings.load(Ordering::Acquire);
-            if seen.replace(reopenings) == Some(reopenings) {
+            let waited = self.reopen(shared).recv_timeout(REOPENING_MAX);
+            done = read(&Reader(&self.0));
+            if waited == Err(RecvTimeoutError::Timeout)
+                || shared.stays_closed.load(Ordering::Acquire)
+            {
                 break;
             }
-            let _ended_or_late = self.reopen(shared).recv_timeout(REOPENING_MAX);
-            done = read(&Reader(&self.0));
         }
         let done = done.map_err(LedgerError::from);
         // After a failed read redb returns only errors. The caller does not wait.

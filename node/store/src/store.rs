@@ -138,7 +138,7 @@ impl Store {
             gate: Gate::default(),
             trouble: RwLock::new(None),
             has_failed_read: AtomicBool::new(false),
-            reopenings: AtomicU64::new(0),
+            stays_closed: AtomicBool::new(false),
             dropped: AtomicU64::new(counters.dropped),
         });
         // One place more than the gate admits, so that closing never has to wait for one.

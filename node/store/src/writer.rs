@@ -68,8 +68,8 @@ pub(super) struct Shared {
     pub(super) dropped: AtomicU64,
     /// Whether the writer must find out if the database still works.
     pub(super) has_failed_read: AtomicBool,
-    /// How often the database was reopened.
-    pub(super) reopenings: AtomicU64,
+    /// Whether the last attempt to reopen the database has failed.
+    pub(super) stays_closed: AtomicBool,
 }
 
 impl Shared {

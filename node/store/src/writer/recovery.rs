@@ -125,14 +125,15 @@ impl Writer {
     }
 
     fn reopen(&mut self) -> Result<(), Arc<str>> {
-        match replay::reopen(&self.path, self.medium.as_ref(), &self.log) {
+        let reopened = replay::reopen(&self.path, self.medium.as_ref(), &self.log);
+        (self.shared.stays_closed).store(reopened.is_err(), Ordering::Release);
+        match reopened {
             Ok(complete) => {
                 self.counters = complete.counters;
                 self.unsaved.reopened(complete.unsaved);
                 self.excess = Cursor::default();
                 self.aged = Cursor::default();
                 self.shared.set_access(Access::Open(complete.open));
-                self.shared.reopenings.fetch_add(1, Ordering::Release);
                 Ok(())
             }
             Err(error) => {
