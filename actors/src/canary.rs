@@ -10,9 +10,9 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
-    envelope::Envelope,
+    envelope::{Envelope, Performative},
     gateway::recent::{BUCKETS, bucket, upper_bound},
-    ports::{Canary, Version},
+    ports::{Canary, Reaction, Version},
 };
 
 /// Failures before the end that can roll a canary back.
@@ -24,13 +24,30 @@ const PERCENTILES: [(u64, u64, u64); 2] = [(50, 20, 1_000), (95, 200, 10_000)];
 
 /// What the sender of a message gets from its first attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Served {
+enum Served {
     /// A reply, or it needs none.
     Well,
     /// A fault, an error, or a reply that reports one.
     Failed,
     /// Nothing for a request. Counted apart, because some agents always reply later.
     Unanswered,
+}
+
+impl Served {
+    fn by(reaction: Option<&Reaction>, message: &Envelope) -> Self {
+        use Performative::{Failure, NotUnderstood, Query, Request};
+        let Some(reaction) = reaction else {
+            return Self::Failed;
+        };
+        let replies = || (reaction.sent.iter()).filter(|sent| sent.receiver == message.sender);
+        if replies().any(|reply| matches!(reply.performative, Failure | NotUnderstood)) {
+            Self::Failed
+        } else if matches!(message.performative, Request | Query) && replies().next().is_none() {
+            Self::Unanswered
+        } else {
+            Self::Well
+        }
+    }
 }
 
 /// The first attempts of one version.
@@ -194,14 +211,15 @@ impl RunningCanary {
         self.regression.get().is_none() && mixed % 100 < u64::from(self.terms.share.percent)
     }
 
-    /// Counts the first attempt of a message.
+    /// Counts the first attempt of a message, with its reaction unless that has failed.
     pub(crate) fn count(
         &self,
         is_of_canary: bool,
         message: &Envelope,
-        served: Served,
+        reaction: Option<&Reaction>,
         latency: Duration,
     ) {
+        let served = Served::by(reaction, message);
         // A timer that sets itself again stays with one version, whose sample would have other work than the second.
         let latency = message.timer().is_none().then_some(latency);
         let mut comparison = self.locked();
@@ -237,6 +255,31 @@ impl RunningCanary {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{new_message::NewMessage, testing::envelope};
+
+    #[test]
+    fn request_is_served_only_by_a_reply_that_reports_no_failure() {
+        let request = envelope(uuid::Uuid::from_u128(1), "acme/ann", "acme/bob");
+        for (performative, receiver, expected) in [
+            (Performative::Inform, "acme/ann", Served::Well),
+            (Performative::Refuse, "acme/ann", Served::Well),
+            (Performative::Failure, "acme/ann", Served::Failed),
+            (Performative::NotUnderstood, "acme/ann", Served::Failed),
+            (Performative::Failure, "acme/eve", Served::Unanswered),
+        ] {
+            let (from, to) = (request.receiver.clone(), receiver.parse().unwrap());
+            let reaction = Reaction {
+                sent: vec![NewMessage::new(from, to, performative, Arc::from([]))],
+                ..Reaction::default()
+            };
+            assert_eq!(
+                Served::by(Some(&reaction), &request),
+                expected,
+                "{performative}"
+            );
+        }
+        assert_eq!(Served::by(None, &request), Served::Failed);
+    }
 
     /// Messages, failures and latency in microseconds.
     fn sample((messages, failures, us): (u64, u64, u64)) -> Sample {

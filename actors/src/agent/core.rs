@@ -82,6 +82,13 @@ impl Job {
         }
     }
 
+    /// Makes a canary's error a fault if no sender receives it and tries again: then the current version retries the message.
+    pub(crate) fn canary_failed(&self, fault: &mut ProgramFailure) {
+        if fault.own.is_some() && self.sequence.is_some() && self.envelope.is_triggered() {
+            (fault.own, fault.lasting) = (None, false);
+        }
+    }
+
     pub(crate) fn count_failure(&mut self, fault: &ProgramFailure) {
         self.attempts = if fault.is_of_node() {
             // Not counted as an attempt, but not the first either: the protocol was already checked.

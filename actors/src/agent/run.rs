@@ -16,7 +16,6 @@ use super::{
     journal::{DIVERGED, Journal},
 };
 use crate::{
-    canary::Served,
     envelope::{Performative, Step},
     ports::{
         Call, Delivered, Instance, LedgerError, ProgramFailure, Progress, StartOrder, Usage,
@@ -48,21 +47,6 @@ fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered {
         instance,
         result,
         usage,
-    }
-}
-
-fn served(delivered: &Delivered, job: &Job) -> Served {
-    use Performative::{Failure, NotUnderstood, Query, Request};
-    let (Ok(reaction), message) = (&delivered.result, &job.envelope) else {
-        return Served::Failed;
-    };
-    let replies = || (reaction.sent.iter()).filter(|sent| sent.receiver == message.sender);
-    if replies().any(|reply| matches!(reply.performative, Failure | NotUnderstood)) {
-        Served::Failed
-    } else if matches!(message.performative, Request | Query) && replies().next().is_none() {
-        Served::Unanswered
-    } else {
-        Served::Well
     }
 }
 
@@ -120,18 +104,12 @@ impl AgentState {
                         canary.count(
                             role == Role::Canary,
                             &job.envelope,
-                            served(&delivered, &job),
+                            delivered.result.as_ref().ok(),
                             begun.elapsed(),
                         );
                     }
-                    // No sender would receive the canary's error and try again, so the current version does.
-                    if let Err(fault) = &mut delivered.result
-                        && role == Role::Canary
-                        && job.sequence.is_some()
-                        && job.envelope.is_triggered()
-                        && fault.own.is_some()
-                    {
-                        (fault.own, fault.lasting) = (None, false);
+                    if let (Role::Canary, Err(fault)) = (role, &mut delivered.result) {
+                        job.canary_failed(fault);
                     }
                     self.count_usage(delivered.usage);
                     // The effects of its calls stand. Another message or a migration could change the keys from which it has made its

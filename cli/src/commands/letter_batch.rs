@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use caxton_api::{
     paths::DEAD_LETTERS_REPLAY,
-    types::{DeadLetterBatch, DeadLetterSelection, counted},
+    types::{DeadLetter, DeadLetterBatch, DeadLetterSelection, counted},
 };
 use reqwest::Method;
 use serde_json::json;
@@ -17,9 +17,6 @@ use crate::{
     exit::Exit,
     render::shapes,
 };
-
-/// The fault of a message whose repetition has made other calls.
-const DIVERGED: &str = "diverged";
 
 /// An action on the selected dead letters.
 pub(super) struct Batch {
@@ -87,19 +84,19 @@ impl Batch {
     /// What an operator must know before a replay of messages that have diverged; otherwise empty.
     async fn warning(&self, client: &Client) -> Result<String, CliError> {
         let fault = self.selection.fault.as_deref();
-        if self.path != DEAD_LETTERS_REPLAY || fault.is_some_and(|fault| fault != DIVERGED) {
+        if self.path != DEAD_LETTERS_REPLAY
+            || fault.is_some_and(|fault| fault != DeadLetter::DIVERGED)
+        {
             return Ok(String::new());
         }
         let selection = DeadLetterSelection {
-            fault: Some(DIVERGED.to_owned()),
+            fault: Some(DeadLetter::DIVERGED.to_owned()),
             ..self.selection.clone()
         };
         let (counted, _until) = Self { selection, ..*self }.repeat(client, |_| {}).await?;
         Ok(match counted.matched {
             0 => String::new(),
-            count => format!(
-                " ({count} diverged: calls that have changed are sent, and the effects of earlier ones stand)"
-            ),
+            count => format!(" ({count} diverged: {})", DeadLetter::DIVERGED_REPLAY),
         })
     }
 

@@ -130,7 +130,9 @@ fn label(name: &str) -> String {
 fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
     let shown = match (value, value.as_u64()) {
         (_, Some(count)) if name.ends_with("_bytes") => values::bytes(count),
-        (_, Some(0)) if name == "left_ms" => "none; it waits for a message".to_owned(),
+        (_, Some(0)) if name == "left_ms" => {
+            "none; it ends once it has handled a message".to_owned()
+        }
         (_, Some(us)) if name.ends_with("_us") => values::micros(us),
         // `cpu`, `wall` and `wait` are limits of programs.
         (_, Some(ms)) if name.ends_with("_ms") || matches!(name, "cpu" | "wall" | "wait") => {

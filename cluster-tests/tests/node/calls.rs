@@ -140,9 +140,8 @@ async fn expired_request_is_the_only_dead_letter_of_its_call() -> Result<()> {
     succeed(&home, "caxton agent stop two")?;
     let output = script(&operator, "one", "ask-within 50 two add n").await?;
     ensure!(output.starts_with("error no-reply"), "{output}");
-    // The deployment says that it starts the agent.
     let deploy = "caxton agent deploy demo:script --name two --env A=b --jq '.changes[-1].to'";
-    assert_eq!(succeed(&home, deploy)?, "running");
+    let state = succeed(&home, deploy)?;
     // Each of these follows what the call has left for its agent.
     assert_eq!(script(&operator, "two", "get n").await?, "");
     script(&operator, "one", "say done").await?;
@@ -152,6 +151,10 @@ async fn expired_request_is_the_only_dead_letter_of_its_call() -> Result<()> {
         .map(|one| (&*one.receiver, &*one.fault))
         .collect();
     assert_eq!(letters, [("default/two", "too-late")]);
+    assert_eq!(
+        state, "running",
+        "the deployment reports that it starts the agent"
+    );
     Ok(())
 }
 

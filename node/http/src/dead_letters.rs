@@ -254,10 +254,10 @@ pub(super) async fn replay_dead_letter(
         None => agent_record(&node, address).await?.id,
     };
     if dry_run {
-        let calls = if letter.kind == "diverged" {
-            "; calls that have changed are sent, and the effects of its earlier ones stand"
+        let calls = if letter.kind == DeadLetter::DIVERGED {
+            format!("; {}", DeadLetter::DIVERGED_REPLAY)
         } else {
-            ""
+            String::new()
         };
         return planned(format!("delivers message {id} to {address} again{calls}"));
     }

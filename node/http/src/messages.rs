@@ -258,6 +258,12 @@ impl KeyedMessage {
         }
     }
 
+    /// The same content for another receiver.
+    pub(super) const fn to(&self, receiver: Principal) -> Self {
+        let content = self.content;
+        Self { receiver, content }
+    }
+
     /// # Errors
     /// The key was used for another message: its reply must not be returned to this request.
     fn check(&self, first: &KeyedRequest) -> Answer<()> {

@@ -116,16 +116,17 @@ pub(super) async fn publish(
             counted(subscribers.len(), "subscriber")
         ));
     }
+    let keyed = key.map(|_| KeyedMessage::of(&message));
     let send = |agent: Address| {
         let copy = NewMessage {
             id: key.map(|key| id_of(&caller.principal, &format!("{key} {topic} {agent}"))),
             ..message.for_subscriber(&topic, agent.clone())
         };
+        let keyed = keyed.as_ref().map(|keyed| keyed.to(copy.receiver.clone()));
         let (plane, caller) = (&plane, &caller);
         async move {
             let sent = async {
                 let node = plane.agent(caller, PolicyAction::Send, &agent).await?;
-                let keyed = key.map(|_| KeyedMessage::of(&copy));
                 refuse_other(&node, &gateway.send(copy).await?, keyed.as_ref())
             };
             let reason = sent.await.err()?.detail().to_owned();

@@ -13,7 +13,7 @@ const LONE_SURROGATE = /[\ud800-\udfff]/gu;
  * @param {string} text
  */
 export function encode(text) {
-  // The engine's own functions are many times faster than a loop over code points. They make one character of each byte.
+  // One character for each byte. ASCII is that already.
   const binary = NOT_ASCII.test(text) ? unescape(encodeURIComponent(wellFormed(text))) : text;
   const { length } = binary;
   const bytes = new Uint8Array(length);
@@ -28,7 +28,7 @@ export function encode(text) {
 export function decode(bytes = new Uint8Array()) {
   let binary = '';
   for (let at = 0; at < bytes.length; at += CHUNK) {
-    binary += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + CHUNK));
+    binary += Reflect.apply(String.fromCharCode, undefined, bytes.slice(at, at + CHUNK));
   }
   if (!NOT_ASCII.test(binary)) return binary;
   try {

@@ -361,3 +361,11 @@ pub struct DeadLetter {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content: Option<Message>,
 }
+
+impl DeadLetter {
+    /// The fault of a message whose repetition has made other calls.
+    pub const DIVERGED: &str = "diverged";
+    /// What an operator must know before the replay of such a message.
+    pub const DIVERGED_REPLAY: &str =
+        "calls that have changed are sent, and the effects of earlier ones stand";
+}
