@@ -1,0 +1,2 @@
+//! Calls of servers outside the cluster.
+#![forbid(unsafe_code)]
