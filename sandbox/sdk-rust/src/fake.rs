@@ -1,7 +1,8 @@
 //! A fake node to test agents with plain `cargo test`.
 //!
 //! It keeps keys in memory, collects sent messages and undoes a failed reaction, as a node does. It checks a node's
-//! default limits and, after [`Node::declare`], interaction protocols, but no rights: an agent may do everything here.
+//! default limits and, after [`Node::declare`], interaction protocols, but no rights to send.
+//! HTTP servers, models, tools and secrets exist only as a test registers them; all others are denied.
 //! With the feature `authority` it records how an agent uses its authority, and a test can deny such calls.
 //! With the feature `calls` a test scripts the replies of other agents and moves the clock of timers.
 
@@ -9,24 +10,24 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-#[cfg(feature = "authority")]
-use crate::Narrowing;
-use crate::{
-    Agent, Context, Delivery, Error, Host, Level, Message, Outgoing, Performative, labels, react,
-};
-#[cfg(feature = "calls")]
-use crate::{CallError, Due, Timer};
+use crate::{Agent, Context, Delivery, Error, Message, Outgoing, Performative, labels, react};
 
 #[cfg(feature = "authority")]
 mod authority;
 #[cfg(feature = "calls")]
 mod calls;
 mod clock;
+mod external;
+mod http;
+mod imports;
 mod limits;
 mod migration;
+mod models;
 mod protocol;
+mod secrets;
 #[cfg(feature = "calls")]
 mod timers;
+mod tools;
 #[cfg(feature = "calls")]
 mod topics;
 #[cfg(feature = "authority")]
@@ -54,6 +55,7 @@ struct State {
     is_migrating: bool,
     limits: limits::Limits,
     conversations: protocol::Conversations,
+    outside: external::Outside,
     #[cfg(feature = "wasi")]
     system: System,
     #[cfg(feature = "authority")]
@@ -210,6 +212,7 @@ impl Node {
     fn begin(&self, message: &Message) -> Result<BTreeMap<String, Vec<u8>>, Error> {
         let state = &mut *self.state.borrow_mut();
         state.sent.clear();
+        state.outside.begin();
         #[cfg(feature = "authority")]
         state.authority.begin();
         let received = Said {
@@ -246,7 +249,6 @@ impl Node {
     }
 
     /// The same for a call that changes something else than keys.
-    #[cfg(feature = "calls")]
     fn admit_effect(&self) -> Result<(), Error> {
         self.admit_call()?;
         self.state.borrow().check_not_migrating()
@@ -375,150 +377,6 @@ impl State {
             }
             recorded.is_ok()
         });
-    }
-}
-
-impl Host for Node {
-    fn send(&self, message: Outgoing) -> Result<String, Error> {
-        self.admit_call()?;
-        self.queue(message)?;
-        Ok(self.state.borrow_mut().new_id())
-    }
-    fn find(&self, service: &str) -> Vec<String> {
-        self.count_call();
-        self.state
-            .borrow()
-            .services
-            .get(service)
-            .cloned()
-            .unwrap_or_default()
-    }
-    fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
-        self.admit_call()?;
-        Ok(self.state.borrow().keys.get(key).cloned())
-    }
-    fn set(&self, key: &str, value: &[u8]) -> Result<(), Error> {
-        self.admit_call()?;
-        let state = &mut *self.state.borrow_mut();
-        state.limits.write(key, value)?;
-        state.keys.insert(key.to_owned(), value.to_vec());
-        Ok(())
-    }
-    fn delete(&self, key: &str) -> Result<(), Error> {
-        self.admit_call()?;
-        let state = &mut *self.state.borrow_mut();
-        state.limits.write(key, &[])?;
-        state.keys.remove(key);
-        Ok(())
-    }
-    fn list_keys(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: u32,
-    ) -> Result<Vec<String>, Error> {
-        self.admit_call()?;
-        let state = self.state.borrow();
-        let matching = state
-            .keys
-            .keys()
-            .filter(|key| key.starts_with(prefix) && start_after.is_none_or(|s| key.as_str() > s));
-        Ok(matching.take(limit as usize).cloned().collect())
-    }
-    fn secret(&self, name: &str) -> Result<Vec<u8>, Error> {
-        self.admit_call()?;
-        Err(Error::NotFound(format!("no secret `{name}` here")))
-    }
-    fn call_tool(&self, name: &str, _arguments: &str) -> Result<String, Error> {
-        self.admit_call()?;
-        Err(Error::NotFound(format!("no tool `{name}` here")))
-    }
-    fn log(&self, level: Level, text: &str) {
-        self.count_call();
-        self.state
-            .borrow_mut()
-            .log
-            .push(format!("{level:?}: {text}"));
-    }
-    #[cfg(feature = "wasi")]
-    fn environment(&self) -> Vec<(String, String)> {
-        self.count_call();
-        let environment = &self.state.borrow().system.environment;
-        environment.clone().into_iter().collect()
-    }
-    #[cfg(feature = "wasi")]
-    fn now(&self) -> u64 {
-        self.count_call();
-        self.state.borrow().clock.now_ms
-    }
-    #[cfg(feature = "wasi")]
-    fn random(&self) -> u64 {
-        self.count_call();
-        self.state.borrow_mut().system.next_random()
-    }
-    #[cfg(feature = "wasi")]
-    fn random_bytes(&self, len: usize) -> Vec<u8> {
-        self.count_call();
-        let system = &mut self.state.borrow_mut().system;
-        let numbers = std::iter::repeat_with(|| system.next_random().to_le_bytes());
-        numbers.flatten().take(len).collect()
-    }
-    #[cfg(feature = "authority")]
-    fn narrow(&self, limits: &Narrowing) -> Result<(), Error> {
-        self.admit_call()?;
-        self.record_deed(Deed::Narrow(limits.clone()))
-    }
-    #[cfg(feature = "authority")]
-    fn delegate(&self, receiver: &str, limits: &Narrowing) -> Result<(), Error> {
-        self.admit_call()?;
-        self.record_deed(Deed::Delegate(receiver.to_owned(), limits.clone()))
-    }
-    #[cfg(feature = "authority")]
-    fn act_for_sender(&self) -> Result<(), Error> {
-        self.admit_call()?;
-        self.record_deed(Deed::ActForSender)
-    }
-    #[cfg(feature = "calls")]
-    fn ask(&self, request: Outgoing) -> Result<Message, CallError> {
-        self.call(request)
-    }
-    #[cfg(feature = "calls")]
-    fn set_timer(&self, name: &str, due: Due, media: &str, content: &[u8]) -> Result<(), Error> {
-        self.admit_effect()?;
-        let state = &mut *self.state.borrow_mut();
-        let due_ms = match due {
-            Due::AfterMs(ms) => state.clock.now_ms.saturating_add(ms),
-            Due::AtMs(ms) => ms,
-        };
-        let set = || state.timers.set(name, due_ms, media, content);
-        state
-            .limits
-            .write_timer(name.len() + media.len(), content, set)
-    }
-    #[cfg(feature = "calls")]
-    fn cancel_timer(&self, name: &str) -> Result<bool, Error> {
-        self.admit_effect()?;
-        Ok(self.state.borrow_mut().timers.cancel(name))
-    }
-    #[cfg(feature = "calls")]
-    fn list_timers(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: u32,
-    ) -> Result<Vec<Timer>, Error> {
-        self.admit_call()?;
-        Ok(self.state.borrow().timers.page(prefix, start_after, limit))
-    }
-    #[cfg(feature = "calls")]
-    fn subscribe(&self, topic: &str) -> Result<(), Error> {
-        self.admit_effect()?;
-        self.state.borrow_mut().topics.subscribe(topic)
-    }
-    #[cfg(feature = "calls")]
-    fn unsubscribe(&self, topic: &str) -> Result<(), Error> {
-        self.admit_effect()?;
-        self.state.borrow_mut().topics.unsubscribe(topic)
     }
 }
 

@@ -13,6 +13,12 @@ use crate::bindings::caxton::agent;
 use crate::{CallError, Due, Message, Timer};
 use crate::{Error, Level, Outgoing};
 
+#[cfg(feature = "calls")]
+pub(crate) mod calls;
+pub(crate) mod external;
+#[cfg(feature = "wasi")]
+mod wasi;
+
 /// A program's access to its node during one reaction.
 pub struct Context {
     host: Box<dyn Host>,
@@ -58,7 +64,7 @@ impl Context {
         Kv { host: &*self.host }
     }
 
-    /// A secret's bytes.
+    /// A secret's raw value, which needs the right `secret NAME`. Prefer [`Context::secret_placeholder`].
     ///
     /// # Errors
     /// See [`Host::secret`].
@@ -66,7 +72,7 @@ impl Context {
         self.host.secret(name)
     }
 
-    /// Calls a tool with JSON and returns its JSON answer.
+    /// Calls the tool `SERVER/TOOL` with a JSON object. Returns JSON, which [`ToolResult`](crate::ToolResult) reads.
     ///
     /// # Errors
     /// See [`Host::call_tool`].
@@ -183,6 +189,10 @@ impl Host for TheNode {
     fn log(&self, level: Level, text: &str) {
         agent::log::write(level, text);
     }
+    #[cfg(not(target_arch = "wasm32"))]
+    fn external(&self) -> &dyn external::External {
+        self
+    }
     #[cfg(feature = "authority")]
     fn narrow(&self, limits: &Narrowing) -> Result<(), Error> {
         agent::authority::narrow(limits)
@@ -197,7 +207,8 @@ impl Host for TheNode {
     }
     #[cfg(feature = "calls")]
     fn ask(&self, request: Outgoing) -> Result<Message, CallError> {
-        agent::calls::ask(&request).map_err(CallError::of_node)
+        agent::calls::ask(&request)
+            .map_err(|agent::calls::CallError { kind, reason }| CallError { kind, reason })
     }
     #[cfg(feature = "calls")]
     fn set_timer(&self, name: &str, due: Due, media: &str, content: &[u8]) -> Result<(), Error> {
@@ -238,12 +249,6 @@ pub(crate) fn report_panics() {
         });
     }
 }
-
-// Below `report_panics`, because the demo programs contain the line of its call, and CI compares their bytes.
-#[cfg(feature = "calls")]
-pub(crate) mod calls;
-#[cfg(feature = "wasi")]
-mod wasi;
 
 impl Context {
     /// Logs at `debug`.
@@ -345,10 +350,15 @@ pub trait Host {
     /// Calls a tool with JSON and returns its JSON answer.
     ///
     /// # Errors
-    /// The errors of the tool or the node.
+    /// [`Error::Invalid`] if the arguments do not match the schema. Only after [`Error::Failed`] the tool may have run.
     fn call_tool(&self, name: &str, arguments: &str) -> Result<String, Error>;
     /// Writes one line of the agent's log.
     fn log(&self, level: Level, text: &str);
+    /// HTTP, models and the other imports that a compiled program calls directly. By default all are denied.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn external(&self) -> &dyn external::External {
+        &external::Offline
+    }
 
     /// Environment variables with their values. In native builds only, as the next two functions: a compiled program
     /// calls the node.

@@ -23,12 +23,20 @@
 //! This file has the messages and the trait. [`Context`] has the functions of a node (`host.rs`), and [`fake`] replaces
 //! the node in native tests. The feature `calls` adds calls of other agents, timers and subscriptions, `wasi` a clock,
 //! random numbers and environment variables, and `authority` lets a program narrow, delegate and act for others.
+//! HTTP ([`Context::fetch`]), models ([`Context::complete`]) and tools ([`Context::tools`]) need no feature.
 
 #[cfg(feature = "authority")]
 pub mod authority;
+mod error;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod fake;
 mod host;
+mod http;
+mod json;
+mod labels;
+mod migration;
+mod models;
+mod tools;
 
 /// Code generated from `wit/agent.wit`. It is public only for the macro [`agent!`].
 ///
@@ -85,20 +93,21 @@ pub mod bindings {
     });
 }
 
-// Below `bindings`, because the demo programs contain its line, and CI compares their bytes.
-mod labels;
-mod migration;
-
 #[cfg(feature = "authority")]
 pub use authority::Narrowing;
 pub use bindings::caxton::agent::log::Level;
 pub use bindings::caxton::agent::types::{
     AgentError as Error, Delivery, Message, Outgoing, Performative,
 };
+pub use error::CallError;
 #[cfg(feature = "calls")]
-pub use host::calls::{CallError, Due, Timer};
+pub use host::calls::{Due, Timer};
+pub use host::external::External;
 pub use host::{Context, Host, Kv};
+pub use http::{Request, Response};
 pub use migration::MIGRATE_CONTENT_TYPE;
+pub use models::{Completion, Piece, Prompt, Role, Stream, ToolCall, Turn};
+pub use tools::{Tool, ToolResult};
 
 /// The content type of health probes. The SDK answers them before the agent is called.
 pub const HEALTH_CONTENT_TYPE: &str = "application/vnd.caxton.health+json";
@@ -270,6 +279,11 @@ impl Message {
     pub fn text(&self) -> std::borrow::Cow<'_, str> {
         String::from_utf8_lossy(&self.content)
     }
+}
+
+/// Rounded up, so that a timer or a timeout is never early.
+fn whole_ms(duration: std::time::Duration) -> u64 {
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 /// The node reads a `reply-by` up to this as a duration from now.

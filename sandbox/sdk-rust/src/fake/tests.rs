@@ -3,9 +3,12 @@ use crate::sub_conversation;
 
 #[cfg(feature = "calls")]
 mod calls;
+mod http;
 mod migration;
+mod models;
 #[cfg(feature = "calls")]
 mod timers;
+mod tools;
 mod topics;
 
 /// An agent that runs a closure of the test.

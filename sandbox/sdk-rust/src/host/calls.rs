@@ -3,53 +3,11 @@
 //! Timers and subscriptions take effect with the reaction, as keys do. A request of [`Context::ask`] does not: it leaves
 //! at once, and its effect stands if the reaction fails.
 
-use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::Context;
-use crate::bindings::caxton::agent::calls;
 pub use crate::bindings::caxton::agent::timers::{Due, Timer};
-use crate::{Error, Message, Outgoing, Performative};
-
-/// Why a call has no reply. With `?` it becomes [`Error::Failed`] with the text `KIND: REASON`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CallError {
-    /// A stable word. After `no-reply`, `unreachable` and `reply-refused` the request may have been handled, or may still
-    /// be. After all others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`,
-    /// `stopped`, `busy`, `too-large`, `quota`, `invalid`, or a fault of the receiver, such as `agent-error` or `trap`.
-    pub kind: String,
-    /// The explanation for people.
-    pub reason: String,
-}
-
-impl CallError {
-    /// An error for a test or another [`Host`](super::Host).
-    #[must_use]
-    pub fn new(kind: &str, reason: &str) -> Self {
-        Self {
-            kind: kind.to_owned(),
-            reason: reason.to_owned(),
-        }
-    }
-
-    pub(super) fn of_node(calls::CallError { kind, reason }: calls::CallError) -> Self {
-        Self { kind, reason }
-    }
-}
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.kind, self.reason)
-    }
-}
-
-impl std::error::Error for CallError {}
-
-impl From<CallError> for Error {
-    fn from(error: CallError) -> Self {
-        Self::Failed(error.to_string())
-    }
-}
+use crate::{CallError, Error, Message, Outgoing, Performative, whole_ms};
 
 impl Context {
     /// Sends a `request` to an agent and waits for its reply, which may be its `refuse` or `failure`.
@@ -159,9 +117,4 @@ impl Context {
     pub fn unsubscribe(&self, topic: &str) -> Result<(), Error> {
         self.host.unsubscribe(topic)
     }
-}
-
-/// Rounded up, so that a timer is never early.
-fn whole_ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

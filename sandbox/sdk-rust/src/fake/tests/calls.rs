@@ -1,4 +1,5 @@
 use super::*;
+use crate::CallError;
 
 fn durable() -> Message {
     Message {

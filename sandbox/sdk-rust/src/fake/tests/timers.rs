@@ -1,6 +1,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::*;
+use crate::Timer;
 
 const SECOND: Duration = Duration::from_secs(1);
 
