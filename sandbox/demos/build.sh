@@ -26,12 +26,12 @@ COMPONENTIZE_PY=0.25.1
 WASM_TOOLS=1.262
 WIT_BINDGEN=0.63.0
 
-RUST_AGENTS=(echo tally ping pong counter-rust dispatcher relay script)
+RUST_AGENTS=(echo tally ping pong counter-rust dispatcher relay script assistant)
 ALL_AGENTS=("${RUST_AGENTS[@]}" counter-c counter-js counter-python)
 # Kept compressed, because language runtimes are large.
 COMPRESSED=" counter-js counter-python "
-# These have the SDK's features `calls` and `wasi`.
-CALLING=" relay script "
+# These have features of the SDK.
+WITH_FEATURES=" relay script assistant "
 
 die() { printf 'build.sh: %s\n' "$*" >&2; exit 1; }
 need() { command -v "$1" >/dev/null || die "\`$1\` is missing; install it with: $2"; }
@@ -110,13 +110,15 @@ build_python() {
   "$PY/wasm-tools" strip "$OUT/counter-python.wasm" -o "$OUT/counter-python.wasm"
 }
 
-# An agent imports only the contract: then it needs no WASI and gets no ambient authority. Only the calling agents may
-# import calls, timers and topics, and also read their environment, the clock and random numbers.
+# An agent imports only the world `agent`: then it needs no WASI and gets no ambient authority. The exceptions are here.
 check_imports() {
   local agent=$1 file="$OUT/$1.wasm" allowed='caxton:agent/(types|log|messaging|kv|secrets|tools)' foreign
-  if [[ $CALLING == *" $agent "* ]]; then
-    allowed+='|caxton:agent/(calls|timers|topics)|wasi:(cli/environment|clocks/wall-clock|random/random)'
-  fi
+  case $agent in
+    relay) allowed+='|caxton:agent/(calls|timers|topics)|wasi:cli/environment' ;;
+    script) allowed+='|caxton:agent/(calls|timers|topics|http|models|parts)|wasi:(cli/environment|random/random)'
+      allowed+='|wasi:(http/(types|outgoing-handler)|io/(error|poll|streams)|clocks/monotonic-clock)' ;;
+    assistant) allowed+='|caxton:agent/(models|parts)|wasi:cli/environment' ;;
+  esac
   tools_python
   if [[ $(od -An -tx1 -j4 -N4 "$file" | tr -d ' ') == 0d000100 ]]; then cp "$file" "$OUT/$agent.component"
   else "$PY/wasm-tools" component new "$file" -o "$OUT/$agent.component" || die "$agent is no component of the world"; fi
@@ -258,19 +260,19 @@ done
 
 if ((${#only[@]})); then AGENTS=("${only[@]}"); fi
 mkdir -p "$OUT" "$CACHE"
-rust=() calling=()
+rust=() apart=()
 for agent in "${AGENTS[@]}"; do
   case $agent in
     counter-c) build_c ;;
     counter-js) build_js ;;
     counter-python) build_python ;;
     *) [[ " ${RUST_AGENTS[*]} " == *" $agent "* ]] || die "no agent \`$agent\`; there are ${ALL_AGENTS[*]}"
-      if [[ $CALLING == *" $agent "* ]]; then calling+=("$agent"); else rust+=("$agent"); fi ;;
+      if [[ $WITH_FEATURES == *" $agent "* ]]; then apart+=("$agent"); else rust+=("$agent"); fi ;;
   esac
 done
 if ((${#rust[@]})); then build_rust "${rust[@]}"; fi
-# Separately, because cargo would give their features, and with them their imports, to all agents of the same build.
-if ((${#calling[@]})); then build_rust "${calling[@]}"; fi
+# One by one, because cargo would give their features, and with them their imports, to all agents of the same build.
+for agent in "${apart[@]}"; do build_rust "$agent"; done
 for agent in "${AGENTS[@]}"; do check_imports "$agent"; done
 case $MODE in
   check) check ;;

@@ -80,19 +80,40 @@ const RELAY: &[&str] = &[
     "caxton:agent/types@0.1.0",
     "wasi:cli/environment@0.2.12",
 ];
-/// The same with random numbers.
+/// The world `connected-agent` without `authority`, and environment variables, random numbers and `wasi:http`.
 const SCRIPT: &[&str] = &[
     "caxton:agent/calls@0.1.0",
+    "caxton:agent/http@0.1.0",
     "caxton:agent/kv@0.1.0",
     "caxton:agent/log@0.1.0",
     "caxton:agent/messaging@0.1.0",
+    "caxton:agent/models@0.1.0",
+    "caxton:agent/parts@0.1.0",
     "caxton:agent/secrets@0.1.0",
     "caxton:agent/timers@0.1.0",
     "caxton:agent/tools@0.1.0",
     "caxton:agent/topics@0.1.0",
     "caxton:agent/types@0.1.0",
     "wasi:cli/environment@0.2.12",
+    "wasi:clocks/monotonic-clock@0.2.12",
+    "wasi:http/outgoing-handler@0.2.12",
+    "wasi:http/types@0.2.12",
+    "wasi:io/error@0.2.12",
+    "wasi:io/poll@0.2.12",
+    "wasi:io/streams@0.2.12",
     "wasi:random/random@0.2.12",
+];
+/// The world `agent`, and models, parts and environment variables.
+const ASSISTANT: &[&str] = &[
+    "caxton:agent/kv@0.1.0",
+    "caxton:agent/log@0.1.0",
+    "caxton:agent/messaging@0.1.0",
+    "caxton:agent/models@0.1.0",
+    "caxton:agent/parts@0.1.0",
+    "caxton:agent/secrets@0.1.0",
+    "caxton:agent/tools@0.1.0",
+    "caxton:agent/types@0.1.0",
+    "wasi:cli/environment@0.2.12",
 ];
 
 /// A dispatcher holds a whole text: 8 MiB of content, once in the message and once in its keys.
@@ -125,6 +146,15 @@ pub(crate) static DEMOS: &[Demo] = &[
     demo!("pong", "pong.wasm", false, AGENT, &[], &["pong"], &[]),
     demo!("relay", "relay.wasm", false, RELAY, &[], &[], &[]),
     demo!("script", "script.wasm", false, SCRIPT, &[], &[], &[]),
+    demo!(
+        "assistant",
+        "assistant.wasm",
+        false,
+        ASSISTANT,
+        &[],
+        &[],
+        &[]
+    ),
     demo!(
         "dispatcher",
         "dispatcher.wasm",
@@ -174,6 +204,10 @@ pub(crate) static DEMOS: &[Demo] = &[
 
 /// Demos whose programs have changed since the first release, as they were then. Command lines of that release sign them.
 static RELEASED: &[(&str, Packed)] = &[
+    ("echo", packed!("released/echo.wasm", false)),
+    ("tally", packed!("released/tally.wasm", false)),
+    ("ping", packed!("released/ping.wasm", false)),
+    ("pong", packed!("released/pong.wasm", false)),
     ("dispatcher", packed!("released/dispatcher.wasm", false)),
     ("counter-rust", packed!("released/counter-rust.wasm", false)),
     ("counter-c", packed!("released/counter-c.wasm", false)),
@@ -280,6 +314,6 @@ mod tests {
                 assert_ne!(demo.signed_digest(signed), Some(Digest(hash)), "{name}");
             }
         }
-        assert_eq!(Demo::find("echo").unwrap().released_digest(), None);
+        assert_eq!(Demo::find("relay").unwrap().released_digest(), None);
     }
 }

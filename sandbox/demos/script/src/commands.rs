@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use caxton_sdk::{Context, Delivery, Due, Error, Message, Outgoing, Performative};
 
+use crate::external::ExternalCommands;
+
 /// Runs the scripts of one message and collects their output.
 pub(crate) struct Interpreter<'a> {
     message: &'a Message,
     ctx: &'a Context,
+    external: ExternalCommands<'a>,
     output: Vec<String>,
     is_quiet: bool,
 }
@@ -17,6 +20,7 @@ impl<'a> Interpreter<'a> {
         Self {
             message,
             ctx,
+            external: ExternalCommands::new(ctx),
             output: Vec::new(),
             is_quiet: false,
         }
@@ -28,7 +32,11 @@ impl<'a> Interpreter<'a> {
         for line in lines.filter(|line| !line.is_empty()) {
             let line = self.substitute(line)?;
             let (command, rest) = line.split_once(' ').unwrap_or((&line, ""));
-            let output = self.execute(Arguments { command, rest })?;
+            let args = Arguments { command, rest };
+            let output = match self.external.execute(&args) {
+                Some(lines) => lines?,
+                None => Vec::from_iter(self.execute(args)?),
+            };
             self.output.extend(output);
         }
         Ok(())
@@ -133,13 +141,13 @@ impl<'a> Interpreter<'a> {
 }
 
 /// A command and the part of its line that was not read yet.
-struct Arguments<'a> {
-    command: &'a str,
-    rest: &'a str,
+pub(crate) struct Arguments<'a> {
+    pub(crate) command: &'a str,
+    pub(crate) rest: &'a str,
 }
 
 impl<'a> Arguments<'a> {
-    fn word(&mut self) -> Result<&'a str, Error> {
+    pub(crate) fn word(&mut self) -> Result<&'a str, Error> {
         let rest = self.rest.trim_start_matches(' ');
         let (word, rest) = rest.split_once(' ').unwrap_or((rest, ""));
         if word.is_empty() {
@@ -150,14 +158,14 @@ impl<'a> Arguments<'a> {
         Ok(word)
     }
 
-    fn number(&mut self) -> Result<u64, Error> {
+    pub(crate) fn number(&mut self) -> Result<u64, Error> {
         let (command, word) = (self.command, self.word()?);
         let invalid = || format!("command `{command}` needs a number, not `{word}`");
         word.parse().ok().ok_or_else(|| Error::Invalid(invalid()))
     }
 
     /// The rest of the line, with a line feed for `\n` and one backslash for two.
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let pieces = self.rest.split(r"\\");
         let pieces: Vec<_> = pieces.map(|piece| piece.replace(r"\n", "\n")).collect();
         pieces.join(r"\")

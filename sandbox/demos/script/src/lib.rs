@@ -1,11 +1,14 @@
-//! Runs the text of each message as a script, to try calls, timers, topics, parts and migrations from the command line.
+//! Runs the text of each message as a script, to try what a program can do from the command line.
 //!
 //! `../README.md` lists the commands and the environment variables. This file chooses the scripts of a message, and
-//! `commands.rs` runs them.
+//! `commands.rs` and `external.rs` run them.
 
 use caxton_sdk::{Agent, Context, Error, Message, Outgoing, Performative};
 
 mod commands;
+mod external;
+mod memory;
+mod wasi;
 
 use commands::Interpreter;
 

@@ -5,6 +5,8 @@ use caxton_sdk::fake::{self, Node};
 
 use super::*;
 
+mod external;
+
 fn deliver(node: &Node, script: &str) -> Result<Vec<Outgoing>, Error> {
     node.deliver(
         &mut Script,

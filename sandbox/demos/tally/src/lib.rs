@@ -15,7 +15,9 @@ impl Agent for Tally {
         match message.performative {
             Performative::Request => {
                 if name.is_empty() || name.len() > 100 || name.chars().any(char::is_whitespace) {
-                    return Err(Error::Invalid("a tally's name has 1 to 100 characters, none blank".to_owned()));
+                    return Err(Error::Invalid(
+                        "a tally's name has 1 to 100 characters, none blank".to_owned(),
+                    ));
                 }
                 let key = format!("tally/{name}");
                 let count = read(ctx, &key)? + 1;
