@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Compiles an agent: caxton-build agent.js -o agent.wasm [--authority]
+// Compiles an agent: caxton-build agent.js -o agent.wasm [--authority] [--http] [--models] [--parts]
 //
 // jco takes one module, so Rolldown, which comes with jco, bundles the agent with the SDK and the imported packages. Both
 // are searched from the agent's folder. A table of lines goes into the bundle, so that exceptions name the author's lines.
@@ -25,6 +25,17 @@ import { NO_JOBS } from './src/program.js';
 
 const SDK = dirname(realpathSync(fileURLToPath(import.meta.url)));
 
+/**
+ * The interfaces that a program imports only with the option of their name, because a new import needs the deployer's
+ * consent. Each has a module that replaces it otherwise.
+ */
+const OPTIONAL = {
+  authority: 'src/no-authority.js',
+  http: 'src/no-external.js',
+  models: 'src/no-external.js',
+  parts: 'src/no-external.js',
+};
+
 /** The file of a package, searched from a folder upwards. @param {string} folder @param {string} path @returns {string} */
 function installed(folder, path) {
   const found = join(folder, 'node_modules', path);
@@ -38,18 +49,16 @@ function installed(folder, path) {
  * The agent and all that it imports as one module.
  * @param {string} agent
  * @param {string} jco
- * @param {boolean} hasAuthority
+ * @param {string[]} imports The optional interfaces that it imports.
  */
-async function bundle(agent, jco, hasAuthority) {
+async function bundle(agent, jco, imports) {
   const { rolldown } = await import(pathToFileURL(installed(dirname(jco), 'rolldown/dist/index.mjs')).href);
   /** @type {Record<string, string>} */
-  const own = {
-    caxton: join(SDK, 'index.js'),
-    'caxton-program': agent,
-    'caxton-authority': join(SDK, 'src/no-authority.js'),
-  };
+  const own = { caxton: join(SDK, 'index.js'), 'caxton-program': agent };
+  for (const [name, absent] of Object.entries(OPTIONAL)) own[`caxton-${name}`] = join(SDK, absent);
   const resolveId = (/** @type {string} */ id) => {
-    if (id === 'caxton-authority' && hasAuthority) return { id: 'caxton:agent/authority@0.1.0', external: true };
+    const imported = imports.find((name) => id === `caxton-${name}`);
+    if (imported) return { id: `caxton:agent/${imported}@0.1.0`, external: true };
     return /^(caxton|wasi):/.test(id) ? { id, external: true } : own[id];
   };
   /** @type {string[]} */
@@ -190,25 +199,23 @@ function numbersOf(segment) {
   return numbers;
 }
 
-/** Writes the world of the program and the contract to a folder. @param {string} folder @param {boolean} hasAuthority */
-function writeWorld(folder, hasAuthority) {
+/** Writes the world of the program and the contract to a folder. @param {string} folder @param {string[]} imports */
+function writeWorld(folder, imports) {
   const world = readFileSync(join(SDK, 'wit/world.wit'), 'utf8');
   mkdirSync(join(folder, 'deps'), { recursive: true });
-  writeFileSync(
-    join(folder, 'world.wit'),
-    hasAuthority ? world.replace('agent/agent@', 'agent/delegating-agent@') : world,
-  );
+  const lines = imports.map((name) => `  import caxton:agent/${name}@0.1.0;\n`).join('');
+  writeFileSync(join(folder, 'world.wit'), world.replace(/}\s*$/, `${lines}}\n`));
   const contract = join(SDK, '../wit/agent.wit');
   if (!existsSync(contract)) throw new Error(`the contract is missing: copy agent.wit to ${contract}`);
   copyFileSync(contract, join(folder, 'deps/agent.wit'));
 }
 
-/** Compiles the agent. @param {string} agent @param {string} output @param {boolean} hasAuthority @param {string} folder */
-async function compile(agent, output, hasAuthority, folder) {
+/** Compiles the agent. @param {string} agent @param {string} output @param {string[]} imports @param {string} folder */
+async function compile(agent, output, imports, folder) {
   const jco = installed(dirname(agent), '@bytecodealliance/jco/dist/jco.js');
-  const { code, sources } = await bundle(agent, jco, hasAuthority);
+  const { code, sources } = await bundle(agent, jco, imports);
   writeFileSync(join(folder, 'agent.js'), code);
-  writeWorld(join(folder, 'wit'), hasAuthority);
+  writeWorld(join(folder, 'wit'), imports);
   const options = ['--wit', 'wit', '-n', 'program', '--backend', 'qjs', '--backend-qjs-disable-async'];
   const command = [jco, 'componentize', 'agent.js', ...options, '-o', output];
   const done = spawnSync(process.execPath, command, { cwd: folder, encoding: 'utf8' });
@@ -218,22 +225,23 @@ async function compile(agent, output, hasAuthority, folder) {
   throw new Error(`jco failed:\n${(done.stdout + done.stderr).replace(/\/agent\.js:(\d+):(\d+)/g, place)}`);
 }
 
-const USAGE = 'usage: caxton-build agent.js -o agent.wasm [--authority]';
+const USAGE = 'usage: caxton-build agent.js -o agent.wasm [--authority] [--http] [--models] [--parts]';
 const folder = mkdtempSync(join(tmpdir(), 'caxton-build-'));
 try {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
     options: {
       output: { type: 'string', short: 'o' },
-      authority: { type: 'boolean', default: false },
+      ...Object.fromEntries(Object.keys(OPTIONAL).map((name) => [name, { type: 'boolean' }])),
       help: { type: 'boolean', short: 'h' },
     },
   });
   const [file] = positionals;
+  const imports = Object.keys(OPTIONAL).filter((name) => name in values);
   if (values.help) console.log(USAGE);
   else if (!file || positionals.length > 1 || !values.output) throw new Error(USAGE);
   else if (!existsSync(file)) throw new Error(`\`${file}\` does not exist`);
-  else await compile(resolve(file), resolve(values.output), values.authority, folder);
+  else await compile(resolve(file), resolve(values.output), imports, folder);
 } catch (/** @type {any} */ error) {
   const isWithoutDefault =
     /"default" is not exported by/.test(error.message) && error.message.includes("'caxton-program'");

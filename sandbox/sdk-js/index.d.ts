@@ -1,3 +1,5 @@
+export * from './external.js';
+
 /** Speech acts after FIPA SC00037J. */
 export type Performative =
   | 'request'
@@ -253,6 +255,23 @@ export class CallError extends Failed {
    * others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`, `stopped`, `busy`,
    * `too-large`, `quota`, `invalid`, or the fault of the receiver, such as `agent-error` or `trap`.
    */
+  kind: string;
+  reason: string;
+}
+/** An HTTP request has no response. If it is not caught, the sender receives `failure` with `KIND: REASON`. */
+export class FetchError extends Failed {
+  constructor(kind: string, reason?: string);
+  /**
+   * After `denied`, `invalid`, `not-found`, `quota`, `busy` and `unreachable` the request was not sent, unless the reason
+   * names a redirect. After `no-reply`, `too-large` and `failed` it may have had an effect.
+   */
+  kind: string;
+  reason: string;
+}
+/** A prompt has no completion. If it is not caught, the sender receives `failure` with `KIND: REASON`. */
+export class ModelError extends Failed {
+  constructor(kind: string, reason?: string);
+  /** As for `FetchError`. `quota`: a budget is used up. `busy` and `failed` are also for errors of the provider. */
   kind: string;
   reason: string;
 }

@@ -11,15 +11,20 @@
 // - src/errors.js: the errors of the contract.
 // - src/program.js: how a message reaches the agent's function, and a migration its `migrate`.
 // - src/host.js: what a node offers to a program.
+// - src/http.js, src/tools.js, src/models.js: HTTP requests, tools and language models.
 // - src/logs.js: the agent's log, and the text of an exception in it.
 // - src/text.js: UTF-8.
 // - src/component.js, src/globals.js: the node that runs a compiled program. fake/ replaces it in tests.
 // - build.js: the command `caxton-build`, which compiles an agent.
 
-export { CallError, Denied, Failed, Invalid, NotFound, Quota } from './src/errors.js';
+export { CallError, Denied, Failed, FetchError, Invalid, ModelError, NotFound, Quota } from './src/errors.js';
 export { ask, authority, env, find, kv, send } from './src/host.js';
 export { after, at, cancelTimer, timers } from './src/host.js';
 export { publish, subscribe, unsubscribe } from './src/host.js';
+export { secret, secretPlaceholder, sendPart } from './src/host.js';
+export { fetch } from './src/http.js';
 export { log } from './src/logs.js';
 export { HEALTH_CONTENT_TYPE, Message, Outgoing, subConversation } from './src/messages.js';
+export { complete, runToolCall, stream, toolTurn } from './src/models.js';
 export { decode, encode } from './src/text.js';
+export { callTool, tools } from './src/tools.js';

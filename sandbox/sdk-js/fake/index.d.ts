@@ -1,7 +1,11 @@
 import type {
+  BodyOptions,
   CallError,
   Content,
+  FetchError,
+  HttpContent,
   Message,
+  ModelError,
   Narrowing,
   Outgoing,
   Performative,
@@ -9,6 +13,10 @@ import type {
   Received,
   Returned,
   Timer,
+  Tool,
+  ToolCall,
+  ToolResult,
+  Turn,
 } from '../index.js';
 
 /** A message as a node delivers it. */
@@ -36,6 +44,50 @@ export type Response = Content | CallError | Returned;
  * function runs inside the reaction that asks; `(request) => other.deliver(program, request)` gives it a node of its own.
  */
 export type Responder = Content | CallError | ((request: Message) => Response);
+
+export interface HttpRequest extends HttpContent {
+  method: string;
+  url: string;
+  /** Milliseconds. */
+  timeout: number | undefined;
+  followRedirects: boolean;
+}
+
+/** A body, or the fields of a response. The default status is 200. */
+export type ScriptedResponse = Content | (BodyOptions & { status?: number });
+
+/** A function receives the request as a server does: with the values of secrets in place of their placeholders. */
+export type FetchResponder = ScriptedResponse | FetchError | ((request: HttpRequest) => ScriptedResponse | FetchError);
+
+/** A text, or the fields of a result. `text` is one text block, unless `content` is given. */
+export type ScriptedResult = string | Partial<ToolResult>;
+
+/** An error is one of the contract, such as `Failed`. A function receives the parsed arguments. */
+export type ToolResponder = ScriptedResult | Error | ((values: any) => ScriptedResult | Error);
+
+/** A prompt as a model receives it: `system` is its first turn. */
+export interface Prompt {
+  model: string;
+  turns: (Turn & { toolCalls: ToolCall[] })[];
+  tools: Tool[];
+  maxTokens: number | undefined;
+  temperature: number | undefined;
+}
+
+/** A text, or the fields of a completion. By default a word is one piece of a stream, and one token. */
+export type ScriptedCompletion =
+  | string
+  | {
+      text?: string;
+      /** In place of `text`: the pieces of a stream. An error among them ends it. */
+      pieces?: (string | ModelError)[];
+      toolCalls?: { name: string; arguments?: object | string; id?: string }[];
+      stopReason?: string;
+      inputTokens?: number;
+      outputTokens?: number;
+    };
+
+export type PromptResponder = ScriptedCompletion | ModelError | ((prompt: Prompt) => ScriptedCompletion | ModelError);
 
 /**
  * A recorded call about authority, or `send` for each message, requests and returned ones included. A message carries the
@@ -77,6 +129,14 @@ export class Node {
   calls: Call[];
   /** The requests of `ask` in all reactions, failed ones included. A request with a stored reply is not sent again. */
   asked: Outgoing[];
+  /** The requests of `fetch` in all reactions, denied ones included. They have placeholders, and omit redirects. */
+  readonly fetched: HttpRequest[];
+  /** The calls of tools in all reactions, denied ones included. The arguments are text unless they are a JSON object. */
+  readonly calledTools: { name: string; arguments: any }[];
+  /** The prompts of `complete` and `stream` in all reactions, denied ones included. */
+  readonly prompted: Prompt[];
+  /** The parts of `sendPart` in all reactions. As on a node, they are dropped unless the sender is `operator:NAME`. */
+  readonly sentParts: Outgoing[];
   /** The messages of `sent` whose receiver is `topic:NAME`. */
   readonly published: Outgoing[];
   /** The subscribed topics with those of the deployment, sorted. */
@@ -87,6 +147,21 @@ export class Node {
   readonly now: Date;
   /** Scripts the replies of a receiver to `ask`. Any other receiver is an `unknown-receiver`. */
   onAsk(receiver: string, responder: Responder): void;
+  /**
+   * Scripts the responses to the requests that match a pattern, written as in a right: `GET,POST https://api.example.com/v1/*`.
+   * Without methods or a path it matches all, and it ignores the query. The responders answer in order, and the last one
+   * repeats. The latest matching pattern wins; a request that matches none is `denied`.
+   */
+  onFetch(pattern: string, ...responders: FetchResponder[]): void;
+  /**
+   * Grants a secret; any other is `Denied`. Its placeholder is replaced only in requests to `hosts`, and there only in
+   * `headers`: by default `authorization`, `x-api-key` and `api-key`. `allowRaw` is the right `secret NAME`.
+   */
+  setSecret(name: string, value: Content, options?: { hosts?: string[]; headers?: string[]; allowRaw?: boolean }): void;
+  /** Scripts the tool `SERVER/TOOL`; any other is `Denied`. Of the schema, only `required` is enforced. */
+  onTool(name: string, responder: ToolResponder, options?: Partial<Omit<Tool, 'name'>>): void;
+  /** Scripts a model; any other is `denied`. The responders answer in order, and the last one repeats. */
+  onPrompt(model: string, ...responders: PromptResponder[]): void;
   /** The existing keys, sorted. */
   keys(): string[];
   /**

@@ -6,6 +6,8 @@
 // - messages.js: messages as a node delivers them.
 // - calls.js: scripted replies to `ask`, and the stored replies of a durable message.
 // - timers.js, topics.js: timers and subscriptions.
+// - external.js: the HTTP requests, secrets, tools, models and parts of one reaction.
+// - http.js, secrets.js, tools.js, models.js, script.js: their scripted answers and records.
 // - conversations.js: the interaction protocols that a node enforces.
 // - authority.js: records how an agent uses its authority. A test can deny such calls.
 

@@ -9,6 +9,7 @@ const KEY_BYTES_MAX = 256;
 export const VALUE_BYTES_MAX = 64 << 10;
 export const WRITE_BYTES_MAX = 1 << 20;
 export const CALLS_MAX = 10_000;
+export const EXTERNAL_CALLS_MAX = 100;
 export const MESSAGE_BYTES_MAX = 256 << 10;
 export const MESSAGES_MAX = 100;
 export const SENT_BYTES_MAX = 1 << 20;

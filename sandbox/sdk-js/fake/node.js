@@ -8,10 +8,14 @@ import { agentOf } from '../src/program.js';
 import { Authority } from './authority.js';
 import { Calls } from './calls.js';
 import { Conversations, Refused } from './conversations.js';
+import { Servers } from './http.js';
 import { isPart, sorted } from './limits.js';
 import { addressOf, message } from './messages.js';
+import { Models } from './models.js';
 import { Reaction } from './reaction.js';
+import { Secrets } from './secrets.js';
 import { TIMERS_MAX, Timers } from './timers.js';
+import { Tools } from './tools.js';
 import { Topics } from './topics.js';
 
 /** A migration with more steps is taken for an endless one. */
@@ -29,6 +33,8 @@ export class Node {
   #timers = new Timers();
   #topics;
   #nowMs;
+  /** @type {import('./external.js').Outside} */
+  #outside;
   /** @type {Map<string, import('./index.js').Responder>} */
   #responders = new Map();
   /**
@@ -54,6 +60,12 @@ export class Node {
     this.calls = [];
     /** @type {Outgoing[]} */
     this.asked = [];
+    const secrets = new Secrets();
+    this.#outside = { servers: new Servers(secrets), secrets, tools: new Tools(), models: new Models(), parts: [] };
+    this.fetched = this.#outside.servers.fetched;
+    this.calledTools = this.#outside.tools.calls;
+    this.prompted = this.#outside.models.prompts;
+    this.sentParts = this.#outside.parts;
     this.#conversations = new Conversations(protocols);
     this.#topics = new Topics(topics);
     this.#nowMs = now.getTime();
@@ -80,6 +92,26 @@ export class Node {
     // The last entry wins among `agent` and `tenant/agent`.
     this.#responders.delete(receiver);
     this.#responders.set(receiver, responder);
+  }
+
+  /** @type {import('./index.js').Node['onFetch']} */
+  onFetch(pattern, ...responders) {
+    this.#outside.servers.add(pattern, responders);
+  }
+
+  /** @type {import('./index.js').Node['setSecret']} */
+  setSecret(name, value, options) {
+    this.#outside.secrets.add(name, value, options);
+  }
+
+  /** @type {import('./index.js').Node['onTool']} */
+  onTool(name, responder, options) {
+    this.#outside.tools.add(name, responder, options);
+  }
+
+  /** @type {import('./index.js').Node['onPrompt']} */
+  onPrompt(model, ...responders) {
+    this.#outside.models.add(model, responders);
   }
 
   keys() {
@@ -180,6 +212,7 @@ export class Node {
       topics: this.#topics.copy(),
       calls: new Calls(this.#responders, this.asked, received, stored),
       authority: new Authority(this.calls, this.rule, delegated),
+      outside: this.#outside,
     };
     return new Reaction(this, received, draft, isMigration);
   }

@@ -6,6 +6,7 @@ import { Denied, Quota } from '../src/errors.js';
 import { Message, YEAR_MS } from '../src/messages.js';
 import { agentOf, react, refusePromise } from '../src/program.js';
 import { encode, toBytes, wellFormed } from '../src/text.js';
+import { External } from './external.js';
 import { CALLS_MAX, MESSAGES_MAX, SENT_BYTES_MAX, VALUE_BYTES_MAX, WRITE_BYTES_MAX } from './limits.js';
 import { checkKey, checkLimit, checkMessage, pageOf, sorted } from './limits.js';
 import { copyOf } from './messages.js';
@@ -43,6 +44,7 @@ function refusingPromises(run) {
  * @property {import('./topics.js').Topics} topics
  * @property {import('./calls.js').Calls} calls
  * @property {import('./authority.js').Authority} authority
+ * @property {import('./external.js').Outside} outside Shared with the node: external calls are not undone.
  */
 
 /**
@@ -66,7 +68,7 @@ export class Reaction {
    * @param {Draft} draft
    * @param {boolean} isMigration
    */
-  constructor(node, received, { kv, timers, topics, calls, authority }, isMigration) {
+  constructor(node, received, { kv, timers, topics, calls, authority, outside }, isMigration) {
     this.kv = kv;
     this.timers = timers;
     this.topics = topics;
@@ -75,6 +77,7 @@ export class Reaction {
     this.node = node;
     this.received = received;
     this.authority = authority;
+    this.external = new External(outside, received, () => this.#countEffect());
   }
 
   /** Calls the program and queues the messages that it returns. @param {import('../index.js').Program} program */

@@ -6,17 +6,22 @@ import { ask } from 'caxton:agent/calls@0.1.0';
 import * as kv from 'caxton:agent/kv@0.1.0';
 import { write } from 'caxton:agent/log@0.1.0';
 import * as messaging from 'caxton:agent/messaging@0.1.0';
+import * as secrets from 'caxton:agent/secrets@0.1.0';
 import * as timers from 'caxton:agent/timers@0.1.0';
+import * as tools from 'caxton:agent/tools@0.1.0';
 import * as topics from 'caxton:agent/topics@0.1.0';
 import { getEnvironment } from 'wasi:cli/environment@0.2.12';
 import { exit } from 'wasi:cli/exit@0.2.12';
 import { getStderr } from 'wasi:cli/stderr@0.2.12';
 
-// build.js resolves both: the imports about authority are absent from most programs.
+// build.js resolves these: a program has each of the four interfaces only if it was built with its option.
 import * as authority from 'caxton-authority';
+import * as http from 'caxton-http';
+import * as models from 'caxton-models';
+import * as parts from 'caxton-parts';
 import program, * as exported from 'caxton-program';
 
-import { ContractError, Denied, errorOf } from './errors.js';
+import { CallError, ContractError, Denied, FetchError, ModelError, errorOf } from './errors.js';
 import { Message } from './messages.js';
 import { agentOf, react } from './program.js';
 import { encode, wellFormed } from './text.js';
@@ -33,19 +38,35 @@ const agent = agentOf({
  * Makes an import throw the errors of errors.js.
  * @template {unknown[]} A
  * @template R
- * @param {((...values: A) => R) | undefined} call
+ * @param {(...values: A) => R} call
+ * @param {typeof CallError} [ForRecord] The error of an interface that has its own.
  * @returns {(...values: A) => R}
  */
 const called =
-  (call) =>
+  (call, ForRecord = CallError) =>
   (...values) => {
-    if (!call) throw new Denied('this program was built without `authority`: build it with `caxton-build --authority`');
     try {
       return call(...values);
     } catch (/** @type {any} */ error) {
-      throw error?.payload ? errorOf(error.payload) : error;
+      throw error?.payload ? errorOf(error.payload, ForRecord) : error;
     }
   };
+
+/**
+ * As `called`, for an import that the program may lack.
+ * @template {unknown[]} A
+ * @template R
+ * @param {string} name The interface, and the option of the build.
+ * @param {((...values: A) => R) | undefined} call
+ * @param {typeof CallError} [ForRecord]
+ * @returns {(...values: A) => R}
+ */
+function optional(name, call, ForRecord) {
+  if (call) return called(call, ForRecord);
+  return () => {
+    throw new Denied(`this program was built without \`${name}\`: build it with \`caxton-build --${name}\``);
+  };
+}
 
 /** @type {Record<string, string> | undefined} */
 let environment;
@@ -63,15 +84,27 @@ const node = {
   // deployment.
   report: (exception) => getStderr().blockingWriteAndFlush(encode(`${exception}\n`)),
   environment: () => (environment ??= Object.fromEntries(getEnvironment())),
-  narrow: called(authority.narrow),
-  delegate: called(authority.delegate),
-  actForSender: called(authority.actForSender),
+  narrow: optional('authority', authority.narrow),
+  delegate: optional('authority', authority.delegate),
+  actForSender: optional('authority', authority.actForSender),
   ask: called(ask),
   setTimer: called(timers.set),
   cancelTimer: called(timers.cancel),
   listTimers: called(timers.listTimers),
   subscribe: called(topics.subscribe),
   unsubscribe: called(topics.unsubscribe),
+  external: {
+    fetch: optional('http', http.fetch, FetchError),
+    secret: called(secrets.get),
+    placeholder: called(secrets.placeholder),
+    listTools: called(tools.listTools),
+    callTool: called(tools.call),
+    complete: optional('models', models.complete, ModelError),
+    start: optional('models', models.start, ModelError),
+    nextPiece: optional('models', models.nextPiece, ModelError),
+    close: optional('models', models.close),
+    sendPart: optional('parts', parts.sendNow),
+  },
 };
 
 export const handler = {

@@ -32,6 +32,16 @@ declare module 'caxton:agent/topics@0.1.0' {
   export function unsubscribe(topic: string): void;
 }
 
+declare module 'caxton:agent/secrets@0.1.0' {
+  export function get(name: string): Uint8Array;
+  export function placeholder(name: string): string;
+}
+
+declare module 'caxton:agent/tools@0.1.0' {
+  export const call: import('./host.js').ExternalHost['callTool'];
+  export const listTools: import('./host.js').ExternalHost['listTools'];
+}
+
 declare module 'wasi:random/random@0.2.12' {
   export function getRandomBytes(length: number): Uint8Array;
 }
@@ -52,6 +62,21 @@ declare module 'caxton-authority' {
   export const narrow: ((limits: import('./host.js').Limits) => void) | undefined;
   export const delegate: ((receiver: string, limits: import('./host.js').Limits) => void) | undefined;
   export const actForSender: (() => void) | undefined;
+}
+
+declare module 'caxton-http' {
+  export const fetch: import('./host.js').ExternalHost['fetch'] | undefined;
+}
+
+declare module 'caxton-models' {
+  export const complete: import('./host.js').ExternalHost['complete'] | undefined;
+  export const start: import('./host.js').ExternalHost['start'] | undefined;
+  export const nextPiece: import('./host.js').ExternalHost['nextPiece'] | undefined;
+  export const close: import('./host.js').ExternalHost['close'] | undefined;
+}
+
+declare module 'caxton-parts' {
+  export const sendNow: import('./host.js').ExternalHost['sendPart'] | undefined;
 }
 
 declare module 'caxton-program' {

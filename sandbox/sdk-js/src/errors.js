@@ -22,8 +22,8 @@ export class Invalid extends ContractError {
 }
 export class Failed extends ContractError {}
 
-/** A call has no reply. Uncaught, it fails the reaction as `Failed` does. */
-export class CallError extends Failed {
+/** An error with a stable word for its cause. Uncaught, it fails the reaction as `Failed` does. */
+class KindError extends Failed {
   /** @param {string} kind @param {string} [reason] */
   constructor(kind, reason = '') {
     super(`${kind}: ${reason}`);
@@ -32,14 +32,22 @@ export class CallError extends Failed {
   }
 }
 
+/** A call has no reply. */
+export class CallError extends KindError {}
+/** An HTTP request has no response. */
+export class FetchError extends KindError {}
+/** A prompt has no completion. */
+export class ModelError extends KindError {}
+
 const ALL = [Denied, NotFound, Quota, Invalid, Failed];
 
 /**
- * The error for an `agent-error` or a `call-error` of the contract.
+ * The error for an `agent-error` of the contract, or for one of its records with a kind and a reason.
  * @param {{ tag: string, val: string } | { kind: string, reason: string }} payload
+ * @param {typeof CallError} ForRecord
  */
-export function errorOf(payload) {
-  if ('kind' in payload) return new CallError(payload.kind, payload.reason);
+export function errorOf(payload, ForRecord) {
+  if ('kind' in payload) return new ForRecord(payload.kind, payload.reason);
   const Kind = ALL.find((Kind) => new Kind().tag === payload.tag) ?? Failed;
   return new Kind(payload.val);
 }

@@ -1,7 +1,7 @@
 // What a node offers to a program, and the host behind it: the node in a compiled program, `Node` of fake/ in tests.
 
 import { Message, Outgoing, TOPIC_RECEIVER, checked, milliseconds } from './messages.js';
-import { nameOf, toBytes, toOptions, toText } from './text.js';
+import { nameOf, toBytes, toOptions, toText, withOnly } from './text.js';
 
 /**
  * The imports of the contract. Each function may throw the errors of errors.js.
@@ -24,6 +24,20 @@ import { nameOf, toBytes, toOptions, toText } from './text.js';
  * @property {(prefix: string, startAfter: string | undefined, limit: number) => ListedTimer[]} listTimers
  * @property {(topic: string) => void} subscribe
  * @property {(topic: string) => void} unsubscribe
+ * @property {ExternalHost} external
+ *
+ * The imports `http`, `secrets`, `tools`, `models` and `parts`.
+ * @typedef {object} ExternalHost
+ * @property {(request: import('./http.js').RawRequest) => import('./http.js').RawResponse} fetch
+ * @property {(name: string) => Uint8Array} secret
+ * @property {(name: string) => string} placeholder
+ * @property {() => import('./tools.js').RawTool[]} listTools
+ * @property {(name: string, json: string) => string} callTool
+ * @property {(prompt: import('./models.js').RawPrompt) => import('./models.js').RawCompletion} complete
+ * @property {(prompt: import('./models.js').RawPrompt) => number} start
+ * @property {(id: number) => import('./models.js').Piece} nextPiece
+ * @property {(id: number) => void} close
+ * @property {(contentType: string, content: Uint8Array) => void} sendPart
  *
  * @typedef {{ tag: 'after-ms' | 'at-ms', val: number }} Due
  * @typedef {{ name: string, dueMs: number }} ListedTimer
@@ -43,18 +57,21 @@ import { nameOf, toBytes, toOptions, toText } from './text.js';
 const PAGE = 1000;
 
 /**
- * The hosts of the current reactions. More than one only if a test delivers a message inside a reaction.
- * @type {Host[]}
+ * The current reactions. More than one only if a test delivers a message inside a reaction.
+ * @type {{ host: Host, isOver: boolean }[]}
  */
-const hosts = [];
+const scopes = [];
 
 /** Whether a message is being handled. */
-export const isReacting = () => hosts.length > 0;
+export const isReacting = () => scopes.length > 0;
 
 /** The host of the current reaction. */
-export function current() {
-  const host = hosts.at(-1);
-  if (host) return host;
+export const current = () => currentScope().host;
+
+/** The current reaction, for a value that must not be used after it. */
+export function currentScope() {
+  const scope = scopes.at(-1);
+  if (scope) return scope;
   throw new Error(
     "no message is being handled: call this inside the agent's function, and test it with `Node` of `caxton/fake`",
   );
@@ -68,11 +85,13 @@ export function current() {
  * @returns {T}
  */
 export function reacting(host, run) {
-  hosts.push(host);
+  const scope = { host, isOver: false };
+  scopes.push(scope);
   try {
     return run();
   } finally {
-    hosts.pop();
+    scope.isOver = true;
+    scopes.pop();
   }
 }
 
@@ -174,6 +193,18 @@ export const subscribe = (topic) => current().subscribe(toText(topic, 'topic'));
 
 /** @param {string} topic */
 export const unsubscribe = (topic) => current().unsubscribe(toText(topic, 'topic'));
+
+/** @type {typeof import('../index.js').sendPart} */
+export function sendPart(content, options = {}) {
+  const { contentType = 'text/plain' } = withOnly(['contentType'], options);
+  current().external.sendPart(toText(contentType, 'contentType'), toBytes(content));
+}
+
+/** @param {string} name */
+export const secret = (name) => current().external.secret(toText(name, 'name'));
+
+/** @param {string} name */
+export const secretPlaceholder = (name) => current().external.placeholder(toText(name, 'name'));
 
 /** @type {Readonly<Record<string, string | undefined>>} */
 export const env = new Proxy(/** @type {Record<string, string>} */ ({}), {

@@ -129,7 +129,10 @@ export class Message {
    * @param {import('../index.js').ReplyOptions} [options]
    */
   reply(performative, content = '', options = {}) {
-    const answer = new Outgoing(performative, this.sender, content, { ...toOptions(options), inReplyTo: this.replyToken });
+    const answer = new Outgoing(performative, this.sender, content, {
+      ...toOptions(options),
+      inReplyTo: this.replyToken,
+    });
     answer.protocol ??= this.protocol;
     return answer;
   }

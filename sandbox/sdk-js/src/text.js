@@ -107,6 +107,33 @@ export function toOptions(options) {
 }
 
 /**
+ * An object that has no other fields than the named ones. A misspelt field would be ignored.
+ * @template {object} T
+ * @param {string[]} names
+ * @param {T} fields
+ * @param {string} [noun]
+ */
+export function withOnly(names, fields, noun = 'option') {
+  if (typeof fields !== 'object' || fields === null) {
+    throw new TypeError(`${noun}s: expected an object, not ${nameOf(fields)}`);
+  }
+  const unknown = Object.keys(fields).find((name) => !names.includes(name));
+  if (unknown === undefined) return fields;
+  throw new TypeError(`unknown ${noun} \`${unknown}\`; expected one of ${names.join(', ')}`);
+}
+
+/**
+ * A value as JSON.
+ * @param {unknown} value
+ * @param {string} name
+ */
+export function toJson(value, name) {
+  const json = JSON.stringify(value);
+  if (json === undefined) throw new TypeError(`${name}: expected a value that JSON can encode, not ${nameOf(value)}`);
+  return json;
+}
+
+/**
  * A text with U+FFFD for each lone surrogate. For logs and errors, where an exception would hide the text.
  * @param {string} text
  */
