@@ -2,6 +2,8 @@
 # Builds {{name}}.wasm: CPython with app.py, the SDK, and the imported packages of .venv, 18 MB.
 set -eu
 cd "$(dirname "$0")"
+# `connected-agent` adds the imports for `fetch`, `complete`, `stream` and `send_part`.
+world=calling-agent
 python=.venv/bin/python
 if [ ! -x $python ] && ! python3 -m venv .venv; then
   rm -rf .venv # Python leaves an incomplete one.
@@ -22,5 +24,5 @@ packages=$($python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 entry=$(mktemp -d)
 trap 'rm -rf "$entry"' EXIT
 printf 'import caxton\nfrom app import Handler\n' >"$entry/caxton_entry.py"
-RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w calling-agent componentize -p . -p sdk -p "$packages" \
+RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w $world componentize -p . -p sdk -p "$packages" \
   -p "$entry" caxton_entry -o "{{name}}.wasm"

@@ -13,7 +13,8 @@ program's memory may be discarded between two messages: store durable state in `
 - `messages`: the messages that an agent receives and sends.
 - `errors`: the errors of the contract.
 - `program`: `agent`, and how a message reaches the decorated function, and a migration its `migrate`.
-- `host`: what a node offers to a program (`kv`, `send`, `find`, `ask`, timers, topics).
+- `host`: what a node offers to a program (`kv`, `send`, `find`, `ask`, timers, topics, secrets).
+- `http`, `mcp`, `models`: HTTP requests, tools and language models.
 - `logs`: the agent's log.
 - `authority`: narrowing and delegating the agent's authority.
 - `component`: the node that runs a compiled program. `fake` replaces it in tests.
@@ -22,10 +23,29 @@ program's memory may be discarded between two messages: store durable state in `
 from os import environ as env
 
 from . import authority
-from .errors import CallError, Denied, Error, Failed, Invalid, NotFound, Quota
-from .host import Timer, after, ask, at, cancel_timer, find, kv, publish, send, subscribe, timers, unsubscribe
+from .errors import CallError, Denied, Error, Failed, FetchError, Invalid, ModelError, NotFound, Quota
+from .host import (
+    Timer,
+    after,
+    ask,
+    at,
+    cancel_timer,
+    find,
+    kv,
+    publish,
+    secret,
+    secret_placeholder,
+    send,
+    send_part,
+    subscribe,
+    timers,
+    unsubscribe,
+)
+from .http import Headers, Response, fetch
 from .logs import log
+from .mcp import Tool, ToolResult, call_tool, tools
 from .messages import HEALTH_CONTENT_TYPE, Delivery, Message, Outgoing, Performative, sub_conversation
+from .models import Completion, Stream, ToolCall, Turn, complete, run_tool_call, stream, tool_turn
 from .program import agent
 from .program import import_component as _import_component
 
@@ -35,31 +55,51 @@ _import_component()
 __all__ = [
     "HEALTH_CONTENT_TYPE",
     "CallError",
+    "Completion",
     "Delivery",
     "Denied",
     "Error",
     "Failed",
+    "FetchError",
+    "Headers",
     "Invalid",
     "Message",
+    "ModelError",
     "NotFound",
     "Outgoing",
     "Performative",
     "Quota",
+    "Response",
+    "Stream",
     "Timer",
+    "Tool",
+    "ToolCall",
+    "ToolResult",
+    "Turn",
     "after",
     "agent",
     "ask",
     "at",
     "authority",
+    "call_tool",
     "cancel_timer",
+    "complete",
     "env",
+    "fetch",
     "find",
     "kv",
     "log",
     "publish",
+    "run_tool_call",
+    "secret",
+    "secret_placeholder",
     "send",
+    "send_part",
+    "stream",
     "sub_conversation",
     "subscribe",
     "timers",
+    "tool_turn",
+    "tools",
     "unsubscribe",
 ]

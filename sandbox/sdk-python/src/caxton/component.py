@@ -4,18 +4,22 @@
 """
 
 import importlib
+import json
 import os
 import sys
 from collections.abc import Callable
 from typing import Any
 
 from componentize_py_types import Err
-from wit_world.imports import kv, log, messaging, types
+from wit_world.imports import kv, log, messaging, secrets, tools, types
 
 from . import errors
 from .authority import Narrowing
 from .host import Due, Timer, time_of
-from .messages import Delivery, Message, Outgoing, Performative, to_bytes, well_formed
+from .http import Headers, Request, Response
+from .mcp import Tool
+from .messages import Delivery, Message, Outgoing, Performative, to_bytes, to_json, well_formed
+from .models import Completion, Prompt, ToolCall
 from .program import Instance, UnseededGenerators, react
 
 try:
@@ -26,7 +30,12 @@ except ImportError:
 try:
     from wit_world.imports import calls, timers, topics
 except ImportError:
-    calls = timers = topics = None  # Only the world `calling-agent` has them.
+    calls = timers = topics = None  # Only the worlds `calling-agent` and `connected-agent` have them.
+
+try:
+    from wit_world.imports import http, models, parts
+except ImportError:
+    http = models = parts = None  # Only the world `connected-agent` has them.
 
 # The standard library imports these modules at their first use, when a program has no files.
 _ENCODINGS = "ascii latin_1 iso8859_15 cp1252 utf_8_sig utf_16 utf_16_be utf_16_le utf_32 utf_32_be utf_32_le"
@@ -103,8 +112,56 @@ def _call(function: Callable[..., Any], *arguments: Any) -> Any:
         raise kind(error.value.value) from None
 
 
+def _call_with(kind: Callable[[str, str], errors.Error], function: Callable[[Any], Any], argument: Any) -> Any:
+    """Calls an import whose error is a record of a kind and a reason."""
+    try:
+        return function(argument)
+    except Err as error:
+        raise kind(error.value.kind, error.value.reason) from None
+
+
+class External:
+    """The imports of the contract as an `ExternalHost`."""
+
+    def fetch(self, request: Request) -> Response:
+        interface = _connected(http, "http")
+        made = interface.Request(**{**vars(request), "headers": list(request.headers.pairs)})
+        response = _call_with(errors.FetchError, interface.fetch, made)
+        return Response(status=response.status, headers=Headers(response.headers), body=response.body)
+
+    def secret(self, name: str) -> bytes:
+        return _call(secrets.get, name)
+
+    def placeholder(self, name: str) -> str:
+        return _call(secrets.placeholder, name)
+
+    def list_tools(self) -> list[Tool]:
+        return [Tool(tool.name, tool.description, json.loads(tool.input_schema)) for tool in _call(tools.list_tools)]
+
+    def call_tool(self, name: str, arguments: str) -> str:
+        return _call(tools.call, name, arguments)
+
+    def complete(self, prompt: Prompt) -> Completion:
+        return _completion(_call_with(errors.ModelError, _connected(models, "models").complete, _prompt(prompt)))
+
+    def start(self, prompt: Prompt) -> int:
+        return _call_with(errors.ModelError, _connected(models, "models").start, _prompt(prompt))
+
+    def next_piece(self, stream_id: int) -> str | Completion:
+        piece = _call_with(errors.ModelError, models.next_piece, stream_id)
+        return piece.value if isinstance(piece, models.Piece_Text) else _completion(piece.value)
+
+    def close(self, stream_id: int) -> None:
+        models.close(stream_id)
+
+    def send_part(self, content_type: str, content: bytes) -> None:
+        _call(_connected(parts, "parts").send_now, content_type, content)
+
+
 class Node:
     """The imports of the contract as a `Host`."""
+
+    external = External()
 
     def send(self, message: Outgoing) -> str:
         return _call(messaging.send, _outgoing(message))
@@ -143,10 +200,7 @@ class Node:
         _call(_authority().act_for_sender)
 
     def ask(self, request: Outgoing) -> Message:
-        try:
-            return _message(_imported(calls, "calls").ask(_outgoing(request)))
-        except Err as error:
-            raise errors.CallError(error.value.kind, error.value.reason) from None
+        return _message(_call_with(errors.CallError, _imported(calls, "calls").ask, _outgoing(request)))
 
     def set_timer(self, name: str, due: Due, content_type: str, content: bytes) -> None:
         interface = _imported(timers, "timers")
@@ -188,6 +242,29 @@ def _narrowing(limits: Narrowing) -> Any:
         max_message_bytes=limits.max_message_bytes,
         conversation_only=limits.conversation_only,
     )
+
+
+def _connected(interface: Any, name: str) -> Any:
+    return _imported(interface, name, "connected-agent")
+
+
+def _prompt(prompt: Prompt) -> Any:
+    turns = [
+        models.Turn(
+            role=models.Role[turn.role.upper()],
+            text=turn.text,
+            tool_calls=[models.ToolCall(call.id, call.name, call.arguments) for call in turn.tool_calls],
+            tool_call_id=turn.tool_call_id,
+        )
+        for turn in prompt.turns
+    ]
+    offered = [tools.Tool(tool.name, tool.description, to_json(tool.input_schema)) for tool in prompt.tools]
+    return models.Prompt(**{**vars(prompt), "turns": turns, "tools": offered})
+
+
+def _completion(completion: Any) -> Completion:
+    tool_calls = [ToolCall(**vars(call)) for call in completion.tool_calls]
+    return Completion(**{**vars(completion), "tool_calls": tool_calls})
 
 
 _NODE = Node()

@@ -29,13 +29,8 @@ class Failed(Error):
     """Any other failure."""
 
 
-class CallError(Failed):
-    """A call has no reply. If it is not caught, the sender receives `failure` with `KIND: REASON`.
-
-    After the kinds `no-reply`, `unreachable` and `reply-refused` the request may have been handled, or may still be.
-    After all others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`, `stopped`,
-    `busy`, `too-large`, `quota`, `invalid`, or the fault of the receiver, such as `agent-error` or `trap`.
-    """
+class _KindError(Failed):
+    """An error with a stable word for its cause."""
 
     def __init__(self, kind: str, reason: str = "") -> None:
         super().__init__(kind, reason)
@@ -44,3 +39,28 @@ class CallError(Failed):
 
     def __str__(self) -> str:
         return f"{self.kind}: {self.reason}"
+
+
+class CallError(_KindError):
+    """A call has no reply. If it is not caught, the sender receives `failure` with `KIND: REASON`.
+
+    After the kinds `no-reply`, `unreachable` and `reply-refused` the request may have been handled, or may still be.
+    After all others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`, `stopped`,
+    `busy`, `too-large`, `quota`, `invalid`, or the fault of the receiver, such as `agent-error` or `trap`.
+    """
+
+
+class FetchError(_KindError):
+    """An HTTP request has no response. If it is not caught, the sender receives `failure` with `KIND: REASON`.
+
+    After the kinds `denied`, `invalid`, `not-found`, `quota`, `busy` and `unreachable` the request was not sent, unless
+    the reason names a redirect. After `no-reply`, `too-large` and `failed` it may have had an effect.
+    """
+
+
+class ModelError(_KindError):
+    """A prompt has no completion. If it is not caught, the sender receives `failure` with `KIND: REASON`.
+
+    The kinds are those of `FetchError`. `quota`: a budget is used up. `busy` and `failed` are also for errors of the
+    provider.
+    """

@@ -1,4 +1,4 @@
-"""What a node offers to a program: keys, messages, calls, timers and topics, and the protocol `Host` behind them.
+"""What a node offers to a program: keys, messages, calls, timers, topics and secrets, and the protocol `Host`.
 
 In a compiled program the host is the node (`component`). In tests it is `fake.Node`.
 """
@@ -13,6 +13,9 @@ from .messages import TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds,
 
 if TYPE_CHECKING:
     from .authority import Narrowing
+    from .http import Request, Response
+    from .mcp import Tool
+    from .models import Completion, Prompt
 
 _PAGE = 1_000
 """The most keys or timers that one call of the contract returns."""
@@ -49,9 +52,26 @@ def epoch_ms_of(time: datetime | float) -> int:
     return milliseconds(max(time - EPOCH, timedelta(0)))
 
 
+class ExternalHost(Protocol):
+    """The imports `http`, `secrets`, `tools`, `models` and `parts`."""
+
+    def fetch(self, request: "Request") -> "Response": ...
+    def secret(self, name: str) -> bytes: ...
+    def placeholder(self, name: str) -> str: ...
+    def list_tools(self) -> "list[Tool]": ...
+    def call_tool(self, name: str, arguments: str) -> str: ...
+    def complete(self, prompt: "Prompt") -> "Completion": ...
+    def start(self, prompt: "Prompt") -> int: ...
+    def next_piece(self, stream_id: int) -> "str | Completion": ...
+    def close(self, stream_id: int) -> None: ...
+    def send_part(self, content_type: str, content: bytes) -> None: ...
+
+
 class Host(Protocol):
     """The imports of the contract. Each method may raise the errors of `errors`."""
 
+    @property
+    def external(self) -> ExternalHost: ...
     def send(self, message: Outgoing) -> str: ...
     def find(self, service: str) -> list[str]: ...
     def get(self, key: str) -> bytes | None: ...
@@ -71,32 +91,45 @@ class Host(Protocol):
     def unsubscribe(self, topic: str) -> None: ...
 
 
-_hosts: list[Host] = []
-"""The hosts of the current reactions. More than one only if a test delivers a message inside a reaction."""
+@dataclass
+class Scope:
+    """One reaction, for a value that must not be used after it."""
+
+    host: Host
+    is_over: bool = False
+
+
+_scopes: list[Scope] = []
+"""The current reactions. More than one only if a test delivers a message inside a reaction."""
 
 
 def is_reacting() -> bool:
     """Whether a message is being handled."""
-    return bool(_hosts)
+    return bool(_scopes)
 
 
 def current() -> Host:
     """The host of the current reaction."""
-    if not _hosts:
+    return current_scope().host
+
+
+def current_scope() -> Scope:
+    """The current reaction."""
+    if not _scopes:
         raise RuntimeError(
             "no message is being handled: call this inside the agent's function, and test it with `caxton.fake.Node`"
         )
-    return _hosts[-1]
+    return _scopes[-1]
 
 
 @contextmanager
 def reacting(host: Host) -> Iterator[None]:
     """Makes `host` the host of one reaction."""
-    _hosts.append(host)
+    _scopes.append(Scope(host))
     try:
         yield
     finally:
-        _hosts.pop()
+        _scopes.pop().is_over = True
 
 
 def send(message: Outgoing) -> str:
@@ -182,6 +215,23 @@ def subscribe(topic: str) -> None:
 def unsubscribe(topic: str) -> None:
     """Ends a subscription, if it exists. Raises `Invalid` for a topic of the deployment."""
     current().unsubscribe(to_text(topic, "topic"))
+
+
+def send_part(content: str | bytes, *, content_type: str = "text/plain") -> None:
+    """Streams a part of the reply at once to the operator who sent the message being handled. For any other sender it
+    is dropped. It stands if the reaction fails. Needs the world `connected-agent`."""
+    current().external.send_part(to_text(content_type, "content_type"), to_bytes(content))
+
+
+def secret_placeholder(name: str) -> str:
+    """A text that the node replaces with a granted secret, in headers such as `authorization` of requests to the hosts
+    of the secret. The program never has the value. A request with a placeholder in its URL is `denied`."""
+    return current().external.placeholder(to_text(name, "name"))
+
+
+def secret(name: str) -> bytes:
+    """The value of a granted secret, which also needs the right `secret NAME`. Prefer `secret_placeholder`."""
+    return current().external.secret(to_text(name, "name"))
 
 
 def _all_pages(page_after: Callable[[T | None], list[T]]) -> list[T]:

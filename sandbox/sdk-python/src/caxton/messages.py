@@ -1,5 +1,6 @@
 """The messages that an agent receives and sends."""
 
+import json
 import re
 from collections.abc import Iterable
 from dataclasses import InitVar, dataclass
@@ -80,6 +81,12 @@ def to_text(text: str, name: str) -> str:
     if found := _SURROGATE.search(text):
         raise UnicodeEncodeError("utf-8", text, found.start(), found.end(), f"surrogates not allowed in {name}")
     return text
+
+
+def to_json(value: object) -> str:
+    """A value as compact JSON. Only surrogates are escaped, because a model reads an escape as several tokens."""
+    text = json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+    return _SURROGATE.sub(lambda found: f"\\u{ord(found[0]):x}", text)
 
 
 def well_formed(text: str) -> str:

@@ -12,14 +12,38 @@
 - `messages`: messages as a node delivers them.
 - `calls`: scripted replies to `ask`, and the stored replies of a durable message.
 - `timers`, `topics`: timers and subscriptions.
+- `external`: the HTTP requests, secrets, tools, models and parts of a reaction, and the node's methods for them.
+- `http`, `secrets`, `tools`, `models`, `script`: their scripted answers and records.
 - `conversations`: the interaction protocols that a node enforces.
 - `authority`: records how an agent uses its authority. A test can deny such calls.
 """
 
+from ..http import Request
+from ..models import Prompt
 from .authority import Call
 from .calls import Diverged, Responder
 from .conversations import Refused
+from .http import FetchResponder, response
 from .messages import message, publication, schedule
+from .models import PromptResponder, completion
 from .node import Node
+from .tools import ToolResponder, tool_result
 
-__all__ = ["Call", "Diverged", "Node", "Refused", "Responder", "message", "publication", "schedule"]
+__all__ = [
+    "Call",
+    "Diverged",
+    "FetchResponder",
+    "Node",
+    "Prompt",
+    "PromptResponder",
+    "Refused",
+    "Request",
+    "Responder",
+    "ToolResponder",
+    "completion",
+    "message",
+    "publication",
+    "response",
+    "schedule",
+    "tool_result",
+]

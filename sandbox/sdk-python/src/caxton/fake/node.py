@@ -11,6 +11,7 @@ from ..program import Instance, Program
 from .authority import Authority, Call, Rule
 from .calls import Calls, Responder, StoredCall
 from .conversations import Conversations, Refused
+from .external import Outside
 from .limits import is_part
 from .messages import address_of, message
 from .reaction import Draft, Reaction
@@ -30,12 +31,13 @@ class _Attempt:
     stored: list[StoredCall] = field(default_factory=list)
 
 
-class Node:
+class Node(Outside):
     """A node with one agent in memory.
 
     `services` are the agents that `find` returns, `environment` the agent's only variables, `protocols` the protocols
     that the agent declares, `topics` the topics of its deployment, and `now` the start of the clock for timers, by
-    default the present. `rule` may raise `Denied` for a call about authority.
+    default the present. `rule` may raise `Denied` for a call about authority. `Outside` has the methods for HTTP,
+    secrets, tools and models.
     """
 
     def __init__(
@@ -48,6 +50,7 @@ class Node:
         now: datetime | None = None,
         rule: Rule | None = None,
     ) -> None:
+        super().__init__()
         self.services = {service: sorted(agents) for service, agents in (services or {}).items()}
         self.environment = dict(environment or {})
         self.rule = rule

@@ -12,6 +12,7 @@ from ..messages import YEAR_MS, Message, Outgoing, to_bytes
 from ..program import Instance, Program, react
 from .authority import Authority, Call
 from .calls import Calls
+from .external import External
 from .limits import (
     CALLS_MAX,
     MESSAGES_MAX,
@@ -47,6 +48,7 @@ class Reaction:
     def __init__(self, node: "Node", received: Message, draft: Draft, *, is_migration: bool = False) -> None:
         self.kv = draft.kv
         self.sent: list[Outgoing] = []
+        self.external = External(node, received, self._count_effect)
         self._node = node
         self._received = received
         self._draft = draft
