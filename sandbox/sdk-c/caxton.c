@@ -7,8 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "bindings/agent.h"
-#include "host.h"
+#include "internal.h"
 
 #define PAGE_MAX 1000 // The most keys or timers that one call of the contract returns.
 #define CURSOR_BYTES_MAX 1024
@@ -41,23 +40,6 @@ static void free_all(void) {
   }
 }
 
-// A copy with a zero byte behind it.
-static char *copy_of(const void *bytes, size_t len) {
-  char *copy = caxton_alloc(len + 1);
-  if (len > 0) memcpy(copy, bytes, len);
-  return copy;
-}
-
-// The functions below turn a value that the node allocated into memory of the reaction.
-
-static const char *take_bytes(uint8_t *bytes, size_t len) {
-  const char *copy = copy_of(bytes, len);
-  if (len > 0) free(bytes);
-  return copy;
-}
-
-static const char *take_text(agent_string_t text) { return take_bytes(text.ptr, text.len); }
-
 static const char *take_option(agent_option_string_t text) { return text.is_some ? take_text(text.val) : NULL; }
 
 static const char **take_list(agent_list_string_t list) {
@@ -65,29 +47,6 @@ static const char **take_list(agent_list_string_t list) {
   for (size_t at = 0; at < list.len; at++) texts[at] = take_text(list.ptr[at]);
   if (list.len > 0) free(list.ptr);
   return texts;
-}
-
-// The length of the character at the start of a text; 0 if it is not valid UTF-8.
-static size_t char_len(const uint8_t *at) {
-  uint8_t first = at[0];
-  if (first < 0x80) return 1;
-  size_t len = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : 2;
-  if (first < 0xc2 || first > 0xf4) return 0;
-  for (size_t next = 1; next < len; next++)
-    if ((at[next] & 0xc0) != 0x80) return 0;
-  // Overlong forms, surrogates, and what is behind the last character.
-  if ((first == 0xe0 && at[1] < 0xa0) || (first == 0xed && at[1] > 0x9f)) return 0;
-  if ((first == 0xf0 && at[1] < 0x90) || (first == 0xf4 && at[1] > 0x8f)) return 0;
-  return len;
-}
-
-static bool is_utf8(const char *text) {
-  for (const uint8_t *at = (const uint8_t *)text; *at;) {
-    size_t len = char_len(at);
-    if (len == 0) return false;
-    at += len;
-  }
-  return true;
 }
 
 // A text for people, who can read it even if some bytes are wrong: those become `?`.
@@ -109,36 +68,11 @@ void caxton_fail(caxton_error_t error, const char *text) {
   error_text = copy_of(text, strlen(text));
 }
 
-static void fail_with(caxton_agent_types_agent_error_t error) {
-  caxton_fail((caxton_error_t)error.tag, take_text(error.val.failed)); // All variants contain a text.
-}
-
 const char *caxton_take_error(void) {
   const char *text = has_failed ? error_text : NULL;
   has_failed = false;
   call_error = NULL;
   return text;
-}
-
-// Whether a text can be passed to the node, which would end a program that passes anything but UTF-8.
-static bool is_text(const char *what, const char *text) {
-  if (text != NULL && is_utf8(text)) return true;
-  caxton_fail(CAXTON_INVALID, caxton_format("%s: %s", what, text == NULL ? "must not be NULL" : "must be UTF-8"));
-  return false;
-}
-
-static agent_string_t text_of(const char *text) {
-  agent_string_t result = {(uint8_t *)(uintptr_t)text, strlen(text)};
-  return result;
-}
-
-// Sets an optional text. Returns false if it cannot be passed to the node.
-static bool set_option(agent_option_string_t *option, const char *what, const char *text) {
-  if (text == NULL) return true;
-  if (!is_text(what, text)) return false;
-  option->is_some = true;
-  option->val = text_of(text);
-  return true;
 }
 
 // Converts a message for the node. Returns false if it cannot be passed.
@@ -178,8 +112,6 @@ const char *caxton_publish(const char *topic, const char *text) {
   const char *receiver = caxton_format("topic:%s", topic);
   return caxton_send((caxton_outgoing_t){.performative = CAXTON_INFORM, .receiver = receiver, .text = text});
 }
-
-static size_t text_len(const char *text) { return text ? strlen(text) : 0; }
 
 static caxton_outgoing_t reply_to(const caxton_message_t *message, caxton_performative_t performative) {
   return (caxton_outgoing_t){
@@ -495,20 +427,26 @@ static const caxton_call_error_t *new_call_error(const char *kind, const char *r
   return error;
 }
 
+bool caxton_internal_has_failed(void) { return has_failed; }
+
+void *caxton_internal_fail_call(host_call_error_t error) {
+  call_error = new_call_error(take_text(error.kind), take_text(error.reason));
+  caxton_fail(CAXTON_FAILED, caxton_format("%s: %s", call_error->kind, call_error->reason));
+  return NULL;
+}
+
+void *caxton_internal_name_error(void) {
+  call_error = new_call_error(host_error_kind(error_kind), error_text);
+  return NULL;
+}
+
 const caxton_message_t *caxton_ask_with(caxton_outgoing_t request) {
   caxton_agent_types_outgoing_t out = {0};
   caxton_agent_types_message_t received;
   host_call_error_t error;
   if (has_failed) return NULL;
-  if (!set_outgoing(&out, request)) {
-    call_error = new_call_error("invalid", error_text);
-    return NULL;
-  }
-  if (!host_ask(&out, &received, &error)) {
-    call_error = new_call_error(take_text(error.kind), take_text(error.reason));
-    caxton_fail(CAXTON_FAILED, caxton_format("%s: %s", call_error->kind, call_error->reason));
-    return NULL;
-  }
+  if (!set_outgoing(&out, request)) return caxton_internal_name_error();
+  if (!host_ask(&out, &received, &error)) return caxton_internal_fail_call(error);
   caxton_message_t *reply = caxton_alloc(sizeof *reply);
   *reply = take_message(&received);
   return reply;

@@ -16,6 +16,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "external.h" // HTTP, secrets, tools and models.
+
 #define CAXTON_HEALTH_CONTENT_TYPE "application/vnd.caxton.health+json"
 #define CAXTON_MIGRATE_CONTENT_TYPE "application/vnd.caxton.migrate+json"
 
@@ -151,7 +153,7 @@ uint64_t caxton_now(void);
 uint64_t caxton_random(void);
 void caxton_random_bytes(void *bytes, size_t len);
 
-// Why a call has no reply.
+// Why a call has no reply. external.h has the kinds of its own functions.
 typedef struct {
   // A stable word. After `no-reply`, `unreachable` and `reply-refused` the request may have been handled, or may still
   // be. After all others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`,

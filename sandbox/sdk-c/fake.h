@@ -1,12 +1,13 @@
 // A fake node to test an agent natively: compile handler.c with the SDK and this instead of a node.
 //
 // It keeps keys in memory, collects messages and rolls a failed reaction back, as a node does. It checks a node's
-// default limits and, after `fake_declare`, interaction protocols, but no rights. There is one node; `fake_reset`
-// replaces it by a new one. Texts that these functions return are valid until then.
+// default limits and, after `fake_declare`, interaction protocols, but no rights to send. There is one node;
+// `fake_reset` replaces it by a new one. Texts that these functions return are valid until then.
 #ifndef CAXTON_FAKE_H
 #define CAXTON_FAKE_H
 
 #include "caxton.h"
+#include "fake/external.h" // HTTP servers, secrets, tools and models.
 
 void fake_reset(void);
 

@@ -1,5 +1,5 @@
-// The imports of wasi.wit and of the contract's interfaces `authority`, `calls`, `timers` and `topics`, in the
-// Canonical ABI of the component model. imports.o contains their types.
+// The imports of wasi.wit and of the contract's interfaces beside the world `agent`, in the Canonical ABI of the
+// component model. imports.o contains their types.
 #include "host.h"
 
 #include <stdlib.h>
@@ -13,6 +13,9 @@
 #define CALLS "caxton:agent/calls@0.1.0"
 #define TIMERS "caxton:agent/timers@0.1.0"
 #define TOPICS "caxton:agent/topics@0.1.0"
+#define HTTP "caxton:agent/http@0.1.0"
+#define MODELS "caxton:agent/models@0.1.0"
+#define PARTS "caxton:agent/parts@0.1.0"
 
 typedef struct {
   uint64_t seconds;
@@ -173,5 +176,72 @@ bool host_subscribe(const char *topic, host_error_t *error) {
 bool host_unsubscribe(const char *topic, host_error_t *error) {
   result_t result;
   import_unsubscribe(topic, strlen(topic), &result);
+  return is_ok(&result, error);
+}
+
+// A `result` with a kind and a reason. The alignment of the value decides where the error is, so each has its own type.
+#define RESULT(type)                                                                                                   \
+  struct {                                                                                                             \
+    uint8_t is_err;                                                                                                    \
+    union {                                                                                                            \
+      type value;                                                                                                      \
+      host_call_error_t error;                                                                                         \
+    };                                                                                                                 \
+  }
+#define UNPACK(result, out, error_out)                                                                                 \
+  ((result).is_err ? (*(error_out) = (result).error, false) : (*(out) = (result).value, true))
+
+#define PROMPT                                                                                                         \
+  const uint8_t *model, size_t model_len, const host_turn_t *turns, size_t turns_len,                                  \
+      const caxton_agent_tools_tool_t *tools, size_t tools_len, bool has_max_tokens, uint32_t max_tokens,              \
+      bool has_temperature, double temperature
+#define PROMPT_ARGUMENTS(prompt)                                                                                       \
+  (prompt)->model.ptr, (prompt)->model.len, (prompt)->turns, (prompt)->turns_len, (prompt)->tools.ptr,                 \
+      (prompt)->tools.len, (prompt)->max_tokens > 0, (prompt)->max_tokens, (prompt)->has_temperature,                  \
+      (prompt)->temperature
+
+IMPORT(HTTP, "fetch")
+void import_fetch(const uint8_t *method, size_t method_len, const uint8_t *url, size_t url_len,
+                  const host_header_t *headers, size_t headers_len, const void *body, size_t body_len, bool has_timeout,
+                  uint64_t timeout_ms, bool follows_redirects, void *result);
+IMPORT(MODELS, "complete") void import_complete(PROMPT, void *result);
+IMPORT(MODELS, "start") void import_start(PROMPT, void *result);
+IMPORT(MODELS, "next-piece") void import_next_piece(uint32_t id, void *result);
+IMPORT(MODELS, "close") void import_close(uint32_t id);
+IMPORT(PARTS, "send-now")
+void import_send_now(const char *content_type, size_t content_type_len, const void *content, size_t content_len,
+                     result_t *result);
+
+bool host_fetch(const host_request_t *request, host_response_t *response, host_call_error_t *error) {
+  RESULT(host_response_t) result;
+  import_fetch(request->method.ptr, request->method.len, request->url.ptr, request->url.len, request->headers.ptr,
+               request->headers.len, request->body, request->body_len, request->timeout_ms > 0, request->timeout_ms,
+               request->follows_redirects, &result);
+  return UNPACK(result, response, error);
+}
+
+bool host_complete(const host_prompt_t *prompt, host_completion_t *completion, host_call_error_t *error) {
+  RESULT(host_completion_t) result;
+  import_complete(PROMPT_ARGUMENTS(prompt), &result);
+  return UNPACK(result, completion, error);
+}
+
+bool host_start_stream(const host_prompt_t *prompt, uint32_t *id, host_call_error_t *error) {
+  RESULT(uint32_t) result;
+  import_start(PROMPT_ARGUMENTS(prompt), &result);
+  return UNPACK(result, id, error);
+}
+
+bool host_next_piece(uint32_t id, host_piece_t *piece, host_call_error_t *error) {
+  RESULT(host_piece_t) result;
+  import_next_piece(id, &result);
+  return UNPACK(result, piece, error);
+}
+
+void host_close_stream(uint32_t id) { import_close(id); }
+
+bool host_send_part(const char *content_type, const void *content, size_t len, host_error_t *error) {
+  result_t result;
+  import_send_now(content_type, strlen(content_type), content, len, &result);
   return is_ok(&result, error);
 }

@@ -10,7 +10,7 @@ if [ "${1:-}" = test ]; then
   command -v "${CC:-cc}" >/dev/null || { echo "build.sh: ${CC:-cc} is missing. Run: apt-get install gcc" >&2; exit 1; }
   mkdir -p build
   "${CC:-cc}" -std=c11 -g -Wall -Wextra -Werror=format-security -fsanitize=address,undefined -fno-sanitize-recover=all \
-    test.c handler.c sdk/caxton.c sdk/fake/*.c -o build/test
+    test.c handler.c sdk/caxton.c sdk/http.c sdk/models.c sdk/tools.c sdk/fake/*.c -o build/test
   exec build/test
 fi
 
@@ -26,5 +26,5 @@ done
 # the program, so that the agent's log can name where it trapped.
 clang-19 --target=wasm32-wasi --sysroot=/usr -isystem /usr/include/wasm32-wasi -L"$libc" -std=c11 -Os \
   -Wall -Wextra -Werror=format-security -mexec-model=reactor -nostdlib "$libc/crt1-reactor.o" handler.c \
-  sdk/caxton.c sdk/host.c sdk/imports.o sdk/bindings/agent.c sdk/bindings/agent_component_type.o \
+  sdk/*.c sdk/imports.o sdk/bindings/agent.c sdk/bindings/agent_component_type.o \
   -lc-printscan-long-double -lc "$builtins" -Wl,--strip-debug,--stack-first -o "{{name}}.wasm"

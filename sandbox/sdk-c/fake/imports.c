@@ -45,6 +45,18 @@ static bool check_not_migrating(host_error_t *error) {
 
 bool may_have_effect(host_error_t *error) { return may_call(error) && check_not_migrating(error); }
 
+bool host_fail_call(host_call_error_t *error, const char *kind, const char *reason) {
+  *error = (host_call_error_t){owned_text(kind), owned_text(reason)};
+  return false;
+}
+
+bool may_call_outside(host_call_error_t *error) {
+  host_error_t refusal;
+  if (may_have_effect(&refusal)) return true;
+  *error = (host_call_error_t){owned_text(host_error_kind(refusal.tag)), refusal.val.failed};
+  return false;
+}
+
 bool has_prefix(const char *text, const char *prefix) { return text && strncmp(text, prefix, strlen(prefix)) == 0; }
 
 void caxton_agent_log_write(caxton_agent_log_level_t level, agent_string_t *text) {

@@ -39,11 +39,20 @@ const char *keep_format(const char *format, ...) {
   return keep_text(text);
 }
 
+const char *keep_joined(const char *first, const char *second) {
+  return strcat(keep_with_room(first, strlen(first), strlen(second) + 1), second);
+}
+
 void *keep_appended(void *items, size_t len, const void *item, size_t item_bytes) {
   bool is_full = (len & (len - 1)) == 0; // The room doubles at each power of two.
   char *all = is_full ? keep_with_room(items, len * item_bytes, (len + 1) * item_bytes) : items;
   memcpy(all + len * item_bytes, item, item_bytes);
   return all;
+}
+
+void records_append(records_t *records, const void *record, size_t bytes) {
+  void *copy = keep(record, bytes);
+  records->items = keep_appended(records->items, records->len++, &copy, sizeof copy);
 }
 
 void keep_nothing(void) {

@@ -76,6 +76,11 @@ const caxton_outgoing_t *messages_at(messages_t messages, size_t index, const ch
   return &messages.items[index];
 }
 
+void *records_at(records_t records, size_t index, const char *noun) {
+  if (index >= records.len) end_test(keep_format("the agent made %zu %s", records.len, noun));
+  return records.items[index];
+}
+
 size_t fake_sent_len(void) { return node.sent.len; }
 
 const caxton_outgoing_t *fake_sent(size_t index) { return messages_at(node.sent, index, "sent"); }
@@ -136,6 +141,10 @@ agent_string_t owned(const char *text, size_t len) {
   agent_string_dup_n(&copy, text, len);
   return copy;
 }
+
+agent_string_t owned_text(const char *text) { return owned(text, text ? strlen(text) : 0); }
+
+void *owned_list(size_t len, size_t item_bytes) { return len > 0 ? calloc(len, item_bytes) : NULL; }
 
 static agent_option_string_t owned_option(const char *text) {
   agent_option_string_t option = {0};

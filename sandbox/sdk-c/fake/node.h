@@ -36,6 +36,8 @@ typedef struct {
   table_t topics, declared_topics;
   table_t responders;   // By receiver, as the test named it.
   table_t stored_calls; // By the id of a durable message whose reaction has not succeeded yet.
+  table_t secrets, tools, models;
+  records_t servers, fetched, called_tools, prompted;
   messages_t asked;
   messages_t sent; // By the last reaction, or by all reactions of `fake_advance`.
   conversation_t *conversations;
@@ -58,6 +60,7 @@ typedef struct {
   size_t asked_len, durable_calls;
   const char *divergence; // How the calls differ from those of an earlier reaction to the same message.
   bool has_changed_timers;
+  records_t streams, parts;
   const char *error;
 } reaction_t;
 
@@ -69,6 +72,9 @@ void write_log(const char *level, const char *text);
 const char *calls_error(void);
 // Memory that its receiver frees, as the contract's texts.
 agent_string_t owned(const char *text, size_t len);
+// NULL is an empty text.
+agent_string_t owned_text(const char *text);
+void *owned_list(size_t len, size_t item_bytes);
 caxton_agent_types_message_t owned_message(const caxton_message_t *message);
 caxton_message_t keep_message(caxton_message_t message);
 const char *new_id(void);
@@ -81,6 +87,7 @@ bool run_reaction(caxton_message_t message);
 void messages_append(messages_t *messages, caxton_outgoing_t message);
 // Ends the test if there are fewer.
 const caxton_outgoing_t *messages_at(messages_t messages, size_t index, const char *verb);
+void *records_at(records_t records, size_t index, const char *noun);
 
 // The functions below return false and set the error if the node refuses the call.
 
@@ -90,6 +97,11 @@ bool is_within(const char *limit, size_t value, size_t max, host_error_t *error)
 bool may_call(host_error_t *error);
 // The same for a call that changes something else than keys.
 bool may_have_effect(host_error_t *error);
+bool host_fail_call(host_call_error_t *error, const char *kind, const char *reason);
+// `may_have_effect` for a call of an HTTP server or a model.
+bool may_call_outside(host_call_error_t *error);
+// Checks that one more stream or request may be open.
+bool may_open_request(host_call_error_t *error);
 bool check_topic(const char *name, host_error_t *error);
 bool check_content_type(const char *content_type, host_error_t *error);
 // Copies a message or the request of a call, checks it and counts its bytes.

@@ -35,10 +35,16 @@ extern void __wasm_import_caxton_agent_kv_list_keys(uint8_t *, size_t, int32_t, 
 __attribute__((__import_module__("caxton:agent/secrets@0.1.0"), __import_name__("get")))
 extern void __wasm_import_caxton_agent_secrets_get(uint8_t *, size_t, uint8_t *);
 
+__attribute__((__import_module__("caxton:agent/secrets@0.1.0"), __import_name__("placeholder")))
+extern void __wasm_import_caxton_agent_secrets_placeholder(uint8_t *, size_t, uint8_t *);
+
 // Imported Functions from `caxton:agent/tools@0.1.0`
 
 __attribute__((__import_module__("caxton:agent/tools@0.1.0"), __import_name__("call")))
 extern void __wasm_import_caxton_agent_tools_call(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("caxton:agent/tools@0.1.0"), __import_name__("list-tools")))
+extern void __wasm_import_caxton_agent_tools_list_tools(uint8_t *);
 
 // Exported Functions from `caxton:agent/handler@0.1.0`
 
@@ -318,13 +324,46 @@ void caxton_agent_secrets_result_list_u8_agent_error_free(caxton_agent_secrets_r
   }
 }
 
+void caxton_agent_secrets_result_string_agent_error_free(caxton_agent_secrets_result_string_agent_error_t *ptr) {
+  if (!ptr->is_err) {
+    agent_string_free(&ptr->val.ok);
+  } else {
+    caxton_agent_secrets_agent_error_free(&ptr->val.err);
+  }
+}
+
 void caxton_agent_tools_agent_error_free(caxton_agent_tools_agent_error_t *ptr) {
   caxton_agent_types_agent_error_free(ptr);
+}
+
+void caxton_agent_tools_tool_free(caxton_agent_tools_tool_t *ptr) {
+  agent_string_free(&ptr->name);
+  agent_string_free(&ptr->description);
+  agent_string_free(&ptr->input_schema);
 }
 
 void caxton_agent_tools_result_string_agent_error_free(caxton_agent_tools_result_string_agent_error_t *ptr) {
   if (!ptr->is_err) {
     agent_string_free(&ptr->val.ok);
+  } else {
+    caxton_agent_tools_agent_error_free(&ptr->val.err);
+  }
+}
+
+void caxton_agent_tools_list_tool_free(caxton_agent_tools_list_tool_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    caxton_agent_tools_tool_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      caxton_agent_tools_tool_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void caxton_agent_tools_result_list_tool_agent_error_free(caxton_agent_tools_result_list_tool_agent_error_t *ptr) {
+  if (!ptr->is_err) {
+    caxton_agent_tools_list_tool_free(&ptr->val.ok);
   } else {
     caxton_agent_tools_agent_error_free(&ptr->val.err);
   }
@@ -792,6 +831,58 @@ bool caxton_agent_secrets_get(agent_string_t *name, agent_list_u8_t *ret, caxton
   }
 }
 
+bool caxton_agent_secrets_placeholder(agent_string_t *name, agent_string_t *ret, caxton_agent_secrets_agent_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_caxton_agent_secrets_placeholder((uint8_t *) (*name).ptr, (*name).len, ptr);
+  caxton_agent_secrets_result_string_agent_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      caxton_agent_types_agent_error_t variant;
+      variant.tag = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      switch ((int32_t) variant.tag) {
+        case 0: {
+          variant.val.denied = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 1: {
+          variant.val.not_found = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 2: {
+          variant.val.quota = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 3: {
+          variant.val.invalid = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 4: {
+          variant.val.failed = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.err = variant;
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
 bool caxton_agent_tools_call(agent_string_t *name, agent_string_t *arguments, agent_string_t *ret, caxton_agent_tools_agent_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(4*sizeof(void*))];
@@ -802,6 +893,58 @@ bool caxton_agent_tools_call(agent_string_t *name, agent_string_t *arguments, ag
     case 0: {
       result.is_err = false;
       result.val.ok = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      caxton_agent_types_agent_error_t variant;
+      variant.tag = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      switch ((int32_t) variant.tag) {
+        case 0: {
+          variant.val.denied = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 1: {
+          variant.val.not_found = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 2: {
+          variant.val.quota = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 3: {
+          variant.val.invalid = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 4: {
+          variant.val.failed = (agent_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.err = variant;
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool caxton_agent_tools_list_tools(caxton_agent_tools_list_tool_t *ret, caxton_agent_tools_agent_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_caxton_agent_tools_list_tools(ptr);
+  caxton_agent_tools_result_list_tool_agent_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (caxton_agent_tools_list_tool_t) { (caxton_agent_tools_tool_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
       break;
     }
     case 1: {

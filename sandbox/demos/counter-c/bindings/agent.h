@@ -87,7 +87,7 @@ typedef struct {
 // A message that a program wants sent. What is left out the runtime fills in.
 typedef struct caxton_agent_types_outgoing_t {
   caxton_agent_types_performative_t   performative;
-  // `agent` (same tenant), `tenant/agent`, or a sender that was seen in a message.
+  // `agent` (same tenant), `tenant/agent`, a sender that was seen in a message, or `topic:NAME` for all subscribers.
   agent_string_t   receiver;
   // None: the conversation being handled.
   agent_option_string_t   conversation_id;
@@ -177,7 +177,23 @@ typedef struct {
   } val;
 } caxton_agent_secrets_result_list_u8_agent_error_t;
 
+typedef struct {
+  bool is_err;
+  union {
+    agent_string_t ok;
+    caxton_agent_secrets_agent_error_t err;
+  } val;
+} caxton_agent_secrets_result_string_agent_error_t;
+
 typedef caxton_agent_types_agent_error_t caxton_agent_tools_agent_error_t;
+
+typedef struct caxton_agent_tools_tool_t {
+  // `SERVER/TOOL`.
+  agent_string_t   name;
+  agent_string_t   description;
+  // The JSON Schema of the arguments.
+  agent_string_t   input_schema;
+} caxton_agent_tools_tool_t;
 
 typedef struct {
   bool is_err;
@@ -186,6 +202,19 @@ typedef struct {
     caxton_agent_tools_agent_error_t err;
   } val;
 } caxton_agent_tools_result_string_agent_error_t;
+
+typedef struct {
+  caxton_agent_tools_tool_t *ptr;
+  size_t len;
+} caxton_agent_tools_list_tool_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    caxton_agent_tools_list_tool_t ok;
+    caxton_agent_tools_agent_error_t err;
+  } val;
+} caxton_agent_tools_result_list_tool_agent_error_t;
 
 typedef caxton_agent_types_message_t exports_caxton_agent_handler_message_t;
 
@@ -225,11 +254,19 @@ extern bool caxton_agent_kv_delete(agent_string_t *key, caxton_agent_kv_agent_er
 extern bool caxton_agent_kv_list_keys(agent_string_t *prefix, agent_string_t *maybe_start_after, uint32_t limit, agent_list_string_t *ret, caxton_agent_kv_agent_error_t *err);
 
 // Imported Functions from `caxton:agent/secrets@0.1.0`
+// The value itself, which needs the right `secret TENANT#NAME`. Prefer `placeholder`.
 extern bool caxton_agent_secrets_get(agent_string_t *name, agent_list_u8_t *ret, caxton_agent_secrets_agent_error_t *err);
+// A text of `a-z 0-9 _ -` that the node replaces with the value in HTTP requests to the hosts of the secret. It is valid
+// only for this agent, and stays the same when the secret is rotated.
+extern bool caxton_agent_secrets_placeholder(agent_string_t *name, agent_string_t *ret, caxton_agent_secrets_agent_error_t *err);
 
 // Imported Functions from `caxton:agent/tools@0.1.0`
-// Calls a tool by name with a JSON argument; the answer is JSON.
+// Calls the tool `SERVER/TOOL` with a JSON object. The result is a JSON object with `content` (a list of objects such as
+// `{"type": "text", "text": "…"}`), `isError`, and `structuredContent` if the tool has one. `invalid` if the arguments do
+// not match the schema. Only after `failed` the tool may have run.
 extern bool caxton_agent_tools_call(agent_string_t *name, agent_string_t *arguments, agent_string_t *ret, caxton_agent_tools_agent_error_t *err);
+// The tools that the agent may call, by name. A server that does not respond is left out.
+extern bool caxton_agent_tools_list_tools(caxton_agent_tools_list_tool_t *ret, caxton_agent_tools_agent_error_t *err);
 
 // Exported Functions from `caxton:agent/handler@0.1.0`
 bool exports_caxton_agent_handler_handle_message(exports_caxton_agent_handler_message_t *message, exports_caxton_agent_handler_list_outgoing_t *ret, exports_caxton_agent_handler_agent_error_t *err);
@@ -272,9 +309,17 @@ void caxton_agent_secrets_agent_error_free(caxton_agent_secrets_agent_error_t *p
 
 void caxton_agent_secrets_result_list_u8_agent_error_free(caxton_agent_secrets_result_list_u8_agent_error_t *ptr);
 
+void caxton_agent_secrets_result_string_agent_error_free(caxton_agent_secrets_result_string_agent_error_t *ptr);
+
 void caxton_agent_tools_agent_error_free(caxton_agent_tools_agent_error_t *ptr);
 
+void caxton_agent_tools_tool_free(caxton_agent_tools_tool_t *ptr);
+
 void caxton_agent_tools_result_string_agent_error_free(caxton_agent_tools_result_string_agent_error_t *ptr);
+
+void caxton_agent_tools_list_tool_free(caxton_agent_tools_list_tool_t *ptr);
+
+void caxton_agent_tools_result_list_tool_agent_error_free(caxton_agent_tools_result_list_tool_agent_error_t *ptr);
 
 void exports_caxton_agent_handler_message_free(exports_caxton_agent_handler_message_t *ptr);
 
