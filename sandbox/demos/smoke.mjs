@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
@@ -19,10 +19,22 @@ export const log = { write: (level, text) => console.error(level + ': ' + text) 
 export const messaging = { send: () => 'msg_1', find: () => globalThis.found };
 export const kvStore = { get: (k) => kv.get(k), set: (k, v) => kv.set(k, v), delete: (k) => kv.delete(k),
   listKeys: (prefix) => [...kv.keys()].filter((k) => k.startsWith(prefix)).sort() };
-export const secrets = { get: () => { throw { payload: { tag: 'not-found', val: '' } }; } };
 const denied = () => { throw { payload: { tag: 'denied', val: '' } }; };
 export const authority = { narrow: denied, delegate: denied, actForSender: denied };
-export const tools = { call: () => { throw { payload: { tag: 'not-found', val: '' } }; } };
+export const secrets = { get: () => Buffer.from('s3cret value'), placeholder: (name) => 'cxs1_' + name };
+export const tools = { listTools: () => [{ name: 'sky/now', description: 'Weather', inputSchema: '{}' }],
+  call: () => JSON.stringify({ content: [{ type: 'text', text: 'rain' }], isError: false }) };
+export const http = { fetch: ({ method, headers, body }) => ({ status: 200, headers, body: Buffer.from(method + ' ' + Buffer.from(body)) }) };
+// Requests the first tool, if there is one, and then repeats the last turn.
+function complete({ turns, tools }) {
+  const { role, text } = turns.at(-1);
+  const toolCalls = role === 'tool' ? [] : tools.map(({ name }) => ({ id: '1', name, arguments: '{}' }));
+  return { text, toolCalls, stopReason: 'end', inputTokens: 3n, outputTokens: 5n };
+}
+let pieces;
+export const models = { complete, nextPiece: () => pieces.shift(), close: () => {},
+  start: (prompt) => { pieces = [{ tag: 'text', val: 'piece' }, { tag: 'done', val: complete(prompt) }]; return 1; } };
+export const parts = { sendNow: (type, content) => globalThis.parts.push(String(Buffer.from(content))) };
 export const calls = { ask: (request) => globalThis.respond(request) };
 export const timers = { set: denied, cancel: denied, listTimers: () => [] };
 export const topics = { subscribe: denied, unsubscribe: denied };
@@ -36,7 +48,9 @@ async function load(agent) {
   mkdirSync(dir);
   writeFileSync(join(dir, 'package.json'), '{"type":"module"}');
   writeFileSync(join(dir, 'stubs.js'), STUBS);
-  const maps = ['log', 'messaging', 'secrets', 'tools', 'kv', 'authority', 'calls', 'timers', 'topics'].flatMap((name) =>
+  symlinkSync(join(jco, '../..'), join(dir, 'node_modules')); // jco's implementation of `wasi:http`.
+  const names = ['log', 'messaging', 'secrets', 'tools', 'kv', 'authority', 'calls', 'timers', 'topics', 'http', 'models', 'parts'];
+  const maps = names.flatMap((name) =>
     ['--map', `caxton:agent/${name}=./stubs.js#${name === 'kv' ? 'kvStore' : name}`]);
   maps.push('--map', 'wasi:cli/environment=./stubs.js#environment', '--map', 'wasi:random/random=./stubs.js#random');
   const args = ['transpile', join(out, `${agent}.component`), '--name', 'agent', '-o', dir, ...maps];
@@ -148,6 +162,16 @@ function checkEcho(handle) {
 function checkScript(handle) {
   const answer = handle(message('request', Buffer.from('add n\nask echo $n $random\nask other hello')))[0];
   assert.equal(text(answer.content), '1\n1 4\nerror unknown-receiver: other');
+  const output = (script) => text(handle(message('request', Buffer.from(script)))[0].content);
+  assert.equal(output('header a {{key}}\nfetch-headers GET u\nfetch PUT u a b'), '200\na: cxs1_key\n200 PUT a b');
+  assert.equal(output('tools\nmodel-stream m a'), 'sky/now: Weather\na (end, 3+5 tokens)');
+  assert.deepEqual(globalThis.parts, ['piece']);
+  const scan = `scan-memory ${Buffer.from(Buffer.from('s3cret value').map((byte) => byte ^ 0x5a)).toString('hex')}`;
+  assert.equal(output(`${scan}\n${scan}\nsecret key\n${scan}`), 'absent\nabsent\ns3cret value\nfound');
+}
+
+function checkAssistant(handle) {
+  assert.equal(text(handle(message('request', Buffer.from('{"question":"Weather?"}')))[0].content), 'rain');
 }
 
 // A program from `caxton agent new`: echoes text, and survives content that is not text.
@@ -184,6 +208,7 @@ function checkJob(loaded) {
 }
 
 globalThis.found = [];
+globalThis.parts = [];
 globalThis.respond = ({ receiver, content, contentType }) => {
   if (receiver !== 'echo') throw { payload: { kind: 'unknown-receiver', reason: receiver } };
   return message('inform', content, { contentType });
@@ -198,6 +223,7 @@ for (const agent of agents) {
   if (agent.startsWith('counter-')) checkCounter(handle);
   if (['echo', 'ping', 'pong', 'relay'].includes(agent)) checkEcho(handle);
   if (agent === 'script') checkScript(handle);
+  if (agent === 'assistant') checkAssistant(handle);
   if (agent === 'template') checkTemplate(handle);
   if (agent === 'dispatcher') assert.equal(handle(message('request', Buffer.from('a b')))[0].performative, 'failure');
 }
