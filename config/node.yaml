@@ -342,6 +342,57 @@ encryption:
   # The age at which the node creates a new data key and encrypts its files again, 1s to 365d.
   #rotate_after: 90d
 
+secrets:
+  # File with the key-encryption key of tenants' secrets, in the same form. All nodes of a cluster need the same key; one
+  # without it does not run the agents that need secrets. A development node creates its own in the data folder.
+  #key_file:
+
+  # A second key, which only opens secrets: for the time in which the cluster changes its key.
+  #previous_key_file:
+
+  # The age at which a secret gets a new data key, and `caxton secret list` shows its value as due, 1s to 365d.
+  #rotate_after: 90d
+
+  # The folder for `caxton secret set --from-directory`, with files `TENANT/NAME` or `TENANT.NAME`.
+  #directory:
+
+  # Instead of `key_file`: an AES-256 key in a PKCS#11 token, which must not be extractable.
+  pkcs11:
+    # The token's library.
+    #module:
+
+    # The token's label.
+    #token:
+
+    # File with the user's PIN.
+    #pin_file:
+
+    # The key's label.
+    #key:
+
+    # The label of a key that only opens secrets.
+    #previous_key:
+
+# Connections of agents to HTTP servers, models and tools.
+egress:
+  # Loopback, private and link-local addresses that agents may connect to, such as `127.0.0.1:11434`, `10.1.2.3` or
+  # `10.1.0.0/16`. A cloud's metadata service must be listed by its own address.
+  #allow_private:
+
+  # Name servers, such as `10.0.0.2:53`. Without them those of /etc/resolv.conf.
+  #name_servers:
+
+  # File with CA certificates that are trusted besides those of the system.
+  #ca_file:
+
+  # Calls at the same time, 1 to 65536. Further ones fail as `busy`.
+  #calls_max: 4096
+
+  # The same for one tenant, 1 to 65536.
+  #tenant_calls_max: 1024
+
+# The section `tools` defines the commands that `caxton tool add --command` can name: see docs/external-calls.md.
+
 workers:
   # With `isolation: process`: an existing control group with the memory controller, in which the node may create one
   # for each worker. Without it only the limits of each program bound the memory of a worker.

@@ -311,6 +311,29 @@ pub enum Step {
     },
     /// What the node is in an accepted message: `timer` or `schedule NAME` as its sender, `topic NAME` as its receiver.
     NodeRole(Arc<str>),
+    /// An external call of the message's reaction has ended.
+    External(Box<ExternalHop>),
+}
+
+/// A call of a server, a model or a tool, or the reading of a secret.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ExternalHop {
+    /// `http`, `model`, `tool` or `secret`.
+    pub kind: String,
+    /// Method and URL without its query, or the name.
+    pub target: String,
+    /// The status of HTTP, or a stable word.
+    pub outcome: String,
+    /// Time from its start.
+    pub took: Duration,
+    /// Bytes of the request.
+    pub sent: u64,
+    /// Bytes of the response.
+    pub received: u64,
+    /// Tokens of a model.
+    pub tokens: Option<u64>,
+    /// The names of the secrets that it used.
+    pub secrets: Vec<String>,
 }
 
 impl Step {
@@ -319,7 +342,7 @@ impl Step {
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Accepted { .. } | Self::Content { .. } | Self::NodeRole(_) => "accepted",
-            Self::Started { .. } => "started",
+            Self::Started { .. } | Self::External(_) => "started",
             Self::Handled { .. } => "handled",
             Self::Answered => "answered",
             Self::Refused { .. } | Self::Unsent { .. } => "refused",

@@ -17,6 +17,8 @@ const SCHEDULE: &str = "caxton:schedule:";
 const TOPIC: &str = "caxton:topic:";
 /// The label of one of several parts of a reply.
 pub const PART: &str = "caxton:part";
+/// The delivery of a webhook; its name follows, and then `:` and the type of the event if the sender names one.
+pub const HOOK: &str = "caxton:hook:";
 
 /// FNV-1a with 128 bits: distinct, but not secure.
 fn hash(texts: &[&str]) -> u128 {
@@ -92,12 +94,17 @@ impl Envelope {
         self.reply_with.as_deref()?.strip_prefix(TOPIC)
     }
 
-    /// Whether this is a timer, an occurrence of a schedule or a publication: nobody receives an answer of the node to these.
+    /// Whether this is a timer, an occurrence of a schedule, a publication, or a webhook that has been answered already: nobody receives an answer of the node to these.
     pub(crate) fn is_triggered(&self) -> bool {
         let is_schedule =
             |label: &str| self.sender == Principal::Node && label.starts_with(SCHEDULE);
+        let is_hook =
+            |label: &str| self.performative == Performative::Inform && label.starts_with(HOOK);
         self.timer().or_else(|| self.topic()).is_some()
-            || self.reply_with.as_deref().is_some_and(is_schedule)
+            || self
+                .reply_with
+                .as_deref()
+                .is_some_and(|label| is_schedule(label) || is_hook(label))
     }
 
     /// See [`Step::NodeRole`](crate::envelope::Step::NodeRole). The name of a timer is data of its agent, and is left out.

@@ -1,6 +1,9 @@
 //! The single point of authorization: only [`Trust::authorize`] makes a [`Permit`], and only a permit delivers.
 
+mod external;
 mod ways;
+
+pub use external::ExternalCaller;
 
 use std::{fmt, sync::Arc, time::SystemTime};
 

@@ -8,6 +8,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 use crate::{
     id::{Address, Name, TenantId},
     right::{Action, ParseRightError, Resource, Right, ThingName},
+    url::UrlPattern,
 };
 
 /// A pattern of resources. [`ParseRightError::Pattern`] lists the forms.
@@ -30,6 +31,8 @@ pub enum Pattern {
     /// `tenant#prefix*`: each key, secret or tool whose name starts with these bytes. `orders*` also matches
     /// `orders-of-others`: end a prefix with the separator of the names.
     Things(TenantId, Prefix),
+    /// `[METHODS ]URL`: HTTP requests. Only a [`Grant`] of the action `http` is parsed with it.
+    Urls(UrlPattern),
 }
 
 /// A prefix of names of keys, secrets and tools; the empty one matches all.
@@ -73,6 +76,7 @@ impl Pattern {
             (Self::Things(mine, prefix), Resource::Thing(tenant, asked)) => {
                 mine == tenant && asked.as_str().starts_with(prefix.as_str())
             }
+            (Self::Urls(mine), Resource::Url(target)) => mine.covers(target),
             _ => false,
         }
     }
@@ -89,6 +93,7 @@ impl Pattern {
             (Self::Things(mine, prefix), Self::Things(tenant, longer)) => {
                 mine == tenant && longer.as_str().starts_with(prefix.as_str())
             }
+            (Self::Urls(mine), Self::Urls(urls)) => mine.includes(urls),
             _ => self == other,
         }
     }
@@ -97,7 +102,9 @@ impl Pattern {
         match self {
             Self::Tenant(tenant) | Self::Thing(tenant, _) | Self::Things(tenant, _) => Some(tenant),
             Self::Agent(address) => Some(&address.tenant),
-            Self::Everything | Self::Cluster | Self::Node | Self::Operator(_) => None,
+            Self::Everything | Self::Cluster | Self::Node | Self::Operator(_) | Self::Urls(_) => {
+                None
+            }
         }
     }
 }
@@ -141,6 +148,7 @@ impl fmt::Display for Pattern {
             Self::Agent(address) => address.fmt(f),
             Self::Thing(tenant, name) => write!(f, "{tenant}#{name}"),
             Self::Things(tenant, prefix) => write!(f, "{tenant}#{}*", prefix.as_str()),
+            Self::Urls(urls) => urls.fmt(f),
         }
     }
 }
@@ -179,7 +187,12 @@ impl FromStr for Grant {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (action, over) = text.split_once(' ').ok_or(ParseRightError::Right)?;
-        Ok(Self::new(action.parse()?, over.parse()?))
+        match action.parse()? {
+            Action::Http if over != "*" => {
+                Ok(Self::new(Action::Http, Pattern::Urls(over.parse()?)))
+            }
+            action => Ok(Self::new(action, over.parse()?)),
+        }
     }
 }
 

@@ -50,12 +50,13 @@ mod text;
 pub mod token;
 mod transcript;
 pub mod triggers;
+pub mod url;
 pub mod verify;
 pub mod vocabulary;
 mod wire;
 
 pub use allow::{Allowed, DeniedReason, Limit, Request, TokenDenied};
-pub use authorize::{Denied, Permit, Refusal, Said, Speech, Trust};
+pub use authorize::{Denied, ExternalCaller, Permit, Refusal, Said, Speech, Trust};
 pub use cache::{TokenCache, TokenDigest};
 pub use caveat::{Audience, Audiences, CaveatError, Caveats, Performatives, Rate};
 pub use contact::ContactDeadline;
@@ -80,8 +81,8 @@ pub use narrow::{ChainError, LIFETIME_SECONDS_MAX, Widening};
 pub use present::{Context, Presentation, PresentationError};
 pub use recent::Recent;
 pub use request::{
-    Destination, Device, Policies, PolicyAction, PolicyContext, PolicyPrincipal, PolicyRequest,
-    PolicyResource, PrincipalFacts, PrincipalId, ResourceId, Role, RuleName, Ruling,
+    Destination, Device, ExternalKind, Policies, PolicyAction, PolicyContext, PolicyPrincipal,
+    PolicyRequest, PolicyResource, PrincipalFacts, PrincipalId, ResourceId, Role, RuleName, Ruling,
 };
 pub use right::{Action, ParseRightError, Resource, Right, ThingName};
 pub use scope::{SCOPES_MAX, Scope, ScopeActions, ScopeError, Scopes};
@@ -91,6 +92,7 @@ pub use terms::{Block, Origin, Rights, Terms, TermsError, TrustDomain};
 pub use text::TextError;
 pub use token::{MakeError, Token};
 pub use triggers::{ParseTopicError, Schedule, Topic, Triggers};
+pub use url::{HttpTarget, ParseUrlError, UrlPattern, WebOrigin};
 pub use verify::{Proof, ProofRefused, TokenRefused, Verified};
 pub use vocabulary::{Performative, UnknownWord};
 pub use wire::{BLOCKS_MAX, TOKEN_BYTES_MAX, TOKEN_PREFIX, WireError};

@@ -140,6 +140,16 @@ words! {
         KvWrite = "kv-write",
         /// Read the contents of messages in traces.
         ContentRead = "content-read",
+        /// Add a secret, model, tool or webhook.
+        Register = "register",
+        /// Change or remove one.
+        Configure = "configure",
+        /// Use a secret, model or tool, or let an agent use it.
+        Execute = "execute",
+        /// Read the value of a secret, or let an agent read it.
+        SecretRead = "secret-read",
+        /// Send HTTP requests to a server, or let an agent send them.
+        Fetch = "fetch",
     }
 }
 
@@ -183,7 +193,7 @@ impl PolicyAction {
             Action::Operate => Some(Self::Operate),
             Action::Trace => Some(Self::Trace),
             Action::Issue => Some(Self::TokenCreate),
-            Action::Kv | Action::Secret | Action::Tool => None,
+            Action::Kv | Action::Secret | Action::Tool | Action::Http | Action::Model => None,
         }
     }
 }
@@ -201,6 +211,22 @@ words! {
         Operator = "operator",
         /// Reads only.
         Viewer = "viewer",
+    }
+}
+
+words! {
+    /// The kinds of resources through which a tenant reaches, or is reached from, outside the cluster.
+    ExternalKind {
+        /// A credential.
+        Secret = "secret",
+        /// A language model.
+        Model = "model",
+        /// A server of tools.
+        Tool = "tool",
+        /// A webhook.
+        Hook = "hook",
+        /// An HTTP server.
+        Origin = "origin",
     }
 }
 
@@ -301,6 +327,8 @@ pub enum ResourceId {
     Deployment(Address),
     /// A message of a tenant, by its id.
     Message(TenantId, Arc<str>),
+    /// A secret, model, tool or webhook of a tenant by its name, or a server that the tenant calls by its origin.
+    External(ExternalKind, TenantId, Arc<str>),
 }
 
 /// A resource with its tenant and owner.
@@ -334,7 +362,7 @@ impl PolicyResource {
             Resource::Operator(name) => ResourceId::Operator(name.clone()),
             Resource::Node => ResourceId::Node(None),
             Resource::Cluster => ResourceId::Cluster,
-            Resource::Thing(..) => return None,
+            Resource::Thing(..) | Resource::Url(_) => return None,
         }))
     }
 
@@ -343,7 +371,9 @@ impl PolicyResource {
     pub fn tenant(&self) -> Option<&TenantId> {
         match &self.id {
             ResourceId::Agent(address) | ResourceId::Deployment(address) => Some(&address.tenant),
-            ResourceId::Tenant(tenant) | ResourceId::Message(tenant, _) => Some(tenant),
+            ResourceId::Tenant(tenant)
+            | ResourceId::Message(tenant, _)
+            | ResourceId::External(_, tenant, _) => Some(tenant),
             // Nodes and the cluster serve all tenants: a role in one tenant must not cover them.
             ResourceId::Node(_) | ResourceId::Cluster => None,
             _ => self.of_tenant.as_ref(),

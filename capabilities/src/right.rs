@@ -2,7 +2,10 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use crate::id::{Address, Principal, TenantId};
+use crate::{
+    id::{Address, Principal, TenantId},
+    url::{HttpTarget, ParseUrlError},
+};
 
 /// Longest name of a key, secret or tool, in bytes: 32 rights with such names are 6 KiB of a token.
 pub const THING_BYTES_MAX: usize = 128;
@@ -28,11 +31,15 @@ pub enum Action {
     Trace,
     /// Request tokens.
     Issue,
+    /// Send an HTTP request.
+    Http,
+    /// Call a language model.
+    Model,
 }
 
 impl Action {
     /// Every action.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Send,
         Self::Deploy,
         Self::Read,
@@ -42,6 +49,8 @@ impl Action {
         Self::Tool,
         Self::Trace,
         Self::Issue,
+        Self::Http,
+        Self::Model,
     ];
 
     /// The name in tokens, policies and traces.
@@ -57,6 +66,8 @@ impl Action {
             Self::Tool => "tool",
             Self::Trace => "trace",
             Self::Issue => "issue",
+            Self::Http => "http",
+            Self::Model => "model",
         }
     }
 }
@@ -66,7 +77,7 @@ impl Action {
 pub enum ParseRightError {
     /// Unknown action.
     #[error(
-        "unknown action; expected one of send, deploy, read, operate, kv, secret, tool, trace, issue"
+        "unknown action; expected one of send, deploy, read, operate, kv, secret, tool, trace, issue, http, model"
     )]
     Action,
     /// An invalid name of a key, secret or tool.
@@ -82,6 +93,9 @@ pub enum ParseRightError {
     /// Not an action and a pattern.
     #[error("a right is an action, a space and a pattern, such as `send acme/*`")]
     Right,
+    /// Not a pattern of URLs.
+    #[error(transparent)]
+    Url(#[from] ParseUrlError),
 }
 
 impl FromStr for Action {
@@ -143,9 +157,11 @@ pub enum Resource {
     Node,
     /// The cluster: its members, its authority, its policies.
     Cluster,
-    /// A key, secret or tool of a tenant; the action says which of the three. If its name is not a valid
+    /// A key, secret, tool or model of a tenant; the action says which. If its name is not a valid
     /// [`ThingName`], the request names [`Resource::Tenant`] instead.
     Thing(TenantId, ThingName),
+    /// An HTTP request.
+    Url(Arc<HttpTarget>),
 }
 
 impl Resource {
@@ -165,7 +181,7 @@ impl Resource {
         match self {
             Self::Agent(address) => Some(&address.tenant),
             Self::Tenant(tenant) | Self::Thing(tenant, _) => Some(tenant),
-            Self::Operator(_) | Self::Node | Self::Cluster => None,
+            Self::Operator(_) | Self::Node | Self::Cluster | Self::Url(_) => None,
         }
     }
 }
@@ -179,6 +195,7 @@ impl fmt::Display for Resource {
             Self::Node => f.write_str("node"),
             Self::Cluster => f.write_str("cluster"),
             Self::Thing(tenant, name) => write!(f, "{tenant}#{name}"),
+            Self::Url(target) => target.fmt(f),
         }
     }
 }

@@ -103,7 +103,7 @@ impl Scope {
     /// [`ScopeError::Thing`] for a pattern that matches no policy resource.
     pub fn try_new(actions: ScopeActions, pattern: Pattern) -> Result<Self, ScopeError> {
         match pattern {
-            Pattern::Thing(..) | Pattern::Things(..) => Err(ScopeError::Thing),
+            Pattern::Thing(..) | Pattern::Things(..) | Pattern::Urls(_) => Err(ScopeError::Thing),
             pattern => Ok(Self { actions, pattern }),
         }
     }
@@ -150,9 +150,9 @@ fn place(resource: &PolicyResource) -> Option<Resource> {
         }
         ResourceId::Node(_) => Some(Resource::Node),
         ResourceId::Cluster => Some(Resource::Cluster),
-        ResourceId::Tenant(tenant) | ResourceId::Message(tenant, _) => {
-            Some(Resource::Tenant(tenant.clone()))
-        }
+        ResourceId::Tenant(tenant)
+        | ResourceId::Message(tenant, _)
+        | ResourceId::External(_, tenant, _) => Some(Resource::Tenant(tenant.clone())),
         ResourceId::Policy(_)
         | ResourceId::AuditLog
         | ResourceId::Certificate(_)

@@ -6,8 +6,8 @@ use std::time::Duration;
 use caxton_api::{
     paths,
     types::{
-        Agent, ApiKey, CapabilityToken, DeadLetter, JoinToken, Member, Node, Operator, Policy,
-        Tenant, TraceSummary,
+        Agent, ApiKey, CapabilityToken, DeadLetter, Hook, JoinToken, Member, Model, Node, Operator,
+        Policy, Secret, Tenant, ToolServer, TraceSummary,
     },
 };
 use clap_complete::CompletionCandidate;
@@ -125,6 +125,38 @@ pub fn operators() -> Vec<CompletionCandidate> {
 pub fn api_keys() -> Vec<CompletionCandidate> {
     live(paths::API_KEYS, |key: &ApiKey| {
         candidate(&key.name, format!("{}, of {}", key.state, key.operator))
+    })
+}
+
+/// Secrets.
+#[must_use]
+pub fn secrets() -> Vec<CompletionCandidate> {
+    live(paths::SECRETS, |secret: &Secret| {
+        candidate(&secret.name, secret.hosts.join(", "))
+    })
+}
+
+/// Language models.
+#[must_use]
+pub fn models() -> Vec<CompletionCandidate> {
+    live(paths::MODELS, |model: &Model| {
+        candidate(&model.name, model.model.clone())
+    })
+}
+
+/// Servers of tools.
+#[must_use]
+pub fn tools() -> Vec<CompletionCandidate> {
+    live(paths::TOOLS, |tool: &ToolServer| {
+        candidate(&tool.name, format!("{} tools", tool.tools.len()))
+    })
+}
+
+/// Webhooks.
+#[must_use]
+pub fn hooks() -> Vec<CompletionCandidate> {
+    live(paths::HOOKS, |hook: &Hook| {
+        candidate(&hook.name, format!("to {}", hook.to))
     })
 }
 

@@ -61,13 +61,14 @@ use crate::{
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The process: the compile process or a worker of a node, the completion for a shell, or one command.
+/// The process: the compile process, a worker or a tool of a node, the completion for a shell, or one command.
 #[must_use]
 pub fn main() -> ExitCode {
     // These processes sandbox themselves, so they start before anything opens or reads files.
     match std::env::args_os().nth(1) {
         Some(first) if first == node::COMPILE => return node::compile(),
         Some(first) if first == node::WORKER => return node::worker(),
+        Some(first) if first == node::TOOL => return node::tool(),
         Some(_) | None => {}
     }
     // Prints completions and exits if a shell asks for them (`COMPLETE=bash caxton`).

@@ -58,6 +58,21 @@ pub fn worker() -> ExitCode {
     caxton_node::run_worker(None)
 }
 
+/// The argument with which a node starts this program to confine the command of a tool.
+pub const TOOL: &str = "__tool";
+
+/// Becomes the command that the next argument describes.
+#[must_use]
+pub fn tool() -> ExitCode {
+    use std::io::Write as _;
+    let encoded = std::env::args_os().nth(2).unwrap_or_default();
+    let error = caxton_node::run_confined(&encoded.to_string_lossy());
+    let _node_has_left = writeln!(std::io::stderr(), "{error}");
+    ExitCode::FAILURE
+}
+
+pub use caxton_node::forbid_core_dumps;
+
 /// Unlocks an encrypted data folder with the configured key, for as long as the result is kept.
 pub(crate) fn unlock(config: &config::Config) -> Result<Option<Arc<Vault>>, CliError> {
     encryption::unlock(&config.encryption, &config.node.data).map_err(|error| locked(&error))

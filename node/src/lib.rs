@@ -77,10 +77,12 @@ pub fn demo_imports(name: &str) -> Option<&'static [&'static str]> {
 }
 
 pub use caxton_config::Secret;
+pub use caxton_control::secrets::forbid_core_dumps;
 pub use caxton_control::{
     IdentityError, ca as security,
     cluster::{damage::damaged_files, join::JoinClusterError, start::StartClusterError},
 };
+pub use caxton_egress::tools::run_confined;
 pub use caxton_http::openapi_json;
 pub use caxton_partitions::backup;
 pub use caxton_store as store;

@@ -50,10 +50,11 @@ pub(crate) fn set_level(level: LogLevel) {
 
 /// Libraries log from WARN on: their INFO is about internals, not about the node. `caxton` is the prefix of all our
 /// crates. The consensus engine warns of each heartbeat that a member does not answer, so only its errors are logged;
-/// its handle reports only that a group was stopped, which the caller learns too.
+/// its handle reports only that a group was stopped, which the caller learns too. The clients of tools and
+/// of name servers would quote what tenants' servers send; their callers report failures.
 fn filter(level: LogLevel) -> EnvFilter {
     EnvFilter::new(format!(
-        "warn,openraft=error,openraft::raft::raft_inner=off,caxton={level}"
+        "warn,openraft=error,openraft::raft::raft_inner=off,rmcp=off,hickory=off,caxton={level}"
     ))
 }
 

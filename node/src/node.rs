@@ -40,7 +40,13 @@ use caxton_http::{
     report,
 };
 use caxton_partitions::{Partitions, PartitionsParts};
-use caxton_runtime::{garbage, host::ProgramHost, programs::Wasm, refusals::RefusalLog};
+use caxton_runtime::{
+    external::{External, ExternalParts},
+    garbage,
+    host::ProgramHost,
+    programs::Wasm,
+    refusals::RefusalLog,
+};
 use caxton_store::history::{Queue, logs::Logs, traces::TraceRing};
 use tokio::sync::{mpsc, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -58,6 +64,9 @@ use crate::{
     ready::{Ready, ready},
     remote::Remote,
 };
+
+/// How long a stop waits to commit what agents have used of their budgets.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running node.
 #[derive(Debug)]
@@ -117,6 +126,7 @@ impl Node {
             workers(&config)?,
         ));
         wasm.check_limits(&BTreeMap::new())?;
+        let external_parts = ExternalParts::open(&config, &folder)?;
         config
             .audit_export
             .iter()
@@ -193,6 +203,19 @@ impl Node {
         let is_required = config.security.require_signed_deployment;
         let manifests = Arc::new(Manifests::new(Arc::clone(&access), is_required));
 
+        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let external = External::new(
+            external_parts,
+            &config,
+            (
+                Arc::clone(&access),
+                Arc::clone(&audit),
+                Arc::clone(&control),
+            ),
+            Arc::clone(&environment),
+            (tasks.clone(), stop.clone()),
+        );
+
         let drain = Arc::new(Drain::open(&folder));
         let traces = TraceRing::new(config.trace.hops_max);
         let traces = Arc::new(traces.with_contents(config.trace.content_bytes));
@@ -250,6 +273,7 @@ impl Node {
                 logs: logs.clone(),
                 environment: environment.clone(),
                 manifests: Arc::clone(&manifests),
+                external: Arc::clone(&external),
             })
         })
         .await?;
@@ -310,6 +334,7 @@ impl Node {
             history,
             access,
             manifests,
+            external,
             environment,
             phase: phase_now,
             identity,
@@ -319,8 +344,8 @@ impl Node {
             about,
             freed: Arc::default(),
             reloads: reload,
-            stop: CancellationToken::new(),
-            tasks: TaskTracker::new(),
+            stop,
+            tasks,
         });
         if let (Some(remote), Some(cluster)) = (&remote, &app.cluster) {
             let started = remote.start(&app, cluster);
@@ -383,6 +408,8 @@ impl Node {
         if let Some(partitions) = &app.partitions {
             let _late = tokio::time::timeout_at(deadline, partitions.service.stop()).await;
         }
+        let _late =
+            tokio::time::timeout(USAGE_TIMEOUT.min(grace / 4), app.external.usage.commit()).await;
         app.stop.cancel();
         let _late = tokio::time::timeout_at(deadline, self.control.stop()).await;
         if let Some(cluster) = &app.cluster {
@@ -431,6 +458,11 @@ fn spawn_maintenance(app: &App) {
         Arc::clone(&app.access),
         stop.clone(),
     ));
+    let external = Arc::clone(&app.external);
+    app.tasks.spawn(
+        stop.clone()
+            .run_until_cancelled_owned(async move { external.run().await }),
+    );
     let Some(cluster) = cluster else { return };
     app.tasks
         .spawn(authority::run(Arc::clone(&cluster.authority), stop.clone()));

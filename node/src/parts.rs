@@ -65,6 +65,9 @@ pub enum StartNodeError {
     /// The data folder cannot be unlocked.
     #[error(transparent)]
     Encryption(#[from] EncryptionError),
+    /// The settings of secrets or external calls cannot be used.
+    #[error(transparent)]
+    External(#[from] caxton_runtime::external::OpenExternalError),
     /// The control group for workers cannot be used.
     #[error(transparent)]
     Cgroup(#[from] CgroupError),

@@ -36,12 +36,6 @@ impl Host for Silent {
     fn kv_keys(&self, _: &str, _: Option<&str>, _: usize) -> Result<Vec<String>, AgentError> {
         Ok(Vec::new())
     }
-    fn secret(&self, _: &str) -> Result<Vec<u8>, AgentError> {
-        Err(AgentError::NotFound(String::new()))
-    }
-    fn tool(&self, _: &str, _: &str) -> Result<String, AgentError> {
-        Err(AgentError::NotFound(String::new()))
-    }
 }
 
 fn message(content: usize) -> Message {

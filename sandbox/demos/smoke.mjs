@@ -21,7 +21,7 @@ export const kvStore = { get: (k) => kv.get(k), set: (k, v) => kv.set(k, v), del
   listKeys: (prefix) => [...kv.keys()].filter((k) => k.startsWith(prefix)).sort() };
 const denied = () => { throw { payload: { tag: 'denied', val: '' } }; };
 export const authority = { narrow: denied, delegate: denied, actForSender: denied };
-export const secrets = { get: () => Buffer.from('s3cret value'), placeholder: (name) => 'cxs1_' + name };
+export const secrets = { get: () => Buffer.from('s3cret value'), placeholder: (name) => 'cxph_' + name };
 export const tools = { listTools: () => [{ name: 'sky/now', description: 'Weather', inputSchema: '{}' }],
   call: () => JSON.stringify({ content: [{ type: 'text', text: 'rain' }], isError: false }) };
 export const http = { fetch: ({ method, headers, body }) => ({ status: 200, headers, body: Buffer.from(method + ' ' + Buffer.from(body)) }) };
@@ -163,7 +163,7 @@ function checkScript(handle) {
   const answer = handle(message('request', Buffer.from('add n\nask echo $n $random\nask other hello')))[0];
   assert.equal(text(answer.content), '1\n1 4\nerror unknown-receiver: other');
   const output = (script) => text(handle(message('request', Buffer.from(script)))[0].content);
-  assert.equal(output('header a {{key}}\nfetch-headers GET u\nfetch PUT u a b'), '200\na: cxs1_key\n200 PUT a b');
+  assert.equal(output('header a {{key}}\nfetch-headers GET u\nfetch PUT u a b'), '200\na: cxph_key\n200 PUT a b');
   assert.equal(output('tools\nmodel-stream m a'), 'sky/now: Weather\na (end, 3+5 tokens)');
   assert.deepEqual(globalThis.parts, ['piece']);
   const scan = `scan-memory ${Buffer.from(Buffer.from('s3cret value').map((byte) => byte ^ 0x5a)).toString('hex')}`;

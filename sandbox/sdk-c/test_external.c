@@ -93,7 +93,7 @@ static void placeholder_survives_a_rotation_and_the_raw_value_needs_a_right(void
   assert(fails(caxton_secret_placeholder("key"), "denied"));
   fake_set_secret("key", (fake_secret_t){.value = "old"});
   const char *placeholder = caxton_secret_placeholder("key");
-  assert(strncmp(placeholder, "cxs1_key_", 9) == 0 && strspn(placeholder + 9, "0123456789abcdef") == 32);
+  assert(strncmp(placeholder, "cxph_key_", 9) == 0 && strspn(placeholder + 9, "0123456789abcdef") == 32);
   assert(fails(caxton_secret("key"), "denied"));
   fake_set_secret("key", (fake_secret_t){.value = "new", .allows_raw = true});
   assert(is(caxton_secret_placeholder("key"), placeholder) && is(caxton_secret("key"), "new"));

@@ -7,25 +7,47 @@
 mod generated {
     wasmtime::component::bindgen!({
         path: "wit",
-        world: "calling-agent",
-        // Only `ask` waits, so other calls need no fiber switch; the program runs on a
+        world: "connected-agent",
+        // Only these wait, so other calls need no fiber switch; the program runs on a
         // fiber, because it is interrupted each millisecond.
-        imports: { "caxton:agent/calls.ask": async | trappable, default: trappable },
+        imports: {
+            "caxton:agent/calls.ask": async | trappable,
+            "caxton:agent/secrets.get": async | trappable,
+            "caxton:agent/tools": async | trappable,
+            "caxton:agent/http": async | trappable,
+            "caxton:agent/models.complete": async | trappable,
+            "caxton:agent/models.next-piece": async | trappable,
+            "caxton:agent/parts": async | trappable,
+            default: trappable,
+        },
         exports: { default: async },
-        additional_derives: [PartialEq, Eq],
+        additional_derives: [PartialEq],
     });
 }
 
 pub(crate) use generated::caxton::agent::{
-    authority, calls, kv, log, messaging, secrets, timers, tools, topics, types,
+    authority, calls, http, kv, log, messaging, models, parts, secrets, timers, tools, topics,
+    types,
 };
-pub(crate) use generated::{CallingAgent as Agent, CallingAgentPre as AgentPre};
+pub(crate) use generated::{ConnectedAgent as Agent, ConnectedAgentPre as AgentPre};
 
 pub use generated::caxton::agent::authority::Narrowing;
 pub use generated::caxton::agent::calls::CallError;
+pub use generated::caxton::agent::http::{Request as HttpRequest, Response as HttpResponse};
 pub use generated::caxton::agent::log::Level;
+pub use generated::caxton::agent::models::{Completion, Prompt, Role, ToolCall, Turn};
 pub use generated::caxton::agent::timers::{Due, Timer};
+pub use generated::caxton::agent::tools::Tool;
 pub use generated::caxton::agent::types::{AgentError, Delivery, Message, Outgoing, Performative};
+
+// `bindgen!` derives the same traits for all types, and a prompt has a float.
+impl Eq for AgentError {}
+impl Eq for CallError {}
+impl Eq for Due {}
+impl Eq for Message {}
+impl Eq for Narrowing {}
+impl Eq for Outgoing {}
+impl Eq for Timer {}
 
 /// The package that programs are compiled against, as in the names of imports and exports.
 pub(crate) const PACKAGE: &str = "caxton:agent";
@@ -36,7 +58,7 @@ pub(crate) const HANDLE_MESSAGE: &str = "handle-message";
 /// The interface of [`Host::ask`](crate::Host::ask), without its version.
 pub const CALLS: &str = "caxton:agent/calls";
 /// The interfaces that a program may import.
-pub(crate) const IMPORTS: [&str; 10] = [
+pub(crate) const IMPORTS: [&str; 13] = [
     "caxton:agent/types@0.1.0",
     "caxton:agent/log@0.1.0",
     "caxton:agent/messaging@0.1.0",
@@ -47,6 +69,9 @@ pub(crate) const IMPORTS: [&str; 10] = [
     "caxton:agent/calls@0.1.0",
     "caxton:agent/timers@0.1.0",
     "caxton:agent/topics@0.1.0",
+    "caxton:agent/http@0.1.0",
+    "caxton:agent/models@0.1.0",
+    "caxton:agent/parts@0.1.0",
 ];
 
 impl CallError {

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::bindings::{AgentError, CallError, Due, Level, Message, Narrowing, Outgoing, Timer};
+use crate::external::{AwaitedEvent, ExternalCall, ExternalEvent};
 
 /// The reply to a call of another agent.
 pub type AwaitedReply = Pin<Box<dyn Future<Output = Result<Message, CallError>> + Send>>;
@@ -131,17 +132,31 @@ pub trait Host: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<String>, AgentError>;
 
-    /// A secret's value.
+    /// The placeholder of a secret.
     ///
     /// # Errors
     /// Denied or not found.
-    fn secret(&self, name: &str) -> Result<Vec<u8>, AgentError>;
+    fn placeholder(&self, _name: &str) -> Result<String, AgentError> {
+        Err(unsupported("secrets"))
+    }
 
-    /// Calls a tool with JSON arguments; the result is JSON.
+    /// Starts an external call, and returns its number. An implementer MUST do the work in another task, MUST end it within the
+    /// limits `wait`, `external_calls` and `external_bytes`, and MUST cancel it at the end of the reaction.
     ///
     /// # Errors
-    /// Denied, not found, or the tool failed.
-    fn tool(&self, name: &str, arguments: &str) -> Result<String, AgentError>;
+    /// The call was not started.
+    fn begin_external(&self, _call: ExternalCall) -> Result<u32, AgentError> {
+        Err(unsupported("external calls"))
+    }
+
+    /// The next event of one of these calls. A call that is not open fails at once.
+    fn external_event(&self, calls: Vec<u32>, _timeout: Option<Duration>) -> AwaitedEvent {
+        let failed = ExternalEvent::Failed(unsupported("external calls").into());
+        Box::pin(ready(calls.first().map(|call| (*call, failed))))
+    }
+
+    /// Cancels an external call, unless it has ended.
+    fn end_external(&self, _call: u32) {}
 }
 
 fn unsupported(what: &str) -> AgentError {

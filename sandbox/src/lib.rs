@@ -16,7 +16,8 @@
 //! | `engine`, `capacity` | the shared pool of instances and its capacity |
 //! | `program`, `instance` | loading, starting, delivering |
 //! | `state`, `link`, `draft` | one reaction: its resources, host calls and effects |
-//! | `wasi/` | clocks, random numbers, environment and output |
+//! | `external` | calls of HTTP servers, models and tools |
+//! | `wasi/` | clocks, random numbers, environment, output and HTTP |
 //! | `worker/` | the same in a confined process for each tenant |
 //! | `fault`, `backtrace` | why a reaction failed, and in which functions |
 //! | `lane`, `ticker`, `clock` | scheduling, interruption and time measurement |
@@ -36,6 +37,7 @@ mod clock;
 mod compile;
 mod draft;
 mod engine;
+mod external;
 mod fault;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
@@ -53,8 +55,8 @@ mod wasi;
 mod worker;
 
 pub use bindings::{
-    AgentError, CALLS, CallError, Delivery, Due, Level, Message, Narrowing, Outgoing, Performative,
-    Timer,
+    AgentError, CALLS, CallError, Completion, Delivery, Due, HttpRequest, HttpResponse, Level,
+    Message, Narrowing, Outgoing, Performative, Prompt, Role, Timer, Tool, ToolCall, Turn,
 };
 pub use capacity::{Capacity, Needs, Room, agents_by_map_count};
 pub use caxton_capabilities::Digest;
@@ -64,6 +66,7 @@ pub use compile::{
 };
 pub use draft::Reaction;
 pub use engine::{Engine, EngineConfig, EngineError};
+pub use external::{AwaitedEvent, ExternalCall, ExternalEvent};
 pub use fault::Fault;
 pub use host::{AwaitedReply, Host, NewTimer};
 pub use instance::{Delivered, Instance, Usage};

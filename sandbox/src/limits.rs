@@ -202,10 +202,19 @@ limits! {
         "a language runtime that leaks is replaced before it traps; small values replace more often";
     /// Time that one call may wait for its reply. It counts neither as `wall` nor as `cpu`.
     wait: Duration = 60_000, 1 => 3_600_000, "ms",
-        "how long a mailbox can stand still behind each call of another agent";
+        "how long a mailbox can stand still behind each call of another agent or a server";
     /// Pending timers of the agent.
     timers: u64 = 10_000, 1 => 1_000_000, "timers",
         "two keys in the store each, with the content; no memory";
+    /// HTTP requests, and calls of models, tools and `secrets.get`, in one reaction.
+    external_calls: u64 = 100, 1 => 10_000, "calls",
+        "x `wait` = how long a mailbox can stand still behind one message";
+    /// Size of one external request, and of its response.
+    external_bytes: usize = 4 * MIB, KIB => 64 * MIB, "bytes",
+        "memory of the node for each of up to 16 open calls";
+    /// Bytes of the agent's HTTP requests and responses in one day (UTC).
+    external_bytes_per_day: u64 = 1024 * MIB, KIB => 1 << 50, "bytes",
+        "traffic of the cluster";
 }
 
 /// Pairs of limits of which the first must not exceed the second.

@@ -6,9 +6,9 @@ use wasmtime::component::{Component, HasSelf, InstancePre, Linker};
 
 use crate::bindings::{
     Agent, AgentError, CallError, Due, Level, Message, Narrowing, Outgoing, Timer, authority,
-    calls, kv, log, messaging, secrets, timers, tools, topics, types,
+    calls, kv, log, messaging, timers, topics, types,
 };
-use crate::draft::{LIST_MAX, Over};
+use crate::draft::LIST_MAX;
 use crate::host::NewTimer;
 use crate::state::State;
 use crate::wasi;
@@ -164,24 +164,5 @@ impl kv::Host for State {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let after = start_after.as_deref();
         Ok(self.draft.keys(&*self.host, &prefix, after, limit))
-    }
-}
-
-impl secrets::Host for State {
-    fn get(&mut self, name: String) -> Result<Result<Vec<u8>, AgentError>> {
-        self.charge()?;
-        Ok(self.host.secret(&name))
-    }
-}
-
-impl tools::Host for State {
-    fn call(&mut self, name: String, arguments: String) -> Result<Result<String, AgentError>> {
-        self.charge()?;
-        let answer = self.host.tool(&name, &arguments);
-        let sized = answer.and_then(|text| {
-            Over::check("copy_bytes", text.len(), self.limits.copy_bytes)?;
-            Ok(text)
-        });
-        Ok(sized)
     }
 }

@@ -147,12 +147,6 @@ impl Host for Recorder {
     ) -> Result<Vec<String>, AgentError> {
         self.rest.kv_keys(prefix, after, limit)
     }
-    fn secret(&self, name: &str) -> Result<Vec<u8>, AgentError> {
-        self.rest.secret(name)
-    }
-    fn tool(&self, name: &str, arguments: &str) -> Result<String, AgentError> {
-        self.rest.tool(name, arguments)
-    }
 }
 
 /// Delivers one message to a program on this host.

@@ -362,7 +362,8 @@ impl Gateway {
         self.0.parts.clock.now()
     }
 
-    pub(crate) fn record(&self, envelope: &Envelope, step: Step) {
+    /// Adds a hop to the trace of a message.
+    pub fn record(&self, envelope: &Envelope, step: Step) {
         self.record_at(self.now(), envelope, step);
     }
 

@@ -18,6 +18,16 @@ when { resource is Operator || resource is ApiKey || resource is Node };
 @id("runtime")
 permit (principal is Node, action == Action::"send", resource);
 
+// An agent may use what its tenant has outside the cluster, as far as its token and the grants of secrets allow.
+@id("external")
+permit (principal is Agent, action in [Action::"execute", Action::"secret-read", Action::"fetch"], resource)
+when { resource.tenant == principal.tenant };
+
+// A webhook may send. The node sends only to the agent that the webhook names.
+@id("webhook")
+permit (principal is Operator, action == Action::"send", resource is Agent)
+when { principal.hasTag("webhook") && principal has tenant && principal.tenant == resource.tenant };
+
 // An operator's own API key never has more rights than the operator.
 @id("own-keys")
 permit (
@@ -133,4 +143,36 @@ permit (principal, action in Action::"observe", resource)
 when {
   principal has viewer_of && resource has tenant && principal.viewer_of.contains(resource.tenant) &&
   (resource is Agent || resource is Deployment || resource is Message || resource is Tenant)
+};
+
+// Secrets, models, tools, webhooks and HTTP servers, by a role in the cluster or in their tenant. Only administrators
+// have `secret-read`.
+
+@id("external-manager")
+permit (
+  principal,
+  action in [Action::"register", Action::"configure", Action::"execute", Action::"fetch"],
+  resource
+)
+when {
+  principal in Role::"project-manager" ||
+  (principal has project_manager_of && principal.project_manager_of.contains(resource.tenant))
+};
+
+@id("external-designer")
+permit (principal, action in [Action::"execute", Action::"fetch"], resource)
+when {
+  !(resource is Secret) &&
+  (principal in Role::"agent-designer" ||
+   (principal has agent_designer_of && principal.agent_designer_of.contains(resource.tenant)))
+};
+
+@id("external-viewer")
+permit (principal, action == Action::"read", resource)
+when {
+  (resource is Secret || resource is Model || resource is Tool || resource is Hook) &&
+  (principal in Role::"agent-designer" || principal in Role::"operator" || principal in Role::"viewer" ||
+   (principal has agent_designer_of && principal.agent_designer_of.contains(resource.tenant)) ||
+   (principal has operator_of && principal.operator_of.contains(resource.tenant)) ||
+   (principal has viewer_of && principal.viewer_of.contains(resource.tenant)))
 };

@@ -87,9 +87,10 @@ fn weight(request: &PolicyRequest) -> usize {
         .map(|(name, value)| name.len() + value.len() + 32)
         .sum();
     let id = match &request.resource.id {
-        ResourceId::Token(id) | ResourceId::Certificate(id) | ResourceId::Message(_, id) => {
-            id.len()
-        }
+        ResourceId::Token(id)
+        | ResourceId::Certificate(id)
+        | ResourceId::Message(_, id)
+        | ResourceId::External(_, _, id) => id.len(),
         _ => 0,
     };
     let texts = [&context.classification, &context.performative];

@@ -5,8 +5,8 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use caxton_capabilities::{
-    Destination, Device, Name, PolicyAction, PolicyContext, PolicyPrincipal, PolicyRequest,
-    PolicyResource, PrincipalFacts, PrincipalId, ResourceId, Role, Ruling, TenantId,
+    Destination, Device, ExternalKind, Name, PolicyAction, PolicyContext, PolicyPrincipal,
+    PolicyRequest, PolicyResource, PrincipalFacts, PrincipalId, ResourceId, Role, Ruling, TenantId,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, de};
@@ -350,7 +350,14 @@ fn what(text: &str) -> Option<What> {
                 let (tenant, id) = name.split_once('/')?;
                 ResourceId::Message(tenant.parse().ok()?, id.into())
             }
-            _ => return None,
+            kind => {
+                let (tenant, name) = name.split_once('/')?;
+                ResourceId::External(
+                    ExternalKind::from_word(kind)?,
+                    tenant.parse().ok()?,
+                    name.into(),
+                )
+            }
         },
     };
     Some(What(id))

@@ -88,6 +88,19 @@ impl Directory {
                     Entity::new(uid.clone(), attributes, HashSet::new())
                         .map_err(|_error| ConvertError)?
                 }
+                Kind::Secret | Kind::Model | Kind::Tool | Kind::Hook => {
+                    let tenant = id
+                        .split_once('/')
+                        .and_then(|(tenant, _)| tenant.parse::<TenantId>().ok());
+                    let Some(tenant) = tenant else { continue };
+                    open.push((Kind::Tenant, tenant.to_string()));
+                    Entity::new(
+                        uid.clone(),
+                        belongings(Some(&tenant), None)?,
+                        HashSet::new(),
+                    )
+                    .map_err(|_error| ConvertError)?
+                }
                 // These have no attributes that the schema requires.
                 Kind::Node
                 | Kind::Cluster
@@ -96,6 +109,7 @@ impl Directory {
                 | Kind::AuditLog
                 | Kind::Certificate
                 | Kind::Message
+                | Kind::Origin
                 | Kind::Role
                 | Kind::Group => continue,
             };

@@ -6,8 +6,8 @@ use std::{
 };
 
 use caxton_capabilities::{
-    Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, PrincipalFacts, PrincipalId,
-    ResourceId, Role, TenantId,
+    ExternalKind, Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, PrincipalFacts,
+    PrincipalId, ResourceId, Role, TenantId,
 };
 use cedar_policy::{
     Context, Entities, Entity, EntityId, EntityTypeName, EntityUid, Request, RestrictedExpression,
@@ -70,6 +70,8 @@ fn resource_uid(id: &ResourceId) -> Result<EntityUid, ConvertError> {
         }
         ResourceId::Tenant(tenant) => uid(kind, tenant.as_str()),
         ResourceId::Node(name) => uid(kind, name.as_ref().map_or("node", Name::as_str)),
+        ResourceId::External(ExternalKind::Origin, _, origin) => uid(kind, origin),
+        ResourceId::External(_, tenant, name) => uid(kind, &format!("{tenant}/{name}")),
         ResourceId::Cluster => uid(kind, "cluster"),
         ResourceId::AuditLog => uid(kind, "audit"),
         ResourceId::Policy(name) | ResourceId::Operator(name) | ResourceId::ApiKey(name) => {

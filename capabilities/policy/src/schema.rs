@@ -6,7 +6,7 @@
 
 use std::fmt::Write as _;
 
-use caxton_capabilities::{PolicyAction, PrincipalId, ResourceId, Role};
+use caxton_capabilities::{ExternalKind, PolicyAction, PrincipalId, ResourceId, Role};
 
 /// The types of principals. All four can also be resources.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
@@ -79,6 +79,16 @@ pub enum Kind {
     Role,
     /// A group of an identity provider.
     Group,
+    /// A secret: `Secret::"TENANT/NAME"`.
+    Secret,
+    /// A language model.
+    Model,
+    /// A server of tools.
+    Tool,
+    /// A webhook.
+    Hook,
+    /// An HTTP server: `Origin::"https://api.example.com"`. Its tenant is the one that calls it.
+    Origin,
 }
 
 impl Kind {
@@ -98,6 +108,11 @@ impl Kind {
         Self::Message,
         Self::Role,
         Self::Group,
+        Self::Secret,
+        Self::Model,
+        Self::Tool,
+        Self::Hook,
+        Self::Origin,
     ];
 
     /// Its name in policies.
@@ -118,6 +133,11 @@ impl Kind {
             Self::Message => "Message",
             Self::Role => "Role",
             Self::Group => "Group",
+            Self::Secret => "Secret",
+            Self::Model => "Model",
+            Self::Tool => "Tool",
+            Self::Hook => "Hook",
+            Self::Origin => "Origin",
         }
     }
 
@@ -142,6 +162,11 @@ impl Kind {
             ResourceId::ApiKey(_) => Self::ApiKey,
             ResourceId::Deployment(_) => Self::Deployment,
             ResourceId::Message(..) => Self::Message,
+            ResourceId::External(ExternalKind::Secret, ..) => Self::Secret,
+            ResourceId::External(ExternalKind::Model, ..) => Self::Model,
+            ResourceId::External(ExternalKind::Tool, ..) => Self::Tool,
+            ResourceId::External(ExternalKind::Hook, ..) => Self::Hook,
+            ResourceId::External(ExternalKind::Origin, ..) => Self::Origin,
         }
     }
 
@@ -166,7 +191,15 @@ impl Kind {
     const fn has_tenant_always(self) -> bool {
         matches!(
             self,
-            Self::Agent | Self::Tenant | Self::Deployment | Self::Message
+            Self::Agent
+                | Self::Tenant
+                | Self::Deployment
+                | Self::Message
+                | Self::Secret
+                | Self::Model
+                | Self::Tool
+                | Self::Hook
+                | Self::Origin
         )
     }
 
@@ -187,8 +220,8 @@ impl Kind {
 #[must_use]
 pub const fn resources(action: PolicyAction) -> &'static [Kind] {
     use Kind::{
-        Agent, ApiKey, AuditLog, Certificate, Cluster, Deployment, Message, Node, Operator, Policy,
-        Tenant, Token,
+        Agent, ApiKey, AuditLog, Certificate, Cluster, Deployment, Hook, Message, Model, Node,
+        Operator, Origin, Policy, Secret, Tenant, Token, Tool,
     };
     match action {
         PolicyAction::Send => &[Agent, Tenant, Operator, ApiKey, Node],
@@ -209,6 +242,10 @@ pub const fn resources(action: PolicyAction) -> &'static [Kind] {
             Certificate,
             Deployment,
             Message,
+            Secret,
+            Model,
+            Tool,
+            Hook,
         ],
         PolicyAction::Logs => &[Agent, Tenant, Node],
         PolicyAction::Trace => &[Agent, Tenant, Message],
@@ -224,6 +261,10 @@ pub const fn resources(action: PolicyAction) -> &'static [Kind] {
         PolicyAction::ClusterAdmin => &[Cluster, Node],
         PolicyAction::Connect => &[Agent, Tenant, Node],
         PolicyAction::KvRead | PolicyAction::KvWrite | PolicyAction::ContentRead => &[Agent],
+        PolicyAction::Register | PolicyAction::Configure => &[Secret, Model, Tool, Hook],
+        PolicyAction::Execute => &[Secret, Model, Tool],
+        PolicyAction::SecretRead => &[Secret],
+        PolicyAction::Fetch => &[Origin],
     }
 }
 

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use caxton_capabilities::{
-    Policies, PolicyAction, PolicyContext, PolicyPrincipal, PolicyRequest, PolicyResource,
-    PrincipalId, ResourceId, Role,
+    ExternalKind, Policies, PolicyAction, PolicyContext, PolicyPrincipal, PolicyRequest,
+    PolicyResource, PrincipalId, ResourceId, Role,
 };
 use caxton_policy::{
     Engine, Source, load,
@@ -46,6 +46,10 @@ fn reach(
             Kind::ApiKey => ResourceId::ApiKey("some-key".parse().unwrap()),
             Kind::Deployment => ResourceId::Deployment(address),
             Kind::Message => ResourceId::Message("acme".parse().unwrap(), "msg".into()),
+            Kind::Secret | Kind::Model | Kind::Tool | Kind::Hook | Kind::Origin => {
+                let kind = ExternalKind::from_word(&kind.as_str().to_lowercase()).unwrap();
+                ResourceId::External(kind, "acme".parse().unwrap(), "one".into())
+            }
             Kind::Role | Kind::Group => unreachable!("no action has them"),
         }
     };

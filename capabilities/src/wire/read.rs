@@ -260,8 +260,18 @@ impl<'a> Reader<'a> {
             5 => Pattern::Agent(self.address("pattern")?),
             6 => Pattern::Thing(self.parsed("pattern")?, self.parsed("pattern")?),
             7 => Pattern::Things(self.parsed("pattern")?, self.parsed("pattern")?),
+            8 if action == Action::Http => {
+                let text: String = self.parsed("pattern")?;
+                // Each pattern has one encoding.
+                let urls = text.parse().ok().map(Pattern::Urls);
+                let urls = urls.filter(|urls| urls.to_string() == text);
+                urls.ok_or(self.bad("pattern"))?
+            }
             _ => return Err(self.bad("pattern")),
         };
+        if action == Action::Http && !matches!(over, Pattern::Everything | Pattern::Urls(_)) {
+            return Err(self.bad("pattern"));
+        }
         Ok(Grant::new(action, over))
     }
 }

@@ -131,6 +131,10 @@ pub(crate) fn grant_bytes(grant: &Grant) -> Vec<u8> {
             text(&mut out, tenant.as_str());
             text(&mut out, prefix.as_str());
         }
+        Pattern::Urls(urls) => {
+            out.push(8);
+            text(&mut out, &urls.to_string());
+        }
     }
     out
 }
@@ -146,6 +150,8 @@ const fn action(action: Action) -> u8 {
         Action::Tool => 7,
         Action::Trace => 8,
         Action::Issue => 9,
+        Action::Http => 10,
+        Action::Model => 11,
     }
 }
 

@@ -21,7 +21,9 @@ pub(crate) fn right(text: &str) -> Right {
         Pattern::Node => Resource::Node,
         Pattern::Cluster => Resource::Cluster,
         Pattern::Thing(tenant, name) => Resource::Thing(tenant, name),
-        Pattern::Everything | Pattern::Things(..) => panic!("no resource: {text}"),
+        Pattern::Everything | Pattern::Things(..) | Pattern::Urls(_) => {
+            panic!("no resource: {text}")
+        }
     };
     Right::new(grant.action, resource)
 }

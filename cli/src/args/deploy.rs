@@ -80,7 +80,8 @@ pub struct SettingFlags {
     /// Schedule, NAME=CRON and optionally a time zone, such as 'nightly=30 2 * * * Europe/Vienna'; repeatable
     #[arg(long = "schedule", value_name = "NAME=CRON", help_heading = "Program")]
     pub schedules: Vec<String>,
-    /// Right of the agent's capability token, `ACTION PATTERN`, such as 'send acme/*'; repeatable. By default, to send within its tenant
+    /// Right of the agent's capability token, `ACTION PATTERN`, such as 'send acme/*', 'http GET https://api.example.com/v1/*',
+    /// 'model NAME' or 'tool SERVER/*'; repeatable. By default, to send within its tenant
     #[arg(long = "right", value_name = "RIGHT", help_heading = "Access")]
     pub rights: Vec<String>,
     /// Accept messages only from these senders: TENANT/*, TENANT/AGENT, operator:NAME; repeatable

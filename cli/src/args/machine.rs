@@ -221,6 +221,8 @@ pub enum BenchPart {
     Isolation,
     /// Calls between agents, timers with 100,000 pending, and a topic with 1,000 subscribers
     Calls,
+    /// HTTP requests of agents, with and without a secret, and 1,000 at once
+    Fetch,
 }
 
 /// `caxton doctor`.

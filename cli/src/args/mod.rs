@@ -7,6 +7,7 @@ mod backup;
 mod cluster;
 mod deploy;
 pub mod examples;
+mod external;
 #[cfg(test)]
 mod former_names_tests;
 mod machine;
@@ -35,6 +36,10 @@ pub use audit::{AuditCommand, VerifyAudit};
 pub use backup::{Backup, Restore};
 pub use cluster::{ClusterCommand, DevCommand, InitCluster, Wait};
 pub use deploy::{Deploy, Develop, PlacementFlags, SettingFlags, TypedVariable};
+pub use external::{
+    AddModel, HookCommand, Listing, ModelCommand, Most, RotateSecret, SecretCommand, SetSecret,
+    ToolCommand, ValueSource,
+};
 pub use machine::{
     Api, Bench, BenchPart, Completion, ConfigCommand, ContextAdd, ContextCommand, Demo, Doctor,
     Method, Shell, StoreCommand,
@@ -188,6 +193,18 @@ pub enum Command {
     /// Send messages, follow their delivery and replay dead letters
     #[command(subcommand)]
     Message(MessageCommand),
+    /// Store credentials that agents use without seeing them
+    #[command(subcommand)]
+    Secret(SecretCommand),
+    /// Add language models for agents, with budgets
+    #[command(subcommand)]
+    Model(ModelCommand),
+    /// Add tools of the Model Context Protocol for agents
+    #[command(subcommand)]
+    Tool(ToolCommand),
+    /// Add webhooks that send messages to agents
+    #[command(subcommand)]
+    Hook(HookCommand),
     /// List and show recent traces
     #[command(subcommand)]
     Trace(TraceCommand),

@@ -45,7 +45,11 @@ const CHANGING: &[&str] = &[
     "context delete",
     "debug bundle",
     "dev down",
+    "hook add",
+    "hook delete",
     "message publish",
+    "model add",
+    "model delete",
     "node actors restart",
     "operator certificate",
     "operator key",
@@ -59,6 +63,11 @@ const CHANGING: &[&str] = &[
     "revoke key",
     "revoke operator",
     "revoke token",
+    "secret delete",
+    "secret grant",
+    "secret revoke",
+    "secret rotate",
+    "secret set",
     "security emergency-rotate",
     "security retire",
     "security revoke",
@@ -70,6 +79,9 @@ const CHANGING: &[&str] = &[
     "tenant quota",
     "token create",
     "token revoke",
+    "tool add",
+    "tool approve",
+    "tool delete",
 ];
 
 /// The id of that flag.

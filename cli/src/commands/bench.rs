@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 12] = [
+const ALL: [BenchPart; 13] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -42,6 +42,7 @@ const ALL: [BenchPart; 12] = [
     BenchPart::Throughput,
     BenchPart::Durable,
     BenchPart::Calls,
+    BenchPart::Fetch,
     BenchPart::Agents,
     BenchPart::Neighbour,
     BenchPart::Cluster,
@@ -114,6 +115,7 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
                 figures.extend(inside(&args, &progress, Part::Throughput).await?);
             }
             BenchPart::Durable => figures.extend(inside(&args, &progress, Part::Durable).await?),
+            BenchPart::Fetch => figures.extend(inside(&args, &progress, Part::Fetch).await?),
             BenchPart::Calls => figures.extend(inside(&args, &progress, Part::Calls).await?),
             BenchPart::Neighbour => {
                 figures.extend(inside(&args, &progress, Part::Neighbour).await?);
@@ -173,6 +175,7 @@ fn word(part: Part) -> String {
         Part::Authority => "authority".to_owned(),
         Part::Throughput => "throughput".to_owned(),
         Part::Durable => "durable messages".to_owned(),
+        Part::Fetch => "HTTP requests of agents".to_owned(),
         Part::Calls => "calls, timers and topics".to_owned(),
         Part::Neighbour => "neighbours".to_owned(),
         Part::Cluster => "cluster".to_owned(),

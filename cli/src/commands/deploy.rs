@@ -3,6 +3,7 @@
 pub(crate) mod env_file;
 pub(super) mod project;
 pub(crate) mod project_file;
+mod rights;
 mod settings;
 
 use std::{fs, path::Path, time::Duration};

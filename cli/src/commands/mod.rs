@@ -20,6 +20,7 @@ pub(crate) mod deploy;
 mod dev;
 mod develop;
 pub mod doctor;
+mod external;
 mod files;
 mod freeze;
 mod help;
@@ -154,6 +155,10 @@ pub async fn run(app: &App, command: Option<Command>) -> Result<Exit, CliError> 
         Command::Message(command) => message::run(app, command).await,
         Command::Trace(command) => trace::run(app, command).await,
         Command::Operator(command) => operator::run(app, command).await,
+        Command::Secret(command) => external::secret::run(app, command).await,
+        Command::Model(command) => external::model::run(app, command).await,
+        Command::Tool(command) => external::tool::run(app, command).await,
+        Command::Hook(command) => external::hook::run(app, command).await,
         Command::Apikey(command) => apikey::run(app, command).await,
         Command::Tenant(command) => tenant::run(app, command).await,
         Command::Revoke(command) => revoke::run(app, command).await,

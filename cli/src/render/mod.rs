@@ -1,6 +1,7 @@
 //! Output for people and scripts. Standard output has only data; progress, hints and errors go to standard error.
 
 pub mod banner;
+mod calls;
 pub mod details;
 pub mod document;
 pub mod error;

@@ -10,6 +10,7 @@ mod agent;
 mod audit;
 mod authority;
 mod cluster;
+mod external;
 mod machine;
 mod message;
 mod node;
@@ -27,6 +28,7 @@ pub use authority::{
     ARTEFACT, AUTHORITY, CERTIFICATE, CERTIFICATE_AUTHORITY, REVOCATION_LIST, REVOKED, VERDICT,
 };
 pub use cluster::{BACKUP, CLUSTER, JOIN_TOKEN, MEMBER, PARTITION};
+pub use external::{HOOK, MODEL, SECRET, TOOL_SERVER};
 pub use machine::{CHECK, CODE, CONTEXT, FIGURE, OUTCOME, SETTINGS, SETTINGS_AND_ORIGIN};
 pub use message::{
     DEAD_LETTER, PART, PASSING, PUBLICATION, PUBLISHED, SENT, STATUS, TRACE, TRACE_SUMMARY,
@@ -84,6 +86,7 @@ mod tests {
             include_str!("../../../node/api/src/types/agents.rs"),
             include_str!("../../../node/api/src/types/audit.rs"),
             include_str!("../../../node/api/src/types/cluster.rs"),
+            include_str!("../../../node/api/src/types/external.rs"),
             include_str!("../../../node/api/src/types/keys.rs"),
             include_str!("../../../node/api/src/types/messages.rs"),
             include_str!("../../../node/api/src/types/operations.rs"),
@@ -110,6 +113,10 @@ mod tests {
             OPERATOR,
             OPERATOR_CERTIFICATE,
             API_KEY,
+            SECRET,
+            MODEL,
+            TOOL_SERVER,
+            HOOK,
             TENANT,
             TENANT_QUOTA,
             FREEZE,

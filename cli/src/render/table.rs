@@ -111,8 +111,8 @@ impl Tone {
     pub fn of(state: &str) -> Self {
         match state {
             "running" | "ready" | "pass" | "done" | "handled" | "answered" | "created"
-            | "updated" | "info" | "ok" | "met" | "alive" | "healthy" | "active" | "valid"
-            | "success" => Self::Good,
+            | "updated" | "info" | "ok" | "met" | "alive" | "healthy" | "active" | "current"
+            | "valid" | "success" => Self::Good,
             "failed" | "fail" | "dead" | "dead-lettered" | "refused" | "error" | "missed"
             | "not-ready" | "down" | "isolated" | "minority" | "blocked" | "revoked"
             | "expired" | "denied" | "failure" => Self::Bad,

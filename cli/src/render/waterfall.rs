@@ -55,6 +55,7 @@ pub fn render(trace: &Trace, width: Option<usize>, wide: bool) -> String {
             false,
             drawn.as_deref().unwrap_or_default(),
         );
+        text.extend(line.message.calls.iter().map(super::calls::line));
         if let Some(reason) = &line.message.reason {
             // Writing into a string cannot fail.
             let _ = writeln!(text, "  {}", sanitize(reason, false).red());
@@ -318,6 +319,7 @@ mod tests {
             reason: None,
             content: None,
             node_role: None,
+            calls: Vec::new(),
         }
     }
 

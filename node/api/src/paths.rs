@@ -164,6 +164,30 @@ pub const TOKENS: &str = "/api/v1/tokens";
 pub const JOIN_TOKENS: &str = "/api/v1/join-tokens";
 /// `DELETE`: revokes a join token.
 pub const JOIN_TOKEN: &str = "/api/v1/join-tokens/{id}";
+/// `GET`: secrets, without their values.
+pub const SECRETS: &str = "/api/v1/secrets";
+/// `GET`, `PUT`, `DELETE`: one secret.
+pub const SECRET: &str = "/api/v1/tenants/{tenant}/secrets/{secret}";
+/// `POST`: replaces the value or the data key of a secret.
+pub const SECRET_ROTATE: &str = "/api/v1/tenants/{tenant}/secrets/{secret}/rotate";
+/// `PUT`: grants a secret to an agent. `DELETE`: revokes the grant.
+pub const SECRET_GRANT: &str = "/api/v1/tenants/{tenant}/secrets/{secret}/grants/{grantee}";
+/// `GET`: language models.
+pub const MODELS: &str = "/api/v1/models";
+/// `GET`, `PUT`, `DELETE`: one model.
+pub const MODEL: &str = "/api/v1/tenants/{tenant}/models/{model}";
+/// `GET`: servers of tools.
+pub const TOOLS: &str = "/api/v1/tools";
+/// `GET`, `PUT`, `DELETE`: one server of tools.
+pub const TOOL: &str = "/api/v1/tenants/{tenant}/tools/{tool}";
+/// `POST`: approves the descriptions that the server has now.
+pub const TOOL_APPROVE: &str = "/api/v1/tenants/{tenant}/tools/{tool}/approve";
+/// `GET`: webhooks.
+pub const HOOKS: &str = "/api/v1/hooks";
+/// `PUT`, `DELETE`: one webhook.
+pub const HOOK: &str = "/api/v1/tenants/{tenant}/hooks/{hook}";
+/// `POST`: a delivery of a webhook, which its signature authenticates.
+pub const HOOK_DELIVERY: &str = "/api/v1/hooks/{hook}";
 
 /// Fills the `{…}` parts of a path in order. All but unreserved characters (RFC 3986, section 2.3) are percent-encoded.
 #[must_use]

@@ -11,6 +11,7 @@ mod agents;
 mod audit;
 mod authority;
 mod cluster;
+mod external;
 mod keys;
 mod messages;
 mod operations;
@@ -33,6 +34,10 @@ pub use authority::{
 };
 pub use cluster::{
     ClusterStatus, JoinToken, Member, NewJoinToken, Partition, PartitionCopy, Recovery,
+};
+pub use external::{
+    Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,
+    Secret, SecretRotation, SecretText, Tool, ToolApproval, ToolServer, TracedCall,
 };
 pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{

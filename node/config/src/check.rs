@@ -12,13 +12,16 @@ use caxton_capabilities::Name;
 use super::{
     api_access::{ApiLimits, Jwt, Networks, jwt_of, limits_of},
     contradictions::{check_compile, check_encryption, check_messages, check_security},
-    documented, limits,
+    documented,
+    external::{self, ToolCommand},
+    limits,
     lists::{Labels, Seeds},
     resolve::{Origin, Resolver, Summary},
     sections::{
-        Agents, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Encryption, ExportForm,
-        Isolation, JwtSettings, LimitSettings, Log, MeshSettings, MessageAudit, Messages, Metrics,
-        Mode, NodeSettings, Security, Store, TlsSettings, Top, Trace, Workers,
+        Agents, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Egress, Encryption,
+        ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings, MessageAudit,
+        Messages, Metrics, Mode, NodeSettings, SecretSettings, Security, Store, TlsSettings,
+        TokenSettings, Top, Trace, Workers,
     },
 };
 
@@ -56,6 +59,14 @@ pub struct Config {
     pub store: Store,
     /// Encryption of the data folder.
     pub encryption: Encryption,
+    /// The keys and files of tenants' secrets.
+    pub secrets: SecretSettings,
+    /// The token that can have these keys.
+    pub secrets_token: TokenSettings,
+    /// Connections of agents to servers outside the cluster.
+    pub egress: Egress,
+    /// The commands that can be added as tools.
+    pub tool_commands: BTreeMap<Name, ToolCommand>,
     /// Where programs run.
     pub isolation: Isolation,
     /// The worker processes in which they can run.
@@ -195,6 +206,10 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let compile = Compile::read(from);
     let store = Store::read(from);
     let encryption = Encryption::read(from);
+    let secrets = SecretSettings::read(from);
+    let secrets_token = TokenSettings::read(from);
+    let egress = Egress::read(from);
+    let tool_commands = external::commands(from);
     let workers = Workers::read(from);
     let trace = Trace::read(from);
     let audit = AuditSettings::read(from);
@@ -210,6 +225,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     }
     if let Some(encryption) = &encryption {
         check_encryption(from, encryption);
+    }
+    if let (Some(secrets), Some(token)) = (&secrets, &secrets_token) {
+        external::check_secrets(from, secrets, token);
     }
     let names = ["api.tls.certificate", "api.tls.key", "api.tls.ca"];
     let tls = tls.map(|tls| check_tls(from, tls, names));
@@ -233,6 +251,10 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         cluster: cluster?,
         security: security?,
         encryption: encryption?,
+        secrets: secrets?,
+        secrets_token: secrets_token?,
+        egress: egress?,
+        tool_commands: tool_commands?,
         isolation: top.as_ref()?.isolation,
         workers: workers?,
         shutdown_grace: top?.shutdown_grace,

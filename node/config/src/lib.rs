@@ -13,6 +13,7 @@
 //! | [`values`], [`units`] | parsers for numbers, sizes, durations and paths |
 //! | [`sections`] | the settings |
 //! | [`api_access`] | access to the management API: rate limits, proxies, JSON Web Tokens |
+//! | [`external`] | keys of secrets, private addresses, and commands of tools |
 //! | [`limits`] | default limits of programs |
 //! | [`documented`] | names of settings in the published security architecture |
 //! | [`resolve`] | precedence of the sources, and the origin of each value |
@@ -37,6 +38,7 @@ mod certificates;
 mod check;
 mod contradictions;
 mod documented;
+mod external;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
@@ -63,6 +65,7 @@ mod tests;
 pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, Networks, RateMax};
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
+pub use external::{AllowedAddresses, ToolCommand};
 pub use identities::{Identities, ParseIdentitiesError};
 pub use lists::{Labels, ParseLabelsError, ParseSeedsError, Seeds};
 pub use live::{Changes, Settings};
@@ -72,8 +75,9 @@ pub use problem::{Position, Problem};
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Cluster, Compile, Encryption, ExportForm, Isolation, Log, LogFormat,
-    LogLevel, MessageAudit, Messages, Metrics, Mode, Security, Store, Trace, Workers,
+    Agents, AgentsMax, Cluster, Compile, Egress, Encryption, ExportForm, Isolation, Log, LogFormat,
+    LogLevel, MessageAudit, Messages, Metrics, Mode, SecretSettings, Security, Store,
+    TokenSettings, Trace, Workers,
 };
 
 pub use units::show_bytes;

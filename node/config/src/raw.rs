@@ -9,6 +9,7 @@ use std::{
 
 use super::{
     documented,
+    external::{COMMANDS, ITEM_END, command_keys, command_names},
     problem::{Mark, PROBLEMS_MAX, Position, Problem, line},
     sections::{LISTS, LISTS_OF_LISTS},
     suggest::nearest,
@@ -21,6 +22,8 @@ use super::{
 #[derive(Debug)]
 pub(super) struct File {
     pub(super) path: PathBuf,
+    /// The names in `tools.commands`.
+    pub(super) commands: Vec<String>,
     text: String,
     values: BTreeMap<String, (String, Mark)>,
 }
@@ -36,10 +39,16 @@ impl File {
         let tree = yaml::read(&text);
         let mut file = Self {
             path: path.to_owned(),
+            commands: command_names(&tree.entries),
             text,
             values: BTreeMap::new(),
         };
-        let keys = Keys::new(known);
+        let known: Vec<String> = known
+            .iter()
+            .cloned()
+            .chain(command_keys(&file.commands))
+            .collect();
+        let keys = Keys::new(&known);
         let mut found: Vec<(Mark, Problem)> = Vec::new();
         for fault in tree.faults {
             let problem =
@@ -129,6 +138,10 @@ impl File {
                     if LISTS_OF_LISTS.contains(&path.as_str()) =>
                 {
                     self.values.insert(path, (items.join("; "), mark));
+                    continue;
+                }
+                (Kind::Value, Node::List { items, mark }) if path.starts_with(COMMANDS) => {
+                    self.values.insert(path, (items.join(ITEM_END), mark));
                     continue;
                 }
                 (Kind::Value, Node::List { items, mark }) => {

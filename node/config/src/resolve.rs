@@ -232,6 +232,14 @@ impl<'a> Resolver<'a> {
         self.find(key).map(|found| found.text)
     }
 
+    /// The names of the commands in all files.
+    pub(super) fn command_names(&self) -> std::collections::BTreeSet<String> {
+        self.files
+            .iter()
+            .flat_map(|file| file.commands.clone())
+            .collect()
+    }
+
     /// Whether any source sets a value, even an invalid one.
     pub(super) fn is_given(&self, key: &str) -> bool {
         self.find(key).is_some()

@@ -8,6 +8,7 @@ use caxton_capabilities::Name;
 
 use super::{
     api_access::{Algorithms, Names, Networks, RateMax, rate},
+    external::{AllowedAddresses, list},
     lists::{Labels, Seeds},
     resolve::Resolver,
     units::{InvalidValue, parse_count},
@@ -352,6 +353,52 @@ section! {
     }
 }
 
+section! {
+    /// The keys and files of tenants' secrets.
+    pub struct SecretSettings in "secrets." {
+        /// The file with the key-encryption key.
+        key_file: Option<PathBuf> = "", path;
+        /// The file with a key that only opens.
+        previous_key_file: Option<PathBuf> = "", path;
+        /// The age at which data keys are rotated, and values are due.
+        rotate_after: Duration = "90d", duration(secs(1), hours(24 * 365));
+        /// The files of secrets that the cluster does not store.
+        directory: Option<PathBuf> = "", path;
+    }
+}
+
+section! {
+    /// A PKCS#11 token with the key-encryption key of secrets.
+    pub struct TokenSettings in "secrets.pkcs11." {
+        /// Its library.
+        module: Option<PathBuf> = "", path;
+        /// Its label.
+        token: String = "", parsed;
+        /// The file with the user's PIN.
+        pin_file: Option<PathBuf> = "", path;
+        /// The label of the AES-256 key.
+        key: String = "", parsed;
+        /// The label of a key that only opens.
+        previous_key: String = "", parsed;
+    }
+}
+
+section! {
+    /// Connections of agents to servers outside the cluster.
+    pub struct Egress in "egress." {
+        /// Addresses that are not public, and that they may still connect to.
+        allow_private: Vec<AllowedAddresses> = "", list;
+        /// Empty: those of the system.
+        name_servers: Vec<SocketAddr> = "", list;
+        /// CA certificates besides those of the system.
+        ca_file: Option<PathBuf> = "", path;
+        /// Calls at a time.
+        calls_max: usize = "4096", count(1, 65_536);
+        /// Calls of one tenant at a time.
+        tenant_calls_max: usize = "1024", count(1, 65_536);
+    }
+}
+
 words! {
     /// Where programs run.
     enum Isolation {
@@ -457,6 +504,8 @@ pub(super) const LISTS: &[&str] = &[
     "api.trusted_proxies",
     "auth.jwt.audiences",
     "auth.jwt.algorithms",
+    "egress.allow_private",
+    "egress.name_servers",
     "mesh.join",
     "security.api.authentication.methods",
     "security.api.authentication.jwt.audience",
@@ -483,6 +532,9 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Compile::KEYS,
         Store::KEYS,
         Encryption::KEYS,
+        SecretSettings::KEYS,
+        TokenSettings::KEYS,
+        Egress::KEYS,
         Workers::KEYS,
         Trace::KEYS,
         AuditSettings::KEYS,

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! connections .. ports, clocks, MTU and seeds, for authenticated callers only
+//! secrets ...... whether this node can use the secrets of tenants
 //! encryption ... encryption at rest: what is not encrypted yet, and the rotation of its key
 //! facts ........ the observed state of the running node, which the management API collects
 //! validity ..... what expires: certificates, revocation lists, policies, keys
@@ -15,6 +16,8 @@
 
 pub mod connections;
 mod encryption;
+mod secrets;
+pub use secrets::SecretCounts;
 pub mod facts;
 mod validity;
 
@@ -167,6 +170,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     let mut checks = vec![lifecycle(facts.phase), store(facts.is_store_writable)];
     checks.extend(facts.disk.map(disk));
     checks.extend(facts.encryption.as_ref().map(encryption::check));
+    checks.extend(facts.secrets.map(secrets::check));
     checks.extend(facts.has_workers.then(|| {
         Check::pass(
             "workers",

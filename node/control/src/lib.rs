@@ -35,6 +35,8 @@ pub mod fuzz;
 pub mod identity;
 pub mod lanes;
 pub mod replicated;
+pub mod secrets;
 pub mod tls_client;
+pub mod usage;
 
 pub use identity::IdentityError;

@@ -19,20 +19,31 @@ pub enum ConnectorError {
     Tls(rustls::Error),
 }
 
+/// The CA certificates in the PEM file `ca`.
+///
+/// # Errors
+/// The file cannot be read, or has no certificate.
+pub fn certificates(ca: &Path) -> Result<Vec<CertificateDer<'static>>, ConnectorError> {
+    let file = |why: &dyn std::fmt::Display| ConnectorError::File(why.to_string());
+    let text = read_text(ca).map_err(|why| file(&with_cause(&why)))?;
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let certificates = certificates.map_err(|why| file(&why))?;
+    if certificates.is_empty() {
+        return Err(file(&"the file contains no certificate"));
+    }
+    Ok(certificates)
+}
+
 /// A TLS client that trusts the CA certificates in the PEM file `ca`, which is read now.
 ///
 /// # Errors
 /// The file cannot be read, or has no certificate.
 pub fn connector(ca: &Path) -> Result<TlsConnector, ConnectorError> {
-    let file = |why: &dyn std::fmt::Display| ConnectorError::File(why.to_string());
     let mut roots = RootCertStore::empty();
-    let text = read_text(ca).map_err(|why| file(&with_cause(&why)))?;
-    for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
-        let certificate = certificate.map_err(|why| file(&why))?;
-        roots.add(certificate).map_err(|why| file(&why))?;
-    }
-    if roots.is_empty() {
-        return Err(file(&"the file contains no certificate"));
+    for certificate in certificates(ca)? {
+        roots
+            .add(certificate)
+            .map_err(|why| ConnectorError::File(why.to_string()))?;
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)

@@ -157,6 +157,22 @@ pub fn variable(value: &str) -> &str {
     value.trim_end_matches(['\n', '\r'])
 }
 
+/// The value of a secret in a file: text in any of these encodings, with Unix line ends and without the last one. Other bytes
+/// stay as they are.
+#[must_use]
+pub fn secret_value(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
+    let is_text = |text: &Zeroizing<String>| {
+        !text.contains(|letter: char| letter.is_control() && !letter.is_ascii_whitespace())
+    };
+    let Some(text) = decode(bytes).ok().filter(is_text) else {
+        return bytes.to_vec().into();
+    };
+    text.trim_end_matches(['\r', '\n'])
+        .replace("\r\n", "\n")
+        .into_bytes()
+        .into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -69,6 +69,8 @@ pub struct App {
     pub access: Arc<AccessService>,
     /// Verifies that deployments match their signed manifests.
     pub manifests: Arc<Manifests>,
+    /// Secrets, and calls of servers outside the cluster.
+    pub external: Arc<caxton_runtime::external::External>,
     pub environment: Arc<Environment>,
     pub phase: watch::Receiver<Phase>,
     pub identity: Arc<Identity>,

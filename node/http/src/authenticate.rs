@@ -72,13 +72,16 @@ impl From<String> for AuthenticationFailure {
     }
 }
 
-/// Passes on authenticated requests, and all requests for the health probes.
+/// Passes on authenticated requests, all requests for the health probes, and deliveries of webhooks, whose handler verifies their
+/// signatures.
 pub(super) async fn authenticate(
     State(plane): State<Arc<HandlerContext>>,
     request: Request,
     next: Next,
 ) -> Response {
-    if matches!(request.uri().path(), paths::LIVE | paths::READY) {
+    let route = request.extensions().get().map(MatchedPath::as_str);
+    let is_delivery = route == Some(paths::HOOK_DELIVERY) && request.method() == http::Method::POST;
+    if is_delivery || matches!(request.uri().path(), paths::LIVE | paths::READY) {
         return next.run(request).await;
     }
     let origin = origin(&plane, &request);
@@ -110,7 +113,7 @@ pub(super) async fn authenticate(
     answer
 }
 
-fn origin(plane: &HandlerContext, request: &Request) -> UnauthenticatedRequest {
+pub(super) fn origin(plane: &HandlerContext, request: &Request) -> UnauthenticatedRequest {
     let mark = dry_run::mark(request.uri().query());
     let operation = format!("{} {}{mark}", request.method(), request.uri().path());
     let trace = request.extensions().get().map(|RequestTrace(trace)| *trace);
@@ -144,6 +147,10 @@ async fn known_caller(
     let kind = Kind::of(request.method(), route);
     if let Err(soon) = plane.limits().request(&budget, kind, plane.now_ns()) {
         return (Failure::from(soon).into_response(), vec![soon.standing()]);
+    }
+    // Also a node that only forwards a value has it in its memory.
+    if matches!(route, Some(paths::SECRET | paths::SECRET_ROTATE)) {
+        caxton_control::secrets::forbid_core_dumps();
     }
     request.extensions_mut().insert(caller);
     let answer = match Forwarding::place(&request) {

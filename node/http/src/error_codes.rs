@@ -286,7 +286,7 @@ impl From<ChangeAccessError> for Failure {
         let text = error.to_string();
         match error {
             ChangeAccessError::Change(ChangeError::Unknown { .. }) => Self::not_found(text),
-            ChangeAccessError::Change(ChangeError::Exists { .. })
+            ChangeAccessError::Change(ChangeError::Exists { .. } | ChangeError::Changed { .. })
             | ChangeAccessError::Elsewhere(_) => Self::new(codes::CONFLICT, text),
             ChangeAccessError::LockedOut(lockouts) => {
                 Self::new(codes::CONFLICT, text).findings(lockouts.lines())

@@ -71,6 +71,8 @@ pub(super) enum Method {
     Certificate,
     /// The user that runs the node, or root, on the local socket.
     Local,
+    /// The signature of a webhook.
+    Webhook,
 }
 
 impl Method {
@@ -81,6 +83,7 @@ impl Method {
             Self::Jwt => "jwt",
             Self::Certificate => "certificate",
             Self::Local => "local",
+            Self::Webhook => "webhook",
         }
     }
 }
@@ -202,7 +205,7 @@ impl<S: Sync + Send> FromRequestParts<S> for PathParams {
     }
 }
 
-async fn path<T: DeserializeOwned + Send, S: Sync + Send>(
+pub(super) async fn path<T: DeserializeOwned + Send, S: Sync + Send>(
     parts: &mut Head,
     state: &S,
 ) -> Answer<T> {
@@ -326,6 +329,22 @@ pub(super) async fn octets(
         },
     )
     .await
+}
+
+/// The headers and the body of a request of any media type.
+pub(super) async fn any_body(
+    request: Request,
+    plane: &HandlerContext,
+    bytes_max: usize,
+) -> Answer<(HeaderMap, Bytes)> {
+    let (head, body) = request.into_parts();
+    let bounds = Bounds {
+        bytes_max,
+        time: plane.config().api.request_timeout,
+        pause: plane.body_pause(),
+    };
+    let bytes = read(&head.headers, body, &bounds).await?;
+    Ok((head.headers, bytes))
 }
 
 impl FromRequest<Arc<HandlerContext>> for Wasm {

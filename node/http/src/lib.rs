@@ -25,6 +25,7 @@
 //!   access ................ operators, API keys, tenants, policies, revocations and the freeze
 //!   agents, deploy, deploy_checks ... agents and their deployments
 //!   messages, traces, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
+//!   external .............. secrets, models, tools and webhooks
 //!   kv ......... keys that agents store
 //!   cluster, drain, authority, join_tokens ... members and certificates
 //!   actors, audit, health, load, metrics, nodes, programs ... the node
@@ -82,6 +83,7 @@ mod deploy_checks;
 mod drain;
 mod dry_run;
 mod error_codes;
+mod external;
 mod extract;
 mod forward;
 mod forwarded;

@@ -110,6 +110,7 @@ fn encode(app: &App, plane: &HandlerContext) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     agents::register(app, &mut registry);
     mesh::register(app, &mut registry);
+    app.external.measures.register(&mut registry);
     let mut gauge = |name: &str, help: &str, value: u64| {
         registry.register(name, help, gauge_of(value));
     };
@@ -127,6 +128,11 @@ fn encode(app: &App, plane: &HandlerContext) -> Result<String, fmt::Error> {
         "caxton_audit_gap_seconds",
         "Time before this start for which events of messages may be missing in the audit log",
         app.audit.gap_seconds(),
+    );
+    gauge(
+        "caxton_external_calls_in_progress",
+        "External calls that have not ended",
+        app.external.calls_in_progress() as u64,
     );
     health::register(&plane.facts(), &mut registry);
     requests(plane, &mut registry);

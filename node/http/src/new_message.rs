@@ -29,7 +29,7 @@ pub(super) const DEFAULT_TENANT: &str = "default";
 const WAIT_MS_MAX: u64 = 600_000;
 /// Longest idempotency key in bytes: enough for a UUID and a hash.
 const KEY_BYTES_MAX: usize = 128;
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// Parses the address of an agent; without a tenant it is `default`.
 pub(super) fn receiver(text: &str) -> Answer<Address> {

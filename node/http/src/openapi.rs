@@ -26,6 +26,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     access::{api_keys, certificates, freeze, operators, policies, revocations, tenants, tokens},
     actors, agents, audit, authority, cluster, dead_letter_batches, dead_letters, deploy,
+    external::{deliveries, grants, hooks, models, secrets, tools},
     extract::{Caller, NoQuery},
     health, join_tokens, kv, load, log_search, logs, messages, metrics, nodes,
     permit::{HandlerContext, Shared},
@@ -128,6 +129,30 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
             freeze::unfreeze
         ))
         .routes(routes!(tokens::list_tokens))
+        .routes(routes!(secrets::list_secrets))
+        .routes(routes!(
+            secrets::get_secret,
+            secrets::set_secret,
+            secrets::delete_secret
+        ))
+        .routes(routes!(secrets::rotate_secret))
+        .routes(routes!(grants::grant_secret, grants::revoke_secret))
+        .routes(routes!(models::list_models))
+        .routes(routes!(
+            models::get_model,
+            models::set_model,
+            models::delete_model
+        ))
+        .routes(routes!(tools::list_tools))
+        .routes(routes!(
+            tools::get_tool,
+            tools::set_tool,
+            tools::delete_tool
+        ))
+        .routes(routes!(tools::approve_tool))
+        .routes(routes!(hooks::list_hooks))
+        .routes(routes!(hooks::set_hook, hooks::delete_hook))
+        .routes(routes!(deliveries::deliver_hook))
         .routes(routes!(cluster::get_cluster))
         .routes(routes!(cluster::list_members))
         .routes(routes!(cluster::stream_members))

@@ -16,11 +16,13 @@ use caxton_capabilities::{
 };
 use caxton_config::MessageAudit;
 use caxton_control::access::{
-    document::Access,
+    document::{Access, SecretRow},
     manifests::{DeployerManifest, NotSigned},
     service::InForce,
 };
+use caxton_egress::SecretValue;
 use caxton_files::full_disk::SpaceCheck;
+use caxton_runtime::external::ValueError;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::Instant,
@@ -285,6 +287,15 @@ impl HandlerContext {
     /// The access document in force.
     pub(super) fn access(&self) -> Arc<Access> {
         Arc::clone(&self.app.access.in_force().access)
+    }
+
+    /// The valid values of a secret, to verify a signature with.
+    pub(super) async fn secret_values(
+        &self,
+        name: &Address,
+        row: &SecretRow,
+    ) -> Result<(Arc<SecretValue>, Option<Arc<SecretValue>>), ValueError> {
+        self.app.external.values(name, row).await
     }
 
     /// Whether `caller` may do it, without an audit event: for items of lists.

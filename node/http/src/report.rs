@@ -80,6 +80,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
         control_group: app.cluster.as_deref().and_then(control_group),
         validities,
         has_workers: app.config.isolation == caxton_config::Isolation::Process,
+        secrets: app.external.secret_counts(),
         encryption: app.vault.as_ref().map(|vault| vault.status()),
         is_without_jwt_keys: jwt_keys == Some(KeysHeld::Missing),
     }

@@ -71,9 +71,11 @@ pub(super) fn completed(
     let actor = match caller.method {
         // The user who runs the node is not an operator.
         Method::Local => caller.credential.clone(),
-        Method::ApiKey | Method::ServiceToken | Method::Jwt | Method::Certificate => {
-            caller.principal.to_string()
-        }
+        Method::ApiKey
+        | Method::ServiceToken
+        | Method::Jwt
+        | Method::Certificate
+        | Method::Webhook => caller.principal.to_string(),
     };
     let resource = resource(&requested.resource);
     let mut event = Event::new(moment(now), kind, &actor, &action, &resource);
@@ -91,7 +93,7 @@ pub(super) fn completed(
 pub(super) fn session(caller: &Caller, is_made: bool, node: &Name, now: SystemTime) -> Event {
     let kind = match caller.method {
         Method::ServiceToken => EventType::SessionRenewed,
-        Method::ApiKey | Method::Jwt | Method::Certificate | Method::Local => {
+        Method::ApiKey | Method::Jwt | Method::Certificate | Method::Local | Method::Webhook => {
             EventType::SessionOpened
         }
     };
@@ -120,6 +122,7 @@ pub(super) fn resource(resource: &PolicyResource) -> String {
         ResourceId::Operator(name) => format!("operator:{name}"),
         ResourceId::ApiKey(name) => format!("key:{name}"),
         ResourceId::Message(tenant, id) => format!("{tenant}/{id}"),
+        ResourceId::External(kind, tenant, name) => format!("{kind}:{tenant}/{name}"),
     }
 }
 

@@ -18,7 +18,10 @@ const WORK_MAX: Duration = Duration::from_secs(900);
 /// Timeout until the response starts. Streams start at once, and then have no timeout.
 pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str) -> Duration {
     let more = match route {
-        paths::MESSAGES | paths::REPLY_STREAM | paths::TOPIC_MESSAGES => WAIT_MAX,
+        paths::MESSAGES | paths::REPLY_STREAM | paths::TOPIC_MESSAGES | paths::HOOK_DELIVERY => {
+            WAIT_MAX
+        }
+        paths::TOOL | paths::TOOL_APPROVE => WORK_MAX,
         paths::PROGRAMS
         | paths::AGENT
         | paths::AGENT_ROLLBACK

@@ -20,6 +20,7 @@ use utoipa::{
 const TAIL_MAX: usize = u32::MAX as usize;
 
 const NAME: &str = "^[a-z0-9][a-z0-9-]{1,62}[a-z0-9]$";
+const GRANTEE: &str = r"^(\*|[a-z0-9][a-z0-9-]{1,62}[a-z0-9])$";
 const ADDRESS: &str = "^([a-z0-9][a-z0-9-]{1,62}[a-z0-9]/)?[a-z0-9][a-z0-9-]{1,62}[a-z0-9]$";
 const FULL_ADDRESS: &str = "^[a-z0-9][a-z0-9-]{1,62}[a-z0-9]/[a-z0-9][a-z0-9-]{1,62}[a-z0-9]$";
 const ADDRESSES: &str = "^([a-z0-9][a-z0-9-]{1,62}[a-z0-9]/)?[a-z0-9][a-z0-9-]{1,62}[a-z0-9]\
@@ -71,6 +72,15 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("", "operator", NAME),
     ("", "policy", NAME),
     ("", "topic", TOPIC),
+    ("", "secret", NAME),
+    ("", "model", NAME),
+    ("", "tool", NAME),
+    ("", "hook", NAME),
+    ("", "grantee", GRANTEE),
+    ("list_secrets", "cursor", FULL_ADDRESS),
+    ("list_models", "cursor", FULL_ADDRESS),
+    ("list_tools", "cursor", FULL_ADDRESS),
+    ("list_hooks", "cursor", FULL_ADDRESS),
     ("", "program", PROGRAM),
     ("", "message", MESSAGE),
     ("", "Idempotency-Key", KEY),
@@ -116,6 +126,11 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("DeadLetterSelection", "until", TIME),
     ("DeadLetterSelection", "cursor", DEAD_LETTER_BATCH_CURSOR),
     ("NewValue", "content_base64", BASE64),
+    ("NewSecret", "commands", NAME),
+    ("NewToolServer", "command", NAME),
+    ("NewToolServer", "secret", NAME),
+    ("NewHook", "to", NAME),
+    ("NewHook", "secret", NAME),
 ];
 
 /// A schema, one of its fields, and the pattern for the permitted words.

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use caxton_actors::{gateway::SENDERS_MAX, ports::Accepts};
 use caxton_api::types;
 use caxton_capabilities::{
-    Address, Contents, Grant, Moment, Name, Pattern, PolicyAction, Rate, Refusal, ResourceId,
-    Rights, Widened, widening,
+    Action, Address, Contents, ExternalKind, Grant, Moment, Name, Pattern, PolicyAction, Rate,
+    Refusal, ResourceId, Rights, TenantId, Widened, widening,
 };
 
 use super::{
@@ -48,7 +48,7 @@ pub(super) async fn rights(
     };
     let grants: Vec<Grant> = asked.iter().map(grant).collect::<Answer<_>>()?;
     for grant in &grants {
-        let requested = required_action(grant);
+        let requested = required_action(grant, &agent.tenant);
         if !plane.may(caller, &requested) {
             let refused = plane.refuse(caller, &requested, Refusal::Beyond).await;
             return Err(refused.findings(vec![format!("right `{grant}`")]));
@@ -63,7 +63,10 @@ pub(super) async fn rights(
 
 /// The action that the deployer must be permitted to grant this right. For actions that policies do not know, and
 /// patterns over everything, it is the administration of the cluster.
-fn required_action(grant: &Grant) -> RequestedAction {
+fn required_action(grant: &Grant, tenant: &TenantId) -> RequestedAction {
+    if let Some(external) = external_action(grant, tenant) {
+        return external;
+    }
     let everything = RequestedAction::new(PolicyAction::ClusterAdmin, ResourceId::Cluster);
     let Some(action) = PolicyAction::of(grant.action) else {
         return everything;
@@ -73,11 +76,48 @@ fn required_action(grant: &Grant) -> RequestedAction {
         Pattern::Tenant(tenant) => ResourceId::Tenant(tenant.clone()),
         Pattern::Operator(name) => ResourceId::Operator(name.clone()),
         Pattern::Node => ResourceId::Node(None),
-        Pattern::Everything | Pattern::Cluster | Pattern::Thing(..) | Pattern::Things(..) => {
+        Pattern::Everything
+        | Pattern::Cluster
+        | Pattern::Thing(..)
+        | Pattern::Things(..)
+        | Pattern::Urls(_) => {
             return everything;
         }
     };
     RequestedAction::new(action, id)
+}
+
+/// The action for a right to URLs, models, tools or secrets of one tenant.
+fn external_action(grant: &Grant, own: &TenantId) -> Option<RequestedAction> {
+    let (kind, action) = match grant.action {
+        Action::Http => (ExternalKind::Origin, PolicyAction::Fetch),
+        Action::Model => (ExternalKind::Model, PolicyAction::Execute),
+        Action::Tool => (ExternalKind::Tool, PolicyAction::Execute),
+        Action::Secret => (ExternalKind::Secret, PolicyAction::SecretRead),
+        _ => return None,
+    };
+    let (tenant, name) = match &grant.over {
+        Pattern::Urls(urls) => (own, urls.origin().to_string()),
+        Pattern::Tenant(tenant) => (tenant, "*".to_owned()),
+        Pattern::Thing(tenant, name) => (tenant, name.to_string()),
+        Pattern::Things(tenant, prefix) => (tenant, format!("{}*", prefix.as_str())),
+        _ => return None,
+    };
+    // Policies know a server of tools, and not its tools.
+    let name = name
+        .split_once('/')
+        .filter(|_| kind == ExternalKind::Tool)
+        .map_or(name.as_str(), |(server, _)| server);
+    // SECURITY: a pattern would pass a policy that forbids one of its names, so it needs the permission to add any.
+    let action = if action == PolicyAction::Execute && name.ends_with('*') {
+        PolicyAction::Register
+    } else {
+        action
+    };
+    Some(RequestedAction::new(
+        action,
+        ResourceId::External(kind, tenant.clone(), name.into()),
+    ))
 }
 
 /// What a version of an agent needs from the node.

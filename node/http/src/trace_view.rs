@@ -159,6 +159,7 @@ fn begun(node: &str, hop: &Hop, start: u64) -> Option<TracedMessage> {
         reason,
         content: None,
         node_role: None,
+        calls: Vec::new(),
     })
 }
 
@@ -232,6 +233,24 @@ fn text(start: &[u8]) -> Option<String> {
     Some(whole.to_owned())
 }
 
+fn traced_call(
+    call: &caxton_actors::envelope::ExternalHop,
+    ended_us: u64,
+) -> caxton_api::types::TracedCall {
+    let took_us = micros(call.took);
+    caxton_api::types::TracedCall {
+        kind: call.kind.clone(),
+        target: call.target.clone(),
+        outcome: call.outcome.clone(),
+        started_us: ended_us.saturating_sub(took_us),
+        took_us,
+        sent_bytes: call.sent,
+        received_bytes: call.received,
+        tokens: call.tokens,
+        secrets: call.secrets.clone(),
+    }
+}
+
 fn step(message: &mut TracedMessage, hop: &Hop, start: u64) {
     if matches!(hop.step, Step::Content { .. }) {
         return; // Contents are only for callers who may read them: see `add_contents`.
@@ -241,9 +260,16 @@ fn step(message: &mut TracedMessage, hop: &Hop, start: u64) {
         return;
     }
     let at = hop.at_us.saturating_sub(start);
+    if let Step::External(call) = &hop.step {
+        return message.calls.push(traced_call(call, at));
+    }
     message.ended_us = Some(at);
     match &hop.step {
-        Step::Accepted { .. } | Step::Unsent { .. } | Step::Content { .. } | Step::NodeRole(_) => {
+        Step::Accepted { .. }
+        | Step::Unsent { .. }
+        | Step::Content { .. }
+        | Step::NodeRole(_)
+        | Step::External(_) => {
             return;
         }
         Step::Started {

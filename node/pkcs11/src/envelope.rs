@@ -120,7 +120,7 @@ impl Token {
         Ok(EnvelopedKey(key))
     }
 
-    fn envelope_key(&self, label: &str) -> Result<ObjectHandle, TokenError> {
+    pub(crate) fn envelope_key(&self, label: &str) -> Result<ObjectHandle, TokenError> {
         let key = self.find(ObjectClass::SECRET_KEY, label)?;
         self.expect_kept(key, label)?;
         let wanted = [AttributeType::KeyType, AttributeType::ValueLen];
@@ -139,7 +139,10 @@ fn authenticated() -> Vec<u8> {
     [LABEL.as_bytes(), &[VERSION]].concat()
 }
 
-fn gcm<'a>(nonce: &'a mut [u8], authenticated: &'a [u8]) -> Result<Mechanism<'a>, TokenError> {
+pub(crate) fn gcm<'a>(
+    nonce: &'a mut [u8],
+    authenticated: &'a [u8],
+) -> Result<Mechanism<'a>, TokenError> {
     let params = GcmParams::new(nonce, authenticated, TAG_BITS.into())?;
     Ok(Mechanism::AesGcm(params))
 }

@@ -122,6 +122,16 @@ impl SenderAuthority {
         }
     }
 
+    /// The sealed token for an external call.
+    pub(crate) fn token(&self) -> Result<Verified, Refusal> {
+        let chosen = self
+            .locked()
+            .chosen
+            .as_ref()
+            .map(|chosen| chosen.sealed.clone());
+        chosen.map_or_else(|| self.gateway.own_sealed(&self.agent), Ok)
+    }
+
     /// Keeps an admitted message for [`Self::take`].
     pub(crate) fn admitted(&self, message: AdmittedMessage) {
         self.locked().admitted.push_back(message);

@@ -6,7 +6,7 @@ use caxton_actors::gateway::Gateway;
 use caxton_control::{access::manifests::Manifests, environment::Environment};
 use caxton_store::history::logs::Logs;
 
-use crate::programs::Wasm;
+use crate::{external::External, programs::Wasm};
 
 /// The parts of a node that programs use.
 #[derive(Clone)]
@@ -16,6 +16,7 @@ pub struct ProgramHost {
     pub logs: Arc<Logs>,
     pub environment: Arc<Environment>,
     pub manifests: Arc<Manifests>,
+    pub external: Arc<External>,
 }
 
 impl fmt::Debug for ProgramHost {

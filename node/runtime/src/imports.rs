@@ -25,12 +25,14 @@ use caxton_actors::{
 };
 use caxton_capabilities::{Address, AgentId, MessageId, Principal, Topic};
 use caxton_sandbox::{
-    self as sandbox, AgentError, AwaitedReply, Host, Level, Narrowing, NewTimer, Outgoing, Timer,
+    self as sandbox, AgentError, AwaitedEvent, AwaitedReply, ExternalCall, Host, Level, Limits,
+    Narrowing, NewTimer, Outgoing, Timer,
 };
 
 use crate::{
     authority::{AdmittedMessage, SenderAuthority},
     calls::Requests,
+    external::{CallEffects, Caller, OpenCalls},
     failures::{bounded, fault_of},
     host::ProgramHost,
     messages::{Parsed, invalid, performative_of, topic},
@@ -46,14 +48,13 @@ pub(crate) struct AgentHost {
     ledger: Arc<dyn Ledger>,
     pub(crate) authority: SenderAuthority,
     node: ProgramHost,
-    /// The failure of the node during the current message, if any.
-    outage: Mutex<Option<String>>,
+    /// Shared with the tasks of its external calls.
+    noted: Arc<CallEffects>,
     /// Whether a `send` during the current message has failed because its receiver is stopped.
     has_met_stopped: AtomicBool,
     /// The keys that a migration reads.
     copy: Option<Arc<KeyCopy>>,
-    /// The limit `timers`.
-    timers_max: u64,
+    limits: Arc<Limits>,
     /// `None` if the program cannot call other agents.
     pub(crate) requests: Option<Arc<Requests>>,
     effects: Mutex<Effects>,
@@ -66,6 +67,8 @@ struct Effects {
     /// Copies of its publications, and the bytes of the durable ones.
     copies: usize,
     durable_bytes: usize,
+    /// `None` until its first external call.
+    external: Option<OpenCalls>,
 }
 
 impl Host for AgentHost {
@@ -154,7 +157,7 @@ impl Host for AgentHost {
 
     fn set_timer(&self, timer: NewTimer) -> Result<(), AgentError> {
         self.refuse_in_migration()?;
-        self.with_timers(|changes, timers| changes.set(timers, timer, self.timers_max))?
+        self.with_timers(|changes, timers| changes.set(timers, timer, self.limits.timers))?
     }
 
     fn cancel_timer(&self, name: &str) -> Result<bool, AgentError> {
@@ -226,16 +229,42 @@ impl Host for AgentHost {
         keys.map_err(|error| self.failed(&error))
     }
 
-    fn secret(&self, name: &str) -> Result<Vec<u8>, AgentError> {
-        Err(AgentError::Denied(format!(
-            "secret `{name}`: this node has no secrets for programs"
-        )))
+    fn placeholder(&self, name: &str) -> Result<String, AgentError> {
+        self.node
+            .external
+            .placeholder(name, self.agent, &self.address)
     }
 
-    fn tool(&self, name: &str, _arguments: &str) -> Result<String, AgentError> {
-        Err(AgentError::Denied(format!(
-            "tool `{name}`: this node has no tools"
-        )))
+    fn begin_external(&self, call: ExternalCall) -> Result<u32, AgentError> {
+        self.refuse_in_migration()?;
+        let handled = self.authority.envelope();
+        let caller = Caller {
+            node: self.node.clone(),
+            id: self.agent,
+            address: self.address.clone(),
+            token: self.authority.token(),
+            handled: handled.ok_or_else(|| invalid("only a reaction can make external calls"))?,
+            limits: Arc::clone(&self.limits),
+            effects: Arc::clone(&self.noted),
+        };
+        self.effects()
+            .external
+            .get_or_insert_default()
+            .begin(caller, call)
+    }
+
+    fn external_event(&self, calls: Vec<u32>, timeout: Option<Duration>) -> AwaitedEvent {
+        self.effects()
+            .external
+            .get_or_insert_default()
+            .event(calls, timeout)
+    }
+
+    fn end_external(&self, call: u32) {
+        self.effects()
+            .external
+            .iter()
+            .for_each(|calls| calls.end(call));
     }
 }
 
@@ -243,7 +272,7 @@ impl AgentHost {
     pub(crate) fn new(
         order: &StartOrder,
         node: ProgramHost,
-        timers_max: u64,
+        limits: Arc<Limits>,
         may_ask: bool,
     ) -> Self {
         let address = order.address.clone();
@@ -257,10 +286,10 @@ impl AgentHost {
             ),
             address,
             node,
-            outage: Mutex::default(),
+            noted: Arc::default(),
             has_met_stopped: AtomicBool::new(false),
             copy: order.copy.clone(),
-            timers_max,
+            limits,
             requests: may_ask.then(Arc::default),
             effects: Mutex::default(),
         }
@@ -270,7 +299,7 @@ impl AgentHost {
         self.effects.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The timers and subscriptions that were changed since the last call.
+    /// The timers and subscriptions that were changed since the last call. Cancels external calls that are still open.
     pub(crate) fn take_triggers(&self) -> TriggerChanges {
         mem::take(&mut *self.effects()).triggers
     }
@@ -343,13 +372,21 @@ impl AgentHost {
 
     /// Records a failure of the node, so that the current message has no effect and a durable one is handled again.
     fn failed(&self, error: &dyn Display) -> AgentError {
-        let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outage = self
+            .noted
+            .outage
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         *outage = Some(error.to_string());
         AgentError::Failed(error.to_string())
     }
 
     pub(crate) fn take_outage(&self) -> Option<String> {
-        let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outage = self
+            .noted
+            .outage
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         outage.take()
     }
 
@@ -360,7 +397,9 @@ impl AgentHost {
     fn write_log(&self, level: &str, text: &str) {
         let at = line_time(&*self.node.environment);
         let message = self.authority.handled();
-        self.node.logs.write(self.agent, message, at, level, text);
+        self.node
+            .logs
+            .write(self.agent, message, at, level, &self.noted.masked(text));
     }
 
     /// Writes a fault to the agent's log, so that its author sees why a message failed.
@@ -371,6 +410,14 @@ impl AgentHost {
             }
             other => self.write_log("node", &other.to_string()),
         }
+    }
+
+    /// A failure without the secrets that the program has read: its texts reach senders, traces and dead letters.
+    pub(crate) fn masked(&self, mut failure: ProgramFailure) -> ProgramFailure {
+        for text in failure.exception.iter_mut().chain([&mut failure.reason]) {
+            *text = self.noted.masked(text).into_owned();
+        }
+        failure
     }
 
     pub(crate) fn reaction_of(

@@ -58,14 +58,21 @@ impl Programs for ProgramHost {
                     lasting: true,
                     exception: None,
                 })?;
+            if let Some(reason) =
+                node.external
+                    .lacks_secret(&order.address, &order.version, program.imports())
+            {
+                return Err(ProgramFailure::unavailable(reason));
+            }
+            let limits = Arc::new(limits);
             let environment = Arc::new(order.version.environment.clone());
             let may_ask = program.imports().iter().any(|name| name.starts_with(CALLS));
-            let host = Arc::new(AgentHost::new(&order, node, limits.timers, may_ask));
+            let host = Arc::new(AgentHost::new(&order, node, Arc::clone(&limits), may_ask));
             let host_again: Arc<dyn Host> = Arc::clone(&host) as Arc<dyn Host>;
             let instance = program
                 .start(
                     order.address.tenant.as_str(),
-                    Arc::new(limits),
+                    limits,
                     environment,
                     host_again,
                 )
@@ -105,7 +112,7 @@ impl Running {
             Ok(reaction) => host.reaction_of(reaction, triggers),
             Err(fault) => {
                 host.note(&fault);
-                Err(fault_of(&fault))
+                Err(host.masked(fault_of(&fault)))
             }
         };
         host.authority.begin(None);

@@ -7,6 +7,7 @@
 //! | `instances` | starts instances of programs, and delivers messages to them |
 //! | `imports` | the functions that a program can call on its node: the imports of its contract |
 //! | `calls`, `triggers` | calls of other agents; timers and subscriptions |
+//! | [`external`] | calls of HTTP servers, models and tools, and their secrets |
 //! | `messages`, `failures` | convert messages and errors between programs and actors |
 //! | [`refusals`] | reports refused messages in the log of their sender |
 //! | [`host`] | the parts of a node that programs use |
@@ -20,6 +21,7 @@ pub mod authority;
 mod calls;
 mod compiled;
 pub mod demos;
+pub mod external;
 mod failures;
 pub mod garbage;
 pub mod host;

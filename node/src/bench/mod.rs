@@ -22,6 +22,7 @@ mod authority;
 mod calls;
 mod cluster;
 mod durable;
+mod fetch;
 mod figure;
 mod isolation;
 mod latency;
@@ -66,6 +67,8 @@ pub enum Part {
     Isolation,
     /// Calls between agents, timers and topics.
     Calls,
+    /// HTTP requests of agents.
+    Fetch,
 }
 
 /// A measurement could not be taken.
@@ -89,6 +92,9 @@ pub enum BenchError {
     /// The physical limit could not be measured.
     #[error("cannot measure the limit of the disk")]
     Limit(#[source] io::Error),
+    /// The server of a measurement cannot be used.
+    #[error("cannot use a socket on loopback")]
+    Socket(#[source] io::Error),
     /// A task of the measurement panicked.
     #[error("the measurement failed: {0}")]
     Task(#[from] tokio::task::JoinError),
@@ -134,7 +140,16 @@ async fn on_a_worker(
     }
 }
 
-async fn measure(config: Config, part: Part, time: Duration) -> Result<Vec<Figure>, BenchError> {
+async fn measure(
+    mut config: Config,
+    part: Part,
+    time: Duration,
+) -> Result<Vec<Figure>, BenchError> {
+    let network = std::net::IpAddr::from([127, 0, 0, 1]).into();
+    config.egress.allow_private = vec![caxton_config::AllowedAddresses {
+        network,
+        port: None,
+    }];
     let rig = Rig::start(config.clone()).await?;
     let figures = match part {
         Part::Latency => latency::measure(&rig, time).await,
@@ -146,6 +161,7 @@ async fn measure(config: Config, part: Part, time: Duration) -> Result<Vec<Figur
         Part::Partitions => partitions::measure(&rig, &config, time).await,
         Part::Isolation => isolation::measure(&rig, &config, time).await,
         Part::Calls => calls::measure(&rig, &config, time).await,
+        Part::Fetch => fetch::measure(&rig, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
     };
     rig.stop().await;

@@ -170,6 +170,16 @@ impl Client {
         content: &Arc<[u8]>,
         delivery: Delivery,
     ) -> Result<Duration, BenchError> {
+        Ok(self.reply(to, content, delivery).await?.0)
+    }
+
+    /// The same with the content of the reply.
+    pub(super) async fn reply(
+        &self,
+        to: &Principal,
+        content: &Arc<[u8]>,
+        delivery: Delivery,
+    ) -> Result<(Duration, Arc<[u8]>), BenchError> {
         let message = NewMessage {
             delivery: Some(delivery),
             ..NewMessage::new(
@@ -187,7 +197,7 @@ impl Client {
                 let why = String::from_utf8_lossy(&answer.content).into_owned();
                 Err(BenchError::Answer(why))
             }
-            _ => Ok(took),
+            _ => Ok((took, Arc::clone(&answer.content))),
         }
     }
 }

@@ -6,7 +6,7 @@
 #include "../fake.h"
 #include "node.h"
 
-#define PLACEHOLDER_PREFIX "cxs1_"
+#define PLACEHOLDER_PREFIX "cxph_"
 
 typedef struct {
   const char *pattern;

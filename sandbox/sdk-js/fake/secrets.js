@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { Denied } from '../src/errors.js';
 import { decode, toBytes, withOnly } from '../src/text.js';
 
-const PLACEHOLDER_PREFIX = 'cxs1_';
+const PLACEHOLDER_PREFIX = 'cxph_';
 
 /** The headers in which a node replaces a placeholder by default. */
 const HEADERS = ['authorization', 'x-api-key', 'api-key'];

@@ -135,7 +135,7 @@ test('placeholder is replaced only in the headers and for the hosts of its secre
   }));
   node.onFetch(`${API}/away`, { status: 307, headers: { location: 'https://example.org' } });
   const key = inReaction(node, () => secretPlaceholder('shop'));
-  assert.match(key, /^cxs1_shop_[0-9a-f]{32}$/);
+  assert.match(key, /^cxph_shop_[0-9a-f]{32}$/);
   const options = { headers: { Authorization: `Bearer ${key}`, 'X-Note': key }, body: key };
   assert.deepEqual(fetchOn(node, API, options).json(), ['Bearer k$&y', key, key]);
   assert.equal(node.fetched[0].headers.get('authorization'), `Bearer ${key}`);

@@ -146,7 +146,7 @@ def test_placeholder_is_replaced_only_in_the_headers_and_for_the_hosts_of_its_se
     node.on_fetch("https://*", echo)
     node.on_fetch(f"{API}/away", response(status=307, headers={"location": "https://example.org"}))
     key = in_reaction(node, lambda: secret_placeholder("shop"))
-    assert re.fullmatch("cxs1_shop_[0-9a-f]{32}", key)
+    assert re.fullmatch("cxph_shop_[0-9a-f]{32}", key)
     options = {"headers": {"Authorization": f"Bearer {key}", "X-Note": key}, "body": key}
     assert fetch_on(node, API, **options).json() == ["Bearer value", key, key]
     assert node.fetched[0].headers["authorization"] == f"Bearer {key}"

@@ -40,12 +40,6 @@ impl Host for Committed {
         let after = keys.filter(|key| after.is_none_or(|a| key.as_str() > a));
         Ok(after.take(limit).cloned().collect())
     }
-    fn secret(&self, _: &str) -> Result<Vec<u8>, AgentError> {
-        Err(AgentError::NotFound("secret".to_owned()))
-    }
-    fn tool(&self, _: &str, _: &str) -> Result<String, AgentError> {
-        Err(AgentError::NotFound("tool".to_owned()))
-    }
 }
 
 fn to(receiver: &str, content: usize) -> Outgoing {

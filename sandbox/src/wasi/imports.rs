@@ -1,18 +1,20 @@
 //! Which interfaces of WASI programs can import, and how their functions are defined in a linker.
 
+use std::pin::Pin;
+
 use wasmtime::component::{
     ComponentNamedList, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType,
 };
-use wasmtime::{Result, StoreContextMut};
+use wasmtime::{Error, Result, StoreContextMut};
 
-use super::{streams, system};
+use super::{http, poll, streams, system};
 use crate::state::State;
 
 /// The version that the functions are defined under. The linker resolves imports of all releases of 0.2 with it.
 const VERSION: &str = "0.2.0";
 
 /// The interfaces that programs can import, without `wasi:` and version. `closed` defines those for files and sockets.
-const INTERFACES: [&str; 27] = [
+const INTERFACES: [&str; 29] = [
     "io/error",
     "io/poll",
     "io/streams",
@@ -31,6 +33,8 @@ const INTERFACES: [&str; 27] = [
     "cli/terminal-stdin",
     "cli/terminal-stdout",
     "cli/terminal-stderr",
+    "http/types",
+    "http/outgoing-handler",
     "filesystem/types",
     "filesystem/preopens",
     "sockets/network",
@@ -55,9 +59,14 @@ pub(crate) fn is_provided(name: &str) -> bool {
 
 /// Defines all interfaces except those for files and sockets, whose functions depend on the program.
 pub(crate) fn link(linker: &mut Linker<State>) -> Result<()> {
+    poll::link(linker)?;
     streams::link(linker)?;
+    http::link(linker)?;
     system::link(linker)
 }
+
+/// The result of a function that may wait.
+pub(super) type Pending<'a, R> = Pin<Box<dyn Future<Output = Result<R>> + Send + 'a>>;
 
 /// One interface in a linker. Its functions count each call towards `host_calls`.
 pub(super) struct Interface<'a>(LinkerInstance<'a, State>);
@@ -86,13 +95,11 @@ impl<'a> Interface<'a> {
         self.0.func_wrap(name, counted)
     }
 
-    /// Defines a function that waits until one of its pollables is ready, and returns what `result` makes of their
-    /// positions.
-    pub(super) fn waiting_function<P, R>(
+    /// Defines a function that may wait.
+    pub(super) fn async_function<P, R>(
         &mut self,
         name: &str,
-        pollables: fn(P) -> Vec<Resource<streams::Pollable>>,
-        result: fn(Vec<u32>) -> R,
+        function: for<'s> fn(&'s mut State, P) -> Pending<'s, R>,
     ) -> Result<()>
     where
         P: ComponentNamedList + Lift + Send + 'static,
@@ -103,10 +110,15 @@ impl<'a> Interface<'a> {
                 Box::new(async move {
                     let state = store.data_mut();
                     state.charge()?;
-                    let ready = state.poll(&pollables(parameters)).await?;
-                    Ok(result(ready))
+                    function(state, parameters).await
                 })
             })
+    }
+
+    /// Defines a function of any type that traps.
+    pub(super) fn trapping_function(&mut self, name: &str, reason: &'static str) -> Result<()> {
+        self.0
+            .func_new(name, move |_, _, _, _| Err(Error::msg(reason)))
     }
 
     /// Defines a function that returns as many random bytes as the program requests.
@@ -159,7 +171,7 @@ mod tests {
             "wasi:io/poll@0.3.0",
             "wasi:io/poll@0.2",
             "wasi:io/poll@0.2.0-rc-2023-11-10",
-            "wasi:http/types@0.2.0",
+            "wasi:http/incoming-handler@0.2.0",
             "io/poll@0.2.0",
         ] {
             assert!(!is_provided(name), "{name}");

@@ -1,11 +1,13 @@
-//! The part of WASI 0.2 that programs can import: clocks, random numbers, environment variables, standard output and
-//! exit. Files and sockets are closed.
+//! The part of WASI 0.2 that programs can import: clocks, random numbers, environment variables, standard output,
+//! exit and outgoing HTTP. Files and sockets are closed.
 //!
 //! | file | responsibility |
 //! |---|---|
 //! | `imports` | which interfaces programs can import, and how their functions are defined |
 //! | `system` | clocks, random numbers, environment, exit, terminals |
-//! | `streams` | standard input and output, waiting |
+//! | `streams` | standard input and output, bodies of HTTP |
+//! | `poll` | waiting |
+//! | `http/` | outgoing HTTP |
 //! | `output` | joins output into log lines, and keeps the text of an exception |
 //! | `closed` | the interfaces for files and sockets, without access |
 //!
@@ -19,8 +21,10 @@
 //! pays nothing: its instance has no [`Context`].
 
 mod closed;
+mod http;
 mod imports;
 mod output;
+mod poll;
 mod streams;
 mod system;
 

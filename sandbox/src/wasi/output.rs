@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use wasmtime::component::{Resource, ResourceTable};
 
-use super::streams::POLLABLES_MAX;
+use super::http::Http;
+use super::poll::POLLABLES_MAX;
 use crate::bindings::Level;
 use crate::clock;
 use crate::log_budget::one_line;
@@ -50,6 +51,7 @@ impl Output {
 pub(crate) struct Context {
     pub(super) started: Instant,
     pub(super) pollables: ResourceTable,
+    pub(super) http: Http,
     /// The unfinished line of each stream.
     standard: Vec<u8>,
     error: Vec<u8>,
@@ -66,6 +68,7 @@ impl Default for Context {
         Self {
             started: clock::now(),
             pollables,
+            http: Http::default(),
             standard: Vec::new(),
             error: Vec::new(),
             exception: Tail::default(),
@@ -84,6 +87,7 @@ impl Context {
 
     /// Ends a reaction: its text belongs to no later one, and an idle instance keeps no memory for it.
     pub(crate) fn end(&mut self) {
+        self.http.end();
         self.exception = Tail::default();
         self.unlogged = Tail::default();
     }

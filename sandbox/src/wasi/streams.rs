@@ -1,59 +1,56 @@
-//! Standard input and output, and waiting for a time.
+//! Streams: standard input and output, and the bodies of HTTP requests and responses.
 //!
-//! Input is always at its end and output always ready, so only timers have state in the node. Waiting costs no processor
-//! time, but it ends at the deadline of the reaction: epochs interrupt only running code.
+//! Standard input is always at its end, and output is always ready. A handle of a body has the id of its exchange.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use wasmtime::component::{ComponentType, Linker, Lower, Resource};
 use wasmtime::{Error, Result};
 
+use super::http::FIRST_ID;
 use super::imports::Interface;
 use super::output::Output;
-use super::system::{coarse, precision};
-use crate::clock;
-use crate::fault::Fault;
+use super::poll::{Awaited, Pollable};
 use crate::state::State;
 
-/// Pollables of one instance at a time, at some 100 bytes each.
-pub(super) const POLLABLES_MAX: u16 = 256;
-/// Bytes that a program may write with one call: what WASI fixes for calls that block.
-const WRITE_BYTES_MAX: u64 = 4096;
+/// Bytes that a program may print with one call: what WASI fixes for calls that block.
+const PRINT_BYTES_MAX: u64 = 4096;
+/// The same for the body of a request.
+const BODY_BYTES_MAX: u64 = 64 << 10;
 
-/// A time to wait for.
-pub(super) struct Pollable {
-    at: Instant,
-}
+/// Standard input, or the body of a response.
+pub(super) enum Input {}
 
-/// Standard input, which is empty.
-enum Input {}
-
-/// An error of a stream. No call returns one.
-enum StreamFailure {}
+/// The error of an exchange.
+pub(super) enum StreamFailure {}
 
 /// Why a call on a stream failed.
 #[derive(ComponentType, Lower)]
 #[component(variant)]
 enum StreamError {
     #[component(name = "last-operation-failed")]
-    #[expect(dead_code, reason = "part of the type, but no call fails")]
     LastOperationFailed(Resource<StreamFailure>),
     #[component(name = "closed")]
     Closed,
 }
+
+type Streamed<T> = Result<(Result<T, StreamError>,)>;
 
 pub(super) fn link(linker: &mut Linker<State>) -> Result<()> {
     let mut error = Interface::begin(linker, "io/error")?;
     error.resource::<StreamFailure>("error")?;
     error.function(
         "[method]error.to-debug-string",
-        |_, (_,): (Resource<StreamFailure>,)| Ok((String::new(),)),
+        |state, (error,): (Resource<StreamFailure>,)| {
+            let error = state.exchange_error(error.rep());
+            Ok((error.map(|error| error.reason.clone()).unwrap_or_default(),))
+        },
     )?;
-    link_poll(linker)?;
-    link_monotonic_clock(linker)?;
     let mut streams = Interface::begin(linker, "io/streams")?;
     link_input(&mut streams)?;
     link_output(&mut streams)?;
+    link_transfers::<false>(&mut streams, "")?;
+    link_transfers::<true>(&mut streams, "blocking-")?;
     Interface::begin(linker, "cli/stdin")?
         .function("get-stdin", |_, ()| Ok((Resource::<Input>::new_own(0),)))?;
     Interface::begin(linker, "cli/stdout")?
@@ -62,72 +59,71 @@ pub(super) fn link(linker: &mut Linker<State>) -> Result<()> {
         .function("get-stderr", |_, ()| Ok((Output::Error.resource(),)))
 }
 
-fn link_poll(linker: &mut Linker<State>) -> Result<()> {
-    type One = (Resource<Pollable>,);
-    let mut poll = Interface::begin(linker, "io/poll")?;
-    poll.resource_with::<Pollable>("pollable", |state, pollable| {
-        state.wasi().pollables.delete(pollable)?;
-        Ok(())
-    })?;
-    poll.function("[method]pollable.ready", |state, (pollable,): One| {
-        let at = state.wasi().pollables.get(&pollable)?.at;
-        Ok((at <= clock::now(),))
-    })?;
-    poll.waiting_function("[method]pollable.block", |(one,): One| vec![one], |_| ())?;
-    poll.waiting_function(
-        "poll",
-        |(all,): (Vec<Resource<Pollable>>,)| all,
-        |ready| (ready,),
-    )
-}
-
-/// This clock begins with the instance.
-fn link_monotonic_clock(linker: &mut Linker<State>) -> Result<()> {
-    let mut clock = Interface::begin(linker, "clocks/monotonic-clock")?;
-    clock.function("now", |state, ()| Ok((state.monotonic(),)))?;
-    clock.function("resolution", |_, ()| Ok((precision(),)))?;
-    clock.function("subscribe-instant", |state, (when,): (u64,)| {
-        Ok((state.pollable(when)?,))
-    })?;
-    clock.function("subscribe-duration", |state, (pause,): (u64,)| {
-        let when = state.monotonic().saturating_add(pause);
-        Ok((state.pollable(when)?,))
-    })
+fn release<T: 'static>(state: &mut State, stream: Resource<T>) -> Result<()> {
+    if stream.rep() >= FIRST_ID {
+        state.release_exchange(stream.rep());
+    }
+    Ok(())
 }
 
 fn link_input(streams: &mut Interface<'_>) -> Result<()> {
-    type Read = (Resource<Input>, u64);
-    streams.resource::<Input>("input-stream")?;
-    for name in ["read", "blocking-read"] {
-        streams.function(&format!("[method]input-stream.{name}"), |_, _: Read| {
-            Ok((Err::<Vec<u8>, _>(StreamError::Closed),))
-        })?;
-    }
-    for name in ["skip", "blocking-skip"] {
-        streams.function(&format!("[method]input-stream.{name}"), |_, _: Read| {
-            Ok((Err::<u64, _>(StreamError::Closed),))
-        })?;
-    }
+    streams.resource_with::<Input>("input-stream", release)?;
     streams.function(
         "[method]input-stream.subscribe",
-        |state, (_,): (Resource<Input>,)| Ok((state.pollable(0)?,)),
+        |state, (stream,): (Resource<Input>,)| {
+            Ok((state.add_pollable(Pollable::Exchange(stream.rep(), Awaited::Data))?,))
+        },
+    )
+}
+
+/// The functions that read, in the form that waits for bytes or in the other.
+fn link_transfers<const WAITS: bool>(streams: &mut Interface<'_>, prefix: &str) -> Result<()> {
+    type Read = (Resource<Input>, u64);
+    type Splice = (Resource<Output>, Resource<Input>, u64);
+    streams.async_function(
+        &format!("[method]input-stream.{prefix}read"),
+        |state, (stream, length): Read| Box::pin(state.read(stream.rep(), length, WAITS)),
+    )?;
+    streams.async_function(
+        &format!("[method]input-stream.{prefix}skip"),
+        |state, (stream, length): Read| {
+            Box::pin(async move {
+                let (read,) = state.read(stream.rep(), length, WAITS).await?;
+                Ok((read.map(|bytes| bytes.len() as u64),))
+            })
+        },
+    )?;
+    streams.async_function(
+        &format!("[method]output-stream.{prefix}splice"),
+        |state, (to, from, length): Splice| {
+            Box::pin(async move {
+                let bytes = match state
+                    .read(from.rep(), length.min(permitted(&to)), WAITS)
+                    .await?
+                {
+                    (Ok(bytes),) => bytes,
+                    (Err(error),) => return Ok((Err(error),)),
+                };
+                let (written,) = state.write_stream(&to, &bytes)?;
+                Ok((written.map(|()| bytes.len() as u64),))
+            })
+        },
     )
 }
 
 fn link_output(streams: &mut Interface<'_>) -> Result<()> {
     type Stream = (Resource<Output>,);
-    type Splice = (Resource<Output>, Resource<Input>, u64);
-    streams.resource::<Output>("output-stream")?;
-    streams.function("[method]output-stream.check-write", |_, _: Stream| {
-        Ok((done(WRITE_BYTES_MAX),))
-    })?;
+    streams.resource_with::<Output>("output-stream", release)?;
+    streams.function(
+        "[method]output-stream.check-write",
+        |_, (stream,): Stream| -> Streamed<u64> { Ok((Ok(permitted(&stream)),)) },
+    )?;
     for name in ["write", "blocking-write-and-flush"] {
         streams.function(
             &format!("[method]output-stream.{name}"),
             |state, (stream, bytes): (Resource<Output>, Vec<u8>)| {
-                check_write(u64::try_from(bytes.len()).unwrap_or(u64::MAX))?;
-                state.print(Output::of(&stream), &bytes);
-                Ok((done(()),))
+                check_write(&stream, bytes.len() as u64)?;
+                state.write_stream(&stream, &bytes)
             },
         )?;
     }
@@ -135,95 +131,70 @@ fn link_output(streams: &mut Interface<'_>) -> Result<()> {
         streams.function(
             &format!("[method]output-stream.{name}"),
             |state, (stream, length): (Resource<Output>, u64)| {
-                check_write(length)?;
-                state.print(Output::of(&stream), &vec![0; usize::try_from(length)?]);
-                Ok((done(()),))
+                check_write(&stream, length)?;
+                state.write_stream(&stream, &vec![0; usize::try_from(length)?])
             },
         )?;
     }
     for name in ["flush", "blocking-flush"] {
-        streams.function(&format!("[method]output-stream.{name}"), |_, _: Stream| {
-            Ok((done(()),))
-        })?;
-    }
-    for name in ["splice", "blocking-splice"] {
-        streams.function(&format!("[method]output-stream.{name}"), |_, _: Splice| {
-            Ok((Err::<u64, _>(StreamError::Closed),))
-        })?;
+        streams.function(
+            &format!("[method]output-stream.{name}"),
+            |_, _: Stream| -> Streamed<()> { Ok((Ok(()),)) },
+        )?;
     }
     streams.function("[method]output-stream.subscribe", |state, _: Stream| {
         Ok((state.pollable(0)?,))
     })
 }
 
-/// The result of a call on a stream, none of which fails.
-fn done<T>(value: T) -> Result<T, StreamError> {
-    Ok(value)
+/// The bytes that one call may write.
+fn permitted(stream: &Resource<Output>) -> u64 {
+    if stream.rep() < FIRST_ID {
+        PRINT_BYTES_MAX
+    } else {
+        BODY_BYTES_MAX
+    }
 }
 
-fn check_write(bytes: u64) -> Result<()> {
-    if bytes <= WRITE_BYTES_MAX {
+fn check_write(stream: &Resource<Output>, bytes: u64) -> Result<()> {
+    let max = permitted(stream);
+    if bytes <= max {
         return Ok(());
     }
     Err(Error::msg(format!(
-        "a call wrote {bytes} bytes; WASI permits {WRITE_BYTES_MAX}"
+        "a call wrote {bytes} bytes; WASI permits {max}"
     )))
 }
 
-/// `nanos` after `start`; a century if that is no time.
-fn later(start: Instant, nanos: u64) -> Instant {
-    const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
-    let at = start.checked_add(Duration::from_nanos(nanos));
-    at.unwrap_or_else(|| start + CENTURY)
-}
-
 impl State {
-    /// The monotonic clock, in nanoseconds.
-    fn monotonic(&mut self) -> u64 {
-        let since = clock::now().saturating_duration_since(self.wasi().started);
-        u64::try_from(coarse(since).as_nanos()).unwrap_or(u64::MAX)
+    async fn read(&mut self, id: u32, length: u64, waits: bool) -> Streamed<Vec<u8>> {
+        if id < FIRST_ID {
+            return Ok((Err(StreamError::Closed),));
+        }
+        if waits {
+            self.poll(&[Pollable::Exchange(id, Awaited::Data)]).await?;
+        } else {
+            self.await_exchanges(&[(id, Awaited::Data)], Some(Duration::ZERO))
+                .await?;
+        }
+        let read = self.read_body(id, length)?;
+        Ok((read.ok_or_else(|| self.stream_error(id)),))
     }
 
-    /// A new pollable that is ready at `when` by the monotonic clock.
-    fn pollable(&mut self, when: u64) -> Result<Resource<Pollable>> {
-        // SECURITY: ready only when the coarse clock advances. Else programs could measure nanoseconds by asking a
-        // pollable whether it is ready.
-        let when = when.div_ceil(precision()).saturating_mul(precision());
-        let at = later(self.wasi().started, when);
-        let pollable = self.wasi().pollables.push(Pollable { at });
-        pollable.map_err(|_full| {
-            let max = u64::from(POLLABLES_MAX);
-            self.stop(Fault::OverLimit {
-                limit: "pollables",
-                value: max + 1,
-                max,
-            })
-        })
+    fn write_stream(&mut self, stream: &Resource<Output>, bytes: &[u8]) -> Streamed<()> {
+        let id = stream.rep();
+        if id < FIRST_ID {
+            self.print(Output::of(stream), bytes);
+        } else if !self.write_body(id, bytes)? {
+            return Ok((Err(self.stream_error(id)),));
+        }
+        Ok((Ok(()),))
     }
 
-    /// Waits until one of `pollables` is ready, and returns the positions of all that are. Ends the reaction at its
-    /// deadline.
-    pub(super) async fn poll(&mut self, pollables: &[Resource<Pollable>]) -> Result<Vec<u32>> {
-        let table = &self.wasi().pollables;
-        let times: Result<Vec<Instant>, _> = pollables
-            .iter()
-            .map(|pollable| table.get(pollable).map(|pollable| pollable.at))
-            .collect();
-        let times = times?;
-        let first = times.iter().min().copied();
-        let first = first.ok_or_else(|| Error::msg("`poll` needs at least one pollable"))?;
-        let pause = first
-            .min(self.deadline)
-            .saturating_duration_since(clock::now());
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
+    fn stream_error(&mut self, id: u32) -> StreamError {
+        match self.exchange_error(id) {
+            Some(_) => StreamError::LastOperationFailed(Resource::new_own(id)),
+            None => StreamError::Closed,
         }
-        if first > self.deadline {
-            let max = self.limits.wall;
-            return Err(self.stop(Fault::OutOfTime { limit: "wall", max }));
-        }
-        let now = clock::now().max(first);
-        let ready = (0_u32..).zip(times).filter(|(_, at)| *at <= now);
-        Ok(ready.map(|(position, _)| position).collect())
     }
 }

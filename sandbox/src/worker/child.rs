@@ -113,8 +113,8 @@ impl Instances {
                 order = orders.next(|| usize::MAX) => order?,
             };
             let asking = lock(&self.calls.asking).remove(&id);
-            if let Order::Reply(reply) = order {
-                let _ended = asking.is_some_and(|asking| asking.send(reply).is_ok());
+            if matches!(order, Order::Reply(_) | Order::Event(_)) {
+                let _ended = asking.is_some_and(|asking| asking.send(order).is_ok());
                 continue;
             }
             let (slot, this) = (lock(&self.slots).remove(&id), Arc::clone(self));
@@ -132,7 +132,7 @@ impl Instances {
                 (Order::Deliver(message), Some(Slot::Idle(instance))) => {
                     tasks.spawn(async move { this.deliver(id, instance, message).await })
                 }
-                (Order::Deliver(_) | Order::Reply(_), _) => {
+                (Order::Deliver(_) | Order::Reply(_) | Order::Event(_), _) => {
                     return Err(io::ErrorKind::InvalidInput.into());
                 }
                 (Order::Remove, slot) => {

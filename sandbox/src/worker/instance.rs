@@ -106,17 +106,20 @@ impl IsolatedInstance {
         };
         let mut reported = worker.order(*id, &self.session, order)?;
         loop {
-            let request = match worker.report(reported, self.limits.wall).await {
+            let reply = match worker.report(reported, self.limits.wall).await {
                 Report::Done(answer) => return Ok(answer),
-                Report::Asks(request) => request,
+                Report::Asks(request) => {
+                    Session::ask(&self.session, request).await.map(Order::Reply)
+                }
+                Report::Awaits(calls, timeout) => Session::event(&self.session, calls, timeout)
+                    .await
+                    .map(Order::Event),
             };
-            let continued = Session::ask(&self.session, request)
-                .await
-                .and_then(|reply| {
-                    worker.reply(*id, reply).ok_or_else(|| Fault::WorkerLost {
-                        detail: "it ended while the program waited for a reply".to_owned(),
-                    })
-                });
+            let continued = reply.and_then(|reply| {
+                worker.reply(*id, reply).ok_or_else(|| Fault::WorkerLost {
+                    detail: "it ended while the program waited for a reply".to_owned(),
+                })
+            });
             match continued {
                 Ok(next) => reported = next,
                 Err(fault) => return Ok(Answer::failed(fault)),

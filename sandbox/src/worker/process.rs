@@ -18,7 +18,7 @@ use super::protocol::{Answer, Call, Order, Ready, Report};
 use super::session::{Session, bounded, refuse};
 use super::tenants::WorkersConfig;
 use crate::log_budget::one_line;
-use crate::{AgentError, CallError, Fault, Limits, Message};
+use crate::{AgentError, Fault, Limits};
 
 /// A worker reports an exceeded `wall` itself. One that has not answered this much later hangs, and is killed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -217,7 +217,10 @@ impl Worker {
     pub(super) fn add(&self, limits: &Limits) {
         let writes = usize::try_from(limits.host_calls).unwrap_or(usize::MAX);
         // A text of a program can have twice its size in UTF-8.
-        let content = 2 * limits.copy_bytes + limits.outgoing_bytes + limits.kv_write_bytes;
+        let content = 2 * limits.copy_bytes
+            + limits.outgoing_bytes
+            + limits.kv_write_bytes
+            + limits.external_bytes;
         let bytes = content + writes.saturating_mul(WRITE_OVERHEAD_BYTES) + FRAME_OVERHEAD_BYTES;
         let mut state = lock(&self.state);
         state.instances += 1;
@@ -256,14 +259,10 @@ impl Worker {
     }
 
     /// Continues a reaction that has asked, also in a retired worker. `None` if the worker has ended meanwhile.
-    pub(super) fn reply(
-        &self,
-        instance: u64,
-        reply: Result<Message, CallError>,
-    ) -> Option<oneshot::Receiver<Report>> {
+    pub(super) fn reply(&self, instance: u64, reply: Order) -> Option<oneshot::Receiver<Report>> {
         let (answer, answered) = oneshot::channel();
         lock(&self.state).waiting.get_mut(&instance)?.answer = Some(answer);
-        self.outbox.push(&(instance, Order::Reply(reply)));
+        self.outbox.push(&(instance, reply));
         Some(answered)
     }
 
@@ -299,7 +298,7 @@ impl Worker {
                     let waiting = state.waiting.remove(&instance);
                     (waiting.and_then(|one| one.answer), Report::Done(answer))
                 }
-                asks @ Report::Asks(_) => {
+                asks @ (Report::Asks(_) | Report::Awaits(..)) => {
                     let waiting = state.waiting.get_mut(&instance);
                     (waiting.and_then(|one| one.answer.take()), asks)
                 }

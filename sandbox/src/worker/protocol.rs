@@ -7,12 +7,15 @@
 //! standard error   the same for long ones, so that a thread at idle priority never delays a short one
 //! ```
 
+use std::time::Duration;
+
 use caxton_capabilities::Digest;
 
 use super::wire::{Wire, wire_as, wire_enum, wire_struct};
 use crate::{
-    AgentError, CallError, Delivery, Due, Fault, LIMITS, Level, Limits, Message, Narrowing,
-    NewTimer, Outgoing, Performative, Timer, Usage,
+    AgentError, CallError, Completion, Delivery, Due, ExternalCall, ExternalEvent, Fault,
+    HttpRequest, HttpResponse, LIMITS, Level, Limits, Message, Narrowing, NewTimer, Outgoing,
+    Performative, Prompt, Role, Timer, Tool, ToolCall, Turn, Usage,
 };
 
 /// Whether Landlock is enforced, or why the worker cannot run.
@@ -31,6 +34,8 @@ pub(super) enum Order {
     Remove,
     /// Continues a reaction that has asked.
     Reply(Result<Message, CallError>),
+    /// Continues a reaction that has awaited external calls.
+    Event(Option<(u32, ExternalEvent)>),
 }
 
 /// How far a worker has come with an order.
@@ -39,6 +44,8 @@ pub(super) enum Report {
     Done(Answer),
     /// The reaction waits for [`Order::Reply`]. Unlike a [`Call`] this blocks no thread.
     Asks(Outgoing),
+    /// The reaction waits for [`Order::Event`] of one of these calls, at most for this time.
+    Awaits(Vec<u32>, Option<Duration>),
 }
 
 /// The effects of a reaction that the node has not seen in a host call.
@@ -79,16 +86,24 @@ pub(super) enum Call {
     Find(String),
     Get(String),
     Keys(String, Option<String>, usize),
-    Secret(String),
-    Tool(String, String),
+    Placeholder(String),
+    BeginExternal(ExternalCall),
+    EndExternal(u32),
     SetTimer(NewTimer),
     CancelTimer(String),
     Timers(String, Option<String>, usize),
     SetSubscribed(String, bool),
 }
 
-/// The resources in [`Fault::AtCapacity`].
-const RESOURCES: [&str; 4] = ["agents", "memories", "tables", "mappings"];
+/// The resources in [`Fault::AtCapacity`], and the fixed limits in [`Fault::OverLimit`].
+const RESOURCES: [&str; 6] = [
+    "agents",
+    "memories",
+    "tables",
+    "mappings",
+    "pollables",
+    "http_objects",
+];
 
 wire_as! {
     Digest as Vec<u8>, |digest| digest.0.to_vec(), |bytes| bytes.try_into().ok().map(Self);
@@ -104,6 +119,13 @@ wire_struct! {
     CallError { kind, reason }
     NewTimer { name, due, content_type, content }
     Timer { name, due_ms }
+    HttpRequest { method, url, headers, body, timeout_ms, follow_redirects }
+    HttpResponse { status, headers, body }
+    Tool { name, description, input_schema }
+    ToolCall { id, name, arguments }
+    Turn { role, text, tool_calls, tool_call_id }
+    Prompt { model, turns, tools, max_tokens, temperature }
+    Completion { text, tool_calls, stop_reason, input_tokens, output_tokens }
     Answer { result, is_alive, recycle, usage }
     Usage { cpu, wall, host_calls, memory_peak, memory }
     Narrowing { rights, expires_in_ms, performatives, max_message_bytes, conversation_only }
@@ -117,14 +139,24 @@ wire_struct! {
     }
 }
 
-wire_enum!(Order { 0 Start { program, limits, environment }, 1 Deliver(message), 2 Remove, 3 Reply(reply), });
-wire_enum!(Report { 0 Done(answer), 1 Asks(request), });
+wire_enum!(Order { 0 Start { program, limits, environment }, 1 Deliver(message), 2 Remove, 3 Reply(reply), 4 Event(event), });
+wire_enum!(Report { 0 Done(answer), 1 Asks(request), 2 Awaits(calls, timeout), });
 wire_enum!(Due { 0 AfterMs(ms), 1 AtMs(ms), });
 wire_enum!(Call {
     0 Log(level, text), 1 Admit(message), 2 Narrow(limits), 3 Delegate(receiver, limits), 4 ActForSender,
-    5 Find(service), 6 Get(key), 7 Keys(prefix, after, limit), 8 Secret(name), 9 Tool(name, arguments),
+    5 Find(service), 6 Get(key), 7 Keys(prefix, after, limit), 8 Placeholder(name), 9 BeginExternal(call),
     10 SetTimer(timer), 11 CancelTimer(name), 12 Timers(prefix, after, limit), 13 SetSubscribed(topic, is_subscribed),
+    14 EndExternal(call),
 });
+wire_enum!(ExternalCall {
+    0 Fetch(request), 1 FetchStream(request), 2 Complete(prompt), 3 CompleteStream(prompt), 4 Tool(name, arguments),
+    5 ListTools, 6 Secret(name), 7 Part(content_type, content),
+});
+wire_enum!(ExternalEvent {
+    0 Head(head), 1 Data(bytes), 2 Text(text), 3 End, 4 Response(response), 5 Completion(completion), 6 Tools(tools),
+    7 Value(bytes), 8 Failed(error),
+});
+wire_enum!(Role { 0 System, 1 User, 2 Assistant, 3 Tool, });
 wire_enum!(Level { 0 Debug, 1 Info, 2 Warn, 3 Error, });
 wire_enum!(Delivery { 0 AtMostOnce, 1 AtLeastOnce, });
 wire_enum!(Performative {

@@ -11,10 +11,11 @@ use tokio::sync::oneshot;
 
 use super::channel::{Outbox, lock, read_frame, write_frame};
 use super::child::Escape;
-use super::protocol::{Call, Report};
+use super::protocol::{Call, Order, Report};
 use super::wire::Wire;
 use crate::{
-    AgentError, AwaitedReply, CallError, Host, Level, Message, Narrowing, NewTimer, Outgoing, Timer,
+    AgentError, AwaitedEvent, AwaitedReply, CallError, ExternalCall, Host, Level, Narrowing,
+    NewTimer, Outgoing, Timer,
 };
 
 /// The ways to the node.
@@ -25,8 +26,8 @@ pub(super) struct Calls {
     long: Mutex<BufReader<UnixStream>>,
     escape: Option<Escape>,
     pub(super) reports: Outbox,
-    /// The instances that wait for a reply.
-    pub(super) asking: Mutex<HashMap<u64, oneshot::Sender<Result<Message, CallError>>>>,
+    /// The instances that wait for a reply or an event.
+    pub(super) asking: Mutex<HashMap<u64, oneshot::Sender<Order>>>,
 }
 
 impl Calls {
@@ -48,6 +49,14 @@ pub(super) struct Proxy {
 }
 
 impl Proxy {
+    /// Sends a report, and waits for the order that continues the reaction.
+    fn report(&self, report: Report) -> oneshot::Receiver<Order> {
+        let (order, ordered) = oneshot::channel();
+        lock(&self.calls.asking).insert(self.instance, order);
+        self.calls.reports.push(&(self.instance, report));
+        ordered
+    }
+
     fn call<T: Wire>(&self, call: Call) -> Result<T, AgentError> {
         let calls = &*self.calls;
         let is_short = thread::current().id() == calls.main;
@@ -100,12 +109,12 @@ impl Host for Proxy {
 
     /// The node keeps the time.
     fn ask(&self, request: Outgoing, _timeout: Duration) -> AwaitedReply {
-        let (reply, replied) = oneshot::channel();
-        lock(&self.calls.asking).insert(self.instance, reply);
-        (self.calls.reports).push(&(self.instance, Report::Asks(request)));
+        let ordered = self.report(Report::Asks(request));
         Box::pin(async move {
-            let removed = |_| Err(CallError::new("stopped", "the instance was removed"));
-            replied.await.unwrap_or_else(removed)
+            match ordered.await {
+                Ok(Order::Reply(reply)) => reply,
+                _ => Err(CallError::new("stopped", "the instance was removed")),
+            }
         })
     }
 
@@ -156,11 +165,25 @@ impl Host for Proxy {
         ))
     }
 
-    fn secret(&self, name: &str) -> Result<Vec<u8>, AgentError> {
-        self.call(Call::Secret(name.to_owned()))
+    fn placeholder(&self, name: &str) -> Result<String, AgentError> {
+        self.call(Call::Placeholder(name.to_owned()))
     }
 
-    fn tool(&self, name: &str, arguments: &str) -> Result<String, AgentError> {
-        self.call(Call::Tool(name.to_owned(), arguments.to_owned()))
+    fn begin_external(&self, call: ExternalCall) -> Result<u32, AgentError> {
+        self.call(Call::BeginExternal(call))
+    }
+
+    fn external_event(&self, calls: Vec<u32>, timeout: Option<Duration>) -> AwaitedEvent {
+        let ordered = self.report(Report::Awaits(calls, timeout));
+        Box::pin(async move {
+            match ordered.await {
+                Ok(Order::Event(event)) => event,
+                _ => None,
+            }
+        })
+    }
+
+    fn end_external(&self, call: u32) {
+        let _ended: Result<(), _> = self.call(Call::EndExternal(call));
     }
 }

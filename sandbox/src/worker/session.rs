@@ -4,6 +4,7 @@
 //! it was when the host admitted it.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use super::channel::lock;
 use super::protocol::{Call, Effects};
@@ -11,7 +12,9 @@ use super::wire::{Wire, put_frame};
 use crate::draft::{LIST_MAX, Over, ReactionDraft};
 use crate::link::FOUND_MAX;
 use crate::log_budget::{LineDecision, LogBudget, one_line};
-use crate::{AgentError, CallError, Fault, Host, Limits, Message, Outgoing, Reaction, clock};
+use crate::{
+    AgentError, CallError, ExternalEvent, Fault, Host, Limits, Message, Outgoing, Reaction, clock,
+};
 
 /// The longest text of a fault: an exception has at most 2 KiB.
 const FAULT_BYTES_MAX: usize = 4 << 10;
@@ -25,6 +28,8 @@ pub(super) struct Session {
     logs: LogBudget,
     /// Calls of the reaction that make the host remember something.
     calls: u32,
+    /// Waits of the reaction for external calls.
+    waits: u32,
 }
 
 impl Session {
@@ -36,6 +41,7 @@ impl Session {
             draft: ReactionDraft::default(),
             logs: LogBudget::new(lines, clock::now()),
             calls: 0,
+            waits: 0,
         }
     }
 
@@ -50,6 +56,7 @@ impl Session {
                 | Call::SetTimer(_)
                 | Call::CancelTimer(_)
                 | Call::SetSubscribed(..)
+                | Call::BeginExternal(_)
         ) {
             self.calls = self.calls.saturating_add(1);
             if let Err(over) = Over::calls(self.calls, &self.limits) {
@@ -81,8 +88,15 @@ impl Session {
                 let keys = host.kv_keys(&prefix, after.as_deref(), limit.min(LIST_MAX));
                 reply(&keys, out);
             }
-            Call::Secret(name) => reply(&host.secret(&name), out),
-            Call::Tool(name, arguments) => reply(&host.tool(&name, &arguments), out),
+            Call::Placeholder(name) => reply(&host.placeholder(&name), out),
+            Call::BeginExternal(call) => {
+                let checked = call.check(&self.limits);
+                reply(&checked.and_then(|()| host.begin_external(call)), out);
+            }
+            Call::EndExternal(call) => {
+                host.end_external(call);
+                reply(&Ok(()), out);
+            }
             Call::SetTimer(timer) => reply(&self.draft.set_timer(&self.limits, host, timer), out),
             Call::CancelTimer(name) => reply(&host.cancel_timer(&name), out),
             Call::Timers(prefix, after, limit) => {
@@ -114,10 +128,26 @@ impl Session {
         Ok(ReactionDraft::check_reply(&lock(session).limits, reply))
     }
 
+    /// Waits for an event of external calls. An error ends the reaction: each wait is a host call, which the worker should have
+    /// counted.
+    pub(super) async fn event(
+        session: &Mutex<Self>,
+        calls: Vec<u32>,
+        timeout: Option<Duration>,
+    ) -> Result<Option<(u32, ExternalEvent)>, Fault> {
+        let event = {
+            let this = &mut *lock(session);
+            this.waits = this.waits.saturating_add(1);
+            Over::calls(this.waits, &this.limits)?;
+            this.host.external_event(calls, timeout)
+        };
+        Ok(event.await)
+    }
+
     /// Ends a reaction, or a start, with the result that the worker reports.
     pub(super) fn conclude(&mut self, result: Result<Effects, Fault>) -> Result<Reaction, Fault> {
         let mut draft = std::mem::take(&mut self.draft);
-        self.calls = 0;
+        (self.calls, self.waits) = (0, 0);
         let Effects { returned, writes } = result?;
         for (key, value) in writes {
             let written = draft.write(&self.limits, key, value);

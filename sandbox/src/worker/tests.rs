@@ -31,12 +31,6 @@ impl Host for Recorder {
     fn kv_keys(&self, _: &str, _: Option<&str>, limit: usize) -> Result<Vec<String>, AgentError> {
         Ok(vec![limit.to_string()])
     }
-    fn secret(&self, _: &str) -> Result<Vec<u8>, AgentError> {
-        Ok(Vec::new())
-    }
-    fn tool(&self, _: &str, _: &str) -> Result<String, AgentError> {
-        Ok(String::new())
-    }
 }
 
 fn session() -> (Session, Arc<Recorder>) {

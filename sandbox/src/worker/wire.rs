@@ -88,6 +88,8 @@ pub(super) use wire_as;
 
 wire_as! {
     bool as u8, |flag| u8::from(*flag), |byte| (byte < 2).then_some(byte == 1);
+    u16 as u64, |number| u64::from(*number), |number| number.try_into().ok();
+    f64 as u64, |number| number.to_bits(), |bits| Some(Self::from_bits(bits));
     u32 as u64, |number| u64::from(*number), |number| number.try_into().ok();
     usize as u64, |number| *number as u64, |number| number.try_into().ok();
     Duration as u64, |time| time.as_nanos().try_into().unwrap_or(u64::MAX), |nanos| Some(Self::from_nanos(nanos));

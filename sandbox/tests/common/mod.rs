@@ -66,12 +66,6 @@ impl Host for TestHost {
         let keys = keys.filter(|key| after.is_none_or(|after| key.as_str() > after));
         Ok(keys.take(limit).cloned().collect())
     }
-    fn secret(&self, _: &str) -> Result<Vec<u8>, AgentError> {
-        Err(AgentError::Denied("secret".to_owned()))
-    }
-    fn tool(&self, _: &str, _: &str) -> Result<String, AgentError> {
-        Err(AgentError::NotFound("tool".to_owned()))
-    }
 }
 
 /// The engine of the process: 64 agents, two slow threads. Tests run in it in parallel.

@@ -225,7 +225,10 @@ impl Gateway {
     }
 
     /// The token of an agent of this node, sealed to send messages with.
-    pub(super) fn own_sealed(&self, agent: &Address) -> Result<Verified, WhyDenied> {
+    ///
+    /// # Errors
+    /// The agent has no token, or the token is not valid.
+    pub fn own_sealed(&self, agent: &Address) -> Result<Verified, WhyDenied> {
         let port = self.0.routes.get(agent).ok_or(WhyDenied::NoToken)?;
         let trust = self.0.parts.trust.now();
         Ok(port.tokens(trust.standing(), self.now())?.sealed.clone())

@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use caxton_capabilities::{
-    Destination, Device, Policies, PolicyAction, PolicyContext, PolicyPrincipal, PolicyRequest,
-    PolicyResource, PrincipalFacts, PrincipalId, ResourceId, Role, Ruling,
+    Destination, Device, ExternalKind, Policies, PolicyAction, PolicyContext, PolicyPrincipal,
+    PolicyRequest, PolicyResource, PrincipalFacts, PrincipalId, ResourceId, Role, Ruling,
 };
 use caxton_policy::{Directory, Engine, PolicyDocument, Source, load};
 
@@ -82,7 +82,7 @@ fn principal(chance: &mut Chance) -> PolicyPrincipal {
 fn resource(chance: &mut Chance) -> PolicyResource {
     let name = chance.of(&NAMES);
     let address = format!("{name}/{}", chance.of(&NAMES)).parse().unwrap();
-    let id = match chance.below(16) {
+    let id = match chance.below(18) {
         0 => ResourceId::Tenant(name.parse().unwrap()),
         1 => ResourceId::Node(None),
         2 => ResourceId::Node(Some(name.parse().unwrap())),
@@ -95,6 +95,11 @@ fn resource(chance: &mut Chance) -> PolicyResource {
         10 => ResourceId::ApiKey(name.parse().unwrap()),
         11 => ResourceId::Deployment(address),
         12 => ResourceId::Message(name.parse().unwrap(), "msg\"\\".into()),
+        13 | 14 => ResourceId::External(
+            chance.of(ExternalKind::ALL),
+            name.parse().unwrap(),
+            name.into(),
+        ),
         _ => ResourceId::Agent(address),
     };
     PolicyResource {

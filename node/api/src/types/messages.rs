@@ -258,6 +258,9 @@ pub struct TracedMessage {
     /// What the party `node` stands for: `timer` or `schedule NAME` as the sender, `topic NAME` as the receiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_role: Option<String>,
+    /// The external calls of its reactions, in the order of their ends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<super::TracedCall>,
 }
 
 /// The content of a message of a trace, up to `trace.content_bytes` of the node.

@@ -5,25 +5,33 @@
 //! - `tenants`: tenants and quotas
 //! - `policies`: policy documents
 //! - `revocations`: revoked tokens, agents and versions
+//! - `secrets`: sealed secrets, their bindings and grants
+//! - `external`: models, servers of tools and webhooks
 //! - `standing`: the form that decisions are based on
 //!
 //! A change is applied as a whole or not at all. Every list is bounded, because the document travels between nodes: at
-//! its fullest it has some 3 MiB, most of it policies.
+//! its fullest it has under 4 MiB, most of it policies.
 
 use std::collections::BTreeMap;
 
 use caxton_capabilities::{Address, Name, TenantId, TokenId};
 use serde::{Deserialize, Serialize};
 
+mod external;
 mod operators;
 mod policies;
 mod revocations;
+mod secrets;
 mod standing;
 mod tenants;
 
+pub use external::{
+    Budget, HookRow, ModelRow, Provider, Signature, ToolRow, ToolServer, hook_sender, of_tenant,
+};
 pub use operators::{KeyRow, OperatorRow, RoleGrant};
 pub use policies::PolicyRow;
 pub use revocations::deployment;
+pub use secrets::{ALL_AGENTS, Binding, Classification, PreviousValue, SecretRow};
 pub use tenants::TenantRow;
 
 /// Who made a change, when and why.
@@ -50,6 +58,15 @@ pub struct Access {
     /// `TENANT/AGENT@NUMBER`.
     pub deployments: BTreeMap<String, ChangeRecord>,
     pub frozen: Option<ChangeRecord>,
+    // Absent while they are empty: nodes of earlier versions refuse a document with them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<Address, SecretRow>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub models: BTreeMap<Address, ModelRow>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tools: BTreeMap<Address, ToolRow>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hooks: BTreeMap<Address, HookRow>,
 }
 
 /// The change was refused. The document is unchanged.
@@ -59,6 +76,8 @@ pub enum ChangeError {
     Unknown { kind: &'static str, name: String },
     #[error("{kind} `{name}` already exists")]
     Exists { kind: &'static str, name: String },
+    #[error("{kind} `{name}` was changed meanwhile: try again")]
+    Changed { kind: &'static str, name: String },
     #[error("limit of {max} {what} reached")]
     Full { what: &'static str, max: usize },
     #[error(
@@ -92,7 +111,7 @@ impl Access {
         serde_json::from_slice(bytes)
     }
 
-    /// Adds the operators, tenants, policies and revocations of another cluster's document, unless this one has them. API keys
+    /// Adds the rows of another cluster's document, unless this one has them. API keys
     /// are not added: they may have been revoked after that document was copied.
     pub fn adopt(&mut self, other: Self) {
         fn add<K: Ord, V>(own: &mut BTreeMap<K, V>, mut other: BTreeMap<K, V>) {
@@ -105,6 +124,10 @@ impl Access {
         add(&mut self.tokens, other.tokens);
         add(&mut self.agents, other.agents);
         add(&mut self.deployments, other.deployments);
+        add(&mut self.secrets, other.secrets);
+        add(&mut self.models, other.models);
+        add(&mut self.tools, other.tools);
+        add(&mut self.hooks, other.hooks);
     }
 
     /// Encodes the document as JSON, so that a person can read it in an export.

@@ -49,6 +49,10 @@ pub(crate) fn merged(base: &Access, ours: &Access, theirs: &Access) -> Access {
         tokens: rows!(tokens),
         agents: rows!(agents),
         deployments: rows!(deployments),
+        secrets: rows!(secrets),
+        models: rows!(models),
+        tools: rows!(tools),
+        hooks: rows!(hooks),
         frozen: row(&base.frozen, &ours.frozen, &theirs.frozen).clone(),
     };
     keep_displaced_keys(&mut merged, ours);
@@ -116,15 +120,37 @@ fn common(base: &Access, theirs: &Access) -> Access {
     }
     common.agents.retain(|_, revoked| !is_later(revoked));
     common.frozen.take_if(is_later);
-    let policies = base.policies.iter();
-    for (name, _) in policies.filter(|(_, policy)| policy.applied_ms > theirs.epoch) {
-        // The later version wins.
-        match theirs.policies.get(name) {
-            Some(earlier) => common.policies.insert(name.clone(), earlier.clone()),
-            None => common.policies.remove(name),
-        };
-    }
+    undo(&mut common.policies, &theirs.policies, |row| {
+        row.applied_ms > theirs.epoch
+    });
+    undo(&mut common.secrets, &theirs.secrets, |row| {
+        row.changed_ms > theirs.epoch
+    });
+    undo(&mut common.models, &theirs.models, |row| {
+        row.changed.at_ms > theirs.epoch
+    });
+    undo(&mut common.tools, &theirs.tools, |row| {
+        row.changed.at_ms > theirs.epoch
+    });
+    undo(&mut common.hooks, &theirs.hooks, |row| {
+        row.changed.at_ms > theirs.epoch
+    });
     common
+}
+
+/// Replaces the later rows of `common` by those of `theirs`, so that the later version wins.
+fn undo<K: Ord + Clone, V: Clone>(
+    common: &mut BTreeMap<K, V>,
+    theirs: &BTreeMap<K, V>,
+    is_later: impl Fn(&V) -> bool,
+) {
+    common.retain(|name, row| {
+        !is_later(row)
+            || theirs
+                .get(name)
+                .map(|earlier| row.clone_from(earlier))
+                .is_some()
+    });
 }
 
 /// Renames the keys of `ours` whose names the other side has used too. Nodes that know one refuse a document without it.

@@ -48,6 +48,8 @@ pub struct Facts {
     pub has_workers: bool,
     /// None if the data folder is not encrypted.
     pub encryption: Option<caxton_files::encryption::Status>,
+    /// `None` if the cluster has no secrets.
+    pub secrets: Option<super::SecretCounts>,
 }
 
 /// The validity of CA certificates in files that the configuration names. The API's certificate is observed in use

@@ -64,6 +64,7 @@ pub(crate) fn healthy() -> Facts {
         is_without_jwt_keys: false,
         has_workers: false,
         encryption: None,
+        secrets: None,
     }
 }
 

@@ -3,7 +3,7 @@
 //! | row | writer |
 //! |---|---|
 //! | `agents/TENANT/NAME` | the node that it names, or one with a copy of its partition; a row of another node only if that one was removed. A node can move its own agent into any partition |
-//! | `issuers/NODE`, `disks/NODE` | that node |
+//! | `issuers/NODE`, `disks/NODE`, `usage/NODE/…` | that node |
 //! | all others | the leader |
 //!
 //! SECURITY: the leader evaluates this for every transaction of another member, whose name its certificate proves. A
@@ -19,6 +19,8 @@ use crate::cluster::{decode_exact, state::State};
 
 /// The signing keys of nodes.
 pub(super) const ISSUERS: &str = "issuers/";
+/// What the agents on each node have used today.
+pub(crate) const USAGE: &str = "usage/";
 /// The signed cluster state.
 pub(super) const STATE: &str = "state";
 /// The files of the certificate authority.
@@ -56,6 +58,12 @@ pub(super) fn permit(
             .iter()
             .any(|prefix| name.strip_prefix(prefix) == Some(author))
         {
+            continue;
+        }
+        let meter = name
+            .strip_prefix(USAGE)
+            .and_then(|rest| rest.split_once('/'));
+        if meter.is_some_and(|(node, _)| node == author) {
             continue;
         }
         if !name.starts_with(AGENTS) {
@@ -180,6 +188,9 @@ pub(super) mod tests {
             ),
             ("issuers/node-1", Some(b"key".to_vec()), false),
             ("issuers/node-1", None, false),
+            ("usage/node-2/http/acme/a", own.clone(), true),
+            ("usage/node-1/http/acme/a", None, false),
+            ("usage/node-22/http/acme/a", None, false),
             ("authority/ca.key", own.clone(), false),
             ("roster", None, false),
             ("access", own.clone(), false),

@@ -88,7 +88,8 @@ impl Kek {
     }
 
     /// A key or an id for one purpose.
-    pub(super) fn derive(&self, purpose: &[u8]) -> hmac::Tag {
+    #[must_use]
+    pub fn derive(&self, purpose: &[u8]) -> hmac::Tag {
         hmac::sign(&self.0, purpose)
     }
 }

@@ -23,7 +23,7 @@ use super::{
 const REASON_CHARS_MAX: usize = 200;
 
 /// The record of a change by the permitted caller: who, when and why.
-fn change_record(node: &Permitted<'_>, reason: Option<String>) -> Answer<ChangeRecord> {
+pub(super) fn change_record(node: &Permitted<'_>, reason: Option<String>) -> Answer<ChangeRecord> {
     let reason = reason.unwrap_or_default();
     let is_line = !reason.chars().any(char::is_control);
     if reason.chars().count() > REASON_CHARS_MAX || !is_line {

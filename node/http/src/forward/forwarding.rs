@@ -293,7 +293,7 @@ impl Forwarding {
     /// What identifies the caller on another node.
     fn proof(&self, caller: &Caller) -> Answer<Proof> {
         let is_token = match caller.method {
-            Method::Jwt | Method::Local => return Ok(Proof::Header),
+            Method::Jwt | Method::Local | Method::Webhook => return Ok(Proof::Header),
             Method::Certificate => return Ok(Proof::Certificate(caller.chain.to_vec())),
             Method::ApiKey => false,
             Method::ServiceToken => true,

@@ -159,6 +159,8 @@ fn add(messages: &mut HashMap<String, TracedMessage>, message: TracedMessage) {
         cause: receiver.cause.or(sender.cause),
         content: receiver.content.or(sender.content),
         node_role: receiver.node_role.or(sender.node_role),
+        // An earlier leader of the partition may have made calls too.
+        calls: [sender.calls, receiver.calls].concat(),
         ..receiver
     };
     messages.insert(id, whole);

@@ -27,6 +27,9 @@ const ACTIONS: &[(Method, &str)] = &[
     (Method::DELETE, paths::MEMBER),
     (Method::DELETE, paths::JOIN_TOKEN),
     (Method::DELETE, paths::DEPLOYER_KEY),
+    (Method::DELETE, paths::SECRET),
+    (Method::DELETE, paths::SECRET_GRANT),
+    (Method::DELETE, paths::HOOK),
 ];
 /// What the command line reads to report how far one of [`ACTIONS`] got.
 const OUTCOMES: &[&str] = &[paths::FREEZE, paths::AUTHORITY];

@@ -117,6 +117,7 @@ mod tests {
             other_members: None,
             control_group: None,
             validities: vec![key.named("ci")],
+            secrets: None,
             is_without_jwt_keys: false,
             has_workers: false,
             encryption: None,

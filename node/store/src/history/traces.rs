@@ -68,7 +68,8 @@ impl Counts {
             | Step::Answered
             | Step::DeadLettered { .. }
             | Step::Content { .. }
-            | Step::NodeRole(_) => {}
+            | Step::NodeRole(_)
+            | Step::External(_) => {}
         }
         counts
     }

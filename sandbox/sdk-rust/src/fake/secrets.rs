@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use super::Node;
 use crate::{CallError, Error, Request};
 
-const PLACEHOLDER_PREFIX: &str = "cxs1_";
+const PLACEHOLDER_PREFIX: &str = "cxph_";
 /// The headers in which a node replaces placeholders by default.
 const HEADERS: [&str; 3] = ["authorization", "x-api-key", "api-key"];
 

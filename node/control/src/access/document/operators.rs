@@ -109,6 +109,12 @@ impl Access {
             (row.roles, row.groups) = (roles, groups);
             return Ok(false);
         }
+        if self.is_hook_sender(name) {
+            return Err(ChangeError::Exists {
+                kind: "the sender of a webhook",
+                name: name.to_string(),
+            });
+        }
         bounded(&self.operators, "operators", OPERATORS_MAX)?;
         let row = OperatorRow {
             roles,

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use caxton_capabilities::{Issuers, Name, PrincipalFacts, Revoked, Standing};
 use caxton_policy::Directory;
 
-use super::{Access, OperatorRow, deployment, tenants::quota};
+use super::{Access, OperatorRow, deployment, hook_sender, tenants::quota};
 
 impl Access {
-    /// Groups and roles of operators.
+    /// Groups and roles of operators, and the facts by which policies recognize the senders of webhooks.
     fn facts(&self) -> BTreeMap<Name, Arc<PrincipalFacts>> {
         let facts = |row: &OperatorRow| PrincipalFacts {
             groups: row
@@ -25,8 +25,17 @@ impl Access {
                 .collect(),
             ..PrincipalFacts::default()
         };
-        let all = self.operators.iter();
-        all.map(|(name, row)| (name.clone(), Arc::new(facts(row))))
+        let hooks = self.hooks.iter().filter_map(|(name, row)| {
+            let facts = PrincipalFacts {
+                tenant: Some(name.tenant.clone()),
+                attributes: [("webhook".into(), row.agent.as_str().into())].into(),
+                ..PrincipalFacts::default()
+            };
+            Some((hook_sender(&name.agent)?, Arc::new(facts)))
+        });
+        let operators = self.operators.iter();
+        hooks
+            .chain(operators.map(|(name, row)| (name.clone(), Arc::new(facts(row)))))
             .collect()
     }
 

@@ -25,6 +25,11 @@ pub struct InForce {
 }
 
 impl InForce {
+    /// What decides requests by this document.
+    pub const fn trust(&self) -> &Trust {
+        &self.trust
+    }
+
     /// The document in force on this node until `fresh_until`, with what follows from it.
     pub(super) fn new(
         parts: &AccessParts,

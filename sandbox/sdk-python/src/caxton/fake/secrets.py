@@ -7,7 +7,7 @@ from hashlib import sha256
 from ..errors import Denied
 from ..http import Headers
 
-_PLACEHOLDER_PREFIX = "cxs1_"
+_PLACEHOLDER_PREFIX = "cxph_"
 
 HEADERS = ("authorization", "x-api-key", "api-key")
 """The headers in which a node replaces a placeholder by default."""

@@ -112,7 +112,7 @@ fn placeholder_survives_a_rotation_and_the_raw_value_needs_a_right() {
     assert!(matches!(ctx.secret("key"), Err(Error::Denied(_))));
     node.allow_raw_secret("key");
     let placeholder = ctx.secret_placeholder("key").unwrap();
-    let digits = placeholder.strip_prefix("cxs1_key_").unwrap();
+    let digits = placeholder.strip_prefix("cxph_key_").unwrap();
     assert!(digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
     node.set_secret("key", "new", &[]);
     assert_eq!(ctx.secret_placeholder("key"), Ok(placeholder));

@@ -1,0 +1,292 @@
+//! `caxton secret …`, `caxton model …`, `caxton tool …` and `caxton hook …`: what connects agents to the outside.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::{ArgGroup, Args, Subcommand, ValueHint};
+use clap_complete::ArgValueCandidates;
+
+use super::{Paging, Watching};
+use crate::{complete, values::parse_duration};
+
+/// The flags of a list.
+#[derive(Args, Debug)]
+pub struct Listing {
+    /// The flag `--limit`.
+    #[command(flatten)]
+    pub paging: Paging,
+    /// The flag `--watch`.
+    #[command(flatten)]
+    pub watching: Watching,
+}
+
+/// `caxton secret …`.
+#[derive(Subcommand, Debug)]
+pub enum SecretCommand {
+    /// Create a secret, or replace its value and terms at once
+    Set(SetSecret),
+    /// List secrets, without their values
+    List(Listing),
+    /// Show the terms, grants and users of a secret
+    Show {
+        /// Name or tenant/name of the secret
+        #[arg(add = ArgValueCandidates::new(complete::secrets))]
+        name: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
+    },
+    /// Replace the value of a secret without interrupting its agents
+    Rotate(RotateSecret),
+    /// Let an agent use the placeholder of a secret
+    Grant {
+        /// Name or tenant/name of the secret
+        #[arg(add = ArgValueCandidates::new(complete::secrets))]
+        name: String,
+        /// An agent of the secret's tenant, or '*' for all
+        #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
+        to: String,
+    },
+    /// Revoke the grant of a secret
+    Revoke {
+        /// Name or tenant/name of the secret
+        #[arg(add = ArgValueCandidates::new(complete::secrets))]
+        name: String,
+        /// The agent, or '*'
+        #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
+        from: String,
+    },
+    /// Delete a secret
+    Delete {
+        /// Name or tenant/name of the secret
+        #[arg(add = ArgValueCandidates::new(complete::secrets))]
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+/// Where the value of a secret is read.
+#[derive(Args, Debug)]
+pub struct ValueSource {
+    /// Read the value from this file
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, group = "source")]
+    pub file: Option<PathBuf>,
+    /// Read the value from standard input; a terminal does not show it
+    #[arg(long, group = "source")]
+    pub stdin: bool,
+    /// Keep every byte. Otherwise text becomes UTF-8 with Unix line ends, and loses its last line end
+    #[arg(long)]
+    pub binary: bool,
+}
+
+/// `caxton secret set`.
+#[derive(Args, Debug)]
+#[command(
+    group = ArgGroup::new("source").required(true),
+    after_help = "Terms that are not given stay as they are, and so do the grants. An empty text clears a list, as in --host ''."
+)]
+pub struct SetSecret {
+    /// Name or tenant/name of the secret
+    pub name: String,
+    /// The value.
+    #[command(flatten)]
+    pub source: ValueSource,
+    /// Store no value: each node reads it from the file TENANT/NAME or TENANT.NAME in its `secrets.directory`
+    #[arg(long, group = "source")]
+    pub from_directory: bool,
+    /// A server that it may be sent to, such as api.example.com, '*.example.com' or http://10.1.2.3:8080; repeatable
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
+    pub hosts: Vec<String>,
+    /// A header that it may be inserted in; repeatable [default: authorization, api-key, x-api-key]
+    #[arg(long = "header", value_name = "NAME", value_delimiter = ',')]
+    pub headers: Vec<String>,
+    /// It may be inserted in bodies. A program can then make the server store or publish it
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub body: Option<bool>,
+    /// An entry of the nodes' `tools.commands` that it may be given to; repeatable
+    #[arg(long = "command", value_name = "ENTRY", value_delimiter = ',')]
+    pub commands: Vec<String>,
+    /// How it is protected [default: confidential]
+    #[arg(long, value_name = "LEVEL", ignore_case = true, value_parser = ["public", "internal", "confidential", "restricted"])]
+    pub classification: Option<String>,
+}
+
+/// `caxton secret rotate`.
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("source").required(true))]
+pub struct RotateSecret {
+    /// Name or tenant/name of the secret
+    #[arg(add = ArgValueCandidates::new(complete::secrets))]
+    pub name: String,
+    /// The value.
+    #[command(flatten)]
+    pub source: ValueSource,
+    /// Keep the value, and only encrypt it with a new data key; the cluster does that by itself every 90 days
+    #[arg(long, group = "source")]
+    pub data_key: bool,
+    /// How long the old value is still masked, and valid for webhooks [default: 1d]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "data_key")]
+    pub grace: Option<Duration>,
+}
+
+/// `caxton model …`.
+#[derive(Subcommand, Debug)]
+pub enum ModelCommand {
+    /// Add a language model, or change its settings
+    Add(Box<AddModel>),
+    /// List models, with what was used of them today
+    List(Listing),
+    /// Show a model, its budgets, and what each agent has used today
+    Show {
+        /// Name or tenant/name of the model
+        #[arg(add = ArgValueCandidates::new(complete::models))]
+        name: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
+    },
+    /// Delete a model
+    Delete {
+        /// Name or tenant/name of the model
+        #[arg(add = ArgValueCandidates::new(complete::models))]
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+/// A number, or `none` for no limit.
+#[derive(Clone, Copy, Debug)]
+pub struct Most(pub Option<u64>);
+
+fn parse_most(text: &str) -> Result<Most, String> {
+    if text.eq_ignore_ascii_case("none") {
+        return Ok(Most(None));
+    }
+    let number = text
+        .replace('_', "")
+        .parse()
+        .map_err(|_other| "expected a whole number, or none".to_owned())?;
+    Ok(Most(Some(number)))
+}
+
+/// `caxton model add`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Settings that are not given stay as they are. Budgets are for one day (UTC) in the whole cluster; `none` lifts one."
+)]
+pub struct AddModel {
+    /// The name that agents use, or tenant/name
+    pub name: String,
+    /// The protocol of its server; many servers have that of openai
+    #[arg(long, ignore_case = true, value_parser = ["openai", "anthropic", "ollama"])]
+    pub provider: Option<String>,
+    /// Its server [default: the provider's own]
+    #[arg(long, value_hint = ValueHint::Url)]
+    pub url: Option<String>,
+    /// The provider's name of the model [default: NAME]
+    #[arg(long, value_name = "ID")]
+    pub model: Option<String>,
+    /// The name of the secret with its API key, which must be bound to the server
+    #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]
+    pub secret: Option<String>,
+    /// Most tokens of one completion [default: 4096]
+    #[arg(long, value_name = "N")]
+    pub max_tokens: Option<u64>,
+    /// Tokens of all agents together
+    #[arg(long, value_name = "N", value_parser = parse_most, help_heading = "Budgets")]
+    pub tenant_tokens: Option<Most>,
+    /// Calls of all agents together
+    #[arg(long, value_name = "N", value_parser = parse_most, help_heading = "Budgets")]
+    pub tenant_calls: Option<Most>,
+    /// Tokens of each agent
+    #[arg(long, value_name = "N", value_parser = parse_most, help_heading = "Budgets")]
+    pub agent_tokens: Option<Most>,
+    /// Calls of each agent
+    #[arg(long, value_name = "N", value_parser = parse_most, help_heading = "Budgets")]
+    pub agent_calls: Option<Most>,
+}
+
+/// `caxton tool …`.
+#[derive(Subcommand, Debug)]
+pub enum ToolCommand {
+    /// Add a server of the Model Context Protocol, and approve the tools that it has now
+    #[command(group = ArgGroup::new("server").required(true))]
+    Add {
+        /// The name that agents use, or tenant/name
+        name: String,
+        /// Its endpoint of Streamable HTTP
+        #[arg(long, value_hint = ValueHint::Url, group = "server")]
+        url: Option<String>,
+        /// The name of an entry of `tools.commands` in the configuration file of the nodes
+        #[arg(long, value_name = "ENTRY", group = "server")]
+        command: Option<String>,
+        /// The name of the secret that is its bearer token, or that the command receives
+        #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]
+        secret: Option<String>,
+    },
+    /// List servers of tools
+    List(Listing),
+    /// Show the tools that a server has now, and whether they are approved
+    Show {
+        /// Name or tenant/name of the server
+        #[arg(add = ArgValueCandidates::new(complete::tools))]
+        name: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: Watching,
+    },
+    /// Approve the new and changed tools of a server, after showing them
+    Approve {
+        /// Name or tenant/name of the server
+        #[arg(add = ArgValueCandidates::new(complete::tools))]
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Delete a server of tools
+    Delete {
+        /// Name or tenant/name of the server
+        #[arg(add = ArgValueCandidates::new(complete::tools))]
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+/// `caxton hook …`.
+#[derive(Subcommand, Debug)]
+pub enum HookCommand {
+    /// Add or replace a webhook: signed requests to /api/v1/hooks/NAME become messages to an agent
+    Add {
+        /// A name that no other tenant's webhook has, or tenant/name
+        name: String,
+        /// The agent that receives the messages
+        #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
+        to: String,
+        /// The name of the secret that the sender signs with
+        #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]
+        secret: String,
+        /// Standard Webhooks, or X-Hub-Signature-256
+        #[arg(long, ignore_case = true, default_value = "standard", value_parser = ["standard", "github"])]
+        signature: String,
+        /// Wait so long for the agent's reply, and return its content
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        wait: Option<Duration>,
+    },
+    /// List webhooks
+    List(Listing),
+    /// Delete a webhook
+    Delete {
+        /// Name or tenant/name of the webhook
+        #[arg(add = ArgValueCandidates::new(complete::hooks))]
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+}

@@ -1,0 +1,47 @@
+//! Rights as people write them: a model, tool or secret without its tenant.
+
+use caxton_capabilities::{Grant, TenantId};
+
+/// The right in the form of tokens. What is invalid is left for the parser to report.
+pub(super) fn expanded(right: &str, tenant: &TenantId) -> String {
+    let right = right.trim();
+    let (action, name) = right
+        .split_once(' ')
+        .map_or((right, ""), |(action, name)| (action, name.trim()));
+    let is_whole =
+        name.contains('#') || name == "*" || name.strip_suffix("/*") == Some(tenant.as_str());
+    let right = match action {
+        "tool" if !is_whole && !name.contains(['/', '*']) => format!("tool {tenant}#{name}/*"),
+        "tool" | "model" | "secret" if !is_whole => format!("{action} {tenant}#{name}"),
+        _ => right.to_owned(),
+    };
+    // The node compares and shows rights in their one spelling.
+    right
+        .parse::<Grant>()
+        .map_or(right, |grant| grant.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_rights_get_the_tenant_of_their_agent() {
+        for (typed, right) in [
+            ("model small", "model acme#small"),
+            ("secret api-key", "secret acme#api-key"),
+            ("tool files", "tool acme#files/*"),
+            ("tool files/*", "tool acme#files/*"),
+            ("tool files/read", "tool acme#files/read"),
+            ("tool acme/*", "tool acme/*"),
+            ("model acme#*", "model acme#*"),
+            ("send other/*", "send other/*"),
+            (
+                "http get https://API.example.com",
+                "http GET https://api.example.com/*",
+            ),
+        ] {
+            assert_eq!(expanded(typed, &"acme".parse().unwrap()), right);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! `caxton hook …`.
+
+use caxton_api::{
+    paths,
+    types::{Hook, NewHook},
+};
+use reqwest::Method;
+
+use super::rows::{Rows, beside, request};
+use crate::{
+    args::HookCommand,
+    commands::App,
+    error::CliError,
+    exit::Exit,
+    render::shapes,
+    values::{millis, sanitize},
+};
+
+const HOOKS: Rows = Rows {
+    noun: "hook",
+    all: paths::HOOKS,
+    one: paths::HOOK,
+    shape: &shapes::HOOK,
+};
+
+pub(in crate::commands) async fn run(app: &App, command: HookCommand) -> Result<Exit, CliError> {
+    match command {
+        HookCommand::Add {
+            name,
+            to,
+            secret,
+            signature,
+            wait,
+        } => {
+            let client = app.client()?;
+            let name = HOOKS.name(&client, &name)?;
+            let new = NewHook {
+                to: beside(&name, "--to", &to)?,
+                secret: beside(&name, "--secret", &secret)?,
+                signature: Some(signature.to_ascii_lowercase()),
+                wait_ms: wait.map(millis),
+            };
+            let hook: Hook = client
+                .call(request(Method::PUT, paths::HOOK, &name).json(&new)?)
+                .await?;
+            let url = format!("{}{}", client.server().trim_end_matches('/'), hook.path);
+            let done = sanitize(
+                &format!("✓ webhook {name} added: POST {url} reaches {}", hook.to),
+                false,
+            );
+            app.terminal
+                .item_as(&shapes::HOOK, &hook, |_| format!("{done}\n"))?;
+            Ok(Exit::Ok)
+        }
+        HookCommand::List(listing) => HOOKS.list::<Hook>(app, listing).await,
+        HookCommand::Delete { name, yes } => HOOKS.delete(app, &name, yes).await,
+    }
+}

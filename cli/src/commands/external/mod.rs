@@ -1,0 +1,7 @@
+//! `caxton secret …`, `caxton model …`, `caxton tool …` and `caxton hook …`.
+
+pub(super) mod hook;
+pub(super) mod model;
+mod rows;
+pub(super) mod secret;
+pub(super) mod tool;

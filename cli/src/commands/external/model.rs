@@ -1,0 +1,178 @@
+//! `caxton model …`.
+
+use std::fmt::Write as _;
+
+use caxton_api::{
+    paths,
+    types::{Model, ModelBudget, NewModel, counted},
+};
+use reqwest::Method;
+
+use super::rows::{Rows, beside, request};
+use crate::{
+    args::{AddModel, ModelCommand, Most},
+    commands::{App, watched},
+    error::CliError,
+    exit::Exit,
+    render::shapes,
+    values::sanitize,
+};
+
+const MODELS: Rows = Rows {
+    noun: "model",
+    all: paths::MODELS,
+    one: paths::MODEL,
+    shape: &shapes::MODEL,
+};
+
+pub(in crate::commands) async fn run(app: &App, command: ModelCommand) -> Result<Exit, CliError> {
+    match command {
+        ModelCommand::Add(args) => add(app, *args).await,
+        ModelCommand::List(listing) => MODELS.list::<Model>(app, listing).await,
+        ModelCommand::Show { name, watching } => {
+            let client = app.client()?;
+            let name = MODELS.name(&client, &name)?;
+            watched(app, watching, async |app| {
+                let model: Model = MODELS
+                    .call(&client, &name, request(Method::GET, paths::MODEL, &name))
+                    .await?;
+                app.terminal
+                    .item_as(&shapes::MODEL, &model, |_| described(&model))
+            })
+            .await
+        }
+        ModelCommand::Delete { name, yes } => MODELS.delete(app, &name, yes).await,
+    }
+}
+
+fn used(calls: u64, tokens: u64, budget: ModelBudget) -> String {
+    let of = |used: u64, max: Option<u64>, noun| {
+        max.map_or_else(
+            || counted(used, noun),
+            |max| format!("{used} of {}", counted(max, noun)),
+        )
+    };
+    format!(
+        "{}, {}",
+        of(calls, budget.calls, "call"),
+        of(tokens, budget.tokens, "token")
+    )
+}
+
+fn described(model: &Model) -> String {
+    let limit = |max: Option<u64>, noun| {
+        max.map_or_else(
+            || format!("any number of {noun}s"),
+            |max| counted(max, noun),
+        )
+    };
+    let ModelBudget { calls, tokens } = model.agent_budget;
+    let lines = [
+        ("model", model.name.clone()),
+        ("server", format!("{} ({})", model.url, model.provider)),
+        ("id", model.model.clone()),
+        (
+            "secret",
+            model.secret.clone().unwrap_or_else(|| "-".to_owned()),
+        ),
+        (
+            "completion",
+            format!("at most {}", counted(model.max_tokens, "token")),
+        ),
+        (
+            "each agent",
+            format!(
+                "{} and {} a day",
+                limit(calls, "call"),
+                limit(tokens, "token")
+            ),
+        ),
+        (
+            "today",
+            used(model.calls_today, model.tokens_today, model.tenant_budget),
+        ),
+    ];
+    let mut text: String = lines
+        .iter()
+        .map(|(label, value)| format!("{label:<12}{value}\n"))
+        .collect();
+    for agent in &model.agents {
+        // Writing into a string cannot fail.
+        let _ = writeln!(
+            text,
+            "  {}: {}",
+            agent.agent,
+            used(agent.calls, agent.tokens, model.agent_budget)
+        );
+    }
+    sanitize(&text, true)
+}
+
+/// The budget after these flags; `None` without any.
+fn budget(
+    calls: Option<Most>,
+    tokens: Option<Most>,
+    before: Option<ModelBudget>,
+) -> Option<ModelBudget> {
+    let before = before.unwrap_or_default();
+    calls.or(tokens).map(|_| ModelBudget {
+        calls: calls.map_or(before.calls, |most| most.0),
+        tokens: tokens.map_or(before.tokens, |most| most.0),
+    })
+}
+
+async fn add(app: &App, args: AddModel) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    let name = MODELS.name(&client, &args.name)?;
+    let secret = args
+        .secret
+        .map(|text| {
+            if text.is_empty() {
+                Ok(text)
+            } else {
+                beside(&name, "--secret", &text)
+            }
+        })
+        .transpose()?;
+    let before = match client
+        .call::<Model>(request(Method::GET, paths::MODEL, &name))
+        .await
+    {
+        Err(error) if error.exit == Exit::NotFound => None,
+        other => Some(other?),
+    };
+    let new = NewModel {
+        provider: args.provider.map(|provider| provider.to_ascii_lowercase()),
+        url: args.url,
+        model: args.model,
+        secret,
+        max_tokens: args.max_tokens,
+        tenant_budget: budget(
+            args.tenant_calls,
+            args.tenant_tokens,
+            before.as_ref().map(|model| model.tenant_budget),
+        ),
+        agent_budget: budget(
+            args.agent_calls,
+            args.agent_tokens,
+            before.as_ref().map(|model| model.agent_budget),
+        ),
+    };
+    let model: Model = client
+        .call(request(Method::PUT, paths::MODEL, &name).json(&new)?)
+        .await?;
+    let verb = if before.is_some() { "changed" } else { "added" };
+    let done = sanitize(
+        &format!("✓ model {name} {verb}: {} at {}", model.model, model.url),
+        false,
+    );
+    app.terminal
+        .item_as(&shapes::MODEL, &model, |_| format!("{done}\n"))?;
+    if before.is_none() {
+        app.terminal.hint(&format!(
+            "  an agent needs the right: caxton agent deploy … --right 'model {}'",
+            name.agent
+        ));
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,186 @@
+//! `caxton secret …`. A value is read from a file or from standard input, never from an argument, and is never printed.
+
+use std::io::{self, IsTerminal as _, Read as _};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use caxton_api::{
+    paths,
+    types::{NewSecret, Secret, SecretRotation, SecretText},
+};
+use reqwest::Method;
+use zeroize::Zeroizing;
+
+use super::rows::{Rows, beside, request};
+use crate::{
+    args::{RotateSecret, SecretCommand, SetSecret, ValueSource},
+    client::Request,
+    commands::{App, files, watched},
+    error::CliError,
+    exit::Exit,
+    node,
+    render::{hidden, input, shapes},
+};
+
+const SECRETS: Rows = Rows {
+    noun: "secret",
+    all: paths::SECRETS,
+    one: paths::SECRET,
+    shape: &shapes::SECRET,
+};
+/// Bytes that are read: the longest value in UTF-16, with room for the node to name its limit.
+const READ_BYTES_MAX: usize = 40 << 10;
+
+pub(in crate::commands) async fn run(app: &App, command: SecretCommand) -> Result<Exit, CliError> {
+    match command {
+        SecretCommand::Set(args) => set(app, args).await,
+        SecretCommand::List(listing) => SECRETS.list::<Secret>(app, listing).await,
+        SecretCommand::Show { name, watching } => {
+            let client = app.client()?;
+            let name = SECRETS.name(&client, &name)?;
+            watched(app, watching, async |app| {
+                let secret: Secret = SECRETS
+                    .call(&client, &name, request(Method::GET, paths::SECRET, &name))
+                    .await?;
+                app.terminal.item(&shapes::SECRET, &secret)
+            })
+            .await
+        }
+        SecretCommand::Rotate(args) => rotate(app, &args).await,
+        SecretCommand::Grant { name, to } => grant(app, &name, &to, Method::PUT).await,
+        SecretCommand::Revoke { name, from } => grant(app, &name, &from, Method::DELETE).await,
+        SecretCommand::Delete { name, yes } => SECRETS.delete(app, &name, yes).await,
+    }
+}
+
+/// The value in base 64; `None` without `--file` and `--stdin`.
+fn value(app: &App, source: &ValueSource) -> Result<Option<SecretText>, CliError> {
+    node::forbid_core_dumps();
+    let bytes = Zeroizing::new(match &source.file {
+        Some(path) if path.as_os_str() != "-" => files::read(path, READ_BYTES_MAX)?,
+        None if !source.stdin => return Ok(None),
+        _ if io::stdin().is_terminal() && app.terminal.can_ask() => {
+            hidden::ask(&mut app.terminal.err(), "value: ")?.to_vec()
+        }
+        _ => {
+            let mut bytes = Vec::with_capacity(READ_BYTES_MAX);
+            input::reading(|| {
+                io::stdin()
+                    .lock()
+                    .take(READ_BYTES_MAX as u64)
+                    .read_to_end(&mut bytes)
+            })?;
+            bytes
+        }
+    });
+    // What was cut off must stay too long.
+    let value = if source.binary || bytes.len() == READ_BYTES_MAX {
+        bytes
+    } else {
+        node::text::secret_value(&bytes)
+    };
+    Ok(Some(SecretText(STANDARD.encode(&*value))))
+}
+
+fn report(app: &App, secret: &Secret, done: &str) -> Result<Exit, CliError> {
+    app.terminal
+        .item_as(&shapes::SECRET, secret, |_| format!("✓ {done}\n"))?;
+    Ok(Exit::Ok)
+}
+
+async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    let name = SECRETS.name(&client, &args.name)?;
+    let given = |texts: Vec<String>| {
+        (!texts.is_empty()).then(|| texts.into_iter().filter(|text| !text.is_empty()).collect())
+    };
+    let new = NewSecret {
+        value: None,
+        value_base64: value(app, &args.source)?,
+        from_directory: args.from_directory,
+        classification: args.classification.map(|level| level.to_ascii_lowercase()),
+        hosts: given(args.hosts),
+        headers: given(args.headers),
+        body: args.body,
+        commands: given(args.commands),
+    };
+    let secret: Secret = client
+        .call(request(Method::PUT, paths::SECRET, &name).json(&new)?)
+        .await?;
+    let places: Vec<String> = secret
+        .hosts
+        .iter()
+        .cloned()
+        .chain(
+            secret
+                .commands
+                .iter()
+                .map(|entry| format!("command {entry}")),
+        )
+        .collect();
+    let places = if places.is_empty() {
+        "bound to no host".to_owned()
+    } else {
+        format!("for {}", places.join(", "))
+    };
+    report(
+        app,
+        &secret,
+        &format!(
+            "secret {name} set: version {}, {}, {places}",
+            secret.version, secret.classification
+        ),
+    )?;
+    if secret.agents.is_empty() && secret.used_by.is_empty() && !secret.hosts.is_empty() {
+        app.terminal.hint(&format!(
+            "  to let an agent use it: caxton secret grant {} --to AGENT",
+            args.name
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+async fn rotate(app: &App, args: &RotateSecret) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    let name = SECRETS.name(&client, &args.name)?;
+    let rotation = SecretRotation {
+        value: None,
+        value_base64: value(app, &args.source)?,
+        grace_s: args.grace.map(|grace| grace.as_secs()),
+    };
+    let secret: Secret = SECRETS
+        .call(
+            &client,
+            &name,
+            request(Method::POST, paths::SECRET_ROTATE, &name).json(&rotation)?,
+        )
+        .await?;
+    let done = if args.data_key {
+        "has a new data key".to_owned()
+    } else {
+        format!("rotated: version {}", secret.version)
+    };
+    report(app, &secret, &format!("secret {name} {done}"))
+}
+
+async fn grant(app: &App, name: &str, agent: &str, method: Method) -> Result<Exit, CliError> {
+    let client = app.client()?;
+    let name = SECRETS.name(&client, name)?;
+    let (flag, done) = if method == Method::PUT {
+        ("--to", "granted to")
+    } else {
+        ("--from", "revoked from")
+    };
+    let agent = if agent == "*" {
+        agent.to_owned()
+    } else {
+        beside(&name, flag, agent)?
+    };
+    let path = paths::fill(
+        paths::SECRET_GRANT,
+        &[name.tenant.as_str(), name.agent.as_str(), &agent],
+    );
+    let secret: Secret = SECRETS
+        .call(&client, &name, Request::new(method, path))
+        .await?;
+    report(app, &secret, &format!("secret {name} {done} {agent}"))
+}

@@ -1,0 +1,225 @@
+//! Models, servers of tools and webhooks, and the space that they and secrets have in the document.
+//!
+//! Their names are `TENANT/NAME`, in the form of an agent's address.
+
+use std::collections::BTreeMap;
+
+use caxton_capabilities::{Address, Name, TenantId, UnknownWord, vocabulary};
+use serde::{Deserialize, Serialize};
+
+use super::{Access, ChangeError, ChangeRecord};
+
+/// Bytes of these rows and of secrets, of all tenants and of one. A secret with an API key has some 500.
+const BYTES_MAX: usize = 768 << 10;
+const TENANT_BYTES_MAX: usize = 256 << 10;
+/// Servers of tools of one tenant: each can be a process on each node.
+const TOOL_SERVERS_MAX: usize = 32;
+/// How the name of a webhook's sender begins.
+const SENDER_PREFIX: &str = "hook-";
+
+vocabulary!(
+    /// The protocol of a model's server.
+    Provider, "provider" {
+        Openai = "openai",
+        Anthropic = "anthropic",
+        Ollama = "ollama",
+    }
+);
+
+vocabulary!(
+    /// How the sender of a webhook signs.
+    Signature, "signature" {
+        /// Standard Webhooks.
+        Standard = "standard",
+        /// `X-Hub-Signature-256`.
+        Github = "github",
+    }
+);
+
+/// What may be used of a model in one day. `None`: no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Budget {
+    pub calls: Option<u64>,
+    pub tokens: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ModelRow {
+    pub provider: Provider,
+    pub url: String,
+    /// The provider's name of it.
+    pub model: String,
+    pub secret: Option<Name>,
+    /// Of one completion.
+    pub tokens_max: u64,
+    pub tenant_budget: Budget,
+    /// Of each agent.
+    pub agent_budget: Budget,
+    pub changed: ChangeRecord,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ToolServer {
+    Url(String),
+    /// An entry of `tools.commands`.
+    Command(Name),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ToolRow {
+    pub server: ToolServer,
+    pub secret: Option<Name>,
+    /// The digest of each tool's description, as an operator has approved it.
+    pub approved: BTreeMap<String, String>,
+    pub changed: ChangeRecord,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HookRow {
+    /// The receiver, in the same tenant.
+    pub agent: Name,
+    pub secret: Name,
+    pub signature: Signature,
+    /// How long a request waits for the agent's reply; `None`: it does not.
+    pub wait_ms: Option<u64>,
+    pub changed: ChangeRecord,
+}
+
+/// The operator as which a webhook sends; `None` if its name is too long for that.
+pub fn hook_sender(hook: &Name) -> Option<Name> {
+    format!("{SENDER_PREFIX}{hook}").parse().ok()
+}
+
+/// The rows of one tenant.
+pub fn of_tenant<'a, R>(
+    rows: &'a BTreeMap<Address, R>,
+    tenant: &'a TenantId,
+) -> impl Iterator<Item = (&'a Address, &'a R)> {
+    rows.iter().filter(move |(name, _)| name.tenant == *tenant)
+}
+
+fn bytes<R: Serialize>(rows: &BTreeMap<Address, R>, tenant: Option<&TenantId>) -> usize {
+    let rows = rows
+        .iter()
+        .filter(|(name, _)| tenant.is_none_or(|tenant| name.tenant == *tenant));
+    rows.map(|row| serde_json::to_vec(&row).map_or(0, |json| json.len()))
+        .sum()
+}
+
+impl Access {
+    fn external_bytes(&self, tenant: Option<&TenantId>) -> usize {
+        bytes(&self.secrets, tenant)
+            + bytes(&self.models, tenant)
+            + bytes(&self.tools, tenant)
+            + bytes(&self.hooks, tenant)
+    }
+
+    /// Changes rows of a tenant, unless they then exceed their space. What makes them no larger is always possible.
+    pub(super) fn grow(
+        &mut self,
+        tenant: &TenantId,
+        change: impl FnOnce(&mut Self),
+    ) -> Result<(), ChangeError> {
+        let before = self.external_bytes(Some(tenant));
+        change(self);
+        let after = self.external_bytes(Some(tenant));
+        if after > before && after > TENANT_BYTES_MAX {
+            return Err(ChangeError::Full {
+                what: "bytes of secrets, models, tools and webhooks in a tenant",
+                max: TENANT_BYTES_MAX,
+            });
+        }
+        if after > before && self.external_bytes(None) > BYTES_MAX {
+            return Err(ChangeError::Full {
+                what: "bytes of secrets, models, tools and webhooks in the cluster",
+                max: BYTES_MAX,
+            });
+        }
+        Ok(())
+    }
+
+    /// Creates or replaces a model.
+    ///
+    /// # Errors
+    /// A limit is reached.
+    pub fn set_model(&mut self, name: &Address, row: ModelRow) -> Result<(), ChangeError> {
+        self.grow(&name.tenant, |access| {
+            drop(access.models.insert(name.clone(), row))
+        })
+    }
+
+    /// Creates or replaces a server of tools.
+    ///
+    /// # Errors
+    /// A limit is reached.
+    pub fn set_tool(&mut self, name: &Address, row: ToolRow) -> Result<(), ChangeError> {
+        if !self.tools.contains_key(name)
+            && of_tenant(&self.tools, &name.tenant).count() >= TOOL_SERVERS_MAX
+        {
+            return Err(ChangeError::Full {
+                what: "servers of tools in a tenant",
+                max: TOOL_SERVERS_MAX,
+            });
+        }
+        self.grow(&name.tenant, |access| {
+            drop(access.tools.insert(name.clone(), row))
+        })
+    }
+
+    /// The webhook with this name: it is unique in the cluster, because its URL has no tenant.
+    pub fn hook(&self, name: &Name) -> Option<(&Address, &HookRow)> {
+        let mut named = self.hooks.iter().filter(|(hook, _)| hook.agent == *name);
+        // A restore or a merge can bring a second one, or an operator with the sender's name, whose roles it must not get.
+        let is_sender_free =
+            hook_sender(name).is_some_and(|sender| !self.operators.contains_key(&sender));
+        named
+            .next()
+            .filter(|_| is_sender_free && named.next().is_none())
+    }
+
+    /// Whether a webhook sends as this operator.
+    pub(super) fn is_hook_sender(&self, operator: &Name) -> bool {
+        let hook = operator.as_str().strip_prefix(SENDER_PREFIX);
+        self.hooks
+            .keys()
+            .any(|name| Some(name.agent.as_str()) == hook)
+    }
+
+    /// Creates or replaces a webhook.
+    ///
+    /// # Errors
+    /// The name is taken or too long, or a limit is reached.
+    pub fn set_hook(&mut self, name: &Address, row: HookRow) -> Result<(), ChangeError> {
+        let too_long = || {
+            ChangeError::Invalid(format!(
+                "the name of a webhook has at most {} characters",
+                64 - SENDER_PREFIX.len()
+            ))
+        };
+        let sender = hook_sender(&name.agent).ok_or_else(too_long)?;
+        if self.operators.contains_key(&sender) {
+            return Err(ChangeError::Exists {
+                kind: "operator",
+                name: sender.to_string(),
+            });
+        }
+        if self
+            .hooks
+            .keys()
+            .any(|other| other.agent == name.agent && other != name)
+        {
+            return Err(ChangeError::Exists {
+                kind: "another tenant's webhook",
+                name: name.agent.to_string(),
+            });
+        }
+        self.grow(&name.tenant, |access| {
+            drop(access.hooks.insert(name.clone(), row))
+        })
+    }
+}

@@ -1,0 +1,55 @@
+//! The check of tenants' secrets.
+
+use caxton_api::types::counted;
+
+use super::Check;
+
+/// The secrets of the cluster, as one node can use them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SecretCounts {
+    pub all: usize,
+    /// Sealed with a key that the node lacks.
+    pub locked: usize,
+    /// To be read from a directory, although the node has none.
+    pub without_directory: usize,
+    /// Sealed with a key that the node has, but does not seal with.
+    pub of_previous_key: usize,
+}
+
+pub(super) fn check(counts: SecretCounts) -> Check {
+    let (name, secrets) = ("secrets", |count| counted(count, "secret"));
+    if counts.locked > 0 {
+        let text = format!(
+            "the node lacks the key of {}, and does not run the agents that need them",
+            secrets(counts.locked)
+        );
+        return Check::warn(
+            name,
+            text,
+            "set `secrets.key_file` to the cluster's key, or place those agents on other nodes",
+        );
+    }
+    if counts.without_directory > 0 {
+        let text = format!(
+            "the node has no directory for {}, and does not run the agents that need them",
+            secrets(counts.without_directory)
+        );
+        return Check::warn(
+            name,
+            text,
+            "set `secrets.directory`, or place those agents on other nodes",
+        );
+    }
+    if counts.of_previous_key > 0 {
+        let text = format!(
+            "the previous key is still needed for {}",
+            secrets(counts.of_previous_key)
+        );
+        return Check::warn(
+            name,
+            text,
+            "wait: the node that leads seals them again as soon as it has the new `secrets.key_file`",
+        );
+    }
+    Check::pass(name, format!("the node can use {}", secrets(counts.all)))
+}

@@ -1,0 +1,12 @@
+//! Encryption of tenants' secrets. Their rows are in the access document, so every node has them, sealed.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `keys` | this node's key-encryption keys: from files, or in a PKCS#11 token |
+//! | `sealed` | the envelope: a data key for each value, wrapped by such a key |
+
+mod keys;
+mod sealed;
+
+pub use keys::{OpenKeysError, SecretKeys, forbid_core_dumps};
+pub use sealed::{SealError, Sealed};

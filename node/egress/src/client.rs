@@ -1,0 +1,360 @@
+//! The HTTP client of one tenant. Tenants share no connection, so none can delay or observe the requests of another.
+//!
+//! INVARIANT: a response leaves this file only masked and bounded.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use caxton_capabilities::WebOrigin;
+use futures_util::{Stream, stream};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper_util::{client::legacy, rt::TokioTimer};
+use url::Url;
+
+use crate::{
+    connect::{Connector, Network},
+    failure::{CallFailure, FailureKind, root_cause},
+    mask::{MaskedStream, Masker},
+};
+
+const URL_BYTES_MAX: usize = 16 << 10;
+/// Bytes of the headers of a response, and of one read.
+const HEAD_BYTES_MAX: u32 = 128 << 10;
+/// How long an unused connection stays open, and how many for each server.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+const IDLE_MAX: usize = 64;
+const USER_AGENT: &str = concat!("caxton/", env!("CARGO_PKG_VERSION"));
+
+/// The URL of a request, with its origin as rights and secrets name it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Destination {
+    pub(crate) url: Url,
+    pub(crate) origin: WebOrigin,
+}
+
+impl Destination {
+    /// # Errors
+    /// Not an `http` or `https` URL, or one with a password.
+    pub fn parse(text: &str) -> Result<Self, CallFailure> {
+        Self::of(Url::parse(text))
+    }
+
+    pub(crate) fn of(parsed: Result<Url, url::ParseError>) -> Result<Self, CallFailure> {
+        // The text is not repeated: its query may be confidential.
+        let invalid = |reason: &str| FailureKind::Invalid.because(format!("invalid URL: {reason}"));
+        let mut url = parsed.map_err(|error| invalid(&error.to_string()))?;
+        if !matches!(url.scheme(), "http" | "https") {
+            return Err(invalid("expected `https://` or `http://`"));
+        }
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err(invalid("credentials belong in a header"));
+        }
+        if url.as_str().len() > URL_BYTES_MAX {
+            return Err(invalid(&format!("it has more than {URL_BYTES_MAX} bytes")));
+        }
+        url.set_fragment(None);
+        let (host, port) = (url.host_str(), url.port_or_known_default());
+        let origin = WebOrigin::try_new(
+            url.scheme() == "https",
+            host.unwrap_or_default(),
+            port.unwrap_or_default(),
+        );
+        let origin = origin.map_err(|_host| invalid("invalid host"))?;
+        Ok(Self { url, origin })
+    }
+
+    #[must_use]
+    pub const fn origin(&self) -> &WebOrigin {
+        &self.origin
+    }
+
+    #[must_use]
+    pub const fn url(&self) -> &Url {
+        &self.url
+    }
+}
+
+/// The bytes of a call so far, which stay known when it is cancelled.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    sent: AtomicU64,
+    received: AtomicU64,
+}
+
+impl Traffic {
+    #[must_use]
+    pub fn sent(&self) -> u64 {
+        self.sent.load(Ordering::Relaxed)
+    }
+
+    #[must_use]
+    pub fn received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add(&self, sent: usize, received: usize) {
+        self.sent.fetch_add(sent as u64, Ordering::Relaxed);
+        self.received.fetch_add(received as u64, Ordering::Relaxed);
+    }
+}
+
+/// A request whose permission has been checked, with its credentials.
+pub(crate) struct Request<'a> {
+    pub(crate) method: Method,
+    pub(crate) to: &'a Destination,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    pub(crate) masker: Masker,
+    /// Of the response's body.
+    pub(crate) bytes_max: usize,
+    pub(crate) traffic: Arc<Traffic>,
+}
+
+#[derive(Debug)]
+pub struct Response {
+    pub status: StatusCode,
+    /// Names are in lower case.
+    pub headers: Vec<(String, String)>,
+    pub body: Body,
+}
+
+impl Response {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        let found = self.headers.iter().find(|(own, _)| own == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// Whether its media type starts with this one.
+    pub(crate) fn is_of_type(&self, media_type: &str) -> bool {
+        let own = self.header("content-type").unwrap_or_default();
+        own.to_ascii_lowercase().starts_with(media_type)
+    }
+}
+
+/// The body of a response. Dropping it ends the request.
+#[derive(Debug)]
+pub struct Body {
+    incoming: Incoming,
+    /// `None` at the end.
+    masked: Option<MaskedStream>,
+    received: usize,
+    bytes_max: usize,
+    traffic: Arc<Traffic>,
+}
+
+impl Body {
+    /// The next bytes; `None` at the end.
+    ///
+    /// # Errors
+    /// The body exceeds its limit, or the connection broke.
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, CallFailure> {
+        while let Some(masked) = &mut self.masked {
+            let bytes = match self.incoming.frame().await {
+                None => self
+                    .masked
+                    .take()
+                    .map(MaskedStream::finish)
+                    .unwrap_or_default(),
+                Some(Err(error)) => {
+                    let cause = root_cause(&error);
+                    return Err(
+                        FailureKind::Failed.because(format!("the response is incomplete: {cause}"))
+                    );
+                }
+                Some(Ok(frame)) => {
+                    let data = frame.into_data().unwrap_or_default();
+                    self.received += data.len();
+                    self.traffic.add(0, data.len());
+                    if self.received > self.bytes_max {
+                        return Err(too_large(self.bytes_max));
+                    }
+                    masked.push(&data)
+                }
+            };
+            if !bytes.is_empty() {
+                return Ok(Some(bytes));
+            }
+        }
+        Ok(None)
+    }
+
+    /// All remaining bytes.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn collect(mut self) -> Result<Vec<u8>, CallFailure> {
+        let mut all = self.next().await?.unwrap_or_default();
+        while let Some(bytes) = self.next().await? {
+            all.extend(bytes);
+        }
+        Ok(all)
+    }
+
+    /// The stream ends with its first error.
+    pub(crate) fn into_stream(self) -> impl Stream<Item = Result<Bytes, CallFailure>> + Send {
+        stream::try_unfold(self, |mut body| async move {
+            Ok(body.next().await?.map(|bytes| (bytes.into(), body)))
+        })
+    }
+}
+
+pub(crate) fn too_large(bytes_max: usize) -> CallFailure {
+    FailureKind::TooLarge.because(format!("the response has more than {bytes_max} bytes"))
+}
+
+#[derive(Clone, Debug)]
+struct Executor(Arc<Network>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
+    fn execute(&self, task: F) {
+        self.0.spawn(task);
+    }
+}
+
+/// The connections of one tenant.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pool: legacy::Client<Connector, Full<Bytes>>,
+    connector: Connector,
+}
+
+impl Client {
+    #[must_use]
+    pub fn new(network: Arc<Network>) -> Self {
+        let connector = Connector::new(Arc::clone(&network));
+        let pool = legacy::Client::builder(Executor(network))
+            .timer(TokioTimer::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_MAX)
+            .http1_max_buf_size(HEAD_BYTES_MAX as usize)
+            .http2_max_header_list_size(HEAD_BYTES_MAX)
+            // A connection that has died silently would otherwise take all further requests to its server.
+            .http2_keep_alive_interval(IDLE_TIMEOUT)
+            .build(connector.clone());
+        Self { pool, connector }
+    }
+
+    pub(crate) fn network(&self) -> &Arc<Network> {
+        &self.connector.network
+    }
+
+    /// Checks the addresses of a server without connecting to it.
+    ///
+    /// # Errors
+    /// None of them is allowed, or the name cannot be resolved.
+    pub async fn check(&self, to: &Destination) -> Result<(), CallFailure> {
+        let (host, port) = (to.url.host_str(), to.url.port_or_known_default());
+        let found = self
+            .connector
+            .addresses(host.unwrap_or_default(), port.unwrap_or_default());
+        found.await.map(drop)
+    }
+
+    /// Sends one request, and follows no redirect.
+    pub(crate) async fn send(&self, request: Request<'_>) -> Result<Response, CallFailure> {
+        let Request {
+            method,
+            to,
+            mut headers,
+            body,
+            masker,
+            bytes_max,
+            traffic,
+        } = request;
+        headers
+            .entry(header::USER_AGENT)
+            .or_insert(HeaderValue::from_static(USER_AGENT));
+        if !masker.is_empty() {
+            headers.insert(
+                header::ACCEPT_ENCODING,
+                HeaderValue::from_static("identity"),
+            );
+        }
+        // Servers answer 411 without it.
+        if body.is_empty() && [Method::POST, Method::PUT, Method::PATCH].contains(&method) {
+            headers.insert(header::CONTENT_LENGTH, 0.into());
+        }
+        let uri = to.url.as_str().parse::<Uri>();
+        let uri =
+            uri.map_err(|error| FailureKind::Invalid.because(format!("invalid URL: {error}")))?;
+        traffic.add(to.url.as_str().len() + size(&headers) + body.len(), 0);
+        let mut request = http::Request::new(Full::new(body));
+        (
+            *request.method_mut(),
+            *request.uri_mut(),
+            *request.headers_mut(),
+        ) = (method, uri, headers);
+        let response = self.pool.request(request).await.map_err(|error| {
+            let cause = root_cause(&error);
+            let failed = || {
+                FailureKind::Failed.because(
+                    masker.text(&format!("`{}` sent no valid response: {cause}", to.origin)),
+                )
+            };
+            cause.downcast_ref().cloned().unwrap_or_else(failed)
+        })?;
+        let (head, incoming) = response.into_parts();
+        traffic.add(0, size(&head.headers));
+        let headers = masked_headers(&head.headers, &masker)?;
+        if hyper::body::Body::size_hint(&incoming).lower() > bytes_max as u64 {
+            return Err(too_large(bytes_max));
+        }
+        let body = Body {
+            incoming,
+            masked: Some(masker.stream()),
+            received: 0,
+            bytes_max,
+            traffic,
+        };
+        Ok(Response {
+            status: head.status,
+            headers,
+            body,
+        })
+    }
+}
+
+fn size(headers: &HeaderMap) -> usize {
+    headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len())
+        .sum()
+}
+
+fn masked_headers(
+    headers: &HeaderMap,
+    masker: &Masker,
+) -> Result<Vec<(String, String)>, CallFailure> {
+    let mut masked = Vec::with_capacity(headers.len());
+    for (name, value) in headers {
+        let is_coded = |plain: &str| {
+            !value.is_empty() && !value.as_bytes().eq_ignore_ascii_case(plain.as_bytes())
+        };
+        // SECURITY: the program could decompress a value that was not masked.
+        let is_compressed = (name == header::CONTENT_ENCODING && is_coded("identity"))
+            || (name == header::TRANSFER_ENCODING && is_coded("chunked"));
+        if is_compressed && !masker.is_empty() {
+            let reason = "the server has compressed its response against the request, so secrets cannot be masked in it";
+            return Err(FailureKind::Failed.because(reason));
+        }
+        // Masking changes the length.
+        let is_wrong = name == header::CONTENT_LENGTH && !masker.is_empty();
+        if !is_wrong && name != header::TRANSFER_ENCODING && name != header::CONNECTION {
+            let value = masker.bytes(value.as_bytes());
+            masked.push((
+                masker.text(name.as_str()),
+                String::from_utf8_lossy(&value).into_owned(),
+            ));
+        }
+    }
+    Ok(masked)
+}

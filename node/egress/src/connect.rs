@@ -1,0 +1,353 @@
+//! Makes connections: resolves a name, checks its addresses, connects, and completes TLS.
+//!
+//! SECURITY: the address that is checked is the one that is connected to, so a name server cannot change its answer in between.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_util::future::{BoxFuture, select_ok};
+use hickory_resolver::{
+    TokioResolver,
+    config::{LookupIpStrategy, NameServerConfig, ResolverConfig},
+    net::runtime::TokioRuntimeProvider,
+};
+use http::Uri;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::{
+    client::legacy::connect::{Connected, Connection},
+    rt::TokioIo,
+};
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, ServerName},
+};
+use tokio::{
+    net::TcpStream,
+    sync::{OnceCell, OwnedSemaphorePermit, Semaphore},
+    time::{sleep, timeout},
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_util::{either::Either, sync::CancellationToken, task::TaskTracker};
+
+use crate::{
+    addresses::{PrivateNetwork, refusal},
+    failure::{CallFailure, FailureKind},
+};
+
+/// Time for the name, the connection and TLS together.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time until the next address is tried too (RFC 8305, section 5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// Addresses of one name that are tried.
+const ATTEMPTS_MAX: u32 = 4;
+
+/// How a node reaches servers outside its cluster.
+#[derive(Clone, Debug, Default)]
+pub struct NetworkSettings {
+    pub allowed: Vec<PrivateNetwork>,
+    /// Empty: those of the system.
+    pub name_servers: Vec<SocketAddr>,
+    /// CA certificates besides those of the system.
+    pub roots: Vec<CertificateDer<'static>>,
+    /// Open connections of all tenants.
+    pub connections_max: usize,
+    /// Open connections of one tenant.
+    pub tenant_connections_max: usize,
+}
+
+/// What the clients of all tenants share. It reads no file until the first call.
+#[derive(Debug)]
+pub struct Network {
+    pub(crate) settings: NetworkSettings,
+    connections: Arc<Semaphore>,
+    tls: OnceCell<Arc<ClientConfig>>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl Network {
+    /// Its connections and processes end with `stop`.
+    #[must_use]
+    pub fn new(
+        settings: NetworkSettings,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            connections: Arc::new(Semaphore::new(settings.connections_max)),
+            settings,
+            tls: OnceCell::new(),
+            tasks,
+            stop,
+        })
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks
+            .spawn(self.stop.clone().run_until_cancelled_owned(task));
+    }
+
+    pub(crate) fn stop(&self) -> CancellationToken {
+        self.stop.child_token()
+    }
+
+    async fn tls(&self) -> io::Result<TlsConnector> {
+        let load = async {
+            let system =
+                tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(
+                system.certs.into_iter().chain(self.settings.roots.clone()),
+            );
+            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+            let versions =
+                ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+            let mut config = versions
+                .map_err(io::Error::other)?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
+            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            Ok::<_, io::Error>(Arc::new(config))
+        };
+        Ok(Arc::clone(self.tls.get_or_try_init(|| load).await?).into())
+    }
+
+    fn resolver(&self) -> io::Result<TokioResolver> {
+        let server = |address: &SocketAddr| {
+            let mut server = NameServerConfig::udp_and_tcp(address.ip());
+            server
+                .connections
+                .iter_mut()
+                .for_each(|one| one.port = address.port());
+            server
+        };
+        let configured = || {
+            let servers = self.settings.name_servers.iter().map(server).collect();
+            TokioResolver::builder_with_config(
+                ResolverConfig::from_name_servers(servers),
+                TokioRuntimeProvider::default(),
+            )
+        };
+        // Without `resolv.conf` the file of hosts still applies.
+        let system = self
+            .settings
+            .name_servers
+            .is_empty()
+            .then(TokioResolver::builder_tokio);
+        let mut builder = system.and_then(Result::ok).unwrap_or_else(configured);
+        let options = builder.options_mut();
+        options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
+        options.cache_size = 256;
+        options.max_active_requests = 2 * self.settings.tenant_connections_max;
+        builder.build().map_err(io::Error::other)
+    }
+}
+
+/// Makes the connections of one tenant.
+#[derive(Clone, Debug)]
+pub(crate) struct Connector {
+    pub(crate) network: Arc<Network>,
+    connections: Arc<Semaphore>,
+    resolver: Arc<OnceCell<TokioResolver>>,
+}
+
+impl Connector {
+    pub(crate) fn new(network: Arc<Network>) -> Self {
+        Self {
+            connections: Arc::new(Semaphore::new(network.settings.tenant_connections_max)),
+            resolver: Arc::default(),
+            network,
+        }
+    }
+
+    /// The addresses of `host` that may be connected to.
+    pub(crate) async fn addresses(
+        &self,
+        host: &str,
+        port: u16,
+    ) -> Result<Vec<SocketAddr>, CallFailure> {
+        let found: Vec<IpAddr> = match host.trim_matches(['[', ']']).parse() {
+            Ok(address) => vec![address],
+            Err(_name) => self.resolve(host).await?,
+        };
+        let (mut class, allowed) = (None, &self.network.settings.allowed);
+        let mut addresses: Vec<_> = found
+            .into_iter()
+            .map(|ip| SocketAddr::new(ip, port))
+            .collect();
+        addresses.retain(|address| {
+            refusal(allowed, *address)
+                .map(|refused| class = Some(refused))
+                .is_none()
+        });
+        match class {
+            // The address is not named: tenants must not learn the names of the operator's network.
+            Some(class) if addresses.is_empty() => Err(FailureKind::Denied.because(format!(
+                "`{host}:{port}` has a {class} address, which the node's setting `egress.allow_private` does not allow"
+            ))),
+            _ => Ok(addresses),
+        }
+    }
+
+    async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, CallFailure> {
+        let failed = |reason: &str| {
+            FailureKind::Unreachable.because(format!("cannot resolve `{host}`: {reason}"))
+        };
+        let resolver = self
+            .resolver
+            .get_or_try_init(|| async { self.network.resolver() });
+        let resolver = resolver.await.map_err(|error| failed(&error.to_string()))?;
+        match resolver.lookup_ip(host).await {
+            Ok(found) if found.iter().next().is_some() => Ok(found.iter().collect()),
+            Err(error) if !error.is_no_records_found() => Err(failed(&error.to_string())),
+            Ok(_) | Err(_) => Err(failed("the name has no address")),
+        }
+    }
+
+    async fn connect(&self, uri: &Uri) -> Result<Socket, CallFailure> {
+        let is_tls = uri.scheme() == Some(&http::uri::Scheme::HTTPS);
+        let host = uri.host().unwrap_or_default();
+        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let permit = |connections: &Arc<Semaphore>, whose: &str| {
+            let permit = Arc::clone(connections).try_acquire_owned();
+            permit.map_err(|_none| {
+                FailureKind::Busy.because(format!(
+                    "the {whose} has too many open connections to other servers"
+                ))
+            })
+        };
+        let permits = [
+            permit(&self.connections, "tenant")?,
+            permit(&self.network.connections, "node")?,
+        ];
+        let addresses = self.addresses(host, port).await?;
+        let failed = |error: io::Error| {
+            FailureKind::Unreachable.because(format!("cannot connect to `{host}:{port}`: {error}"))
+        };
+        let tcp = first_connection(addresses).await.map_err(failed)?;
+        tcp.set_nodelay(true).map_err(failed)?;
+        let stream = if is_tls {
+            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+            let name = name.map_err(io::Error::other).map_err(failed)?;
+            let connector = self.network.tls().await.map_err(failed)?;
+            Either::Right(Box::new(
+                connector
+                    .connect(name, tcp)
+                    .await
+                    .map_err(explained)
+                    .map_err(failed)?,
+            ))
+        } else {
+            Either::Left(tcp)
+        };
+        Ok(Socket {
+            stream: TokioIo::new(stream),
+            _permits: permits,
+        })
+    }
+}
+
+/// Names the remedy for a server with a certificate of a private CA.
+fn explained(error: io::Error) -> io::Error {
+    let unknown = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
+    if error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&unknown) {
+        return io::Error::other(
+            "the node does not trust the CA of the server's certificate: add it to `egress.ca_file`",
+        );
+    }
+    error
+}
+
+/// `addresses` is not empty.
+async fn first_connection(mut addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    // A machine may have no route for one family, so the second attempt uses the other.
+    let is_first_v4 = addresses.first().is_some_and(SocketAddr::is_ipv4);
+    if let Some(other) = addresses
+        .iter()
+        .position(|address| address.is_ipv4() != is_first_v4)
+    {
+        addresses.swap(1, other);
+    }
+    let attempts = (0..ATTEMPTS_MAX).zip(addresses).map(|(number, address)| {
+        Box::pin(async move {
+            if number > 0 {
+                sleep(ATTEMPT_DELAY * number).await;
+            }
+            TcpStream::connect(address).await
+        })
+    });
+    Ok(select_ok(attempts).await?.0)
+}
+
+impl tower::Service<Uri> for Connector {
+    type Response = Socket;
+    type Error = CallFailure;
+    type Future = BoxFuture<'static, Result<Socket, CallFailure>>;
+
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), CallFailure>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let this = self.clone();
+        Box::pin(async move {
+            let connected = timeout(CONNECT_TIMEOUT, this.connect(&uri)).await;
+            connected.unwrap_or_else(|_late| {
+                let (host, seconds) = (uri.host().unwrap_or_default(), CONNECT_TIMEOUT.as_secs());
+                Err(FailureKind::Unreachable
+                    .because(format!("cannot connect to `{host}` within {seconds} s")))
+            })
+        })
+    }
+}
+
+/// A connection, which counts towards the limits while it is open.
+pub(crate) struct Socket {
+    stream: TokioIo<Either<TcpStream, Box<TlsStream<TcpStream>>>>,
+    _permits: [OwnedSemaphorePermit; 2],
+}
+
+impl Connection for Socket {
+    fn connected(&self) -> Connected {
+        match self.stream.inner() {
+            Either::Right(tls) if tls.get_ref().1.alpn_protocol() == Some(b"h2") => {
+                Connected::new().negotiated_h2()
+            }
+            Either::Left(_) | Either::Right(_) => Connected::new(),
+        }
+    }
+}
+
+impl Read for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl Write for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

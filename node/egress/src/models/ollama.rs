@@ -1,0 +1,56 @@
+//! Ollama's chat.
+
+use serde_json::{Map, Value, json};
+
+use super::{
+    draft::{Draft, arguments, items, number, text},
+    generation::Model,
+    prompt::{Prompt, Turn},
+};
+
+pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Value {
+    let mut options = Map::from_iter([("num_predict".to_owned(), prompt.tokens_max.into())]);
+    options.extend(
+        prompt
+            .temperature
+            .map(|value| ("temperature".to_owned(), value.into())),
+    );
+    json!({
+        "model": model.name,
+        "messages": prompt.turns.iter().map(|turn| message(turn, prompt)).collect::<Value>(),
+        "tools": (!prompt.tools.is_empty()).then(|| prompt.functions()),
+        "options": options,
+        "stream": is_streamed,
+    })
+}
+
+fn message(turn: &Turn, prompt: &Prompt) -> Value {
+    let role = turn.role.as_str();
+    // A result names its tool, not its call.
+    if let Some(id) = &turn.tool_call_id {
+        let mut calls = prompt.turns.iter().flat_map(|turn| &turn.tool_calls);
+        let name = calls
+            .find(|call| call.id == *id)
+            .map_or("", |call| &call.name);
+        return json!({ "role": role, "content": turn.text, "tool_name": name });
+    }
+    let calls = turn.tool_calls.iter();
+    let calls =
+        calls.map(|call| json!({ "function": { "name": call.name, "arguments": call.object() } }));
+    json!({ "role": role, "content": turn.text, "tool_calls": calls.collect::<Value>() })
+}
+
+/// Reads a whole response, or one line of a stream.
+pub(super) fn read(document: &Value, draft: &mut Draft) {
+    draft.text += text(document, "/message/content");
+    for call in items(document, "/message/tool_calls") {
+        let (id, name) = (text(call, "/id"), text(call, "/function/name"));
+        draft.add_call(None, id, name, &arguments(call, "/function/arguments"));
+    }
+    draft.set_stop_reason(text(document, "/done_reason"));
+    draft.set_tokens(
+        number(document, "/prompt_eval_count"),
+        number(document, "/eval_count"),
+    );
+    draft.is_complete |= document.get("done") == Some(&Value::Bool(true));
+}

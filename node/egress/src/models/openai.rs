@@ -1,0 +1,61 @@
+//! OpenAI's chat completions, which many other servers also offer.
+
+use serde_json::{Value, json};
+
+use super::{
+    draft::{Draft, arguments, items, number, text},
+    generation::Model,
+    prompt::{Prompt, ToolCall, Turn},
+};
+
+pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Value {
+    // OpenAI's newer models refuse the old name, and some other servers ignore the new one.
+    let host = model.base.url.host_str().unwrap_or_default();
+    let is_original = host.ends_with(".openai.com") || host.ends_with(".azure.com");
+    let maximum = if is_original {
+        "max_completion_tokens"
+    } else {
+        "max_tokens"
+    };
+    json!({
+        "model": model.name,
+        "messages": prompt.turns.iter().map(message).collect::<Value>(),
+        "tools": (!prompt.tools.is_empty()).then(|| prompt.functions()),
+        maximum: prompt.tokens_max,
+        "temperature": prompt.temperature,
+        "stream": is_streamed,
+        "stream_options": is_streamed.then(|| json!({ "include_usage": true })),
+    })
+}
+
+fn message(turn: &Turn) -> Value {
+    let call = |call: &ToolCall| json!({ "id": call.id, "type": "function", "function": { "name": call.name, "arguments": call.arguments } });
+    let role = turn.role.as_str();
+    match &turn.tool_call_id {
+        Some(id) => json!({ "role": role, "content": turn.text, "tool_call_id": id }),
+        None if turn.tool_calls.is_empty() => json!({ "role": role, "content": turn.text }),
+        None => {
+            json!({ "role": role, "content": turn.text, "tool_calls": turn.tool_calls.iter().map(call).collect::<Value>() })
+        }
+    }
+}
+
+/// Reads a whole response, or one chunk of a stream.
+pub(super) fn read(document: &Value, draft: &mut Draft) {
+    draft.set_tokens(
+        number(document, "/usage/prompt_tokens"),
+        number(document, "/usage/completion_tokens"),
+    );
+    let whole = document.pointer("/choices/0/message");
+    if let Some(message) = whole.or(document.pointer("/choices/0/delta")) {
+        draft.text += text(message, "/content");
+        draft.text += text(message, "/refusal");
+        for call in items(message, "/tool_calls") {
+            let (id, name) = (text(call, "/id"), text(call, "/function/name"));
+            let index = number(call, "/index").filter(|_| whole.is_none());
+            draft.add_call(index, id, name, &arguments(call, "/function/arguments"));
+        }
+    }
+    draft.set_stop_reason(text(document, "/choices/0/finish_reason"));
+    draft.is_complete |= whole.is_some() || draft.stop_reason.is_some();
+}

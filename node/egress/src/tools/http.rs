@@ -1,0 +1,205 @@
+//! The transport Streamable HTTP through the client of a tenant, so that its addresses are checked and its responses bounded and
+//! masked. It follows no redirect.
+
+use std::{collections::HashMap, sync::Arc};
+
+use futures_util::{StreamExt as _, stream::BoxStream};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use rmcp::{
+    ErrorData,
+    model::{ClientJsonRpcMessage, ClientRequest, ServerJsonRpcMessage},
+    transport::streamable_http_client::{
+        StreamableHttpClient, StreamableHttpError, StreamableHttpPostResponse,
+    },
+};
+use sse_stream::{Sse, SseStream};
+
+use super::session::{Allowance, IDEMPOTENCY_META, MESSAGE_BYTES_MAX};
+use crate::{
+    client::{Client, Destination, Request, Response},
+    failure::{CallFailure, FailureKind},
+    fetch::IDEMPOTENCY_KEY,
+    mask::Masker,
+};
+
+const SESSION: &str = "mcp-session-id";
+const EVENTS: &str = "text/event-stream";
+/// What a resumed stream counts for, so that a server cannot make the node reconnect for ever.
+const RESUMPTION_BYTES: usize = MESSAGE_BYTES_MAX / 32;
+
+type Failure = StreamableHttpError<CallFailure>;
+type Headers = HashMap<HeaderName, HeaderValue>;
+type Events = BoxStream<'static, Result<Sse, sse_stream::Error>>;
+
+#[derive(Clone)]
+pub(super) struct Transport {
+    pub(super) client: Client,
+    pub(super) to: Destination,
+    pub(super) authorization: Option<HeaderValue>,
+    pub(super) masker: Masker,
+    pub(super) allowance: Arc<Allowance>,
+}
+
+impl Transport {
+    async fn send(
+        &self,
+        method: Method,
+        session: Option<&str>,
+        more: Headers,
+        body: Vec<u8>,
+    ) -> Result<Response, Failure> {
+        let mut headers: HeaderMap = more.into_iter().collect();
+        headers.insert(
+            header::ACCEPT,
+            HeaderValue::from_static("application/json, text/event-stream"),
+        );
+        if !body.is_empty() {
+            headers.insert(
+                header::CONTENT_TYPE,
+                HeaderValue::from_static("application/json"),
+            );
+        }
+        headers.extend(
+            self.authorization
+                .clone()
+                .map(|value| (header::AUTHORIZATION, value)),
+        );
+        headers.extend(
+            session.and_then(|id| Some((HeaderName::from_static(SESSION), id.parse().ok()?))),
+        );
+        let request = Request {
+            method,
+            to: &self.to,
+            headers,
+            body: body.into(),
+            masker: self.masker.clone(),
+            bytes_max: MESSAGE_BYTES_MAX,
+            traffic: Arc::default(),
+        };
+        self.client.send(request).await.map_err(Failure::Client)
+    }
+}
+
+fn events(response: Response) -> Events {
+    SseStream::from_bytes_stream(response.body.into_stream()).boxed()
+}
+
+fn refusal(status: StatusCode, body: &[u8]) -> CallFailure {
+    let (kind, advice) = match status {
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => (
+            FailureKind::Denied,
+            "; it needs a valid secret as its bearer token",
+        ),
+        StatusCode::TOO_MANY_REQUESTS => (FailureKind::Busy, ""),
+        _ if status.is_redirection() || status.is_success() => (
+            FailureKind::Failed,
+            ", which is no response of MCP; check its URL",
+        ),
+        _ => (FailureKind::Failed, ""),
+    };
+    let body: String = String::from_utf8_lossy(body).chars().take(200).collect();
+    kind.because(format!(
+        "the tool's server answers {status}{advice}: {}",
+        body.trim()
+    ))
+}
+
+impl StreamableHttpClient for Transport {
+    type Error = CallFailure;
+
+    async fn post_message(
+        &self,
+        _uri: Arc<str>,
+        message: ClientJsonRpcMessage,
+        session: Option<Arc<str>>,
+        _token: Option<String>,
+        mut headers: Headers,
+    ) -> Result<StreamableHttpPostResponse, Failure> {
+        let document = serde_json::to_value(&message)?;
+        let key = document
+            .pointer("/params/_meta")
+            .and_then(|meta| meta.get(IDEMPOTENCY_META)?.as_str()?.parse().ok());
+        headers.extend(key.map(|key| (IDEMPOTENCY_KEY, key)));
+        let response = self
+            .send(
+                Method::POST,
+                session.as_deref(),
+                headers,
+                document.to_string().into(),
+            )
+            .await?;
+        let (status, new_session) = (response.status, response.header(SESSION).map(str::to_owned));
+        if status == StatusCode::NOT_FOUND && session.is_some() {
+            return Err(Failure::SessionExpired);
+        }
+        let ClientJsonRpcMessage::Request(request) = message else {
+            let accepted = status
+                .is_success()
+                .then_some(StreamableHttpPostResponse::Accepted);
+            return accepted.ok_or_else(|| Failure::Client(refusal(status, b"")));
+        };
+        if status.is_success() && response.is_of_type(EVENTS) {
+            return Ok(StreamableHttpPostResponse::Sse(
+                events(response),
+                new_session,
+            ));
+        }
+        let body = response.body.collect().await.map_err(Failure::Client)?;
+        let is_unauthorized = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status);
+        let error = match serde_json::from_slice(&body) {
+            Ok(answer) if status.is_success() => {
+                return Ok(StreamableHttpPostResponse::Json(answer, new_session));
+            }
+            Ok(ServerJsonRpcMessage::Error(answer)) if !is_unauthorized => answer.error,
+            // A server of an earlier revision; the client continues with `initialize`.
+            _ if status.is_client_error()
+                && !is_unauthorized
+                && matches!(request.request, ClientRequest::DiscoverRequest(_)) =>
+            {
+                ErrorData::invalid_request(status.to_string(), None)
+            }
+            _ => return Err(Failure::Client(refusal(status, &body))),
+        };
+        // Servers refuse some requests without repeating their id.
+        Ok(StreamableHttpPostResponse::Json(
+            ServerJsonRpcMessage::error(error, Some(request.id)),
+            None,
+        ))
+    }
+
+    async fn delete_session(
+        &self,
+        _uri: Arc<str>,
+        session: Arc<str>,
+        _token: Option<String>,
+        headers: Headers,
+    ) -> Result<(), Failure> {
+        self.send(Method::DELETE, Some(&session), headers, Vec::new())
+            .await
+            .map(drop)
+    }
+
+    /// Only resumes a response: the node listens to nothing that a server sends by itself.
+    async fn get_stream(
+        &self,
+        _uri: Arc<str>,
+        session: Option<Arc<str>>,
+        last_event: Option<String>,
+        _token: Option<String>,
+        mut headers: Headers,
+    ) -> Result<Events, Failure> {
+        let last_event = last_event.and_then(|id| id.parse().ok());
+        let last_event = last_event.filter(|_| self.allowance.take(RESUMPTION_BYTES));
+        headers.insert(
+            HeaderName::from_static("last-event-id"),
+            last_event.ok_or(Failure::ServerDoesNotSupportSse)?,
+        );
+        let response = self
+            .send(Method::GET, session.as_deref(), headers, Vec::new())
+            .await?;
+        if !response.status.is_success() || !response.is_of_type(EVENTS) {
+            return Err(Failure::ServerDoesNotSupportSse);
+        }
+        Ok(events(response))
+    }
+}

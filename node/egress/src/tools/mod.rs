@@ -1,0 +1,21 @@
+//! Tools through the Model Context Protocol, revisions 2026-07-28 and 2025-11-25.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `session` | lists and calls the tools of one server |
+//! | `description` | a tool, its digest, and the validation of its arguments (pure) |
+//! | `http` | Streamable HTTP through the tenant's client |
+//! | `command`, `confine` | a server as a child process, and its confinement |
+//!
+//! The node offers a server nothing: no sampling, elicitation or roots. What a server returns is data for the program.
+
+mod command;
+mod confine;
+mod description;
+mod http;
+mod session;
+
+pub use command::{Command, Launcher};
+pub use confine::run_confined;
+pub use description::Description;
+pub use session::{Endpoint, Session, ToolRequest};

@@ -1,0 +1,379 @@
+//! A session with one server of tools.
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use rmcp::{
+    RoleClient, ServiceError,
+    model::{
+        CallToolRequestParams, CallToolResponse, ClientCapabilities, ClientConfig, ClientRequest,
+        Implementation, ListToolsRequest, PaginatedRequestParams, ProtocolVersion, ServerResult,
+    },
+    service::{
+        ClientInitializeError, ClientLifecycleMode, RunningService,
+        serve_client_with_lifecycle_and_ct,
+    },
+    transport::{
+        DynamicTransportError, StreamableHttpClientTransport,
+        async_rw::AsyncRwTransport,
+        streamable_http_client::{StreamableHttpClientTransportConfig, StreamableHttpError},
+    },
+};
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tokio_util::sync::DropGuard;
+
+use super::{
+    command::{Command, LastErrors, Launcher, Supervision},
+    description::Description,
+    http::Transport,
+};
+use crate::{
+    client::{Client, Destination, Traffic, too_large},
+    failure::{CallFailure, FailureKind},
+    inject::credential_header,
+    mask::{Masker, SecretValue},
+};
+
+/// Bytes of one message of a server.
+pub(super) const MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// The member of `_meta` with the idempotency key of a call.
+pub(super) const IDEMPOTENCY_META: &str = "caxton/idempotency-key";
+/// Tools of one server, pages of their list, and bytes of one description with its schema.
+const TOOLS_MAX: usize = 256;
+const PAGES_MAX: usize = 64;
+const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
+/// The longest name of a tool: with that of its server it must fit into a right.
+const NAME_BYTES_MAX: usize = 63;
+/// Requests to one server at a time.
+const REQUESTS_MAX: usize = 1_024;
+
+/// The way to a server.
+#[derive(Clone, Debug)]
+pub enum Endpoint {
+    Url(Destination),
+    Command(Launcher, Command),
+}
+
+/// The bytes that a server may still send. Each request adds to it, so a server that talks without being asked is ended.
+#[derive(Debug)]
+pub(super) struct Allowance(AtomicUsize);
+
+impl Allowance {
+    fn refill(&self) {
+        let refilled = |left: usize| Some((left + MESSAGE_BYTES_MAX).min(4 * MESSAGE_BYTES_MAX));
+        let _always = self
+            .0
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, refilled);
+    }
+
+    pub(super) fn take(&self, bytes: usize) -> bool {
+        let taken = self
+            .0
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+                left.checked_sub(bytes)
+            });
+        taken.is_ok()
+    }
+}
+
+/// One call of a tool.
+#[derive(Debug)]
+pub struct ToolRequest<'a> {
+    pub tool: &'a Arc<Description>,
+    /// JSON.
+    pub arguments: &'a str,
+    pub idempotency_key: &'a str,
+    /// Of W3C Trace Context.
+    pub traceparent: &'a str,
+    /// Of the result.
+    pub bytes_max: usize,
+    pub traffic: &'a Traffic,
+}
+
+/// A session. Dropping it ends it, and kills the process of a command.
+pub struct Session {
+    service: RunningService<RoleClient, ClientConfig>,
+    masker: Masker,
+    allowance: Arc<Allowance>,
+    errors: Arc<LastErrors>,
+    /// One validation at a time, so that a costly schema holds one thread.
+    validating: Arc<Semaphore>,
+    _stop: DropGuard,
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Session(..)")
+    }
+}
+
+impl Session {
+    /// Connects with the newest revision that the server has. `masker` has `secret`.
+    ///
+    /// # Errors
+    /// The server cannot be reached or started, or does not speak the protocol.
+    pub async fn open(
+        client: &Client,
+        endpoint: &Endpoint,
+        secret: Option<&SecretValue>,
+        masker: Masker,
+    ) -> Result<Self, CallFailure> {
+        let stop = client.network().stop();
+        let guard = stop.clone().drop_guard();
+        let (allowance, errors) = (
+            Arc::new(Allowance(MESSAGE_BYTES_MAX.into())),
+            Arc::<LastErrors>::default(),
+        );
+        let config = ClientConfig::new(
+            ClientCapabilities::default(),
+            Implementation::new("caxton", env!("CARGO_PKG_VERSION")),
+        );
+        let lifecycle = ClientLifecycleMode::Auto {
+            preferred_versions: vec![ProtocolVersion::V_2026_07_28],
+            legacy_version: Some(ProtocolVersion::V_2025_11_25),
+        };
+        let service = match endpoint {
+            Endpoint::Url(to) => {
+                let transport = Transport {
+                    client: client.clone(),
+                    to: to.clone(),
+                    authorization: secret
+                        .map(|secret| credential_header("Bearer ", secret))
+                        .transpose()?,
+                    masker: masker.clone(),
+                    allowance: Arc::clone(&allowance),
+                };
+                let settings = StreamableHttpClientTransportConfig::with_uri(to.url.as_str())
+                    .max_concurrent_requests(REQUESTS_MAX);
+                let transport = StreamableHttpClientTransport::with_client(transport, settings);
+                Box::pin(serve_client_with_lifecycle_and_ct(
+                    config, transport, lifecycle, stop,
+                ))
+                .await
+            }
+            Endpoint::Command(launcher, command) => {
+                let supervision = Supervision {
+                    masker: masker.clone(),
+                    allowance: Arc::clone(&allowance),
+                    errors: Arc::clone(&errors),
+                    stop: stop.clone(),
+                };
+                let (output, input) =
+                    command.start(launcher, secret, client.network(), supervision)?;
+                let transport = AsyncRwTransport::new_client(output, input)
+                    .with_max_line_length(MESSAGE_BYTES_MAX);
+                Box::pin(serve_client_with_lifecycle_and_ct(
+                    config, transport, lifecycle, stop,
+                ))
+                .await
+            }
+        };
+        Ok(Self {
+            service: service.map_err(|error| explained(not_opened(&error), &errors, &masker))?,
+            masker,
+            allowance,
+            errors,
+            validating: Arc::new(Semaphore::new(1)),
+            _stop: guard,
+        })
+    }
+
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.service.is_closed() || self.service.is_transport_closed()
+    }
+
+    /// The revision of the protocol.
+    #[must_use]
+    pub fn revision(&self) -> String {
+        let server = self.service.peer_info();
+        server
+            .map(|server| {
+                server
+                    .protocol_version
+                    .to_string()
+                    .chars()
+                    .take(16)
+                    .collect()
+            })
+            .unwrap_or_default()
+    }
+
+    fn failure(&self, error: &ServiceError) -> CallFailure {
+        let failure = match error {
+            ServiceError::TransportSend(error) => of_transport(error),
+            ServiceError::McpError(error) => FailureKind::Failed.because(
+                self.masker
+                    .text(&format!("the tool's server reports: {}", error.message)),
+            ),
+            ServiceError::ResponseTooLarge { .. } => too_large(MESSAGE_BYTES_MAX),
+            ServiceError::TransportClosed => {
+                FailureKind::Failed.because("the tool's server has ended the session")
+            }
+            _ => FailureKind::Failed.because("the tool's server has sent no valid response"),
+        };
+        explained(failure, &self.errors, &self.masker)
+    }
+
+    /// The tools of the server as it describes them now, by name. Those whose names no right could contain are left out.
+    ///
+    /// # Errors
+    /// The server fails, or has too many or too large descriptions.
+    pub async fn list(&self) -> Result<Vec<Description>, CallFailure> {
+        let (mut tools, mut cursor) = (Vec::new(), None);
+        let excess =
+            |what: String| FailureKind::TooLarge.because(format!("the tool's server lists {what}"));
+        for _ in 0..PAGES_MAX {
+            self.allowance.refill();
+            // Not `list_tools`, which has a cache that the server controls.
+            let request =
+                ListToolsRequest::with_param(PaginatedRequestParams::default().with_cursor(cursor));
+            let page = match self
+                .service
+                .send_request(ClientRequest::ListToolsRequest(request))
+                .await
+            {
+                Ok(ServerResult::ListToolsResult(page)) => page,
+                Ok(_) => return Err(self.failure(&ServiceError::UnexpectedResponse)),
+                Err(error) => return Err(self.failure(&error)),
+            };
+            for tool in page.tools {
+                let mut input_schema = Value::Object(Arc::unwrap_or_clone(tool.input_schema));
+                self.masker.json(&mut input_schema);
+                let description = self.masker.text(&tool.description.unwrap_or_default());
+                if description.len() + input_schema.to_string().len() > DESCRIPTION_BYTES_MAX {
+                    return Err(excess(format!(
+                        "a description of more than {DESCRIPTION_BYTES_MAX} bytes"
+                    )));
+                }
+                tools.push(Description {
+                    name: self.masker.text(&tool.name),
+                    description,
+                    input_schema,
+                });
+            }
+            if tools.len() > TOOLS_MAX {
+                return Err(excess(format!("more than {TOOLS_MAX} tools")));
+            }
+            cursor = page.next_cursor;
+            if cursor.is_none() {
+                let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte);
+                tools.retain(|tool| {
+                    (1..=NAME_BYTES_MAX).contains(&tool.name.len())
+                        && tool.name.bytes().all(is_plain)
+                });
+                tools.sort_by(|one, other| one.name.cmp(&other.name));
+                tools.dedup_by(|one, other| one.name == other.name);
+                return Ok(tools);
+            }
+        }
+        Err(excess(format!("more than {PAGES_MAX} pages")))
+    }
+
+    async fn validated(
+        &self,
+        tool: &Arc<Description>,
+        arguments: &str,
+    ) -> Result<Value, CallFailure> {
+        let arguments = serde_json::from_str(if arguments.is_empty() {
+            "{}"
+        } else {
+            arguments
+        });
+        let arguments = arguments.map_err(|error| {
+            FailureKind::Invalid.because(format!("the arguments are not a JSON object: {error}"))
+        })?;
+        let (tool, arguments) = (Arc::clone(tool), Value::Object(arguments));
+        let turn = Arc::clone(&self.validating).acquire_owned().await;
+        let validated = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            tool.validate(&arguments).map(|()| arguments)
+        });
+        validated.await.map_err(|_panic| {
+            FailureKind::Invalid.because("the schema of the tool cannot be used")
+        })?
+    }
+
+    /// Validates the arguments, calls a tool, and returns its result as JSON.
+    ///
+    /// # Errors
+    /// The arguments are invalid, the server fails, or the result is too large. An error of the tool itself is a result.
+    pub async fn call(&self, request: ToolRequest<'_>) -> Result<String, CallFailure> {
+        let arguments = self.validated(request.tool, request.arguments).await?;
+        let meta = json!({ IDEMPOTENCY_META: request.idempotency_key, "traceparent": request.traceparent });
+        let parameters =
+            json!({ "name": request.tool.name, "arguments": arguments, "_meta": meta });
+        let malformed = |error: serde_json::Error| FailureKind::Invalid.because(error.to_string());
+        let parameters: CallToolRequestParams =
+            serde_json::from_value(parameters).map_err(malformed)?;
+        self.allowance.refill();
+        request.traffic.add(request.arguments.len(), 0);
+        let result = match self.service.call_tool_once(parameters).await {
+            Ok(CallToolResponse::Complete(result)) => result,
+            Ok(_) => {
+                return Err(FailureKind::Failed.because(
+                    "the tool asks for more input or starts a task, which agents cannot answer",
+                ));
+            }
+            Err(error) => return Err(self.failure(&error)),
+        };
+        let mut document =
+            json!({ "content": result.content, "isError": result.is_error.unwrap_or(false) });
+        if let Some((members, structured)) = document.as_object_mut().zip(result.structured_content)
+        {
+            members.insert("structuredContent".to_owned(), structured);
+        }
+        self.masker.json(&mut document);
+        let text = document.to_string();
+        request.traffic.add(0, text.len());
+        if text.len() > request.bytes_max {
+            return Err(too_large(request.bytes_max));
+        }
+        Ok(text)
+    }
+}
+
+fn of_transport(error: &DynamicTransportError) -> CallFailure {
+    match error
+        .error
+        .downcast_ref::<StreamableHttpError<CallFailure>>()
+    {
+        Some(StreamableHttpError::Client(failure)) => failure.clone(),
+        _ => FailureKind::Failed.because(format!(
+            "the connection to the tool's server has failed: {}",
+            error.error
+        )),
+    }
+}
+
+fn not_opened(error: &ClientInitializeError) -> CallFailure {
+    match error {
+        ClientInitializeError::TransportError { error, .. } => of_transport(error),
+        ClientInitializeError::LegacyFallbackFailed { fallback, .. } => not_opened(fallback),
+        ClientInitializeError::ConnectionClosed(_) => {
+            FailureKind::Unreachable.because("the tool's server has ended before it answered")
+        }
+        ClientInitializeError::JsonRpcError(error) => FailureKind::Failed.because(format!(
+            "the tool's server refuses the session: {}",
+            error.message
+        )),
+        _ => FailureKind::Failed.because(
+            "the tool's server does not speak a known revision of the Model Context Protocol",
+        ),
+    }
+}
+
+/// Adds what a command has written to standard error.
+fn explained(failure: CallFailure, errors: &LastErrors, masker: &Masker) -> CallFailure {
+    let reason = match errors.text() {
+        errors if errors.is_empty() => failure.reason,
+        errors => format!("{failure}; its last output: {errors}"),
+    };
+    failure.kind.because(masker.text(&reason))
+}

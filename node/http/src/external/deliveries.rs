@@ -1,0 +1,232 @@
+//! Receives the requests of webhooks. Their signature is their authentication; each becomes a durable message of the operator
+//! `hook-NAME`, whose idempotency key is the delivery's id.
+
+use std::sync::Arc;
+
+use axum::{
+    Json,
+    extract::{Request, State},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
+    response::{IntoResponse as _, Response},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use caxton_actors::{envelope::is_content_type, labels};
+use caxton_api::{
+    codes, paths,
+    types::{HookAccepted, Message, Problem, SendMessage},
+};
+use caxton_capabilities::{Address, Digest, Name, Principal, hex::hex};
+use caxton_control::access::{
+    api_keys::KeyOwner,
+    document::{Access, HookRow, Signature, hook_sender},
+    service_tokens::CredentialBasis,
+};
+use caxton_egress::webhook::{Scheme, Verified};
+
+use crate::{
+    authenticate::origin,
+    extract::{
+        Caller, Method, OCTETS, PathParam, RequestTrace, UnauthenticatedRequest, any_body, name,
+    },
+    limits::{Budget, Kind},
+    messages::send_here,
+    new_message::IDEMPOTENCY_KEY,
+    permit::{HandlerContext, Shared},
+    problem::{Answer, Failure},
+};
+
+/// Audits a request that is not from a sender, and counts it like one without a valid key.
+async fn refused(
+    plane: &HandlerContext,
+    origin: &UnauthenticatedRequest,
+    failure: Failure,
+) -> Failure {
+    plane.unknown(origin, failure.detail()).await;
+    match plane
+        .limits()
+        .unauthenticated(origin.address, plane.now_ns())
+    {
+        Ok(_left) => failure,
+        Err(soon) => soon.into(),
+    }
+}
+
+/// The delivery, and the secret's name and version as the credential in the audit log.
+async fn verify(
+    plane: &HandlerContext,
+    access: &Access,
+    (hook, row): (&Address, &HookRow),
+    headers: &HeaderMap,
+    body: &[u8],
+) -> Answer<(Verified, String)> {
+    let name = Address::new(hook.tenant.clone(), row.secret.clone());
+    // A sender repeats its delivery after this status. The cause is not for strangers.
+    let unavailable = || {
+        Failure::new(
+            codes::NOT_READY,
+            "this node cannot use the secret of the webhook",
+        )
+    };
+    let secret = access
+        .secret(&name)
+        .map_err(|error| unavailable().because(&error))?;
+    let (current, previous) = plane
+        .secret_values(&name, secret)
+        .await
+        .map_err(|error| unavailable().because(&error))?;
+    let values: Vec<&[u8]> = [&current]
+        .into_iter()
+        .chain(&previous)
+        .map(|value| value.expose())
+        .collect();
+    let scheme = match row.signature {
+        Signature::Standard => Scheme::Standard,
+        Signature::Github => Scheme::Hub,
+    };
+    let verified = scheme
+        .verify(headers, body, &values, plane.now())
+        .map_err(|error| {
+            Failure::new(codes::UNAUTHENTICATED, error.to_string())
+                .remedy("sign the request with the secret of the webhook, as its `signature` says")
+        })?;
+    Ok((verified, format!("hook:{} secret:{name}", hook.agent)))
+}
+
+/// Delivers a signed request to the agent of a webhook.
+///
+/// The message is durable when this returns. A repeated id is accepted without another message.
+#[utoipa::path(post, path = paths::HOOK_DELIVERY, tag = "hooks", security(()),
+    params(("hook" = String, Path, description = "Name of the webhook")),
+    request_body(content = String, content_type = "*/*", description = "The event, with the headers of Standard Webhooks or `X-Hub-Signature-256`"),
+    responses((status = 200, description = "The content of the agent's reply, if the webhook waits for it", body = String, content_type = "*/*"),
+        (status = 202, description = "The delivery was accepted", body = HookAccepted),
+        (status = 409, description = "The agent is stopped", body = Problem, content_type = "application/problem+json"),
+        (status = 413, description = "The body is too large", body = Problem, content_type = "application/problem+json")))]
+pub(crate) async fn deliver_hook(
+    State(plane): Shared,
+    PathParam(hook): PathParam,
+    RequestTrace(trace): RequestTrace,
+    request: Request,
+) -> Answer<Response> {
+    let (origin, access, hook) = (
+        origin(&plane, &request),
+        plane.access(),
+        name::<Name>("hook", &hook)?,
+    );
+    let Some(((address, row), sender)) = access.hook(&hook).zip(hook_sender(&hook)) else {
+        return Err(refused(
+            &plane,
+            &origin,
+            Failure::not_found(format!("unknown webhook `{hook}`")),
+        )
+        .await);
+    };
+    let (headers, body) = any_body(request, &plane, plane.config().messages.bytes_max).await?;
+    let (verified, credential) =
+        match verify(&plane, &access, (address, row), &headers, &body).await {
+            Ok(verified) => verified,
+            Err(failure) => return Err(refused(&plane, &origin, failure).await),
+        };
+    let caller = Caller {
+        principal: Principal::Operator(sender.clone()),
+        key_owner: Arc::new(KeyOwner::unrestricted(sender)),
+        credential,
+        basis: CredentialBasis::default(),
+        method: Method::Webhook,
+        chain: Arc::default(),
+        groups: Arc::default(),
+        origin,
+    };
+    plane
+        .limits()
+        .request(&Budget::of(&caller), Kind::Message, plane.now_ns())?;
+    let content_type = headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok());
+    let event = verified
+        .event
+        .map(|event| format!(":{event}"))
+        .unwrap_or_default();
+    let message = SendMessage {
+        performative: Some(
+            if row.wait_ms.is_some() {
+                "request"
+            } else {
+                "inform"
+            }
+            .to_owned(),
+        ),
+        content_base64: Some(STANDARD.encode(&body)),
+        content_type: Some(
+            content_type
+                .filter(|text| is_content_type(text))
+                .unwrap_or(OCTETS)
+                .to_owned(),
+        ),
+        reply_with: Some(format!("{}{hook}{event}", labels::HOOK)),
+        wait_ms: row.wait_ms,
+        ..SendMessage::default()
+    };
+    // With the tenant, because another one can take the name of a deleted webhook.
+    let key = hex(&Digest::of(format!("{address} {}", verified.id).as_bytes()).0);
+    let key: HeaderMap = key
+        .parse()
+        .into_iter()
+        .map(|key| (IDEMPOTENCY_KEY, key))
+        .collect();
+    let receiver = Address::new(address.tenant.clone(), row.agent.clone());
+    let accepted = match Box::pin(send_here(
+        &plane, &caller, trace, &key, receiver, message, None,
+    ))
+    .await
+    {
+        Ok((_, sent)) => match sent.answer {
+            Some(answer) => return reply(answer),
+            None => HookAccepted {
+                duplicate: sent.duplicate,
+                message: sent.message,
+            },
+        },
+        Err(failure) if failure.code() == codes::NO_ANSWER => {
+            return Err(failure.remedy("repeat the delivery with the same id: it is handled once"));
+        }
+        Err(failure) => return Err(failure),
+    };
+    Ok((StatusCode::ACCEPTED, Json(accepted)).into_response())
+}
+
+/// The response with an agent's reply. Its errors stay in the cluster.
+fn reply(answer: Message) -> Answer<Response> {
+    let remedy = "the operator of the cluster finds the reason in the trace with this id";
+    match answer.performative.as_str() {
+        "failure" => {
+            return Err(
+                Failure::new(codes::INTERNAL, "the agent has failed on the delivery")
+                    .remedy(remedy),
+            );
+        }
+        "refuse" | "not-understood" => {
+            return Err(Failure::invalid("the agent has refused the delivery").remedy(remedy));
+        }
+        _ => {}
+    }
+    let binary = || {
+        STANDARD
+            .decode(answer.content_base64.unwrap_or_default())
+            .unwrap_or_default()
+    };
+    let content = answer.content.map_or_else(binary, String::into_bytes);
+    let content_type = answer
+        .content_type
+        .parse()
+        .unwrap_or(HeaderValue::from_static(OCTETS));
+    // SECURITY: a page that a program writes must not run in the origin of the API.
+    let headers = [
+        (header::CONTENT_TYPE, content_type),
+        (
+            header::CONTENT_SECURITY_POLICY,
+            HeaderValue::from_static("sandbox"),
+        ),
+    ];
+    Ok((headers, content).into_response())
+}

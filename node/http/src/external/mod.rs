@@ -1,0 +1,10 @@
+//! Routes for what connects agents to the outside: secrets, models, tools and webhooks. All are rows of the access document, named
+//! `TENANT/NAME`.
+
+pub(super) mod deliveries;
+pub(super) mod grants;
+pub(super) mod hooks;
+pub(super) mod models;
+mod rows;
+pub(super) mod secrets;
+pub(super) mod tools;

@@ -1,0 +1,266 @@
+//! What the routes of secrets, models, tools and webhooks share: their paths, permissions, lists and changes.
+
+use std::collections::BTreeMap;
+
+use axum::{
+    Json,
+    extract::FromRequestParts,
+    http::{StatusCode, request::Parts},
+};
+use caxton_api::{codes, types::Page};
+use caxton_audit::EventType;
+use caxton_capabilities::{
+    Address, ExternalKind, Name, PolicyAction, ResourceId, TenantId, WebOrigin,
+};
+use caxton_control::access::document::{Access, ChangeError, SecretRow};
+use caxton_egress::{CallFailure, Destination, FailureKind};
+use serde::Deserialize;
+
+use crate::{
+    action_events::ActionEvent,
+    dry_run::Outcome,
+    extract::{Caller, PathParams, name},
+    page::{bad_cursor, limit, page},
+    permit::{HandlerContext, Permitted, RequestedAction},
+    problem::{Answer, Failure},
+};
+
+/// The longest URL of a model or a server of tools.
+const URL_BYTES_MAX: usize = 1_024;
+
+/// The tenant and the name in a path.
+#[derive(Debug)]
+pub(crate) struct RowPath(pub(super) Address);
+
+impl<S: Sync + Send> FromRequestParts<S> for RowPath {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Answer<Self> {
+        let PathParams(tenant, row) = PathParams::from_request_parts(parts, state).await?;
+        Ok(Self(Address::new(
+            name("tenant", &tenant)?,
+            name("name", &row)?,
+        )))
+    }
+}
+
+/// A page of rows.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct RowsQuery {
+    /// Only those of this tenant.
+    tenant: Option<String>,
+    /// Most items of the page.
+    limit: Option<usize>,
+    /// `next` of the page before.
+    cursor: Option<String>,
+}
+
+pub(super) fn resource(kind: ExternalKind, name: &Address) -> ResourceId {
+    ResourceId::External(kind, name.tenant.clone(), name.agent.as_str().into())
+}
+
+pub(super) fn missing(kind: ExternalKind, name: &Address) -> ChangeError {
+    ChangeError::Unknown {
+        kind: kind.as_str(),
+        name: name.to_string(),
+    }
+}
+
+/// The row with this name.
+pub(super) fn found<'a, R>(
+    rows: &'a BTreeMap<Address, R>,
+    kind: ExternalKind,
+    name: &Address,
+) -> Answer<&'a R> {
+    rows.get(name)
+        .ok_or_else(|| Failure::not_found(missing(kind, name).to_string()))
+}
+
+/// The rows that the caller may read.
+pub(super) async fn list<R, T>(
+    plane: &HandlerContext,
+    caller: &Caller,
+    query: RowsQuery,
+    (kind, rows): (ExternalKind, &BTreeMap<Address, R>),
+    shape: impl Fn(&Permitted<'_>, &Address, &R) -> T,
+) -> Answer<Json<Page<T>>> {
+    let limit = limit(query.limit)?;
+    let tenant: Option<TenantId> = query.tenant.map(|text| name("tenant", &text)).transpose()?;
+    let after: Option<Address> = query
+        .cursor
+        .map(|text| text.parse())
+        .transpose()
+        .map_err(|_other| bad_cursor())?;
+    plane.refuse_when_stale(caller).await?;
+    let is_listed = |name: &Address| {
+        tenant.as_ref().is_none_or(|tenant| name.tenant == *tenant)
+            && after.as_ref().is_none_or(|after| name > after)
+            && plane.may(
+                caller,
+                &RequestedAction::new(PolicyAction::Read, resource(kind, name)),
+            )
+    };
+    let listed: Vec<_> = rows
+        .iter()
+        .filter(|(name, _)| is_listed(name))
+        .take(limit + 1)
+        .collect();
+    let (
+        node,
+        Page {
+            items,
+            next,
+            missing_nodes,
+        },
+    ) = (
+        plane.seen(caller),
+        page(listed, limit, |(name, _)| name.to_string()),
+    );
+    let items = items
+        .into_iter()
+        .map(|(name, row)| shape(&node, name, row))
+        .collect();
+    Ok(Json(Page {
+        items,
+        next,
+        missing_nodes,
+    }))
+}
+
+/// The permission to create a row or to replace one, and the type of its audit event.
+pub(super) async fn permit_write<'a>(
+    plane: &'a HandlerContext,
+    caller: &Caller,
+    (kind, name): (ExternalKind, &Address),
+    exists: bool,
+) -> Answer<(Permitted<'a>, EventType)> {
+    let may = |action| plane.may(caller, &RequestedAction::new(action, resource(kind, name)));
+    // A caller who may do neither does not learn what exists.
+    let (action, event) = if exists && (may(PolicyAction::Configure) || may(PolicyAction::Register))
+    {
+        (PolicyAction::Configure, EventType::ResourceUpdated)
+    } else {
+        (PolicyAction::Register, EventType::ResourceCreated)
+    };
+    Ok((
+        plane.permit(caller, action, resource(kind, name)).await?,
+        event,
+    ))
+}
+
+/// A secret that a model, tool or webhook of `tenant` is to use, if the caller may use it.
+pub(super) async fn usable_secret<'a>(
+    plane: &HandlerContext,
+    caller: &Caller,
+    access: &'a Access,
+    (tenant, secret): (&TenantId, &Name),
+) -> Answer<(Address, &'a SecretRow)> {
+    let name = Address::new(tenant.clone(), secret.clone());
+    plane
+        .permit(
+            caller,
+            PolicyAction::Execute,
+            resource(ExternalKind::Secret, &name),
+        )
+        .await?;
+    let row = found(&access.secrets, ExternalKind::Secret, &name);
+    let row =
+        row.map_err(|failure| failure.remedy("set the secret first: caxton secret set --help"))?;
+    Ok((name, row))
+}
+
+/// The URL of a model or a server of tools, if the caller may send requests there.
+pub(super) async fn server(
+    plane: &HandlerContext,
+    caller: &Caller,
+    tenant: &TenantId,
+    url: &str,
+) -> Answer<Destination> {
+    if url.len() > URL_BYTES_MAX {
+        return Err(Failure::invalid(format!(
+            "url: at most {URL_BYTES_MAX} bytes are permitted"
+        )));
+    }
+    let to = Destination::parse(url.trim()).map_err(|failure| Failure::invalid(failure.reason))?;
+    let origin = ResourceId::External(
+        ExternalKind::Origin,
+        tenant.clone(),
+        to.origin().to_string().into(),
+    );
+    plane.permit(caller, PolicyAction::Fetch, origin).await?;
+    Ok(to)
+}
+
+/// Refuses a secret that must not be sent to a server.
+pub(super) fn check_bound((name, row): (&Address, &SecretRow), origin: &WebOrigin) -> Answer<()> {
+    if row.binding.has_host(origin) {
+        return Ok(());
+    }
+    Err(
+        Failure::invalid(format!("secret `{name}` is not bound to `{origin}`"))
+            .remedy("a secret gets its hosts only together with its value: set it again")
+            .command(format!("caxton secret set {name} --stdin --host {origin}")),
+    )
+}
+
+/// A server has failed, or must not be connected to.
+pub(super) fn of_server(failure: &CallFailure) -> Failure {
+    let code = if failure.kind == FailureKind::Busy {
+        codes::BUSY
+    } else {
+        codes::INVALID_VALUE
+    };
+    Failure::new(code, &*failure.reason).remedy("check the server, its secret, and the settings `egress` and `tools` of the node that leads")
+}
+
+impl Permitted<'_> {
+    /// Changes the access document, and answers with `done`; or only plans it. `effect` continues a sentence that begins with "This".
+    pub(super) async fn change_row<T>(
+        &self,
+        caller: &Caller,
+        (kind, effect): (EventType, String),
+        dry_run: bool,
+        change: impl FnOnce(&mut Access) -> Result<(), ChangeError>,
+        done: impl FnOnce(&Access) -> Answer<T>,
+    ) -> Answer<Outcome<T>> {
+        if dry_run {
+            return self.plan_change(effect, false, change).await;
+        }
+        self.change(
+            caller,
+            ActionEvent {
+                words: &effect,
+                ..kind.into()
+            },
+            change,
+        )
+        .await?;
+        done(&self.access.in_force().access).map(Outcome::Done)
+    }
+}
+
+/// Deletes a row that nothing else refers to.
+pub(super) async fn delete<R>(
+    plane: &HandlerContext,
+    caller: &Caller,
+    (kind, name): (ExternalKind, &Address),
+    dry_run: bool,
+    rows: fn(&mut Access) -> &mut BTreeMap<Address, R>,
+) -> Answer<Outcome<StatusCode>> {
+    let node = plane
+        .permit(caller, PolicyAction::Configure, resource(kind, name))
+        .await?;
+    let change = |access: &mut Access| {
+        rows(access)
+            .remove(name)
+            .map(drop)
+            .ok_or_else(|| missing(kind, name))
+    };
+    let event = (EventType::ResourceDeleted, format!("deletes {kind} {name}"));
+    node.change_row(caller, event, dry_run, change, |_| {
+        Ok(StatusCode::NO_CONTENT)
+    })
+    .await
+}

@@ -1,0 +1,480 @@
+//! Secrets: set, list, rotate and delete. No response has a value.
+//!
+//! SECURITY: where a value may be sent is set only together with that value, so nobody can redirect one that they do not know.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use axum::{
+    Json,
+    extract::State,
+    http::{HeaderName, StatusCode},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use caxton_actors::ports::unix_ms;
+use caxton_api::{
+    codes, paths,
+    types::{NewSecret, Page, Problem, Secret, SecretRotation, SecretText},
+};
+use caxton_audit::EventType;
+use caxton_capabilities::{Address, ExternalKind, PolicyAction, WebOrigin, hex::hex};
+use caxton_control::access::document::{Access, Binding, Classification, PreviousValue, SecretRow};
+use caxton_egress::SecretValue;
+use caxton_runtime::external::{VALUE_BYTES_MAX, ValueError};
+use zeroize::Zeroizing;
+
+use super::rows::{RowPath, RowsQuery, found, list, missing, permit_write, resource};
+use crate::{
+    access::change_record,
+    app::App,
+    convert::rfc3339_ms,
+    dry_run::{DryRunQuery, Outcome, planned},
+    extract::{Caller, JsonBody, NoQuery, QueryParams, name, shown},
+    permit::Shared,
+    problem::{Answer, Failure},
+};
+
+const KIND: ExternalKind = ExternalKind::Secret;
+/// The headers in which APIs take credentials. Servers store and return others.
+const HEADERS: [&str; 3] = ["authorization", "api-key", "x-api-key"];
+/// Hosts, headers and commands of one secret, each.
+const BOUND_MAX: usize = 32;
+const GRACE_S: u64 = 86_400;
+const GRACE_S_MAX: u64 = 30 * GRACE_S;
+
+pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow) -> Secret {
+    let now_ms = unix_ms(node.environment.now());
+    let is_due = Duration::from_millis(now_ms.saturating_sub(row.set.at_ms))
+        >= node.config.secrets.rotate_after;
+    let previous = row
+        .previous
+        .as_ref()
+        .filter(|previous| previous.until_ms > now_ms);
+    Secret {
+        name: name.to_string(),
+        classification: row.classification.to_string(),
+        source: if row.sealed.is_some() {
+            "stored"
+        } else {
+            "directory"
+        }
+        .to_owned(),
+        state: if is_due && row.sealed.is_some() {
+            "due"
+        } else {
+            "current"
+        }
+        .to_owned(),
+        version: row.version,
+        hosts: row.binding.hosts.iter().map(ToString::to_string).collect(),
+        headers: row.binding.headers.iter().cloned().collect(),
+        body: row.binding.body,
+        commands: row
+            .binding
+            .commands
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        agents: row.agents.iter().cloned().collect(),
+        used_by: access.users_of(name),
+        set_at: rfc3339_ms(row.set.at_ms),
+        set_by: row.set.by.clone(),
+        previous_until: previous.map(|previous| rfc3339_ms(previous.until_ms)),
+        key: row.sealed.as_ref().map(|sealed| sealed.kek.clone()),
+        sealed_at: row
+            .sealed
+            .as_ref()
+            .map(|sealed| rfc3339_ms(sealed.sealed_ms)),
+    }
+}
+
+/// The secret as it is now.
+pub(super) fn current(node: &App, access: &Access, name: &Address) -> Answer<Json<Secret>> {
+    Ok(Json(shape(
+        node,
+        access,
+        name,
+        found(&access.secrets, KIND, name)?,
+    )))
+}
+
+/// Lists the secrets that the caller may see, without their values.
+#[utoipa::path(get, path = paths::SECRETS, tag = "secrets", params(RowsQuery),
+    responses((status = 200, description = "A page of secrets, by name", body = Page<Secret>)))]
+pub(crate) async fn list_secrets(
+    State(plane): Shared,
+    caller: Caller,
+    QueryParams(query): QueryParams<RowsQuery>,
+) -> Answer<Json<Page<Secret>>> {
+    let access = plane.access();
+    list(
+        &plane,
+        &caller,
+        query,
+        (KIND, &access.secrets),
+        |node, name, row| shape(node, &access, name, row),
+    )
+    .await
+}
+
+/// Shows a secret without its value.
+#[utoipa::path(get, path = paths::SECRET, tag = "secrets",
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("secret" = String, Path, description = "Name of the secret")),
+    responses((status = 200, description = "The secret", body = Secret)))]
+pub(crate) async fn get_secret(
+    State(plane): Shared,
+    caller: Caller,
+    RowPath(name): RowPath,
+    _none: NoQuery,
+) -> Answer<Json<Secret>> {
+    let node = plane
+        .permit(&caller, PolicyAction::Read, resource(KIND, &name))
+        .await?;
+    current(&node, &plane.access(), &name)
+}
+
+fn value(
+    text: Option<SecretText>,
+    encoded: Option<SecretText>,
+) -> Answer<Option<Zeroizing<Vec<u8>>>> {
+    match (text, encoded.map(|encoded| Zeroizing::new(encoded.0))) {
+        (Some(text), None) => Ok(Some(text.0.into_bytes().into())),
+        (None, Some(encoded)) => match STANDARD.decode(&*encoded) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            // The error would quote a byte.
+            Err(_invalid) => Err(Failure::invalid("`value_base64` is not base 64")),
+        },
+        (None, None) => Ok(None),
+        (Some(_), Some(_)) => Err(Failure::invalid("give either `value` or `value_base64`")),
+    }
+}
+
+fn check_length(value: &[u8], classification: Classification) -> Answer<()> {
+    let detail = match value.len() {
+        0 => "the value is empty".to_owned(),
+        bytes if bytes > VALUE_BYTES_MAX => format!("a value has at most {VALUE_BYTES_MAX} bytes"),
+        bytes
+            if bytes < SecretValue::MASKED_BYTES_MIN
+                && classification != Classification::Public =>
+        {
+            format!(
+                "a value of fewer than {} bytes cannot be masked: only a public secret can be so short",
+                SecretValue::MASKED_BYTES_MIN
+            )
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::invalid(detail))
+}
+
+/// Replaces a list of a binding, if the request has it.
+fn replace<T: Ord>(
+    own: &mut BTreeSet<T>,
+    what: &str,
+    texts: Option<Vec<String>>,
+    parse: impl Fn(&str) -> Answer<T>,
+) -> Answer<()> {
+    let Some(texts) = texts else { return Ok(()) };
+    if texts.len() > BOUND_MAX {
+        return Err(Failure::invalid(format!(
+            "{what}: at most {BOUND_MAX} are permitted"
+        )));
+    }
+    *own = texts
+        .iter()
+        .map(|text| parse(text.trim()))
+        .collect::<Answer<_>>()?;
+    Ok(())
+}
+
+fn host(text: &str) -> Answer<WebOrigin> {
+    let invalid = |reason: &dyn std::fmt::Display| {
+        Failure::invalid(format!("host `{}`: {reason}", shown(text)))
+    };
+    let url = if text.contains("://") {
+        text.to_owned()
+    } else {
+        format!("https://{text}")
+    };
+    let url = url.strip_suffix('/').unwrap_or(&url);
+    if url.matches('/').count() > 2 {
+        return Err(invalid(
+            &"a secret is bound to a whole server; the agent's rights limit the paths",
+        ));
+    }
+    let origin: WebOrigin = url.parse().map_err(|error| invalid(&error))?;
+    // SECURITY: anybody can register a name below a top-level domain.
+    if origin.is_pattern() && origin.to_string().matches('.').count() < 2 {
+        return Err(invalid(
+            &"a secret cannot be bound to all hosts; name a domain, as in `*.example.com`",
+        ));
+    }
+    Ok(origin)
+}
+
+fn header(text: &str) -> Answer<String> {
+    let name = text.parse::<HeaderName>().ok().filter(|_| text.len() <= 64);
+    name.map(|name| name.to_string())
+        .ok_or_else(|| Failure::invalid(format!("`{}` is not the name of a header", shown(text))))
+}
+
+fn unsealable(node: &App, error: &ValueError) -> Failure {
+    Failure::new(
+        codes::CONFLICT,
+        format!(
+            "node `{}`, which leads, cannot seal the secret: {error}",
+            node.about.name
+        ),
+    )
+    .remedy("give each control node the same key; if the key is lost, delete its secrets first")
+}
+
+/// Creates a secret, or replaces its value at once.
+///
+/// The value is encrypted before it is stored. `from_directory` also needs the action `secret-read`, because the caller binds a
+/// value that they have not given.
+#[utoipa::path(put, path = paths::SECRET, tag = "secrets", request_body = NewSecret,
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("secret" = String, Path, description = "Name of the secret"), DryRunQuery),
+    responses((status = 200, description = "The secret", body = Secret),
+        (status = 409, description = "The access document is read-only on this node, or was changed meanwhile", body = Problem, content_type = "application/problem+json"),
+        (status = 413, description = "The body is too large", body = Problem, content_type = "application/problem+json"),
+        (status = 415, description = "The body is not JSON", body = Problem, content_type = "application/problem+json")))]
+pub(crate) async fn set_secret(
+    State(plane): Shared,
+    caller: Caller,
+    RowPath(address): RowPath,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+    JsonBody(new): JsonBody<NewSecret>,
+) -> Answer<Outcome<Json<Secret>>> {
+    let (value, access) = (value(new.value, new.value_base64)?, plane.access());
+    if value.is_some() == new.from_directory {
+        return Err(Failure::invalid(
+            "give one of `value`, `value_base64` and `from_directory`",
+        ));
+    }
+    let before = access.secrets.get(&address);
+    let (node, event) = permit_write(&plane, &caller, (KIND, &address), before.is_some()).await?;
+    if new.from_directory {
+        plane
+            .permit(&caller, PolicyAction::SecretRead, resource(KIND, &address))
+            .await?;
+    }
+    let (set, classification) = (
+        change_record(&node, None)?,
+        new.classification.as_deref().map(str::parse).transpose()?,
+    );
+    let first = || Binding {
+        headers: HEADERS.map(str::to_owned).into(),
+        ..Binding::default()
+    };
+    let mut binding = before.map_or_else(first, |row| row.binding.clone());
+    replace(&mut binding.hosts, "hosts", new.hosts, host)?;
+    replace(&mut binding.headers, "headers", new.headers, header)?;
+    replace(&mut binding.commands, "commands", new.commands, |text| {
+        name("command", text)
+    })?;
+    binding.body = new.body.unwrap_or(binding.body);
+    let mut row = SecretRow {
+        version: before.map_or(1, |row| row.version + 1),
+        classification: classification
+            .or(before.map(|row| row.classification))
+            .unwrap_or(Classification::Confidential),
+        binding,
+        agents: before.map(|row| row.agents.clone()).unwrap_or_default(),
+        salt: before.map_or_else(
+            || hex(&node.environment.bytes::<16>()),
+            |row| row.salt.clone(),
+        ),
+        sealed: None,
+        previous: None,
+        changed_ms: set.at_ms,
+        set,
+    };
+    match value {
+        Some(value) => {
+            check_length(&value, row.classification)?;
+            node.external
+                .check_sealing(&address)
+                .map_err(|error| unsealable(&node, &error))?;
+            if !dry_run {
+                let sealed = node.external.seal(&address, &row, value).await;
+                row.sealed = Some(sealed.map_err(|error| unsealable(&node, &error))?);
+            }
+        }
+        None => {
+            let unread = |error| {
+                Failure::new(
+                    codes::CONFLICT,
+                    format!(
+                        "node `{}`, which leads, cannot read the secret: {error}",
+                        node.about.name
+                    ),
+                )
+            };
+            node.external.values(&address, &row).await.map_err(unread)?;
+        }
+    }
+    let hosts: Vec<String> = row.binding.hosts.iter().map(ToString::to_string).collect();
+    let effect = format!(
+        "sets version {} of the {} secret {address}, for the hosts [{}]",
+        row.version,
+        row.classification,
+        hosts.join(", ")
+    );
+    let change = |access: &mut Access| access.set_secret(&address, before, row);
+    node.change_row(&caller, (event, effect), dry_run, change, |access| {
+        current(&node, access, &address)
+    })
+    .await
+}
+
+/// Replaces the value of a secret, and keeps its terms. Without a value only its data key is replaced.
+///
+/// Calls in progress keep the value that they began with, and placeholders stay valid.
+#[utoipa::path(post, path = paths::SECRET_ROTATE, tag = "secrets", request_body = SecretRotation,
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("secret" = String, Path, description = "Name of the secret"), DryRunQuery),
+    responses((status = 200, description = "The secret", body = Secret),
+        (status = 409, description = "The access document is read-only on this node, or was changed meanwhile", body = Problem, content_type = "application/problem+json"),
+        (status = 413, description = "The body is too large", body = Problem, content_type = "application/problem+json"),
+        (status = 415, description = "The body is not JSON", body = Problem, content_type = "application/problem+json")))]
+pub(crate) async fn rotate_secret(
+    State(plane): Shared,
+    caller: Caller,
+    RowPath(name): RowPath,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+    JsonBody(new): JsonBody<SecretRotation>,
+) -> Answer<Outcome<Json<Secret>>> {
+    let (value, grace_s) = (
+        value(new.value, new.value_base64)?,
+        new.grace_s.unwrap_or(GRACE_S),
+    );
+    if grace_s > GRACE_S_MAX {
+        return Err(Failure::invalid(format!(
+            "`grace_s` must be at most {GRACE_S_MAX}, which is 30 days"
+        )));
+    }
+    let (node, access) = (
+        plane
+            .permit(&caller, PolicyAction::Configure, resource(KIND, &name))
+            .await?,
+        plane.access(),
+    );
+    let before = found(&access.secrets, KIND, &name)?;
+    let Some(sealed) = before.sealed.clone() else {
+        return Err(Failure::new(
+            codes::CONFLICT,
+            format!("secret `{name}` is read from a directory"),
+        )
+        .remedy("replace its file on each node"));
+    };
+    value
+        .iter()
+        .try_for_each(|value| check_length(value, before.classification))?;
+    let effect = match &value {
+        Some(_) => format!(
+            "sets version {} of secret {name}; the one before stays valid for {grace_s} s",
+            before.version + 1
+        ),
+        None => format!("gives secret {name} a new data key"),
+    };
+    if dry_run {
+        node.external
+            .check_sealing(&name)
+            .map_err(|error| unsealable(&node, &error))?;
+        return planned(effect);
+    }
+    let set = change_record(&node, None)?;
+    let row = match value {
+        Some(value) => node
+            .external
+            .seal(&name, before, value)
+            .await
+            .map(|next| SecretRow {
+                version: before.version + 1,
+                sealed: Some(next),
+                previous: (grace_s > 0).then(|| PreviousValue {
+                    sealed,
+                    until_ms: set.at_ms + 1_000 * grace_s,
+                }),
+                changed_ms: set.at_ms,
+                set,
+                ..before.clone()
+            }),
+        None => node.external.resealed(&name, before).await,
+    };
+    let row = row.map_err(|error| unsealable(&node, &error))?;
+    let change = |access: &mut Access| access.set_secret(&name, Some(before), row);
+    node.change_row(
+        &caller,
+        (EventType::ResourceUpdated, effect),
+        false,
+        change,
+        |access| current(&node, access, &name),
+    )
+    .await
+}
+
+/// Deletes a secret. Agents, models, tools and webhooks cannot use it from now on.
+#[utoipa::path(delete, path = paths::SECRET, tag = "secrets",
+    params(("tenant" = String, Path, description = "Name of the tenant"), ("secret" = String, Path, description = "Name of the secret"), DryRunQuery),
+    responses((status = 204, description = "The secret was deleted"),
+        (status = 409, description = "The access document is read-only on this node, or was changed meanwhile", body = Problem, content_type = "application/problem+json")))]
+pub(crate) async fn delete_secret(
+    State(plane): Shared,
+    caller: Caller,
+    RowPath(name): RowPath,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
+    let (node, access) = (
+        plane
+            .permit(&caller, PolicyAction::Configure, resource(KIND, &name))
+            .await?,
+        plane.access(),
+    );
+    let agents = found(&access.secrets, KIND, &name)?
+        .agents
+        .iter()
+        .map(|agent| format!("agent {agent}"));
+    let users: Vec<String> = agents.chain(access.users_of(&name)).collect();
+    let effect = match users.as_slice() {
+        [] => format!("deletes secret {name}"),
+        users => format!(
+            "deletes secret {name}, which is used by {}",
+            users.join(", ")
+        ),
+    };
+    let change = |access: &mut Access| {
+        access
+            .secrets
+            .remove(&name)
+            .map(drop)
+            .ok_or_else(|| missing(KIND, &name))
+    };
+    node.change_row(
+        &caller,
+        (EventType::ResourceDeleted, effect),
+        dry_run,
+        change,
+        |_| Ok(StatusCode::NO_CONTENT),
+    )
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_is_one_server_or_a_domain() {
+        for (typed, origin) in [
+            ("API.example.com", "https://api.example.com"),
+            ("https://api.example.com/", "https://api.example.com"),
+            ("*.example.com:8443", "https://*.example.com:8443"),
+            ("http://127.0.0.1:80", "http://127.0.0.1"),
+        ] {
+            assert_eq!(host(typed).unwrap().to_string(), origin);
+        }
+        for typed in ["*", "*.com", "api.example.com/v1", "ftp://example.com", ""] {
+            assert!(host(typed).is_err(), "{typed}");
+        }
+    }
+}

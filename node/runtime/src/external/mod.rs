@@ -1,0 +1,33 @@
+//! Calls of programs to servers outside the cluster: whether they are allowed, what they cost, and their traces.
+//!
+//! ```text
+//! open_calls   the calls of one reaction: each is a task, which the reaction's end cancels
+//!   call         one call: its deadline, rights, secrets and audit events
+//!     http, models, tools   what each kind adds; `caxton_egress` speaks their protocols
+//!   record       its hop in the trace, and its metrics
+//! service      what all calls of a node share
+//!   values       values of secrets: unsealed or read from files, and cached
+//!   sessions     sessions with servers of tools
+//!   budgets      tokens, calls and bytes of today
+//!   upkeep       new data keys, and the end of unused sessions
+//! ```
+
+mod budgets;
+mod call;
+mod http;
+mod models;
+mod open_calls;
+mod record;
+mod service;
+mod sessions;
+mod tools;
+mod upkeep;
+mod values;
+
+pub use budgets::Used;
+pub(crate) use call::{CallEffects, Caller};
+pub(crate) use open_calls::OpenCalls;
+pub use record::Measures;
+pub use service::{External, ExternalParts, OpenExternalError};
+pub use sessions::Listing;
+pub use values::{VALUE_BYTES_MAX, ValueError};

@@ -1,0 +1,238 @@
+//! Sessions with servers of tools: one for each server of each tenant, opened by its first call and ended when it is unused.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use caxton_capabilities::{Address, Name, TenantId};
+use caxton_control::access::document::{Access, Binding, SecretRow, ToolServer};
+use caxton_egress::{
+    CallFailure, Destination, FailureKind, Masker, SecretValue,
+    tools::{Command, Description, Endpoint, Session},
+};
+use tokio::time::{Instant, timeout};
+
+use super::{call::late, service::External};
+
+/// Time to open a session, and to list its tools. A server of an earlier revision may ignore the first request for 10 s.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a list of tools is used, and how long a failure is repeated without another attempt.
+const LIST_FRESH_FOR: Duration = Duration::from_secs(5);
+const FAILURE_FRESH_FOR: Duration = Duration::from_secs(1);
+const IDLE_MAX: Duration = Duration::from_secs(5 * 60);
+
+/// A session, and the tools that its server has listed last.
+#[derive(Clone, Debug)]
+pub struct Listing {
+    pub(super) session: Arc<Session>,
+    /// Each with its digest, by name.
+    pub tools: Arc<[(Arc<Description>, String)]>,
+}
+
+impl Listing {
+    /// The revision of the protocol.
+    pub fn revision(&self) -> String {
+        self.session.revision()
+    }
+
+    async fn of(session: Arc<Session>) -> Result<Self, CallFailure> {
+        let tools = timeout(LIST_TIMEOUT, session.list())
+            .await
+            .map_err(|_late| late(LIST_TIMEOUT))??;
+        let tools = tools.into_iter().map(|tool| (tool.digest(), tool));
+        Ok(Self {
+            tools: tools
+                .map(|(digest, tool)| (Arc::new(tool), digest))
+                .collect(),
+            session,
+        })
+    }
+}
+
+/// The result of the last attempt, and its time.
+type Attempt = Option<(Instant, Result<Listing, CallFailure>)>;
+
+struct Slot {
+    server: ToolServer,
+    secret: Option<Arc<SecretValue>>,
+    used: Instant,
+    /// Locked while a call opens the session or lists its tools.
+    last: Arc<tokio::sync::Mutex<Attempt>>,
+}
+
+#[derive(Default)]
+pub(super) struct Sessions(Mutex<HashMap<Address, Slot>>);
+
+impl Sessions {
+    fn slots(&self) -> MutexGuard<'_, HashMap<Address, Slot>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Ends the sessions that are unused, or whose server or secret is gone, as soon as their calls have ended.
+    pub(super) fn retain(&self, access: &Access) {
+        self.slots().retain(|name, slot| {
+            let has_secret = |secret: &Name| {
+                access
+                    .secrets
+                    .contains_key(&Address::new(name.tenant.clone(), secret.clone()))
+            };
+            let row = access
+                .tools
+                .get(name)
+                .filter(|row| row.secret.as_ref().is_none_or(has_secret));
+            row.is_some_and(|row| row.server == slot.server) && slot.used.elapsed() < IDLE_MAX
+        });
+    }
+
+    fn slot(
+        &self,
+        name: &Address,
+        server: &ToolServer,
+        secret: Option<&Arc<SecretValue>>,
+    ) -> Arc<tokio::sync::Mutex<Attempt>> {
+        let mut slots = self.slots();
+        // After a rotation the next call has a new session; those in progress keep the old one.
+        let is_same = |slot: &Slot| {
+            slot.server == *server
+                && slot.secret.as_ref().map(Arc::as_ptr) == secret.map(Arc::as_ptr)
+        };
+        let last = slots
+            .remove(name)
+            .filter(is_same)
+            .map(|slot| slot.last)
+            .unwrap_or_default();
+        let slot = Slot {
+            server: server.clone(),
+            secret: secret.cloned(),
+            used: Instant::now(),
+            last: Arc::clone(&last),
+        };
+        slots.insert(name.clone(), slot);
+        last
+    }
+}
+
+/// Whether a secret may be given to a server.
+pub(super) fn is_bound(binding: &Binding, server: &ToolServer) -> bool {
+    match server {
+        ToolServer::Url(url) => {
+            Destination::parse(url).is_ok_and(|to| binding.has_host(to.origin()))
+        }
+        ToolServer::Command(entry) => binding.commands.contains(entry),
+    }
+}
+
+impl External {
+    fn endpoint(
+        &self,
+        tenant: &TenantId,
+        server: &ToolServer,
+        has_secret: bool,
+    ) -> Result<Endpoint, CallFailure> {
+        let entry = match server {
+            ToolServer::Url(url) => return Destination::parse(url).map(Endpoint::Url),
+            ToolServer::Command(entry) => entry,
+        };
+        let command = self.commands.get(entry).filter(|command| command.tenants.contains(tenant)).ok_or_else(|| {
+            FailureKind::NotFound.because(format!("the configuration of node `{}` has no `tools.commands.{entry}` for tenant `{tenant}`", self.node))
+        })?;
+        if has_secret && command.secret_variable.is_none() {
+            return Err(FailureKind::Invalid.because(format!(
+                "`tools.commands.{entry}` has no `secret_variable`, so it takes no secret"
+            )));
+        }
+        let command = Command {
+            words: command.run.clone(),
+            read: command.read.clone(),
+            write: command.write.clone(),
+            has_network: command.network,
+            memory_bytes_max: command.memory_bytes_max,
+            environment: command.environment.clone(),
+            secret_variable: command.secret_variable.clone(),
+        };
+        Ok(Endpoint::Command(self.launcher.clone(), command))
+    }
+
+    async fn open(
+        &self,
+        tenant: &TenantId,
+        server: &ToolServer,
+        secret: Option<&SecretValue>,
+        masker: Masker,
+    ) -> Result<Listing, CallFailure> {
+        let (client, endpoint) = (
+            self.client(tenant),
+            self.endpoint(tenant, server, secret.is_some())?,
+        );
+        let opened = timeout(
+            OPEN_TIMEOUT,
+            Session::open(&client, &endpoint, secret, masker),
+        )
+        .await;
+        Listing::of(Arc::new(opened.map_err(|_late| late(OPEN_TIMEOUT))??)).await
+    }
+
+    /// The session of a server, with a recent list of its tools. A session whose server cannot list them is replaced.
+    pub(super) async fn session(
+        &self,
+        name: &Address,
+        server: &ToolServer,
+        (secret, masker): (Option<Arc<SecretValue>>, Masker),
+    ) -> Result<Listing, CallFailure> {
+        let slot = self.sessions.slot(name, server, secret.as_ref());
+        let mut last = slot.lock().await;
+        let listed = match &*last {
+            Some((at, Err(failure))) if at.elapsed() < FAILURE_FRESH_FOR => {
+                return Err(failure.clone());
+            }
+            Some((_, Ok(listing))) if listing.session.is_closed() => None,
+            Some((at, Ok(listing))) if at.elapsed() < LIST_FRESH_FOR => return Ok(listing.clone()),
+            Some((_, Ok(listing))) => Listing::of(Arc::clone(&listing.session)).await.ok(),
+            Some((_, Err(_))) | None => None,
+        };
+        let result = match listed {
+            Some(listing) => Ok(listing),
+            None => {
+                *last = None;
+                self.open(&name.tenant, server, secret.as_deref(), masker)
+                    .await
+            }
+        };
+        *last = Some((Instant::now(), result.clone()));
+        result
+    }
+
+    /// Asks a server for its tools in a session of its own, for an operator whose use of the secret has been audited.
+    ///
+    /// # Errors
+    /// The secret is not bound to the server or not available, or the server fails.
+    pub async fn inspect(
+        &self,
+        tenant: &TenantId,
+        server: &ToolServer,
+        secret: Option<(&Address, &SecretRow)>,
+    ) -> Result<Listing, CallFailure> {
+        let (_places, mut masker, mut value) = (self.admit(tenant)?, Masker::default(), None);
+        if let Some((name, row)) = secret {
+            if !is_bound(&row.binding, server) {
+                return Err(FailureKind::Denied
+                    .because(format!("secret `{name}` is not bound to this server")));
+            }
+            let unavailable = |error| {
+                FailureKind::NotFound.because(format!(
+                    "node `{}` cannot use secret `{name}`: {error}",
+                    self.node
+                ))
+            };
+            value = Some(
+                self.value(name, row, &mut masker)
+                    .await
+                    .map_err(unavailable)?,
+            );
+        }
+        self.open(tenant, server, value.as_deref(), masker).await
+    }
+}

@@ -1,0 +1,98 @@
+//! Work in the background: new data keys for secrets, commits of what was used, and the end of unused sessions.
+
+use std::{sync::Arc, time::Duration};
+
+use caxton_audit::{Ending, EventType};
+use caxton_control::{
+    access::{
+        document::{Access, SecretRow},
+        service::Author,
+    },
+    replicated::Role,
+};
+use tokio::time::timeout;
+
+use super::service::External;
+
+/// The longest time between two rounds, while the cluster has secrets or tools.
+const ROUND_MAX: Duration = Duration::from_secs(15);
+
+impl External {
+    /// Runs until it is dropped.
+    pub async fn run(&self) {
+        tokio::join!(self.usage.run(), self.keep_up());
+    }
+
+    async fn keep_up(&self) {
+        let mut changes = self.access.changes();
+        loop {
+            let access = Arc::clone(&changes.borrow_and_update().access);
+            self.values.retain(&access);
+            self.sessions.retain(&access);
+            if matches!(*self.control.role().borrow(), Role::Leader { .. }) {
+                self.reseal(&access).await;
+            }
+            let is_unused = access.secrets.is_empty() && access.tools.is_empty();
+            let pause = if is_unused {
+                Duration::MAX
+            } else {
+                ROUND_MAX.min(self.rotate_after / 4)
+            };
+            if let Ok(Err(_ended)) = timeout(pause, changes.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Whether this node should give a secret a new data key.
+    fn is_due(&self, row: &SecretRow) -> bool {
+        let (Some(sealed), Some(own)) = (&row.sealed, self.values.keys.current_id()) else {
+            return false;
+        };
+        let now_ms = self.now_ms();
+        // A key from the future was made while the clock was wrong.
+        let is_old = Duration::from_millis(now_ms.abs_diff(sealed.sealed_ms)) >= self.rotate_after;
+        let has_expired = row
+            .previous
+            .as_ref()
+            .is_some_and(|previous| previous.until_ms <= now_ms);
+        self.values.keys.has(&sealed.kek) && (is_old || has_expired || sealed.kek != own)
+    }
+
+    /// Calls go on meanwhile: a node opens the old row until it has the new one.
+    async fn reseal(&self, access: &Access) {
+        let mut rows = Vec::new();
+        for (name, row) in access.secrets.iter().filter(|(_, row)| self.is_due(row)) {
+            match self.resealed(name, row).await {
+                Ok(next) => rows.push((name, row, next)),
+                Err(error) => {
+                    tracing::warn!(secret = %name, %error, "cannot rotate the data key of a secret")
+                }
+            }
+        }
+        if rows.is_empty() {
+            return;
+        }
+        let author = Author {
+            operator: self.access.owner(),
+            force: false,
+        };
+        // A secret that an operator has changed meanwhile is left to the next round.
+        let change = |access: &mut Access| {
+            rows.retain(|(name, before, next)| access.replace_secret(name, before, next));
+            Ok(())
+        };
+        if let Err(error) = self.access.change(author, change).await {
+            return tracing::debug!(%error, "cannot commit new data keys of secrets; trying again");
+        }
+        for (name, _, next) in &rows {
+            let key = next.sealed.as_ref().map_or("", |sealed| &sealed.kek);
+            let event = self
+                .audit
+                .event(EventType::KeyUsed, "rotate", &format!("secret:{name}"));
+            self.audit
+                .append(event.ended(Ending::Success, &format!("new data key under key {key}")));
+        }
+        tracing::info!(secrets = rows.len(), "rotated the data keys of secrets");
+    }
+}

@@ -1,0 +1,310 @@
+//! The values of secrets on this node: unsealed, or read from a directory, and cached while their rows stay the same.
+
+use std::{
+    collections::HashMap,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use caxton_capabilities::Address;
+use caxton_control::{
+    access::document::{Access, Classification, SecretRow},
+    secrets::{SealError, Sealed, SecretKeys},
+};
+use caxton_egress::{Masker, SecretValue};
+use caxton_files::{durable, text::secret_value};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+use super::service::External;
+
+/// Bytes of a value: a private key with its certificates fits.
+pub const VALUE_BYTES_MAX: usize = 16 << 10;
+/// How long the content of a file is used before it is read again.
+const FILE_FRESH_FOR: Duration = Duration::from_secs(1);
+
+/// The value of a secret is not available on this node.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ValueError {
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    #[error("`secrets.directory` is not set")]
+    NoDirectory,
+    #[error("`secrets.directory` has no file `{0}/{1}` or `{0}.{1}`")]
+    NoFile(String, String),
+    #[error("its file cannot be used: {0}")]
+    File(String),
+}
+
+impl ValueError {
+    /// Whether another node, or this one with other settings, would have the value.
+    pub(super) const fn is_of_node(&self) -> bool {
+        matches!(
+            self,
+            Self::NoDirectory
+                | Self::Seal(
+                    SealError::NoKey | SealError::UnknownKey(_) | SealError::Unavailable(_)
+                )
+        )
+    }
+}
+
+struct Cached {
+    /// The classification and the sealed values that it was made from.
+    source: (Classification, Option<Sealed>, Option<Sealed>),
+    read_at: Instant,
+    current: Arc<SecretValue>,
+    previous: Option<Arc<SecretValue>>,
+}
+
+impl Cached {
+    fn is_of(&self, row: &SecretRow) -> bool {
+        let (classification, sealed, previous) = &self.source;
+        let previous_now = row.previous.as_ref().map(|previous| &previous.sealed);
+        (*classification, sealed, previous.as_ref())
+            == (row.classification, &row.sealed, previous_now)
+    }
+}
+
+pub(super) struct Values {
+    pub(super) keys: Arc<SecretKeys>,
+    directory: Option<PathBuf>,
+    cached: Mutex<HashMap<Address, Cached>>,
+}
+
+impl Values {
+    pub(super) fn new(keys: SecretKeys, directory: Option<PathBuf>) -> Self {
+        Self {
+            keys: Arc::new(keys),
+            directory,
+            cached: Mutex::default(),
+        }
+    }
+
+    fn cached(&self) -> MutexGuard<'_, HashMap<Address, Cached>> {
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks that this node is set up for a secret.
+    pub(super) fn check(&self, row: &SecretRow) -> Result<(), ValueError> {
+        match &row.sealed {
+            Some(sealed) if !self.keys.has(&sealed.kek) => {
+                Err(SealError::UnknownKey(sealed.kek.clone()).into())
+            }
+            None if self.directory.is_none() => Err(ValueError::NoDirectory),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Forgets the values of secrets that were deleted or changed.
+    pub(super) fn retain(&self, access: &Access) {
+        self.cached().retain(|name, cached| {
+            access
+                .secrets
+                .get(name)
+                .is_some_and(|row| cached.is_of(row))
+        });
+    }
+
+    async fn load(&self, name: &Address, row: &SecretRow) -> Result<Cached, ValueError> {
+        let (keys, directory, name, row) = (
+            Arc::clone(&self.keys),
+            self.directory.clone(),
+            name.clone(),
+            row.clone(),
+        );
+        blocking(move || {
+            let (context, is_masked) = (
+                row.context(&name),
+                row.classification != Classification::Public,
+            );
+            let current = match &row.sealed {
+                Some(sealed) => keys.unseal(&context, sealed)?,
+                None => read_file(&directory.ok_or(ValueError::NoDirectory)?, &name, is_masked)?,
+            };
+            let sealed_before = row.previous.map(|previous| previous.sealed);
+            let previous = sealed_before
+                .as_ref()
+                .and_then(|sealed| keys.unseal(&context, sealed).ok());
+            Ok(Cached {
+                source: (row.classification, row.sealed, sealed_before),
+                read_at: Instant::now(),
+                current: SecretValue::new(current, is_masked),
+                previous: previous.map(|bytes| SecretValue::new(bytes, is_masked)),
+            })
+        })
+        .await
+    }
+}
+
+/// Tokens and files may block.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ValueError> + Send + 'static,
+) -> Result<T, ValueError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_stopping| SealError::Unavailable("the node is stopping".to_owned()))?
+}
+
+/// Kubernetes and systemd write flat directories; the Vault agent writes any.
+fn read_file(
+    directory: &Path,
+    name: &Address,
+    is_masked: bool,
+) -> Result<Zeroizing<Vec<u8>>, ValueError> {
+    let (tenant, secret) = (name.tenant.as_str(), name.agent.as_str());
+    for file in [
+        directory.join(tenant).join(secret),
+        directory.join(format!("{tenant}.{secret}")),
+    ] {
+        // Reading a pipe could block for ever.
+        match std::fs::metadata(&file) {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
+                continue;
+            }
+            Ok(found) if !found.is_file() => {
+                return Err(ValueError::File("it is not a regular file".to_owned()));
+            }
+            Ok(_) | Err(_) => {}
+        }
+        let bytes = durable::read(&file, VALUE_BYTES_MAX)
+            .map_err(|error| ValueError::File(error.source.to_string()))?;
+        let value = secret_value(&bytes);
+        let min = if is_masked {
+            SecretValue::MASKED_BYTES_MIN
+        } else {
+            1
+        };
+        if value.len() < min {
+            return Err(ValueError::File(format!("it has fewer than {min} bytes")));
+        }
+        return Ok(value);
+    }
+    Err(ValueError::NoFile(tenant.to_owned(), secret.to_owned()))
+}
+
+impl External {
+    /// The value of a secret, followed by the one before its rotation while that is valid.
+    ///
+    /// # Errors
+    /// See [`ValueError`].
+    pub async fn values(
+        &self,
+        name: &Address,
+        row: &SecretRow,
+    ) -> Result<(Arc<SecretValue>, Option<Arc<SecretValue>>), ValueError> {
+        let has_previous = row.sealed.is_none()
+            || row
+                .previous
+                .as_ref()
+                .is_some_and(|previous| self.now_ms() < previous.until_ms);
+        let of = |cached: &Cached| {
+            (
+                Arc::clone(&cached.current),
+                cached.previous.clone().filter(|_| has_previous),
+            )
+        };
+        let is_fresh = |cached: &&Cached| {
+            cached.is_of(row) && (row.sealed.is_some() || cached.read_at.elapsed() < FILE_FRESH_FOR)
+        };
+        if let Some(cached) = self.values.cached().get(name).filter(is_fresh) {
+            return Ok(of(cached));
+        }
+        let mut loaded = self.values.load(name, row).await?;
+        let mut cached = self.values.cached();
+        // Sessions are kept while the value is the same object.
+        if let Some(before) = cached
+            .remove(name)
+            .filter(|before| before.source.0 == row.classification)
+            && before.current.expose() == loaded.current.expose()
+        {
+            loaded.current = before.current;
+        }
+        let values = of(&loaded);
+        cached.insert(name.clone(), loaded);
+        Ok(values)
+    }
+
+    /// The value of a secret, and what masks it.
+    pub(super) async fn value(
+        &self,
+        name: &Address,
+        row: &SecretRow,
+        masker: &mut Masker,
+    ) -> Result<Arc<SecretValue>, ValueError> {
+        let (current, previous) = self.values(name, row).await?;
+        previous
+            .iter()
+            .chain([&current])
+            .for_each(|value| masker.add(value));
+        Ok(current)
+    }
+
+    /// Checks that this node may seal a value for `name`.
+    ///
+    /// # Errors
+    /// It has no key, or not that of the other secrets: each node could then open only some.
+    pub fn check_sealing(&self, name: &Address) -> Result<(), ValueError> {
+        let (access, keys) = (
+            Arc::clone(&self.access.in_force().access),
+            &self.values.keys,
+        );
+        let others = access.secrets.iter().filter(|(other, _)| *other != name);
+        let ids: Vec<&String> = others
+            .filter_map(|(_, row)| Some(&row.sealed.as_ref()?.kek))
+            .collect();
+        if let Some(id) = ids.first().filter(|_| !ids.iter().any(|id| keys.has(id))) {
+            return Err(SealError::UnknownKey((*id).clone()).into());
+        }
+        Ok(keys.can_seal().then_some(()).ok_or(SealError::NoKey)?)
+    }
+
+    /// Seals a value for this row.
+    ///
+    /// # Errors
+    /// As [`Self::check_sealing`], or the key cannot be used.
+    pub async fn seal(
+        &self,
+        name: &Address,
+        row: &SecretRow,
+        value: Zeroizing<Vec<u8>>,
+    ) -> Result<Sealed, ValueError> {
+        self.check_sealing(name)?;
+        let (keys, context, now_ms) = (
+            Arc::clone(&self.values.keys),
+            row.context(name),
+            self.now_ms(),
+        );
+        blocking(move || Ok(keys.seal(&context, &value, now_ms)?)).await
+    }
+
+    /// The row with new data keys under this node's current key, and without a previous value that has expired.
+    ///
+    /// # Errors
+    /// This node cannot open or seal it.
+    pub async fn resealed(&self, name: &Address, row: &SecretRow) -> Result<SecretRow, ValueError> {
+        let (keys, context, now_ms, mut row) = (
+            Arc::clone(&self.values.keys),
+            row.context(name),
+            self.now_ms(),
+            row.clone(),
+        );
+        blocking(move || {
+            let is_lost = |sealed: &Sealed| keys.unseal(&context, sealed).is_err();
+            row.previous
+                .take_if(|previous| previous.until_ms <= now_ms || is_lost(&previous.sealed));
+            for sealed in row
+                .sealed
+                .iter_mut()
+                .chain(row.previous.iter_mut().map(|previous| &mut previous.sealed))
+            {
+                *sealed = keys.seal(&context, &keys.unseal(&context, sealed)?, now_ms)?;
+            }
+            Ok(row)
+        })
+        .await
+    }
+}

@@ -1,0 +1,179 @@
+//! Waiting for a time or for a response.
+//!
+//! Waiting costs no processor time. A wait for times only ends at the deadline of the reaction, because epochs interrupt only
+//! running code. A wait for a response moves the deadline, and the host ends it.
+
+use std::time::{Duration, Instant};
+
+use wasmtime::component::{Linker, Resource};
+use wasmtime::{Error, Result};
+
+use super::imports::Interface;
+use super::system::{coarse, precision};
+use crate::clock;
+use crate::fault::Fault;
+use crate::state::State;
+
+/// Pollables of one instance at a time, at some 100 bytes each.
+pub(super) const POLLABLES_MAX: u16 = 256;
+
+/// An event to wait for.
+#[derive(Clone, Copy)]
+pub(super) enum Pollable {
+    At(Instant),
+    /// Of the HTTP exchange with this id.
+    Exchange(u32, Awaited),
+}
+
+/// A part of a response.
+#[derive(Clone, Copy)]
+pub(super) enum Awaited {
+    Head,
+    Data,
+}
+
+pub(super) fn link(linker: &mut Linker<State>) -> Result<()> {
+    type One = (Resource<Pollable>,);
+    let mut poll = Interface::begin(linker, "io/poll")?;
+    poll.resource_with::<Pollable>("pollable", |state, pollable| {
+        state.wasi().pollables.delete(pollable)?;
+        Ok(())
+    })?;
+    poll.async_function("[method]pollable.ready", |state, (one,): One| {
+        Box::pin(async move {
+            let one = *state.wasi().pollables.get(&one)?;
+            state
+                .await_exchanges(&exchanges(&[one]), Some(Duration::ZERO))
+                .await?;
+            Ok((!state.ready(&[one], clock::now()).is_empty(),))
+        })
+    })?;
+    poll.async_function("[method]pollable.block", |state, (one,): One| {
+        Box::pin(async move { state.poll_handles(&[one]).await.map(drop) })
+    })?;
+    poll.async_function("poll", |state, (all,): (Vec<Resource<Pollable>>,)| {
+        Box::pin(async move { Ok((state.poll_handles(&all).await?,)) })
+    })?;
+    link_monotonic_clock(linker)
+}
+
+/// This clock begins with the instance.
+fn link_monotonic_clock(linker: &mut Linker<State>) -> Result<()> {
+    let mut clock = Interface::begin(linker, "clocks/monotonic-clock")?;
+    clock.function("now", |state, ()| Ok((state.monotonic(),)))?;
+    clock.function("resolution", |_, ()| Ok((precision(),)))?;
+    clock.function("subscribe-instant", |state, (when,): (u64,)| {
+        Ok((state.pollable(when)?,))
+    })?;
+    clock.function("subscribe-duration", |state, (pause,): (u64,)| {
+        let when = state.monotonic().saturating_add(pause);
+        Ok((state.pollable(when)?,))
+    })
+}
+
+/// `nanos` after `start`; a century if that is no time.
+fn later(start: Instant, nanos: u64) -> Instant {
+    const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+    let at = start.checked_add(Duration::from_nanos(nanos));
+    at.unwrap_or_else(|| start + CENTURY)
+}
+
+fn exchanges(pollables: &[Pollable]) -> Vec<(u32, Awaited)> {
+    let exchange = |pollable: &Pollable| match *pollable {
+        Pollable::Exchange(id, awaited) => Some((id, awaited)),
+        Pollable::At(_) => None,
+    };
+    pollables.iter().filter_map(exchange).collect()
+}
+
+impl State {
+    /// The monotonic clock, in nanoseconds.
+    fn monotonic(&mut self) -> u64 {
+        let since = clock::now().saturating_duration_since(self.wasi().started);
+        u64::try_from(coarse(since).as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    /// A new pollable that is ready at `when` by the monotonic clock.
+    pub(super) fn pollable(&mut self, when: u64) -> Result<Resource<Pollable>> {
+        // SECURITY: ready only when the coarse clock advances. Else programs could measure nanoseconds by asking a
+        // pollable whether it is ready.
+        let when = when.div_ceil(precision()).saturating_mul(precision());
+        let at = later(self.wasi().started, when);
+        self.add_pollable(Pollable::At(at))
+    }
+
+    pub(super) fn add_pollable(&mut self, pollable: Pollable) -> Result<Resource<Pollable>> {
+        self.wasi().pollables.push(pollable).map_err(|_full| {
+            let max = u64::from(POLLABLES_MAX);
+            self.stop(Fault::OverLimit {
+                limit: "pollables",
+                value: max + 1,
+                max,
+            })
+        })
+    }
+
+    /// The positions of the pollables that are ready.
+    fn ready(&mut self, pollables: &[Pollable], now: Instant) -> Vec<u32> {
+        let ready = (0_u32..)
+            .zip(pollables)
+            .filter(|(_, pollable)| match **pollable {
+                Pollable::At(at) => at <= now,
+                Pollable::Exchange(id, awaited) => self.is_exchange_ready(id, awaited),
+            });
+        ready.map(|(position, _)| position).collect()
+    }
+
+    async fn poll_handles(&mut self, handles: &[Resource<Pollable>]) -> Result<Vec<u32>> {
+        let table = &self.wasi().pollables;
+        let pollables = handles.iter().map(|handle| table.get(handle).copied());
+        let pollables: Vec<Pollable> = pollables.collect::<Result<_, _>>()?;
+        self.poll(&pollables).await
+    }
+
+    /// Waits until one of `pollables` is ready, and returns the positions of all that are.
+    pub(super) async fn poll(&mut self, pollables: &[Pollable]) -> Result<Vec<u32>> {
+        if pollables.is_empty() {
+            return Err(Error::msg("`poll` needs at least one pollable"));
+        }
+        let times = pollables.iter().filter_map(|pollable| match pollable {
+            Pollable::At(at) => Some(*at),
+            Pollable::Exchange(..) => None,
+        });
+        let (first, exchanges) = (times.min(), exchanges(pollables));
+        loop {
+            let now = clock::now();
+            let mut pause = first.map(|first| first.saturating_duration_since(now));
+            // Also then responses are looked for: a pollable that is always ready must not hide them.
+            if !self.ready(pollables, now).is_empty() {
+                pause = Some(Duration::ZERO);
+            }
+            let has_waited = self.await_exchanges(&exchanges, pause).await?;
+            let ready = self.ready(pollables, clock::now());
+            match first {
+                _ if !ready.is_empty() => return Ok(ready),
+                _ if has_waited => self.charge()?,
+                Some(first) => {
+                    return self
+                        .sleep_until(first)
+                        .await
+                        .map(|now| self.ready(pollables, now));
+                }
+                None => self.fail_unsent(&exchanges),
+            }
+        }
+    }
+
+    /// Returns a time that is not before `until`. Ends the reaction at its deadline.
+    async fn sleep_until(&mut self, until: Instant) -> Result<Instant> {
+        let pause = until
+            .min(self.deadline)
+            .saturating_duration_since(clock::now());
+        tokio::time::sleep(pause).await;
+        if until > self.deadline {
+            let max = self.limits.wall;
+            return Err(self.stop(Fault::OutOfTime { limit: "wall", max }));
+        }
+        Ok(clock::now().max(until))
+    }
+}
