@@ -70,23 +70,39 @@ static void malformed_arguments_reach_no_node(void) {
   assert(fake_fetched_len() + fake_called_tools_len() + fake_prompted_len() == 0);
 }
 
-static bool is_replaced(const char *host, const char *header) {
+// Whether the server receives the value. Otherwise the request must be denied. Without a header it is in the body.
+static bool is_sent(const char *url, const char *header) {
   const char *placeholder = caxton_secret_placeholder("key"), *value = caxton_format("%s %s", placeholder, placeholder);
-  const caxton_response_t *response = caxton_fetch_with(
-      (caxton_request_t){caxton_format("https://%s/", host), "POST", HEADERS({header, value}), .text = placeholder});
-  assert(is(response->body, placeholder) && is(fake_fetched(fake_fetched_len() - 1)->headers[0].value, value));
-  return is(caxton_header(response->headers, header), "s3cret s3cret");
+  const caxton_response_t *response =
+      caxton_fetch_with((caxton_request_t){url, "POST", HEADERS({header, value}), .text = header ? "" : value});
+  const caxton_request_t *made = fake_fetched(fake_fetched_len() - 1);
+  assert(is(header ? made->headers[0].value : made->text, value));
+  assert(response ? is(header ? caxton_header(response->headers, header) : response->body, "s3cret s3cret")
+                  : fails(response, "denied"));
+  return response;
 }
 
-static void placeholder_is_replaced_only_in_the_headers_and_for_the_hosts_of_its_secret(void) {
-  fake_on_fetch("https://*", mirror);
-  fake_set_secret("key", (fake_secret_t){.value = "s3cret", .hosts = "a.example,b.example:8443"});
-  assert(is_replaced("a.example", "Authorization") && is_replaced("A.example:1", "x-api-key"));
-  assert(is_replaced("b.example:8443", "api-key") && !is_replaced("b.example", "api-key"));
-  assert(!is_replaced("a.example.org", "authorization") && !is_replaced("a.example", "x-api"));
-  fake_set_secret("key", (fake_secret_t){.value = "s3cret", .hosts = "a.example", .headers = "x-token"});
-  assert(is_replaced("a.example", "x-token") && !is_replaced("a.example", "authorization"));
-  assert(fails(caxton_fetch(caxton_format("https://a.example/?key=%s", caxton_secret_placeholder("key"))), "denied"));
+static void placeholder_is_denied_wherever_its_secret_is_not_bound(void) {
+  const char *url = "https://a.example/";
+  fake_on_fetch("*", mirror);
+  fake_set_secret("key", (fake_secret_t){.value = "s3cret", .hosts = "a.example,*.b.example:8443"});
+  assert(is_sent(url, "Authorization") && is_sent("https://A.example:443/", "x-api-key"));
+  assert(is_sent("https://x.b.example:8443/", "api-key") && !is_sent("https://b.example:8443/", "api-key"));
+  assert(!is_sent("https://a.example:1/", "api-key") && !is_sent("http://a.example/", "api-key"));
+  assert(!is_sent("https://a.example.org/", "authorization") && !is_sent(url, "x-api") && !is_sent(url, NULL));
+  fake_set_secret("key", (fake_secret_t){"s3cret", "a.example", "x-token", .allows_body = true});
+  assert(is_sent(url, "x-token") && !is_sent(url, "authorization"));
+  assert(is_sent(url, NULL) && !is_sent("https://c.example/", NULL));
+  assert(fails(caxton_fetch(caxton_format("%s?key=%s", url, caxton_secret_placeholder("key"))), "denied"));
+}
+
+static void value_is_masked_in_the_responses_of_its_hosts(void) {
+  fake_set_secret("key", (fake_secret_t){.value = "ten bytes!", .hosts = "a.example"});
+  fake_set_response("https://*", (caxton_response_t){200, HEADERS({"etag", "ten bytes!"}), "\0ten bytes!>", 12});
+  const caxton_response_t *response = caxton_fetch("https://a.example/");
+  assert(response->body_bytes == 10 && memcmp(response->body, "\0[masked]>", 10) == 0);
+  assert(is(caxton_header(response->headers, "etag"), "[masked]"));
+  assert(caxton_fetch("https://b.example/")->body_bytes == 12);
 }
 
 static void placeholder_survives_a_rotation_and_the_raw_value_needs_a_right(void) {
@@ -216,7 +232,8 @@ int main(void) {
       request_carries_its_settings,
       last_matching_pattern_applies_and_all_else_is_denied,
       malformed_arguments_reach_no_node,
-      placeholder_is_replaced_only_in_the_headers_and_for_the_hosts_of_its_secret,
+      placeholder_is_denied_wherever_its_secret_is_not_bound,
+      value_is_masked_in_the_responses_of_its_hosts,
       placeholder_survives_a_rotation_and_the_raw_value_needs_a_right,
       registered_tools_are_listed_and_called_and_others_are_denied,
       only_text_blocks_are_joined_and_escapes_are_decoded,

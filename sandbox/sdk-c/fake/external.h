@@ -25,12 +25,14 @@ const caxton_request_t *fake_fetched(size_t index);
 
 typedef struct {
   const char *value;
-  const char *hosts;   // Separated by commas. A host without a port matches any port.
+  const char *hosts;   // Names or `*.name`, separated by commas. By default with `https://` and the scheme's port.
   const char *headers; // In which the placeholder is replaced. By default `authorization,x-api-key,api-key`.
   bool allows_raw;     // The right `secret NAME`.
+  bool allows_body;    // The placeholder is replaced in bodies too.
 } fake_secret_t;
 
-// Grants a secret, or rotates it.
+// Grants a secret, or rotates it. A request with its placeholder in the URL, or where it is not bound, is `denied`. In
+// the responses of its hosts, a value of 8 bytes or more becomes `[masked]`.
 void fake_set_secret(const char *name, fake_secret_t secret);
 
 typedef struct {

@@ -7,6 +7,8 @@
 #include "node.h"
 
 #define PLACEHOLDER_PREFIX "cxph_"
+// A node accepts a shorter value only for a public secret, which it does not mask.
+#define MASKED_BYTES_MIN 8
 
 typedef struct {
   const char *pattern;
@@ -89,33 +91,100 @@ static bool has_word(const char *list, const char *word) {
   return false;
 }
 
-static const char *replaced(const char *text, const char *old, const char *new) {
-  const char *result = "";
-  for (const char *found; (found = strstr(text, old)); text = found + strlen(old))
-    result = keep_joined(keep_joined(result, keep(text, (size_t)(found - text))), new);
-  return keep_joined(result, text);
+// The offset of a text in bytes, or `len`.
+static size_t find(const char *bytes, size_t len, const char *text) {
+  for (size_t at = 0, text_len = strlen(text); at + text_len <= len; at++)
+    if (memcmp(bytes + at, text, text_len) == 0) return at;
+  return len;
 }
 
-// The value of a header as the server at `host` receives it.
-static const char *with_values(caxton_header_t header, const char *host) {
-  const char *port = strrchr(host, ':'), *without_port = port ? keep(host, (size_t)(port - host)) : host;
+// Updates `len` to the length of the result.
+static const char *replaced(const char *bytes, size_t *len, const char *old, const char *new) {
+  size_t old_len = strlen(old), new_len = strlen(new);
+  for (size_t at = 0; (at += find(bytes + at, *len - at, old)) < *len; at += new_len) {
+    size_t rest = *len - at - old_len;
+    char *result = keep_with_room(bytes, at, new_len + rest + 1);
+    memcpy(result + at, new, new_len);
+    memcpy(result + at + new_len, bytes + at + old_len, rest);
+    bytes = result;
+    *len = at + new_len + rest;
+  }
+  return bytes;
+}
+
+static const caxton_header_t *replaced_in_headers(const caxton_header_t *from, const char *old, const char *new) {
+  size_t count = 0;
+  while (from[count].name) count++;
+  caxton_header_t *headers = keep(from, (count + 1) * sizeof *headers);
+  for (size_t at = 0; at < count; at++)
+    headers[at].value = replaced(from[at].value, &(size_t){strlen(from[at].value)}, old, new);
+  return headers;
+}
+
+// `scheme://host:port` of a URL or of a secret's host.
+static const char *origin_of(const char *text) {
+  char *lower = keep(text, strlen(text));
+  for (char *letter = lower; *letter; letter++) *letter = (char)tolower((unsigned char)*letter);
+  const char *start = strstr(lower, "://") ? strstr(lower, "://") + 3 : lower;
+  const char *host = keep(start, strcspn(start, "/?#")), *colon = strrchr(host, ':');
+  bool is_plain = has_prefix(lower, "http://"), has_port = colon && !strchr(colon, ']');
+  return keep_format("%s://%s%s", is_plain ? "http" : "https", host, has_port ? "" : is_plain ? ":80" : ":443");
+}
+
+static bool has_origin(const fake_secret_t *secret, const char *origin) {
+  for (const char *list = secret->hosts; *list; list += strcspn(list, ","), list += strspn(list, ", ")) {
+    const char *bound = origin_of(keep(list, strcspn(list, ","))), *star = strchr(bound, '*');
+    if (strcmp(bound, origin) == 0) return true;
+    if (star && strlen(origin) >= strlen(bound) && strncmp(origin, bound, (size_t)(star - bound)) == 0 &&
+        strcmp(origin + strlen(origin) - strlen(star + 1), star + 1) == 0)
+      return true;
+  }
+  return false;
+}
+
+// Why a node would not insert this secret in the request, or NULL.
+static const char *refusal_of(const fake_secret_t *secret, const char *placeholder, const caxton_request_t *request) {
+  if (strstr(request->url, placeholder)) return "is never inserted in a URL";
+  const char *origin = origin_of(request->url);
+  const char *unbound = has_origin(secret, origin) ? NULL : keep_format("is not bound to `%s`", origin);
+  for (const caxton_header_t *header = request->headers; header->name; header++) {
+    if (!strstr(header->value, placeholder)) continue;
+    if (unbound) return unbound;
+    if (!has_word(secret->headers, header->name)) return keep_format("is not bound to the header `%s`", header->name);
+  }
+  if (find(request->bytes, request->bytes_len, placeholder) == request->bytes_len) return NULL;
+  return unbound || secret->allows_body ? unbound : "is not bound to bodies";
+}
+
+// Turns a request into the one that its server receives, or denies it.
+static bool insert_values(caxton_request_t *request, host_call_error_t *error) {
   for (size_t at = 0; at < node.secrets.len; at++) {
     const fake_secret_t *secret = node.secrets.entries[at].data;
-    bool is_bound = has_word(secret->hosts, host) || has_word(secret->hosts, without_port);
-    if (is_bound && has_word(secret->headers, header.name))
-      header.value = replaced(header.value, placeholder_of(node.secrets.entries[at].name), secret->value);
+    const char *name = node.secrets.entries[at].name, *placeholder = placeholder_of(name);
+    const char *refusal = refusal_of(secret, placeholder, request);
+    if (refusal) return host_fail_call(error, "denied", keep_format("secret `%s` %s", name, refusal));
+    request->headers = replaced_in_headers(request->headers, placeholder, secret->value);
+    request->bytes = request->text = replaced(request->bytes, &request->bytes_len, placeholder, secret->value);
   }
-  return header.value;
+  return true;
 }
 
-// With a host, the request as that server receives it.
-static caxton_request_t keep_request(const host_request_t *from, const char *host) {
+// Masks the values of the secrets that are bound to the server of `url`.
+static caxton_response_t masked(caxton_response_t response, const char *url) {
+  for (size_t at = 0; at < node.secrets.len; at++) {
+    const fake_secret_t *secret = node.secrets.entries[at].data;
+    if (strlen(secret->value) < MASKED_BYTES_MIN || !has_origin(secret, origin_of(url))) continue;
+    response.headers = replaced_in_headers(response.headers, secret->value, "[masked]");
+    response.body = replaced(response.body, &response.body_bytes, secret->value, "[masked]");
+  }
+  return response;
+}
+
+static caxton_request_t keep_request(const host_request_t *from) {
   caxton_header_t *headers = keep(NULL, (from->headers.len + 1) * sizeof *headers);
-  for (size_t at = 0; at < from->headers.len; at++) {
+  for (size_t at = 0; at < from->headers.len; at++)
     headers[at] =
         (caxton_header_t){keep_string(&from->headers.ptr[at].name), keep_string(&from->headers.ptr[at].value)};
-    if (host) headers[at].value = with_values(headers[at], host);
-  }
   const char *body = keep(from->body, from->body_len);
   return (caxton_request_t){
       .url = keep_string(&from->url),
@@ -165,20 +234,18 @@ static host_response_t owned_response(caxton_response_t from) {
 
 bool host_fetch(const host_request_t *from, host_response_t *response, host_call_error_t *error) {
   if (!may_call_outside(error)) return false;
-  caxton_request_t made = keep_request(from, NULL);
+  caxton_request_t made = keep_request(from);
   records_append(&node.fetched, &made, sizeof made);
-  const char *host = host_of(made.url);
-  if (!host) return host_fail_call(error, "invalid", "url: expected `http://` or `https://` and a host");
-  if (strstr(made.url, PLACEHOLDER_PREFIX))
-    return host_fail_call(error, "denied", "a URL must not contain the placeholder of a secret");
+  if (!host_of(made.url)) return host_fail_call(error, "invalid", "url: expected `http://` or `https://` and a host");
+  caxton_request_t received = made;
+  if (!insert_values(&received, error)) return false;
   if (!may_open_request(error)) return false;
   const server_t *server = server_for(&made);
   if (!server)
     return host_fail_call(error, "denied", keep_format("the test has no response for `%s %s`", made.method, made.url));
-  caxton_request_t received = keep_request(from, host);
   fake_fetch_result_t result = {.response = server->response};
   if (server->handler) result = server->handler(&received);
   if (result.error.kind) return host_fail_call(error, result.error.kind, result.error.reason);
-  *response = owned_response(keep_response(result.response));
+  *response = owned_response(masked(keep_response(result.response), made.url));
   return true;
 }

@@ -4,7 +4,7 @@ import { FetchError } from '../src/errors.js';
 import { HttpContent, contentOf } from '../src/http.js';
 import { withOnly } from '../src/text.js';
 import { script } from './script.js';
-import { isHost } from './secrets.js';
+import { isOrigin } from './secrets.js';
 
 /** The redirects that a node follows for one request. */
 const REDIRECTS_MAX = 5;
@@ -57,7 +57,9 @@ export class Servers {
       const response = this.#exchange(request, redirects > 0 ? 'redirect: ' : '');
       const next = request.followRedirects && redirected(request, response);
       if (!next) return response;
-      request = next;
+      const isSameOrigin = urlOf(next.url)?.origin === urlOf(request.url)?.origin;
+      const headers = next.headers.filter((header) => isSameOrigin || !this.#secrets.isCredential(header));
+      request = { ...next, headers };
     }
     throw new FetchError('failed', `more than ${REDIRECTS_MAX} redirects`);
   }
@@ -66,16 +68,12 @@ export class Servers {
   #exchange(request, context) {
     const url = urlOf(request.url);
     if (!url) throw new FetchError('invalid', `${context}\`${request.url}\` is not an HTTP or HTTPS URL`);
-    if (this.#secrets.hasPlaceholderIn(request.url)) {
-      throw new FetchError('denied', `${context}a URL must not contain the placeholder of a secret`);
-    }
     const route = this.#routes.findLast(({ matches }) => matches(request.method, url));
     if (!route) {
       throw new FetchError('denied', `${context}\`${request.method} ${url}\` matches no pattern of \`node.onFetch\``);
     }
-    /** @type {[string, string][]} */
-    const headers = request.headers.map(([name, value]) => [name, this.#secrets.replacedIn(url, name, value)]);
-    return responseOf(route.respond(new HttpRequest({ ...request, headers })));
+    const received = new HttpRequest(this.#secrets.inserted(request, context));
+    return this.#secrets.masked(responseOf(route.respond(received)), url);
   }
 }
 
@@ -91,9 +89,7 @@ function matcherOf(pattern) {
   }
   return (method, url) =>
     (!methods || methods.toUpperCase().split(',').includes(method)) &&
-    url.protocol === wanted.protocol &&
-    url.port === wanted.port &&
-    isHost(wanted.hostname, url.hostname) &&
+    isOrigin(wanted, url) &&
     (path.endsWith('*') ? url.pathname.startsWith(path.slice(0, -1)) : url.pathname === path);
 }
 

@@ -155,9 +155,15 @@ export class Node {
   onFetch(pattern: string, ...responders: FetchResponder[]): void;
   /**
    * Grants a secret; any other is `Denied`. Its placeholder is replaced only in requests to `hosts`, and there only in
-   * `headers`: by default `authorization`, `x-api-key` and `api-key`. `allowRaw` is the right `secret NAME`.
+   * `headers`, by default `authorization`, `x-api-key` and `api-key`, and with `body` in the body. A request with it
+   * anywhere else is `denied`. A host is a name or `*.name`, with `https://` and the scheme's port unless it has others.
+   * In its responses, a value of 8 bytes or more becomes `[masked]`. `allowRaw` is the right `secret NAME`.
    */
-  setSecret(name: string, value: Content, options?: { hosts?: string[]; headers?: string[]; allowRaw?: boolean }): void;
+  setSecret(
+    name: string,
+    value: Content,
+    options?: { hosts?: string[]; headers?: string[]; body?: boolean; allowRaw?: boolean },
+  ): void;
   /** Scripts the tool `SERVER/TOOL`; any other is `Denied`. Of the schema, only `required` is enforced. */
   onTool(name: string, responder: ToolResponder, options?: Partial<Omit<Tool, 'name'>>): void;
   /** Scripts a model; any other is `denied`. The responders answer in order, and the last one repeats. */

@@ -127,22 +127,39 @@ test('redirects are followed five times, each to a scripted server', () => {
   assert.throws(() => fetchOn(node, `${API}/hop/6`), /more than 5 redirects/);
 });
 
-test('placeholder is replaced only in the headers and for the hosts of its secret', () => {
+test('placeholder is denied wherever its secret is not bound', () => {
   const node = new Node();
   node.setSecret('shop', 'k$&y', { hosts: ['api.example.com'] });
-  node.onFetch('https://*', ({ headers, body }) => ({
-    json: [headers.get('authorization'), headers.get('x-note'), decode(body)],
-  }));
-  node.onFetch(`${API}/away`, { status: 307, headers: { location: 'https://example.org' } });
+  const unbound = ['https://example.org', 'http://api.example.com', `${API}:8443`];
+  for (const url of [API, ...unbound]) node.onFetch(url, ({ headers, body }) => ({ json: [headers, decode(body)] }));
   const key = inReaction(node, () => secretPlaceholder('shop'));
   assert.match(key, /^cxph_shop_[0-9a-f]{32}$/);
-  const options = { headers: { Authorization: `Bearer ${key}`, 'X-Note': key }, body: key };
-  assert.deepEqual(fetchOn(node, API, options).json(), ['Bearer k$&y', key, key]);
+  /** @param {RegExp} reason @param {Parameters<typeof fetch>} request */
+  const assertDenied = (reason, ...request) =>
+    assert.throws(() => fetchOn(node, ...request), { kind: 'denied', reason });
+  const bearer = { headers: { Authorization: `Bearer ${key}` } };
+  const note = { headers: { 'X-Note': key } };
+  assert.deepEqual(fetchOn(node, API, bearer).json(), [{ authorization: 'Bearer k$&y' }, '']);
   assert.equal(node.fetched[0].headers.get('authorization'), `Bearer ${key}`);
-  assert.deepEqual(fetchOn(node, `${API}/away`, options).json(), [`Bearer ${key}`, key, key]);
-  assert.throws(() => fetchOn(node, `${API}/?key=${key}`), { kind: 'denied', reason: /placeholder/ });
-  node.setSecret('shop', 'rotated', { hosts: ['*.example.com'], headers: ['X-Note'] });
-  assert.deepEqual(fetchOn(node, API, options).json(), [`Bearer ${key}`, 'rotated', key]);
+  for (const url of unbound) assertDenied(/not bound to `http/, url, bearer);
+  assertDenied(/header `x-note`/, API, note);
+  assertDenied(/bodies/, API, { body: key });
+  assertDenied(/in a URL/, `${API}/?key=${key}`);
+  node.setSecret('shop', 'rotated', { hosts: ['*.example.com'], headers: ['X-Note'], body: true });
+  assert.deepEqual(fetchOn(node, API, { ...note, body: key }).json(), [{ 'x-note': 'rotated' }, 'rotated']);
+  assertDenied(/header `authorization`/, API, bearer);
+  node.onFetch(`${API}/away`, { status: 307, headers: { location: 'https://example.org' } });
+  assert.deepEqual(fetchOn(node, `${API}/away`, { headers: { 'X-Note': key, Cookie: 'a' } }).json(), [{}, '']);
+  assertDenied(/^redirect: .*not bound to `http/, `${API}/away`, { body: key });
+});
+
+test('value is masked in the responses of its hosts', () => {
+  const node = new Node();
+  node.setSecret('shop', '8 bytes!', { hosts: ['api.example.com'] });
+  node.onFetch('https://*', { headers: { etag: '8 bytes!' }, body: 'é 8 bytes!' });
+  const response = fetchOn(node, API);
+  assert.deepEqual([response.headers.get('etag'), response.text()], ['[masked]', 'é [masked]']);
+  assert.equal(fetchOn(node, 'https://example.org').text(), 'é 8 bytes!');
 });
 
 test('placeholder needs a grant, and the value a right too', () => {

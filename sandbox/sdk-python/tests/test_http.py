@@ -137,24 +137,44 @@ def test_redirects_are_followed_five_times_each_to_a_scripted_server() -> None:
         fetch_on(node, f"{API}/hop/6")
 
 
-def test_placeholder_is_replaced_only_in_the_headers_and_for_the_hosts_of_its_secret() -> None:
+def test_placeholder_is_denied_wherever_its_secret_is_not_bound() -> None:
     def echo(request: Request) -> Response:
-        return response(json=[request.headers["authorization"], request.headers["x-note"], request.text()])
+        return response(json=[dict(request.headers), request.text()])
+
+    def assert_denied(reason: str, url: str, **options: Any) -> None:
+        with pytest.raises(FetchError, match=f"^denied: .*{reason}"):
+            fetch_on(node, url, **options)
 
     node = Node()
     node.set_secret("shop", "value", hosts=["api.example.com"])
-    node.on_fetch("https://*", echo)
-    node.on_fetch(f"{API}/away", response(status=307, headers={"location": "https://example.org"}))
+    unbound = ["https://example.org", "http://api.example.com", f"{API}:8443"]
+    for url in [API, *unbound]:
+        node.on_fetch(url, echo)
     key = in_reaction(node, lambda: secret_placeholder("shop"))
     assert re.fullmatch("cxph_shop_[0-9a-f]{32}", key)
-    options = {"headers": {"Authorization": f"Bearer {key}", "X-Note": key}, "body": key}
-    assert fetch_on(node, API, **options).json() == ["Bearer value", key, key]
+    bearer, note = {"Authorization": f"Bearer {key}"}, {"X-Note": key}
+    assert fetch_on(node, API, headers=bearer).json() == [{"authorization": "Bearer value"}, ""]
     assert node.fetched[0].headers["authorization"] == f"Bearer {key}"
-    assert fetch_on(node, f"{API}/away", **options).json() == [f"Bearer {key}", key, key]
-    with pytest.raises(FetchError, match=r"^denied: .*placeholder"):
-        fetch_on(node, f"{API}/?key={key}")
-    node.set_secret("shop", "rotated", hosts=["*.example.com"], headers=["X-Note"])
-    assert fetch_on(node, API, **options).json() == [f"Bearer {key}", "rotated", key]
+    for url in unbound:
+        assert_denied("not bound to `http", url, headers=bearer)
+    assert_denied("header `x-note`", API, headers=note)
+    assert_denied("bodies", API, body=key)
+    assert_denied("in a URL", f"{API}/?key={key}")
+    node.set_secret("shop", "rotated", hosts=["*.example.com"], headers=["X-Note"], body=True)
+    assert fetch_on(node, API, headers=note, body=key).json() == [{"x-note": "rotated"}, "rotated"]
+    assert_denied("header `authorization`", API, headers=bearer)
+    node.on_fetch(f"{API}/away", response(status=307, headers={"location": "https://example.org"}))
+    assert fetch_on(node, f"{API}/away", headers={**note, "Cookie": "a"}).json() == [{}, ""]
+    assert_denied("redirect: .*not bound to `http", f"{API}/away", body=key)
+
+
+def test_value_is_masked_in_the_responses_of_its_hosts() -> None:
+    node = Node()
+    node.set_secret("shop", "8 bytes!", hosts=["api.example.com"])
+    node.on_fetch("https://*", response("é 8 bytes!", headers={"etag": "8 bytes!"}))
+    answer = fetch_on(node, API)
+    assert (answer.headers["etag"], answer.text()) == ("[masked]", "é [masked]")
+    assert fetch_on(node, "https://example.org").text() == "é 8 bytes!"
 
 
 def test_placeholder_needs_a_grant_and_the_value_a_right_too() -> None:

@@ -50,8 +50,8 @@ impl Node {
         let (handler, received) = {
             let outside = &mut self.state.borrow_mut().outside;
             outside.http.fetched.push(request.clone());
-            let host = host_of(&request.url)?;
-            let received = outside.secrets.insert_values(request, host)?;
+            check_url(&request.url)?;
+            let received = outside.secrets.insert_values(request)?;
             outside.models.check_open()?;
             (outside.http.handler_for(request)?, received)
         };
@@ -59,6 +59,8 @@ impl Node {
         for (name, _) in &mut response.headers {
             name.make_ascii_lowercase();
         }
+        let secrets = &self.state.borrow().outside.secrets;
+        secrets.mask(&request.url, &mut response);
         Ok(response)
     }
 }
@@ -83,12 +85,11 @@ fn matches(pattern: &str, request: &Request) -> bool {
     has_method && rest.is_some_and(|rest| is_prefix || rest.is_empty() || rest.starts_with('?'))
 }
 
-/// The host of a URL, with the port if it has one.
-fn host_of(url: &str) -> Result<&str, CallError> {
+fn check_url(url: &str) -> Result<(), CallError> {
     let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     let host = rest.and_then(|rest| rest.split(['/', '?', '#']).next());
     let host = host.filter(|host| !host.is_empty() && !host.contains('@'));
-    host.ok_or_else(|| {
+    host.map(drop).ok_or_else(|| {
         CallError::new(
             "invalid",
             "url: expected `http://` or `https://` and a host",

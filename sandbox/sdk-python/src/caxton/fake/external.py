@@ -53,11 +53,16 @@ class Outside:
         *,
         hosts: Iterable[str] = (),
         headers: Iterable[str] = HEADERS,
+        body: bool = False,
         allow_raw: bool = False,
     ) -> None:
         """Grants a secret; any other is `Denied`. Its placeholder is replaced only in requests to `hosts`, and there
-        only in `headers`. `allow_raw` is the right `secret NAME`."""
-        self._secrets.add(name, to_bytes(value), hosts, headers, allow_raw)
+        only in `headers`, and with `body` in the body. A request with it anywhere else is `denied`.
+
+        A host is a name or `*.name`, with `https://` and the scheme's port unless it has others. In its responses, a
+        value of 8 bytes or more becomes `[masked]`. `allow_raw` is the right `secret NAME`.
+        """
+        self._secrets.add(name, to_bytes(value), hosts, headers, body=body, allow_raw=allow_raw)
 
     def on_tool(
         self, name: str, responder: ToolResponder, *, description: str = "", input_schema: dict[str, Any] | None = None

@@ -9,7 +9,7 @@ from urllib.parse import urljoin, urlsplit
 from ..errors import FetchError
 from ..http import HeaderFields, Request, Response, content_of
 from .script import Script
-from .secrets import Secrets, is_host
+from .secrets import Secrets, is_host, origin_of
 
 _REDIRECTS_MAX = 5
 """The redirects that a node follows for one request."""
@@ -87,7 +87,8 @@ class Servers:
             following = _redirected(request, answer) if request.follow_redirects else None
             if following is None:
                 return answer
-            request = following
+            is_same_origin = _target_of(following.url) and origin_of(following.url) == origin_of(request.url)
+            request = following if is_same_origin else self._secrets.without_credentials(following)
         raise FetchError("failed", f"more than {_REDIRECTS_MAX} redirects")
 
     def _exchange(self, request: Request, context: str) -> Response:
@@ -96,16 +97,13 @@ class Servers:
         target = _target_of(url)
         if target is None:
             raise FetchError("invalid", f"{context}`{url}` is not an HTTP or HTTPS URL")
-        if self._secrets.has_placeholder_in(url):
-            raise FetchError("denied", f"{context}a URL must not contain the placeholder of a secret")
         script = next((script for pattern, script in self._routes if pattern.matches(method, target)), None)
         if script is None:
             raise FetchError("denied", f"{context}`{method} {url}` matches no pattern of `node.on_fetch`")
-        headers = self._secrets.replaced_in(request.headers, target.host, target.port)
-        answer = script.answer(replace(request, headers=headers))
+        answer = script.answer(self._secrets.inserted(request, context))
         if not isinstance(answer, (str, bytes, Response)):
             raise TypeError(f"expected a body or `response(…)`, not {type(answer).__name__}")
-        return answer if isinstance(answer, Response) else response(answer)
+        return self._secrets.masked(answer if isinstance(answer, Response) else response(answer), url)
 
 
 def _target_of(url: str) -> _Target | None:

@@ -81,25 +81,56 @@ fn error_fails_the_reaction_but_the_request_stands() {
 }
 
 #[test]
-fn placeholder_is_replaced_only_in_the_headers_and_for_the_hosts_of_its_secret() {
+fn placeholder_is_denied_wherever_its_secret_is_not_bound() {
     let node = mirror();
-    node.set_secret("key", "s3cret", &["a.example", "b.example:8443"]);
+    node.set_response("http://*", Response::new(200, ""));
+    node.set_secret("key", "s3cret", &["a.example", "*.b.example:8443"]);
     let ctx = Context::with(node.clone());
     let placeholder = ctx.secret_placeholder("key").unwrap();
-    let is_replaced = |host: &str, header: &str| {
-        let request = Request::post(format!("https://{host}/")).body(placeholder.clone());
-        let response = fetch(&node, request.header(header, format!("B {placeholder}"))).unwrap();
-        assert_eq!(response.text(), placeholder);
-        response.header(header) == Some("B s3cret")
-    };
-    assert!(is_replaced("a.example", "Authorization") && is_replaced("A.example:1", "x-api-key"));
-    assert!(is_replaced("b.example:8443", "api-key") && !is_replaced("b.example", "api-key"));
-    assert!(!is_replaced("a.example.org", "authorization") && !is_replaced("a.example", "x-token"));
+    let is_denied = |request| fetch(&node, request).is_err_and(|error| error.kind == "denied");
+    let with = |url: &str, header| Request::get(url).header(header, format!("B {placeholder}"));
+    for (url, header) in [
+        ("https://A.example:443/", "Authorization"),
+        ("https://a.example/", "x-api-key"),
+        ("https://x.b.example:8443/", "api-key"),
+    ] {
+        let response = fetch(&node, with(url, header)).unwrap();
+        assert_eq!(response.header(header), Some("B s3cret"));
+    }
+    for url in [
+        "https://a.example.org/",
+        "https://a.example:1/",
+        "http://a.example/",
+        "https://b.example:8443/",
+    ] {
+        assert!(is_denied(with(url, "authorization")), "{url}");
+    }
+    let url = "https://a.example/";
+    assert!(is_denied(with(url, "x-token")));
     node.set_secret_headers("key", &["x-token"]);
-    assert!(is_replaced("a.example", "x-token") && !is_replaced("a.example", "authorization"));
+    assert!(!is_denied(with(url, "x-token")) && is_denied(with(url, "authorization")));
+    let in_body = |url: &str| Request::post(url).body(format!("{placeholder}&{placeholder}"));
+    assert!(is_denied(in_body(url)));
+    node.allow_secret_in_body("key");
+    assert_eq!(fetch(&node, in_body(url)).unwrap().text(), "s3cret&s3cret");
+    assert!(is_denied(in_body("https://c.example/")));
+    assert!(is_denied(Request::get(format!("{url}?key={placeholder}"))));
     assert!(!format!("{:?}", node.fetched()).contains("s3cret"));
-    let in_url = fetch(&node, format!("https://a.example/?key={placeholder}"));
-    assert_eq!(in_url.unwrap_err().kind, "denied");
+}
+
+#[test]
+fn value_is_masked_in_the_responses_of_its_hosts() {
+    let node = Node::default();
+    node.set_secret("key", "8 bytes!", &["a.example"]);
+    let leak = Response::new(200, "<8 bytes!>").with_header("etag", "8 bytes!");
+    node.set_response("https://*", leak);
+    let response = fetch(&node, "https://a.example/").unwrap();
+    assert_eq!(response.text(), "<[masked]>");
+    assert_eq!(response.header("etag"), Some("[masked]"));
+    assert_eq!(
+        fetch(&node, "https://b.example/").unwrap().text(),
+        "<8 bytes!>"
+    );
 }
 
 #[test]
