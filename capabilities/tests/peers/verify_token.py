@@ -7,6 +7,7 @@ Each vector must give its expected result, and each valid token must decode to t
 
 import base64
 import hashlib
+import ipaddress
 import json
 import pathlib
 import re
@@ -17,7 +18,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.asymmetric.mldsa import MLDSA65PublicKey
 
 WORD = b"caxton-token-v1 "
-ACTIONS = ["send", "deploy", "read", "operate", "kv", "secret", "tool", "trace", "issue"]
+ACTIONS = ["send", "deploy", "read", "operate", "kv", "secret", "tool", "trace", "issue", "http", "model"]
+METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
 ACTS = ["request", "query", "inform", "propose", "accept-proposal", "reject-proposal", "cfp", "agree", "refuse",
         "failure", "not-understood", "subscribe", "cancel"]
 NAME = re.compile(r"[a-z0-9][a-z0-9-]{1,62}[a-z0-9]")
@@ -25,6 +27,10 @@ DOMAIN = re.compile(r"[a-z0-9._-]{1,255}")
 AUDIENCE = re.compile(r"[a-z0-9.:_/-]{1,129}")
 THING = re.compile(r"[!-)+-~]{1,128}")
 PREFIX = re.compile(r"[!-)+-~]{0,128}")
+URL = re.compile(r"(?:([^ ]+) )?(https?)://(\[[^]]*]|[^:/]+)(?::([1-9][0-9]*))?(/.*)")
+HOST_NAME = re.compile(r"(\*\.)?([a-z0-9_-]{1,63}\.)*(?!0x|[0-9]+$)[a-z0-9_-]{1,63}")
+PATH = re.compile(r'((?![*?#\\"<>`{}])[!-~])+\*?')
+PRINTABLE = re.compile(r"[ -~]+")
 SECONDS_MAX = 253402300799
 P = 2**255 - 19
 D = -121665 * pow(121666, -1, P) % P
@@ -100,6 +106,51 @@ def ml_dsa_holds(key, signature, message):
         return False
 
 
+# Patterns of URLs.
+
+def url_parts(text):
+    """Methods (none for all), scheme, host, port (none for the default) and path of a pattern or a request."""
+    found = URL.fullmatch(text)
+    malformed(found)
+    methods, scheme, host, port, path = found.groups()
+    return methods.split(",") if methods else [], scheme, host, port, path
+
+
+def is_canonical_host(host):
+    if host == "*" or HOST_NAME.fullmatch(host):
+        return True
+    try:
+        if not host.startswith("["):
+            return host == str(ipaddress.IPv4Address(host))
+        address = ipaddress.IPv6Address(ipaddress.IPv6Address(host[1:-1]).packed)  # Without a zone.
+    except ValueError:
+        return False
+    return host == (f"[::ffff:{address.ipv4_mapped}]" if address.ipv4_mapped else f"[{address}]")
+
+
+def has_dot_segment(path):
+    path = path.lower().replace("%25", "%").replace("%2e", ".")
+    return any(segment in (".", "..") for segment in re.split(r"[/\\;]|%2f|%5c|%3b", path))
+
+
+def check_url_pattern(text):
+    methods, scheme, host, port, path = url_parts(text)
+    malformed(methods == [method for method in METHODS if method in methods])
+    malformed(is_canonical_host(host))
+    malformed(port is None or int(port) <= 65535 and int(port) != {"http": 80, "https": 443}[scheme])
+    malformed(PATH.fullmatch(path) and not has_dot_segment(path.removesuffix("*")))
+
+
+def url_includes(pattern, other):
+    """Whether `pattern` includes another pattern, or the method, origin and path of a request."""
+    methods, scheme, host, port, path = url_parts(pattern)
+    its_methods, its_scheme, its_host, its_port, its_path = url_parts(other)
+    return ((not methods or bool(its_methods) and set(its_methods) <= set(methods))
+            and (scheme, port) == (its_scheme, its_port)
+            and (its_host.endswith(host[1:]) if host.startswith("*") else its_host == host)
+            and (its_path.startswith(path[:-1]) if path.endswith("*") else its_path == path))
+
+
 # Decoding.
 
 class Reader:
@@ -152,7 +203,8 @@ class Reader:
 
     def right(self):
         action, kind = self.number(1), self.number(1)
-        malformed(1 <= action <= len(ACTIONS) and kind <= 7)
+        malformed(1 <= action <= len(ACTIONS) and kind <= 8)
+        malformed(kind in (0, 8) if ACTIONS[action - 1] == "http" else kind != 8)
         over = ["*", "cluster", "node"][kind] if kind < 3 else None
         if kind == 3:
             over = "operator:" + self.text(NAME)
@@ -164,6 +216,9 @@ class Reader:
             over = self.text(NAME) + "#" + self.text(THING)
         elif kind == 7:
             over = self.text(NAME) + "#" + self.text(PREFIX) + "*"
+        elif kind == 8:
+            over = self.text(PRINTABLE)
+            check_url_pattern(over)
         return ACTIONS[action - 1] + " " + over
 
     def rights(self):
@@ -232,16 +287,28 @@ def read_token(raw):
 # The rights of blocks.
 
 def includes(one, other):
-    """Whether the grant `one` includes the grant `other`. A requested right is a grant too."""
-    (action, over), (asked, inner) = one.split(" "), other.split(" ")
+    """Whether the grant `one` includes the grant `other`."""
+    (action, over), (asked, inner) = one.split(" ", 1), other.split(" ", 1)
     if action != asked:
         return False
     if over in ("*", inner):
         return True
+    if action == "http":
+        return inner != "*" and url_includes(over, inner)
     if over.endswith("/*"):
         tenant = over[:-2]
         return inner.startswith((tenant + "/", tenant + "#"))
     return "#" in over and over.endswith("*") and "#" in inner and inner.startswith(over[:-1])
+
+
+def covers(grant, asked):
+    """Whether a grant covers a requested right, which is written like a grant."""
+    if not includes(grant, asked):
+        return False
+    if not grant.startswith("http ") or grant == "http *":
+        return True
+    path, its_path = (url_parts(text.removeprefix("http "))[-1] for text in (grant, asked))
+    return path == "/*" or not has_dot_segment(its_path)
 
 
 def all_included(rights, allowed):
@@ -339,7 +406,7 @@ def authorize(blocks, issuer_until, proof, asked):
         raise No("denied: proof")
     for block in blocks:
         tests = [
-            ("right", any(includes(right, asked["right"]) for right in block["rights"])),
+            ("right", any(covers(right, asked["right"]) for right in block["rights"])),
             ("not-yet", now >= block.get("not_before", 0)),
             ("expired", now < block.get("expires", SECONDS_MAX + 1)),
             ("audience", "audience" not in block or set(names) & set(block["audience"])),

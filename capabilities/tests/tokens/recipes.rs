@@ -2,6 +2,7 @@
 //! the vector files keep those of the first run.
 
 mod denied;
+mod external;
 mod refused;
 
 use caxton_capabilities::{Rights, Token};
@@ -81,7 +82,7 @@ pub(crate) fn valid() -> Vec<Made> {
     let mut widest_request = plain();
     widest_request["right"] = json!("send acme/agent-31");
     widest_request["audience"] = json!(["node-15"]);
-    vec![
+    let mut all = vec![
         made("one sealed block", sealed(1).to_bytes(), allowed(plain())),
         made(
             "one open block and its holder",
@@ -114,5 +115,7 @@ pub(crate) fn valid() -> Vec<Made> {
             widest().to_bytes(),
             allowed(widest_request),
         ),
-    ]
+    ];
+    all.extend(external::valid());
+    all
 }

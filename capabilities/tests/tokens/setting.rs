@@ -2,8 +2,9 @@
 //! order as `../peers/verify_token.py`.
 
 use caxton_capabilities::{
-    Audience, Context, Issuer, Issuers, KeyId, Moment, Presentation, Proof, ProofRefused, Request,
-    Revoked, Rights, Token, TokenId, TokenRefused, Verified, verify::verify,
+    Action, Audience, Context, HttpTarget, Issuer, Issuers, KeyId, Moment, Presentation, Proof,
+    ProofRefused, Request, Resource, Revoked, Right, Rights, Token, TokenId, TokenRefused,
+    Verified, verify::verify,
 };
 use serde_json::Value;
 
@@ -63,6 +64,22 @@ fn proven(by: &Verified, shown: &Value) -> Result<Proof, ProofRefused> {
     )
 }
 
+/// The right of a request. That of an HTTP request is `http METHOD URL`.
+fn requested(text: &str) -> Right {
+    let Some(request) = text.strip_prefix("http ") else {
+        return right(text);
+    };
+    let (method, url) = request.split_once(' ').expect("a method and a URL");
+    let (slash, _) = url.match_indices('/').nth(2).expect("a path");
+    let (origin, path) = url.split_at(slash);
+    let target = HttpTarget {
+        method: method.to_owned(),
+        origin: origin.parse().expect("an origin"),
+        path: path.to_owned(),
+    };
+    Right::new(Action::Http, Resource::Url(target.into()))
+}
+
 pub(crate) fn hex(text: &str) -> Vec<u8> {
     let pairs = (0..text.len()).step_by(2).map(|at| &text[at..at + 2]);
     pairs
@@ -89,7 +106,7 @@ pub(crate) fn verdict(setting: &Value, vector: &Value) -> String {
     let Some(asked) = vector.get("request") else {
         return "verified".to_owned();
     };
-    let right = right(text(asked, "right").expect("a right"));
+    let right = requested(text(asked, "right").expect("a right"));
     let names = texts(asked, "audience").into_iter();
     let audience: Vec<Audience> = names.map(|name| name.parse().unwrap()).collect();
     let presenter = text(asked, "presenter").map(|who| who.parse().unwrap());

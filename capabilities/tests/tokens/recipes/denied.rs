@@ -3,7 +3,7 @@
 use caxton_capabilities::Token;
 use serde_json::{Value, json};
 
-use super::{Made, asked_of_full, made, plain, shown};
+use super::{Made, asked_of_full, external, made, plain, shown};
 use crate::{
     cast::{BEGIN, END, full, open, sealed},
     forge::Pieces,
@@ -69,6 +69,7 @@ pub(crate) fn denied() -> Vec<Made> {
         json!({ "now": BEGIN + 86_400 }),
     );
     all.extend(unproven());
+    all.extend(external::denied());
     all
 }
 

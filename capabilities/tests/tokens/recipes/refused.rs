@@ -3,7 +3,7 @@
 use caxton_capabilities::{Caveats, Terms, Token};
 use serde_json::{Value, json};
 
-use super::{Made, made};
+use super::{Made, external, made};
 use crate::{
     cast::{
         BEGIN, END, all_caveats, at, audience, first, full, holder, issued, issuer, open, sealed,
@@ -128,7 +128,7 @@ fn malformed() -> Vec<(&'static str, Vec<u8>)> {
             "an action that is none",
             body(|body| {
                 let at = body.len() - 7;
-                body[at] = 10;
+                body[at] = 12;
             }),
         ),
         ("a time after the year 9999", with(|bytes| bytes[TIMES] = 1)),
@@ -337,5 +337,6 @@ pub(crate) fn refused() -> Vec<Made> {
         BEGIN + 86_400,
         json!([]),
     );
+    all.extend(external::refused());
     all
 }
