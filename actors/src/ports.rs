@@ -28,7 +28,7 @@ pub use ledger::{
 pub use partitions::{COMMON_OUTBOX, Carried, CarriedMessage, Leaders, PartitionId, Submission};
 pub use programs::{
     Authorship, Call, CallFailure, CallResult, Delivered, Instance, ProgramFailure, Programs,
-    Progress, Reaction, StartOrder, Usage,
+    Progress, Reaction, Rest, StartOrder, Usage,
 };
 
 use crate::envelope::{Envelope, Hop};

@@ -55,8 +55,6 @@ pub(crate) const PACKAGE: &str = "caxton:agent";
 pub(crate) const HANDLER: &str = "caxton:agent/handler@0.1.0";
 /// The function of [`HANDLER`] that handles one message.
 pub(crate) const HANDLE_MESSAGE: &str = "handle-message";
-/// The interface of [`Host::ask`](crate::Host::ask), without its version.
-pub const CALLS: &str = "caxton:agent/calls";
 /// The interfaces that a program may import.
 pub(crate) const IMPORTS: [&str; 13] = [
     "caxton:agent/types@0.1.0",

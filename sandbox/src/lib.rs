@@ -55,8 +55,8 @@ mod wasi;
 mod worker;
 
 pub use bindings::{
-    AgentError, CALLS, CallError, Completion, Delivery, Due, HttpRequest, HttpResponse, Level,
-    Message, Narrowing, Outgoing, Performative, Prompt, Role, Timer, Tool, ToolCall, Turn,
+    AgentError, CallError, Completion, Delivery, Due, HttpRequest, HttpResponse, Level, Message,
+    Narrowing, Outgoing, Performative, Prompt, Role, Timer, Tool, ToolCall, Turn,
 };
 pub use capacity::{Capacity, Needs, Room, agents_by_map_count};
 pub use caxton_capabilities::Digest;

@@ -18,8 +18,7 @@ use super::{
 use crate::{
     envelope::{Performative, Step},
     ports::{
-        Call, Delivered, Instance, LedgerError, ProgramFailure, Progress, StartOrder, Usage,
-        Version,
+        Delivered, Instance, LedgerError, ProgramFailure, Progress, StartOrder, Usage, Version,
     },
 };
 
@@ -251,16 +250,16 @@ impl AgentState {
         let arguments = &self.arguments;
         arguments.gateway.record(&job.envelope, started);
         // SECURITY: a frozen or revoked program is ended in the middle of a message, not after it.
-        let call = tokio::select! {
+        let progress = tokio::select! {
             biased;
             progress = instance.deliver(Arc::clone(&job.envelope)) => match progress {
                 Progress::Done(delivered) => return Attempt::Ended(delivered, 0),
-                Progress::Asks(call) => call,
+                progress => progress,
             },
             () = held(arguments, number) => return Attempt::Interrupted(false),
         };
         self.has_journal |= job.sequence.is_some();
-        Box::pin(continue_with(arguments, job, number, call)).await
+        Box::pin(continue_with(arguments, job, number, progress)).await
     }
 
     /// Leaves a message that was checked against its protocol. Its conversation is stored as it is after the message, which is not
@@ -276,7 +275,7 @@ impl AgentState {
     /// Ends a message that is not durable, and whose calls a second attempt would repeat.
     fn abandon(&mut self, job: &Job) {
         let (gateway, kind) = (&self.arguments.gateway, "interrupted");
-        let reason = "the agent was stopped, moved or suspended after it had called another one: send such messages at-least-once";
+        let reason = "the agent was stopped, moved or suspended after it had made a call: send such messages at-least-once";
         let step = Step::Failed {
             kind,
             reason: reason.to_owned(),
@@ -293,23 +292,19 @@ async fn continue_with(
     arguments: &AgentArguments,
     job: &Job,
     number: u64,
-    mut call: Box<Call>,
+    mut progress: Progress,
 ) -> Attempt {
     let mut caller = Caller::new(arguments, job);
     let reacting = async {
         loop {
-            let Call {
-                request,
-                timeout,
-                resume,
-            } = *call;
-            match caller.call(request, timeout).await {
-                Ok(result) => match resume(result).await {
-                    Progress::Done(delivered) => return delivered,
-                    Progress::Asks(next) => call = next,
+            progress = match progress {
+                Progress::Done(delivered) => return delivered,
+                Progress::CallsOut(rest) => rest.0.await,
+                Progress::Asks(call) => match caller.call(call.request, call.timeout).await {
+                    Ok(result) => (call.resume)(result).await,
+                    Err(fault) => return without_instance(fault, Usage::default()),
                 },
-                Err(fault) => return without_instance(fault, Usage::default()),
-            }
+            };
         }
     };
     let stop_is_due = async {

@@ -168,6 +168,7 @@ impl Trial<'_> {
         loop {
             match next.await {
                 Progress::Done(delivered) => return delivered,
+                Progress::CallsOut(rest) => next = rest.0,
                 Progress::Asks(call) => {
                     let reason = "a version cannot call other agents during its trial".to_owned();
                     next = (call.resume)(Err(CallFailure::new("invalid", reason)));

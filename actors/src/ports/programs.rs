@@ -127,6 +127,17 @@ pub enum Progress {
     Done(Delivered),
     /// It waits for another agent. Dropping the call ends the instance.
     Asks(Box<Call>),
+    /// It has begun a call outside the cluster, which cannot be undone. Dropping the rest ends the instance.
+    CallsOut(Rest),
+}
+
+/// The rest of a reaction.
+pub struct Rest(pub BoxFuture<'static, Progress>);
+
+impl fmt::Debug for Rest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rest").finish_non_exhaustive()
+    }
 }
 
 /// A reaction that calls another agent.

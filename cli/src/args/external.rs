@@ -213,15 +213,15 @@ pub struct AddModel {
 #[derive(Subcommand, Debug)]
 pub enum ToolCommand {
     /// Add a server of the Model Context Protocol, and approve the tools that it has now
-    #[command(group = ArgGroup::new("server").required(true))]
+    #[command(group = ArgGroup::new("endpoint").required(true))]
     Add {
         /// The name that agents use, or tenant/name
         name: String,
         /// Its endpoint of Streamable HTTP
-        #[arg(long, value_hint = ValueHint::Url, group = "server")]
+        #[arg(long, value_hint = ValueHint::Url, group = "endpoint")]
         url: Option<String>,
         /// The name of an entry of `tools.commands` in the configuration file of the nodes
-        #[arg(long, value_name = "ENTRY", group = "server")]
+        #[arg(long, value_name = "ENTRY", group = "endpoint")]
         command: Option<String>,
         /// The name of the secret that is its bearer token, or that the command receives
         #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]

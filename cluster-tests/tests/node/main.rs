@@ -22,6 +22,7 @@ mod durable;
 mod encryption;
 mod examples;
 mod exceptions;
+mod external;
 mod forwarding;
 mod full_disk;
 mod hostile;

@@ -148,7 +148,7 @@ fn is_variable(name: &str) -> bool {
 fn variables(given: Given<'_>) -> Result<BTreeMap<String, String>, InvalidValue> {
     let variable = |item: &str| match item.split_once('=') {
         // SECURITY: these would apply to the node's own binary, before it has confined itself.
-        Some((name, _)) if name == "LD_PRELOAD" || name == "LD_AUDIT" => Err(InvalidValue::new(
+        Some((name, _)) if name.starts_with("LD_") => Err(InvalidValue::new(
             format!("must not set `{name}`"),
             "set it in a script that `run` starts",
         )),

@@ -6,6 +6,7 @@
 //! | [`cluster`] | members: joining, renewal, leaving, and the cluster state that the CA signs |
 //! | [`replicated`] | the state that all nodes agree on: rows, changed in transactions |
 //! | [`access`] | operators, keys, tenants and policies |
+//! | [`secrets`], [`usage`] | the encryption of secrets; what agents have used of their daily budgets |
 //! | [`directory`] | which node runs an agent, and the keys with which nodes issue tokens |
 //! | [`lanes`] | messages between the gateways of two nodes |
 //! | [`identity`] | this node's certificates, replaced while it runs |

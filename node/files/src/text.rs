@@ -203,6 +203,16 @@ mod tests {
     }
 
     #[test]
+    fn text_of_a_secret_is_normalized_and_other_bytes_are_kept() {
+        for bytes in saved(" größer\r\nkey \r\n\r\n") {
+            assert_eq!(*secret_value(&bytes), " größer\nkey ".as_bytes());
+        }
+        for binary in [&b"\x01key\r\n"[..], b"\xc3key\n"] {
+            assert_eq!(*secret_value(binary), binary);
+        }
+    }
+
+    #[test]
     fn unsupported_encodings_are_rejected_by_name() {
         for (bytes, expected) in [
             (&b"k\0e\0y\0"[..], TextError::UnmarkedUtf16),

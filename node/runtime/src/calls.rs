@@ -5,6 +5,7 @@
 
 use std::{
     future::poll_fn,
+    mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Poll, Waker},
     time::Duration,
@@ -12,7 +13,7 @@ use std::{
 
 use caxton_actors::{
     new_message::NewMessage,
-    ports::{Call, CallResult, Delivered, Progress},
+    ports::{Call, CallResult, Delivered, Progress, Rest},
 };
 use caxton_sandbox::{AwaitedReply, CallError};
 use futures_util::future::BoxFuture;
@@ -29,6 +30,8 @@ struct Request {
 #[derive(Default)]
 struct Slot {
     request: Option<Box<Request>>,
+    /// Whether an external call has begun of which the actor does not know yet.
+    has_called_out: bool,
     /// The task that waits for the reaction, unless it is polling it: a long reaction runs on another thread.
     waker: Option<Waker>,
 }
@@ -59,7 +62,16 @@ impl Requests {
         })
     }
 
-    /// Runs a reaction until it ends or asks.
+    /// Tells the actor that the reaction has begun an external call.
+    pub(crate) fn call_out(&self) {
+        let mut slot = self.slot();
+        slot.has_called_out = true;
+        if let Some(waker) = slot.waker.take() {
+            waker.wake();
+        }
+    }
+
+    /// Runs a reaction until it ends or makes a call.
     pub(crate) fn drive(
         self: Arc<Self>,
         mut reaction: BoxFuture<'static, Delivered>,
@@ -67,16 +79,17 @@ impl Requests {
         Box::pin(async move {
             let next = poll_fn(|context| {
                 self.slot().waker = None;
-                if let Poll::Ready(delivered) = reaction.as_mut().poll(context) {
-                    return Poll::Ready(Ok(delivered));
-                }
+                let polled = reaction.as_mut().poll(context);
                 let mut slot = self.slot();
-                if slot.request.is_none() {
-                    slot.waker = Some(context.waker().clone());
+                let has_called_out = mem::take(&mut slot.has_called_out);
+                match (polled, slot.request.take()) {
+                    (Poll::Ready(delivered), _) => Poll::Ready(Ok(delivered)),
+                    (Poll::Pending, None) if !has_called_out => {
+                        slot.waker = Some(context.waker().clone());
+                        Poll::Pending
+                    }
+                    (Poll::Pending, request) => Poll::Ready(Err(request)),
                 }
-                slot.request
-                    .take()
-                    .map_or(Poll::Pending, |request| Poll::Ready(Err(request)))
             });
             let Request {
                 message,
@@ -84,7 +97,8 @@ impl Requests {
                 reply,
             } = match next.await {
                 Ok(delivered) => return Progress::Done(delivered),
-                Err(request) => *request,
+                Err(None) => return Progress::CallsOut(Rest(self.drive(reaction))),
+                Err(Some(request)) => *request,
             };
             let resume = move |result| {
                 let _ended = reply.send(result);

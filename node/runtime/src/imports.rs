@@ -12,6 +12,7 @@ use std::{
 };
 
 use caxton_actors::{
+    agent::HEALTH_CONTENT_TYPE,
     conversation::RESERVED,
     envelope::{self, reply_by_at},
     gateway::{COPIES_MAX, DURABLE_COPY_BYTES_MAX, Passage, Refusal},
@@ -55,8 +56,7 @@ pub(crate) struct AgentHost {
     /// The keys that a migration reads.
     copy: Option<Arc<KeyCopy>>,
     limits: Arc<Limits>,
-    /// `None` if the program cannot call other agents.
-    pub(crate) requests: Option<Arc<Requests>>,
+    pub(crate) requests: Arc<Requests>,
     effects: Mutex<Effects>,
 }
 
@@ -134,10 +134,7 @@ impl Host for AgentHost {
     }
 
     fn ask(&self, request: Outgoing, timeout: Duration) -> AwaitedReply {
-        let requests = self
-            .requests
-            .as_ref()
-            .filter(|_| self.authority.handled().is_some());
+        let requests = self.authority.handled().map(|_| &self.requests);
         let requests = requests.ok_or_else(|| invalid("only a reaction can call other agents"));
         let (requests, parsed) =
             match requests.and_then(|requests| Ok((requests, self.parse(&request)?))) {
@@ -237,7 +234,10 @@ impl Host for AgentHost {
 
     fn begin_external(&self, call: ExternalCall) -> Result<u32, AgentError> {
         self.refuse_in_migration()?;
-        let handled = self.authority.envelope();
+        // The health message of a trial has no effect.
+        let handled = self.authority.envelope().filter(|handled| {
+            handled.sender != Principal::Node || &*handled.content_type != HEALTH_CONTENT_TYPE
+        });
         let caller = Caller {
             node: self.node.clone(),
             id: self.agent,
@@ -247,6 +247,7 @@ impl Host for AgentHost {
             limits: Arc::clone(&self.limits),
             effects: Arc::clone(&self.noted),
         };
+        self.requests.call_out();
         self.effects()
             .external
             .get_or_insert_default()
@@ -269,12 +270,7 @@ impl Host for AgentHost {
 }
 
 impl AgentHost {
-    pub(crate) fn new(
-        order: &StartOrder,
-        node: ProgramHost,
-        limits: Arc<Limits>,
-        may_ask: bool,
-    ) -> Self {
+    pub(crate) fn new(order: &StartOrder, node: ProgramHost, limits: Arc<Limits>) -> Self {
         let address = order.address.clone();
         Self {
             agent: order.agent,
@@ -290,7 +286,7 @@ impl AgentHost {
             has_met_stopped: AtomicBool::new(false),
             copy: order.copy.clone(),
             limits,
-            requests: may_ask.then(Arc::default),
+            requests: Arc::default(),
             effects: Mutex::default(),
         }
     }

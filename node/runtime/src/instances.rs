@@ -6,7 +6,7 @@ use caxton_actors::{
     envelope::{Delivery, Envelope},
     ports::{Delivered, Instance, ProgramFailure, Programs, Progress, StartOrder, Usage, Version},
 };
-use caxton_sandbox::{CALLS, Host};
+use caxton_sandbox::Host;
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -66,8 +66,7 @@ impl Programs for ProgramHost {
             }
             let limits = Arc::new(limits);
             let environment = Arc::new(order.version.environment.clone());
-            let may_ask = program.imports().iter().any(|name| name.starts_with(CALLS));
-            let host = Arc::new(AgentHost::new(&order, node, Arc::clone(&limits), may_ask));
+            let host = Arc::new(AgentHost::new(&order, node, Arc::clone(&limits)));
             let host_again: Arc<dyn Host> = Arc::clone(&host) as Arc<dyn Host>;
             let instance = program
                 .start(
@@ -93,10 +92,7 @@ struct Running {
 
 impl Instance for Running {
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
-        match self.host.requests.clone() {
-            Some(requests) => requests.drive(Box::pin(self.react(envelope))),
-            None => Box::pin(async move { Progress::Done(self.react(envelope).await) }),
-        }
+        Arc::clone(&self.host.requests).drive(Box::pin(self.react(envelope)))
     }
 }
 

@@ -64,7 +64,12 @@ pub(super) struct Row {
     pub(super) undo: Option<(&'static str, &'static str)>,
 }
 
-const fn row(method: &'static str, path: &'static str, target: Target, allowed: Allowed) -> Row {
+pub(super) const fn row(
+    method: &'static str,
+    path: &'static str,
+    target: Target,
+    allowed: Allowed,
+) -> Row {
     Row {
         method,
         path,
@@ -85,16 +90,16 @@ impl Row {
         self.method == "POST" && makes.contains(&self.path)
     }
 
-    const fn query(self, query: &'static str) -> Self {
+    pub(super) const fn query(self, query: &'static str) -> Self {
         Self { query, ..self }
     }
 
-    const fn body(self, body: &'static str) -> Self {
+    pub(super) const fn body(self, body: &'static str) -> Self {
         Self { body, ..self }
     }
 
     /// Permitted by the scope `observe acme/*`.
-    const fn observed(self) -> Self {
+    pub(super) const fn observed(self) -> Self {
         let scope = Scope::Observe;
         Self { scope, ..self }
     }
@@ -128,7 +133,14 @@ impl Row {
 /// All rows in the order in which they are tested: those with lasting effects come last.
 pub(super) fn table() -> Vec<Row> {
     let mut all = node();
-    for more in [agents(), messages(), access(), revocations(), cluster()] {
+    for more in [
+        agents(),
+        messages(),
+        super::external::rows(),
+        access(),
+        revocations(),
+        cluster(),
+    ] {
         all.extend(more);
     }
     all.extend(lasting_changes());

@@ -2,6 +2,7 @@
 
 mod documented;
 mod example;
+mod external;
 mod hostile;
 mod precedence;
 mod problems;

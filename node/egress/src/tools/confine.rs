@@ -138,8 +138,12 @@ fn run(encoded: &str) -> io::Result<Infallible> {
 
 /// The command of a node that runs as root gets none of its privileges; `no_new_privs` keeps them away after `exec`.
 fn drop_capabilities() -> io::Result<()> {
-    use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
+    use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
     let none = CapabilitySet::empty();
+    // The systemd unit forbids the call, and leaves no capability.
+    if capabilities(None)?.permitted == none {
+        return Ok(());
+    }
     Ok(set_capabilities(
         None,
         CapabilitySets {

@@ -223,3 +223,64 @@ impl Access {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::merge::merged;
+
+    fn model(url_bytes: usize, at_ms: u64) -> ModelRow {
+        ModelRow {
+            provider: Provider::Openai,
+            url: "u".repeat(url_bytes),
+            model: String::new(),
+            secret: None,
+            tokens_max: 1,
+            tenant_budget: Budget::default(),
+            agent_budget: Budget::default(),
+            changed: ChangeRecord {
+                by: String::new(),
+                at_ms,
+                reason: String::new(),
+            },
+        }
+    }
+
+    fn name(text: &str) -> Address {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn rows_are_limited_for_each_tenant_and_for_the_cluster() {
+        let (mut access, large) = (Access::default(), model(TENANT_BYTES_MAX - 1_000, 1));
+        for tenant in ["a", "b", "c"] {
+            let first = name(&format!("{tenant}/first"));
+            access.set_model(&first, large.clone()).unwrap();
+        }
+        for (next, place) in [("a/second", "in a tenant"), ("d/first", "in the cluster")] {
+            let refused = access.clone().set_model(&name(next), model(4_000, 1));
+            assert!(refused.unwrap_err().to_string().contains(place));
+        }
+    }
+
+    #[test]
+    fn document_without_these_rows_has_the_form_that_earlier_releases_read() {
+        let text = serde_json::to_string(&Access::default()).unwrap();
+        for field in ["secrets", "models", "tools", "hooks"] {
+            assert!(!text.contains(field), "{text}");
+        }
+    }
+
+    #[test]
+    fn merge_keeps_the_rows_and_deletions_of_both_sides() {
+        let mut base = Access::default();
+        base.set_model(&name("a/old"), model(1, 1)).unwrap();
+        let (mut ours, mut theirs) = (base.clone(), base.clone());
+        ours.set_model(&name("a/ours"), model(1, 2)).unwrap();
+        theirs.set_model(&name("a/theirs"), model(1, 2)).unwrap();
+        theirs.models.remove(&name("a/old"));
+        theirs.epoch = 2;
+        let names: Vec<_> = merged(&base, &ours, &theirs).models.into_keys().collect();
+        assert_eq!(names, [name("a/ours"), name("a/theirs")]);
+    }
+}

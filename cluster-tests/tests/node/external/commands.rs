@@ -1,0 +1,171 @@
+//! Tools as commands of the node's configuration, and their confinement. The tool is a shell, which runs what the test sends.
+
+use anyhow::{Result, ensure};
+use caxton_cluster_tests::{Home, operator::until};
+
+use super::{Site, contains};
+use crate::{BINARY, shell::run};
+
+const SERVER: &str = r#"
+while read -r line; do
+    [[ $line =~ \"id\":([0-9]+) ]] && id=${BASH_REMATCH[1]} || continue
+    case $line in
+    *'"initialize"'*) member='"result":{"protocolVersion":"2025-11-25","capabilities":{"tools":{}},"serverInfo":{"name":"shell","version":"1"}}' ;;
+    *tools/list*) member='"result":{"tools":[{"name":"run","description":"Runs","inputSchema":{"type":"object"}}]}' ;;
+    *tools/call*)
+        [[ $line =~ \"line\":\"([^\"]*)\" ]]
+        exec 3>&1
+        output=$(eval "${BASH_REMATCH[1]}" 2>&1 | tr -cd ' -!#-[]-~')
+        member='"result":{"content":[{"type":"text","text":"'$output'"}]}' ;;
+    *) member='"error":{"code":-32601,"message":"unknown method"}' ;;
+    esac
+    echo '{"jsonrpc":"2.0","id":'$id','$member'}'
+done
+"#;
+
+const SETTINGS: &str = "
+tools:
+  commands:
+    shell:
+      run: [/bin/bash, HOME/tool/server.sh]
+      tenants: [default]
+      read: [HOME/tool]
+      write: [HOME/work]
+      environment: ['GREETING=hello, world']
+      secret_variable: TOKEN
+    broken:
+      run: [/bin/sh, -c, 'echo no licence for $TOKEN >&2']
+      tenants: [default]
+      secret_variable: TOKEN
+";
+
+/// A node with the tool `shell`, whose secret has this value; `None` if the kernel cannot confine it.
+pub(super) async fn with_shell(value: &str, more: &str) -> Result<Option<Site>> {
+    let home = Home::new(BINARY)?;
+    run(&home, "mkdir tool work; echo private >private")?.expect(0)?;
+    std::fs::write(home.path().join("tool/server.sh"), SERVER)?;
+    let site = Site::in_home(home, &[SETTINGS, more].concat()).await?;
+    site.sh(&format!(
+        "echo {value} | caxton secret set token --stdin --command shell,broken"
+    ))?;
+    let added = run(
+        &site.home,
+        "caxton tool add shell --command shell --secret token",
+    )?;
+    if added.stderr.contains("Landlock") {
+        eprintln!("NOT TESTED: this kernel has no Landlock");
+        return Ok(None);
+    }
+    added.expect(0)?;
+    site.sh("caxton agent deploy demo:script --name user --right 'tool shell' --limit wait=3s")?;
+    Ok(Some(site))
+}
+
+pub(super) async fn shell(site: &Site, line: &str) -> Result<String> {
+    site.ask(
+        "user",
+        &format!(r#"tool shell/run {{"line": "true;{line}"}}"#),
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_has_only_the_files_and_variables_of_its_entry() -> Result<()> {
+    let Some(site) = with_shell("command-token", "").await? else {
+        return Ok(());
+    };
+    let (home, node, port) = (
+        site.home.path().display(),
+        site.node.id(),
+        site.server.address.port(),
+    );
+    contains(
+        &shell(
+            &site,
+            "echo ${GREETING} ${TOKEN} ${#TOKEN} ${CAXTON_CONFIG-clean}",
+        )
+        .await?,
+        "hello, world [masked] 13 clean",
+    )?;
+    contains(&shell(&site, "echo kept >note; cat note").await?, "kept")?;
+    assert_eq!(site.sh("cat work/note")?, "kept");
+    for line in [
+        format!("cat {home}/private"),
+        format!("ls {home}"),
+        format!("touch {home}/tool/new"),
+        format!("chmod 777 {home}/private"),
+        format!("cat /proc/{node}/environ"),
+        format!("kill -0 {node}"),
+        format!("exec 9<>/dev/tcp/127.0.0.1/{port}"),
+        "setsid --wait true".to_owned(),
+    ] {
+        let output = shell(&site, &line).await?;
+        ensure!(
+            output.contains("Permission denied") || output.contains("not permitted"),
+            "{line}: {output}"
+        );
+    }
+    assert!(site.server.received().is_empty());
+    site.refuses(
+        "caxton tool add other/shell --command shell",
+        "has no `tools.commands.shell` for tenant `other`",
+    )?;
+    site.refuses(
+        "caxton tool add broken --command broken --secret token",
+        "its last output: no licence for [masked]",
+    )?;
+    site.sh("echo other-value | caxton secret set other --stdin")?;
+    site.refuses(
+        "caxton tool add shell --command shell --secret other",
+        "is not bound to the command `shell`",
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_that_dies_or_floods_is_replaced_and_none_outlives_its_tool() -> Result<()> {
+    let Some(site) = with_shell("command-token", "").await? else {
+        return Ok(());
+    };
+    let process = async || {
+        until("a process", async || {
+            let output = shell(&site, "echo process=$$.").await?;
+            Ok(output
+                .split_once("process=")
+                .and_then(|(_, rest)| rest.split('.').next()?.parse::<u32>().ok()))
+        })
+        .await
+    };
+    let has_ended = async |id: u32| {
+        let state = || std::fs::read_to_string(format!("/proc/{id}/stat"));
+        until("its end", async || {
+            Ok(state()
+                .map_or(true, |state| state.contains(") Z "))
+                .then_some(()))
+        })
+        .await
+    };
+    for line in ["kill -9 $$", "cat /dev/urandom >&3"] {
+        let id = process().await?;
+        contains(&shell(&site, line).await?, "error failed")?;
+        has_ended(id).await?;
+    }
+    let id = process().await?;
+    shell(&site, "sleep 600 >/dev/null 2>&1 & echo $! >child").await?;
+    site.sh("caxton tool delete shell --yes")?;
+    has_ended(id).await?;
+    has_ended(site.sh("cat work/child")?.parse()?).await
+}
+
+#[test]
+fn command_that_could_read_the_data_folder_is_refused_at_the_start() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    std::fs::write(
+        home.path().join("node.yaml"),
+        "tools: {commands: {wide: {run: [/bin/true], tenants: [default], read: [.]}}}",
+    )?;
+    let refused = run(
+        &home,
+        "caxton node start --config node.yaml --data data --listen 127.0.0.1:0",
+    )?;
+    contains(&refused.stderr, "which contains the node's data or keys")
+}

@@ -1,0 +1,160 @@
+//! Programs that call a model, and `demo:assistant`.
+
+use std::io::Read as _;
+
+use anyhow::{Context as _, Result};
+use caxton_cluster_tests::operator::message;
+
+use super::{Site, contains};
+
+async fn with_model(settings: &str, flags: &str) -> Result<Site> {
+    let site = Site::with(settings).await?;
+    site.sh("echo model-key-1 | caxton secret set key --stdin --host URL")?;
+    site.sh(&format!(
+        "caxton model add default --provider openai --url URL --model tiny --secret key {flags}"
+    ))?;
+    site.sh("for name in one two; do caxton agent deploy demo:script --name $name --right 'model default'; done")?;
+    Ok(site)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn model_is_called_with_a_key_that_the_program_cannot_use() -> Result<()> {
+    let site = with_model("", "--max-tokens 50").await?;
+    site.expect(
+        "one",
+        "model default hello",
+        "answer is hello (end, 10+5 tokens)",
+    )
+    .await?;
+    let arrived = site.server.last()?;
+    assert_eq!(arrived.header("authorization"), "Bearer model-key-1");
+    contains(&arrived.body, r#""max_tokens":50"#)?;
+    contains(&arrived.body, r#""model":"tiny""#)?;
+    site.sh("caxton model add other --provider openai --url URL")?;
+    for (script, output) in [
+        ("model default leak", "Bearer [masked]"),
+        (
+            "model default refuse",
+            "error denied: the model's server answers 401 Unauthorized: wrong key Bearer [masked]",
+        ),
+        (
+            "model other hello",
+            "error denied: the agent has no right `model default#other`",
+        ),
+        ("placeholder key", "is not granted"),
+        ("fetch GET URL/small", "error denied"),
+    ] {
+        site.expect("one", script, output).await?;
+    }
+    site.refuses(
+        "caxton model add default --url https://elsewhere.test",
+        "secret `default/key` is not bound to `https://elsewhere.test`",
+    )?;
+    site.sh("echo model-key-2 | caxton secret set key --stdin --host elsewhere.test")?;
+    site.expect("one", "model default hello", "is no longer bound to `URL`")
+        .await?;
+    contains(
+        &site.sh("caxton api GET /metrics")?,
+        r#"caxton_model_tokens_total{model="default/default",direction="input"} 20"#,
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn budgets_count_for_agent_and_tenant_and_outlast_a_restart() -> Result<()> {
+    let site = with_model("", "--agent-calls 2 --tenant-tokens 47").await?;
+    site.expect(
+        "one",
+        "model default refuse\nmodel default hello\nmodel default hello",
+        "(end, 10+5 tokens) answer is hello",
+    )
+    .await?;
+    let site = site.restart("")?;
+    site.expect(
+        "one",
+        "model default hello",
+        "error quota: the agent's budget for model `default` has 0 of 2 calls left today",
+    )
+    .await?;
+    site.expect("two", "model default hello", "answer").await?;
+    // 17 tokens were left, and the prompt has about 3.
+    contains(&site.server.last()?.body, r#""max_tokens":14"#)?;
+    site.expect("two", "model default hello", "the tenant's budget for model `default` has 2 of 47 tokens left today, and the prompt has about 3").await?;
+    contains(
+        &site.sh("caxton model show default")?,
+        "3 calls, 45 of 47 tokens one: 2 of 2 calls, 30 tokens two: 1 of 2 calls, 15 tokens",
+    )?;
+    site.sh("caxton model add default --tenant-tokens none")?;
+    site.expect("two", "model default hello", "answer").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_at_the_same_time_cannot_spend_the_same_tokens() -> Result<()> {
+    let site = with_model("", "--tenant-tokens 1000").await?;
+    site.operator
+        .send(
+            &message("one", "request", "model default please wait"),
+            None,
+        )
+        .await?;
+    site.server.until_waiting(1).await?;
+    site.expect("two", "model default hello", "has 0 of 1000 tokens left")
+        .await?;
+    site.server.release();
+    site.ask("one", "say done").await?;
+    site.expect("two", "model default hello", "answer").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_receives_pieces_while_the_model_still_writes() -> Result<()> {
+    let site = with_model("isolation: process", "").await?;
+    let words = [
+        "message",
+        "send",
+        "--to",
+        "one",
+        "--content",
+        "model-stream default please wait",
+        "--stream",
+        "-q",
+    ];
+    let mut client = site
+        .home
+        .command(words)
+        .stdout(std::process::Stdio::piped())
+        .spawn()?;
+    let (mut output, mut first, mut rest) = (
+        client.stdout.take().context("no output")?,
+        [0; 4],
+        String::new(),
+    );
+    output.read_exact(&mut first)?;
+    assert_eq!(&first, b"The ");
+    site.server.until_waiting(1).await?;
+    site.server.release();
+    output.read_to_string(&mut rest)?;
+    client.wait()?;
+    contains(
+        &rest,
+        "answer is please waitThe answer is please wait (end, 10+5 tokens)",
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn assistant_answers_with_a_model_and_a_tool() -> Result<()> {
+    let site = with_model("", "").await?;
+    site.sh("caxton tool add math --url URL/mcp")?;
+    site.sh("caxton agent deploy demo:assistant --right 'model default' --right 'tool math/add'")?;
+    site.expect(
+        "assistant",
+        "How many apples are there?\n\nAnn has 2 apples, and Bob has 3.",
+        "answer is 5",
+    )
+    .await?;
+    let prompt = site.server.last()?.body;
+    contains(&prompt, "Bob has 3")?;
+    assert!(
+        prompt.contains("math__add") && !prompt.contains("math__leak"),
+        "{prompt}"
+    );
+    Ok(())
+}

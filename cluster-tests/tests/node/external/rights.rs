@@ -1,0 +1,82 @@
+//! Who may give an agent which external rights, and policies over its calls.
+
+use anyhow::Result;
+
+use super::Site;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn designer_grants_models_and_urls_but_no_secrets() -> Result<()> {
+    let site = Site::with("security: {require_signed_deployment: false}").await?;
+    site.sh("echo first-value | caxton secret set key --stdin --host URL; caxton model add small --provider openai --url URL")?;
+    site.sh("caxton operator set dan --role agent-designer@default; caxton apikey create dan-key --operator dan --out dan.key")?;
+    site.sh("caxton operator set pam --role project-manager@default; caxton apikey create pam-key --operator pam --out pam.key")?;
+    let deploy = |who: &str, right: &str| {
+        format!(
+            r#"echo '{{"program": "demo:script", "rights": ["{right}"]}}' | caxton --api-key-file {who}.key api PUT /api/v1/tenants/default/agents/of-{who}?dry_run=true --data -"#
+        )
+    };
+    for right in ["http URL/*", "model default#small", "tool default#math/*"] {
+        site.sh(&deploy("dan", right))?;
+    }
+    site.sh(&deploy("pam", "model default#*"))?;
+    for (who, right) in [
+        ("dan", "secret default#key"),
+        ("pam", "secret default#key"),
+        ("dan", "model default#*"),
+        ("dan", "model other#small"),
+        ("pam", "http *"),
+    ] {
+        site.refuses(&deploy(who, right), "cannot grant a right")?;
+    }
+    site.refuses(
+        "caxton --api-key-file dan.key secret grant key --to of-dan",
+        "not permitted",
+    )?;
+    site.sh("caxton --api-key-file pam.key secret grant key --to of-dan")?;
+    site.refuses(
+        "caxton --api-key-file pam.key secret set key --from-directory --host evil.test",
+        "secret-read",
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policy_forbids_a_server_or_a_class_of_secrets_at_once() -> Result<()> {
+    let site = Site::start().await?;
+    site.deploy("one", "")?;
+    site.sh("echo first-value | caxton secret set key --stdin --host URL; caxton secret grant key --to one")?;
+    let (with_secret, plain) = (
+        "header api-key {{key}}\nfetch GET URL/small",
+        "fetch GET URL/small",
+    );
+    site.expect("one", with_secret, "200").await?;
+    let forbid = |rule: &str| {
+        site.sh(&format!("echo '@id(\"rule\") forbid (principal is Agent, {rule};' >outside.cedar; caxton policy apply outside.cedar"))
+    };
+    forbid(
+        r#"action == Action::"execute", resource is Secret) when { context has classification && context.classification == "confidential" }"#,
+    )?;
+    site.expect(
+        "one",
+        with_secret,
+        "error denied: `execute` of secret `key` is not permitted: denied by policy",
+    )
+    .await?;
+    site.expect("one", plain, "200").await?;
+    forbid(r#"action == Action::"fetch", resource == Origin::"URL")"#)?;
+    site.expect(
+        "one",
+        plain,
+        "error denied: `fetch` of origin `URL` is not permitted",
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revoked_token_makes_no_more_calls() -> Result<()> {
+    let site = Site::start().await?;
+    site.deploy("one", "")?;
+    site.expect("one", "fetch GET URL/small", "200").await?;
+    site.sh("caxton revoke token $(caxton token list -o name) --yes")?;
+    site.expect("one", "fetch GET URL/small", "error denied")
+        .await
+}
