@@ -291,11 +291,20 @@ limits:
   # Percentage of memory_bytes in use at which the program's instance is replaced, 1 to 100.
   #recycle_at_memory_percent: 75
 
-  # Time that a call of another agent may wait for its reply, 1ms to 1h; it counts neither as wall nor as cpu.
+  # Time that a call of an agent or server may wait for its reply, 1ms to 1h; it counts neither as wall nor as cpu.
   #wait: 1m
 
   # Pending timers of an agent, 1 to 1000000.
   #timers: 10000
+
+  # HTTP requests, and calls of models, tools and secrets.get, in one reaction, 1 to 10000.
+  #external_calls: 100
+
+  # Size of one external request, and of its response, 1KiB to 64MiB.
+  #external_bytes: 4MiB
+
+  # Bytes of an agent's HTTP requests and responses in one day (UTC), 1KiB to 1024TiB.
+  #external_bytes_per_day: 1GiB
 
 # Compilation of a program, once at deployment, in a separate process.
 compile:
@@ -343,8 +352,8 @@ encryption:
   #rotate_after: 90d
 
 secrets:
-  # File with the key-encryption key of tenants' secrets, in the same form. All nodes of a cluster need the same key; one
-  # without it does not run the agents that need secrets. A development node creates its own in the data folder.
+  # File with the key-encryption key of tenants' secrets, in the same form. All nodes of a cluster need the same key;
+  # one without it does not run the agents that need secrets. A development node creates one in its data folder.
   #key_file:
 
   # A second key, which only opens secrets: for the time in which the cluster changes its key.

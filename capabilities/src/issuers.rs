@@ -61,7 +61,11 @@ impl Issuer {
     }
 
     fn over(key: IssuerPublic, over: &Pattern, valid_until: Moment) -> Result<Self, TermsError> {
-        let grants = Action::ALL.map(|action| Grant::new(action, over.clone()));
+        // URLs belong to no tenant.
+        let has_resources =
+            |action: &Action| *action != Action::Http || *over == Pattern::Everything;
+        let actions = Action::ALL.into_iter().filter(has_resources);
+        let grants = actions.map(|action| Grant::new(action, over.clone()));
         Ok(Self {
             key,
             may_issue: Rights::try_new(grants)?,

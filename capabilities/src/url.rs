@@ -3,7 +3,9 @@
 //! This file does not parse the URLs of requests: the caller passes the parts that its HTTP client will use, so that both cannot
 //! disagree.
 
+use percent_encoding::{percent_decode, percent_decode_str};
 use std::{
+    borrow::Cow,
     fmt,
     net::{Ipv4Addr, Ipv6Addr},
     str::FromStr,
@@ -59,10 +61,12 @@ impl WebOrigin {
     /// The origin of a request.
     ///
     /// # Errors
-    /// The host is invalid, or a pattern.
+    /// The host is invalid or a pattern, or the port is 0.
     pub fn try_new(is_tls: bool, host: &str, port: u16) -> Result<Self, ParseUrlError> {
         let host = canonical_host(host).ok_or(ParseUrlError::Host)?.into();
-        Ok(Self { is_tls, host, port })
+        (port > 0)
+            .then_some(Self { is_tls, host, port })
+            .ok_or(ParseUrlError::Port)
     }
 
     /// Whether its scheme is `https`.
@@ -231,12 +235,11 @@ fn bit_of(method: &str) -> Option<u8> {
 
 /// Whether some server could read `.` or `..` as a segment of the path, after decoding it up to twice.
 fn has_dot_segment(path: &str) -> bool {
-    let mut path = path.to_ascii_lowercase().replace("%25", "%");
-    for (encoded, plain) in [("%2e", "."), ("%2f", "/"), ("%5c", "/"), ("%3b", "/")] {
-        path = path.replace(encoded, plain);
-    }
-    path.split(['/', '\\', ';'])
-        .any(|segment| matches!(segment, "." | ".."))
+    let once: Cow<'_, [u8]> = percent_decode_str(path).into();
+    let twice: Cow<'_, [u8]> = percent_decode(&once).into();
+    twice
+        .split(|byte| b"/\\;".contains(byte))
+        .any(|segment| matches!(segment, b"." | b".."))
 }
 
 impl FromStr for UrlPattern {

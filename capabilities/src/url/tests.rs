@@ -85,6 +85,7 @@ fn pattern_covers_only_its_methods_servers_and_paths() {
         "GET https://api.example.com/v10/a",
         "GET https://api.example.com/v1/..%2Fadmin",
         "GET https://api.example.com/v1/%252e%252e/admin",
+        "GET https://api.example.com/v1/%25%32%65%25%32%65/admin",
         "GET https://api.example.com/v1/..;/admin",
         "GET https://api.example.com/v1/..%5cadmin",
     ] {

@@ -12,6 +12,7 @@ import json
 import pathlib
 import re
 import sys
+from urllib.parse import unquote_to_bytes
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
@@ -129,8 +130,8 @@ def is_canonical_host(host):
 
 
 def has_dot_segment(path):
-    path = path.lower().replace("%25", "%").replace("%2e", ".")
-    return any(segment in (".", "..") for segment in re.split(r"[/\\;]|%2f|%5c|%3b", path))
+    decoded = unquote_to_bytes(unquote_to_bytes(path))
+    return any(segment in (b".", b"..") for segment in re.split(rb"[/\\;]", decoded))
 
 
 def check_url_pattern(text):

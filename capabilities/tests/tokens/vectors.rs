@@ -5,7 +5,7 @@
 use std::{env, fs, path::PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use caxton_capabilities::{Block, Grant, Issuer, Token, verify::verify};
+use caxton_capabilities::{Block, Issuer, Token, verify::verify};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -33,9 +33,7 @@ fn setting() -> Value {
     let cluster = Issuer::of_cluster(issuer(1).public().clone(), until);
     let tenant = Issuer::of_tenant(issuer(2).public().clone(), "acme".parse().unwrap(), until);
     let all = [cluster.unwrap(), tenant.unwrap()].map(|issuer| {
-        let mut grants: Vec<_> = issuer.may_issue.iter().map(ToString::to_string).collect();
-        // `http` over a tenant has no text, and includes no right that a token can contain.
-        grants.retain(|text| text.parse::<Grant>().is_ok());
+        let grants: Vec<_> = issuer.may_issue.iter().map(ToString::to_string).collect();
         json!({
             "key": issuer.key.to_string(),
             "id": issuer.key.id().to_string(),

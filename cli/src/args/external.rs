@@ -84,7 +84,7 @@ pub struct ValueSource {
 #[derive(Args, Debug)]
 #[command(
     group = ArgGroup::new("source").required(true),
-    after_help = "Terms that are not given stay as they are, and so do the grants. An empty text clears a list, as in --host ''."
+    after_help = "Terms that are not given stay as they are, and so do the grants. A list that is given replaces the former one, and --host '' clears it."
 )]
 pub struct SetSecret {
     /// Name or tenant/name of the secret

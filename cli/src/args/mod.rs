@@ -351,7 +351,10 @@ mod tests {
                     .iter()
                     .any(|w| name.contains(w));
                 let is_switch = !argument.get_action().takes_values();
-                let harmless = is_switch || name.ends_with("-file") || name == "idempotency-key";
+                // A number of a model's tokens, or the name of a secret.
+                let is_other = name.ends_with("-tokens") || name == "secret";
+                let harmless =
+                    is_switch || is_other || name.ends_with("-file") || name == "idempotency-key";
                 assert!(!secret || harmless, "--{name}");
             }
             command.get_subcommands().for_each(walk);

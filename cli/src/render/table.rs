@@ -22,6 +22,8 @@ pub enum Show {
     Id,
     /// The last of several ids, or all of them in wide tables.
     LastId,
+    /// The names in a list of objects.
+    Names,
     /// A state, with a colour.
     State,
     /// A whole number.
@@ -271,6 +273,13 @@ fn cell(column: &Column, row: &Value, is_wide: bool, now: Timestamp) -> String {
         },
         (Show::Digest, Value::String(digest)) if !is_wide => short_digest(digest),
         (Show::LastId, Value::Array(ids)) if !is_wide => ids.last().map(plain).unwrap_or_default(),
+        (Show::Names, Value::Array(items)) => plain(
+            &items
+                .iter()
+                .filter_map(|item| item.get("name"))
+                .cloned()
+                .collect(),
+        ),
         (_, value) => plain(value),
     };
     if text.is_empty() {

@@ -59,6 +59,17 @@ impl FromStr for AllowedAddresses {
     }
 }
 
+/// The label of a PKCS#11 token or key.
+pub(super) fn label(given: Given<'_>) -> Result<String, InvalidValue> {
+    if given.text.contains(char::is_control) {
+        return Err(InvalidValue::new(
+            format!("is invalid: `{}`", shown(given.text)),
+            "a label has no control characters",
+        ));
+    }
+    Ok(given.text.to_owned())
+}
+
 /// A list that is separated by commas.
 pub(super) fn list<T: FromStr<Err: std::fmt::Display>>(
     given: Given<'_>,

@@ -8,7 +8,7 @@ use caxton_capabilities::Name;
 
 use super::{
     api_access::{Algorithms, Names, Networks, RateMax, rate},
-    external::{AllowedAddresses, list},
+    external::{AllowedAddresses, label, list},
     lists::{Labels, Seeds},
     resolve::Resolver,
     units::{InvalidValue, parse_count},
@@ -373,13 +373,13 @@ section! {
         /// Its library.
         module: Option<PathBuf> = "", path;
         /// Its label.
-        token: String = "", parsed;
+        token: String = "", label;
         /// The file with the user's PIN.
         pin_file: Option<PathBuf> = "", path;
         /// The label of the AES-256 key.
-        key: String = "", parsed;
+        key: String = "", label;
         /// The label of a key that only opens.
-        previous_key: String = "", parsed;
+        previous_key: String = "", label;
     }
 }
 

@@ -169,9 +169,7 @@ fn parse_headers(headers: &[(String, String)]) -> Result<HeaderMap, CallFailure>
         let name: HeaderName = name
             .parse()
             .map_err(|_syntax| invalid("invalid name of a header".to_owned()))?;
-        let value = value
-            .trim()
-            .parse()
+        let value = HeaderValue::from_bytes(value.trim().as_bytes())
             .map_err(|_syntax| invalid(format!("header `{name}` has a control character")))?;
         if REFUSED.contains(&name.as_str()) {
             return Err(invalid(format!("programs cannot set the header `{name}`")));

@@ -38,7 +38,7 @@ impl fmt::Debug for SecretValue {
 }
 
 impl SecretValue {
-    /// The shortest value that can be masked without masking ordinary text.
+    /// The shortest value, without the white space around it, that can be masked without masking ordinary text.
     pub const MASKED_BYTES_MIN: usize = 8;
 
     #[must_use]
@@ -66,7 +66,27 @@ fn in_json(value: &[u8]) -> Option<String> {
     Some(quoted.strip_prefix('"')?.strip_suffix('"')?.to_owned())
 }
 
-fn forms(value: &[u8]) -> Vec<Vec<u8>> {
+/// The same with only ASCII characters, as many servers write JSON.
+fn in_ascii(json: &str, escape: fn(u16) -> String) -> String {
+    let unit = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => escape(unit),
+    };
+    json.encode_utf16().map(unit).collect()
+}
+
+fn forms(whole: &[u8]) -> Vec<Vec<u8>> {
+    // Servers remove the white space around a header, and many read it as Latin-1.
+    let value = whole.trim_ascii();
+    let latin: Zeroizing<String> = Zeroizing::new(value.iter().copied().map(char::from).collect());
+    let mut forms = [spellings(value), spellings(latin.as_bytes())].concat();
+    forms.retain(|form| !form.is_empty());
+    forms.sort_unstable();
+    forms.dedup();
+    forms
+}
+
+fn spellings(value: &[u8]) -> Vec<Vec<u8>> {
     let percent = percent_encode(value, RESERVED).to_string();
     let json = in_json(value).unwrap_or_default();
     let mut texts = vec![
@@ -77,6 +97,8 @@ fn forms(value: &[u8]) -> Vec<Vec<u8>> {
         percent_encode(value, NON_ALPHANUMERIC).to_string(),
         percent,
         json.replace('/', "\\/"),
+        in_ascii(&json, |unit| format!("\\u{unit:04x}")),
+        in_ascii(&json, |unit| format!("\\u{unit:04X}")),
         json,
     ];
     // Inside a longer text the value begins at any of three offsets. Characters that also depend on its neighbours are left out.
@@ -88,12 +110,8 @@ fn forms(value: &[u8]) -> Vec<Vec<u8>> {
             texts.extend(encoded.get(own.clone()).map(str::to_owned));
         }
     }
-    let mut forms: Vec<Vec<u8>> = texts.into_iter().map(String::into_bytes).collect();
-    forms.push(value.to_vec());
-    forms.retain(|form| !form.is_empty());
-    forms.sort_unstable();
-    forms.dedup();
-    forms
+    let forms = texts.into_iter().map(String::into_bytes);
+    forms.chain([value.to_vec()]).collect()
 }
 
 /// Masks some values.
@@ -280,6 +298,23 @@ mod tests {
             );
         }
         assert_eq!(masker(VALUE).text("s3cr/et"), "s3cr/et");
+    }
+
+    #[test]
+    fn value_is_masked_as_a_server_reads_it_from_a_header() {
+        let mut masker = Masker::default();
+        masker.add(&SecretValue::new(
+            " pässwörd-1\t".as_bytes().to_vec().into(),
+            true,
+        ));
+        for echoed in [
+            "pässwörd-1",
+            "pÃ¤sswÃ¶rd-1",
+            r"p\u00e4ssw\u00f6rd-1",
+            r"p\u00C3\u00A4ssw\u00C3\u00B6rd-1",
+        ] {
+            assert_eq!(masker.text(&format!("<{echoed}>")), "<[masked]>");
+        }
     }
 
     #[test]

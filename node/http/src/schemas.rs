@@ -151,6 +151,11 @@ const NUMBERS: &[(&str, &str, u64, u64)] = &[
     ("Deployment", "partition", 0, whole::MAX),
     ("Rollback", "version", 0, whole::MAX),
     ("PolicyWish", "if_version", 0, whole::MAX),
+    ("SecretRotation", "grace_s", 0, whole::MAX),
+    ("ModelBudget", "calls", 0, whole::MAX),
+    ("ModelBudget", "tokens", 0, whole::MAX),
+    ("NewModel", "max_tokens", 1, 10_000_000),
+    ("NewHook", "wait_ms", 1, 60_000),
 ];
 
 /// Adds patterns and bounds to the parameters of an operation.

@@ -90,6 +90,7 @@ fn report(app: &App, secret: &Secret, done: &str) -> Result<Exit, CliError> {
 async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
     let client = app.client()?;
     let name = SECRETS.name(&client, &args.name)?;
+    let is_rebound = !(args.hosts.is_empty() && args.commands.is_empty());
     let given = |texts: Vec<String>| {
         (!texts.is_empty()).then(|| texts.into_iter().filter(|text| !text.is_empty()).collect())
     };
@@ -130,6 +131,12 @@ async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
             secret.version, secret.classification
         ),
     )?;
+    if is_rebound && !secret.used_by.is_empty() {
+        app.terminal.hint(&format!(
+            "  the former hosts or commands are replaced; check that these have theirs: {}",
+            secret.used_by.join(", ")
+        ));
+    }
     if secret.agents.is_empty() && secret.used_by.is_empty() && !secret.hosts.is_empty() {
         app.terminal.hint(&format!(
             "  to let an agent use it: caxton secret grant {} --to AGENT",

@@ -64,10 +64,12 @@ pub(super) async fn serve(
             .fix("select another port; 0 is a free one")
     })?;
     let address = listener.local_addr()?;
-    // SECURITY: a page in a browser must not reach the tools, also not under a name that resolves to this address.
+    let own = address.to_string();
+    let host = own.rsplit_once(':').map_or("", |(host, _port)| host);
+    // SECURITY: a page of another machine must not reach the tools, also not under a name that resolves to this address.
     let config = StreamableHttpServerConfig::default()
         .with_allowed_hosts(["localhost".to_owned(), address.ip().to_string()])
-        .enforce_origin_validation()
+        .with_allowed_origins(["localhost", host].map(|host| format!("http://{host}:*")))
         .with_legacy_session_mode(false)
         .with_json_response(true);
     let service = StreamableHttpService::new(move || Ok(server.clone()), Arc::default(), config);

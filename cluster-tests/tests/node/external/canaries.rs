@@ -74,6 +74,7 @@ async fn six_secrets_appear_in_no_file_output_or_memory_of_a_program() -> Result
     outputs += &shell(&site, "echo ${TOKEN}; echo -n ${TOKEN} | base64").await?;
     outputs += &deliver(&site, "shop", &canary("hook"), "a", "say signed")?;
     contains(&outputs, "signed 200")?;
+    contains(&outputs, r#""text":"[masked][masked]"#)?;
     let arrived = format!("{:?}", site.server.received());
     assert_eq!(
         found_in(arrived.as_bytes()),

@@ -62,11 +62,10 @@ pub(super) async fn with_shell(value: &str, more: &str) -> Result<Option<Site>> 
 }
 
 pub(super) async fn shell(site: &Site, line: &str) -> Result<String> {
-    site.ask(
-        "user",
-        &format!(r#"tool shell/run {{"line": "true;{line}"}}"#),
-    )
-    .await
+    // A semicolon would end the command of the script.
+    let line = line.replace(';', r"\u003b");
+    site.ask("user", &format!(r#"tool shell/run {{"line": "{line}"}}"#))
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

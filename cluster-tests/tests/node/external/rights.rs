@@ -12,7 +12,7 @@ async fn designer_grants_models_and_urls_but_no_secrets() -> Result<()> {
     site.sh("caxton operator set pam --role project-manager@default; caxton apikey create pam-key --operator pam --out pam.key")?;
     let deploy = |who: &str, right: &str| {
         format!(
-            r#"echo '{{"program": "demo:script", "rights": ["{right}"]}}' | caxton --api-key-file {who}.key api PUT /api/v1/tenants/default/agents/of-{who}?dry_run=true --data -"#
+            r#"echo '{{"program": "demo:script", "dry_run": true, "rights": ["{right}"]}}' | caxton --api-key-file {who}.key api PUT /api/v1/tenants/default/agents/of-{who} --data -"#
         )
     };
     for right in ["http URL/*", "model default#small", "tool default#math/*"] {

@@ -149,7 +149,7 @@ async fn each_use_is_audited_with_its_chain_of_callers() -> Result<()> {
         .await?;
     sent_value(&site).await?;
     site.ask("one", "fetch GET URL/{{key}}").await?;
-    let filter = r#".items[].event | select(.resource == "secret:default/key" and .actor == "default/one") | [.action, .outcome.result, (.context.chain | join(">")), .outcome.reason] | join(" ")"#;
+    let filter = r#".items[].line | fromjson | select(.resource == "secret:default/key" and .actor == "default/one") | [.action, .outcome.result, (.context.chain | join(">")), .outcome.reason] | join(" ")"#;
     let events = until("three events", async || {
         let events = site.sh(&format!("caxton audit list --all --jq '{filter}'"))?;
         Ok((events.lines().count() == 3).then_some(events))

@@ -51,7 +51,8 @@ impl<S: Sync + Send> FromRequestParts<S> for RowPath {
 pub(crate) struct RowsQuery {
     /// Only those of this tenant.
     tenant: Option<String>,
-    /// Most items of the page.
+    /// Maximum number of items on the page, 1 to 1,000; absent: 100.
+    #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
     /// `next` of the page before.
     cursor: Option<String>,
@@ -207,10 +208,10 @@ pub(super) fn check_bound((name, row): (&Address, &SecretRow), origin: &WebOrigi
 
 /// A server has failed, or must not be connected to.
 pub(super) fn of_server(failure: &CallFailure) -> Failure {
-    let code = if failure.kind == FailureKind::Busy {
-        codes::BUSY
-    } else {
-        codes::INVALID_VALUE
+    let code = match failure.kind {
+        FailureKind::Busy => codes::BUSY,
+        FailureKind::Unreachable | FailureKind::NoReply => codes::NO_ANSWER,
+        _ => codes::INVALID_VALUE,
     };
     Failure::new(code, &*failure.reason).remedy("check the server, its secret, and the settings `egress` and `tools` of the node that leads")
 }

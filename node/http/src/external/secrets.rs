@@ -152,9 +152,8 @@ fn check_length(value: &[u8], classification: Classification) -> Answer<()> {
     let detail = match value.len() {
         0 => "the value is empty".to_owned(),
         bytes if bytes > VALUE_BYTES_MAX => format!("a value has at most {VALUE_BYTES_MAX} bytes"),
-        bytes
-            if bytes < SecretValue::MASKED_BYTES_MIN
-                && classification != Classification::Public =>
+        _ if value.trim_ascii().len() < SecretValue::MASKED_BYTES_MIN
+            && classification != Classification::Public =>
         {
             format!(
                 "a value of fewer than {} bytes cannot be masked: only a public secret can be so short",

@@ -178,7 +178,7 @@ fn read_file(
         } else {
             1
         };
-        if value.len() < min {
+        if value.trim_ascii().len() < min {
             return Err(ValueError::File(format!("it has fewer than {min} bytes")));
         }
         return Ok(value);
