@@ -94,17 +94,19 @@ impl Envelope {
         self.reply_with.as_deref()?.strip_prefix(TOPIC)
     }
 
-    /// Whether this is a timer, an occurrence of a schedule, a publication, or a webhook that has been answered already: nobody receives an answer of the node to these.
+    /// Whether this is a timer, an occurrence of a schedule, a publication, or a webhook that has been answered already: nobody
+    /// receives an answer of the node to these.
     pub(crate) fn is_triggered(&self) -> bool {
         let is_schedule =
             |label: &str| self.sender == Principal::Node && label.starts_with(SCHEDULE);
-        let is_hook =
-            |label: &str| self.performative == Performative::Inform && label.starts_with(HOOK);
         self.timer().or_else(|| self.topic()).is_some()
-            || self
-                .reply_with
-                .as_deref()
-                .is_some_and(|label| is_schedule(label) || is_hook(label))
+            || self.reply_with.as_deref().is_some_and(is_schedule)
+            || (self.performative == Performative::Inform && self.is_hook())
+    }
+
+    pub(crate) fn is_hook(&self) -> bool {
+        let label = self.reply_with.as_deref();
+        label.is_some_and(|label| label.starts_with(HOOK))
     }
 
     /// See [`Step::NodeRole`](crate::envelope::Step::NodeRole). The name of a timer is data of its agent, and is left out.

@@ -73,11 +73,23 @@ fn forbid_core_dumps() {
     let _lowering_cannot_fail = setrlimit(Resource::Core, limit);
 }
 
-/// Why a node could not use the configured key-encryption key. A file that the current user cannot read is no problem, because the
-/// node's user may be able to, and neither is a credential of systemd, which exists only while its service runs.
+/// Why a node could not use the configured key-encryption keys. A file that the current user cannot read is no problem, because
+/// the node's user may be able to, and neither is a credential of systemd, which exists only while its service runs.
 #[must_use]
-pub fn unusable_key(config: &Config) -> Option<Problem> {
-    let file = config.encryption.key_file.as_deref();
+pub fn unusable_keys(config: &Config) -> Vec<Problem> {
+    let files = [
+        ("encryption.key_file", &config.encryption.key_file),
+        ("secrets.key_file", &config.secrets.key_file),
+        (
+            "secrets.previous_key_file",
+            &config.secrets.previous_key_file,
+        ),
+    ];
+    let problems = files.map(|(setting, file)| unusable_key(config, setting, file.as_deref()));
+    problems.into_iter().flatten().collect()
+}
+
+fn unusable_key(config: &Config, setting: &str, file: Option<&Path>) -> Option<Problem> {
     let file = file.filter(|file| !file.starts_with("/run/credentials"))?;
     let cause = match Kek::read(file, &config.node.data).err()? {
         KekError::File(error) if error.source.kind() == io::ErrorKind::PermissionDenied => {
@@ -86,10 +98,7 @@ pub fn unusable_key(config: &Config) -> Option<Problem> {
         KekError::File(error) => format!("{error}: {}", error.source),
         error => error.to_string(),
     };
-    Some(Problem::new(
-        format!("`encryption.key_file`: {cause}"),
-        None,
-    ))
+    Some(Problem::new(format!("`{setting}`: {cause}"), None))
 }
 
 /// [`unlock`] for a node that starts: with a configured key, the folder is encrypted from now on.

@@ -23,7 +23,7 @@ pub mod config {
 
     pub use caxton_control::identity::unusable_certificates;
 
-    pub use crate::encryption::unusable_key;
+    pub use crate::encryption::unusable_keys;
 }
 mod drafts;
 pub mod encryption;

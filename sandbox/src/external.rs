@@ -183,7 +183,9 @@ impl From<CallError> for AgentError {
             "not-found" => Self::NotFound(reason),
             "quota" | "busy" => Self::Quota(reason),
             "invalid" => Self::Invalid(reason),
-            _ => Self::Failed(reason),
+            "failed" => Self::Failed(reason),
+            // The variants of the contract are fixed.
+            _ => Self::Failed(format!("{kind}: {reason}")),
         }
     }
 }

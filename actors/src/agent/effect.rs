@@ -330,8 +330,13 @@ impl AgentState {
                     // The message would vanish without effect, answer or dead letter.
                     return self.bury(&job, &fault, None).await;
                 }
-                self.end(&job, Mark::Done(envelope.id), answer.as_ref())
-                    .await?;
+                if envelope.is_hook() {
+                    // Its sender repeats it with the same id, and gets this answer again: only a replay handles it.
+                    self.bury(&job, &fault, answer.as_ref()).await?;
+                } else {
+                    self.end(&job, Mark::Done(envelope.id), answer.as_ref())
+                        .await?;
+                }
                 if let Some(answer) = answer {
                     gateway.deliver_final(&answer);
                 }

@@ -274,7 +274,7 @@ pub enum HookCommand {
         /// Standard Webhooks, or X-Hub-Signature-256
         #[arg(long, ignore_case = true, default_value = "standard", value_parser = ["standard", "github"])]
         signature: String,
-        /// Wait so long for the agent's reply, and return its content
+        /// Send a request instead of an inform, wait up to so long (at most 1m) for the reply, and return its content
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         wait: Option<Duration>,
     },

@@ -125,7 +125,7 @@ fn validate(app: &App, file: &Path) -> Result<Exit, CliError> {
         let mut problems =
             config::expired_certificates(&loaded.config, crate::values::system_time());
         problems.extend(config::unusable_certificates(&loaded.config));
-        problems.extend(config::unusable_key(&loaded.config));
+        problems.extend(config::unusable_keys(&loaded.config));
         if problems.is_empty() {
             Ok(loaded)
         } else {

@@ -231,7 +231,10 @@ impl Sender<'_> {
             .first()
             .cloned()
             .filter(|_| placement.nodes.len() == 1);
-        let send = async |settings: Deployment| {
+        let send = async |mut settings: Deployment| {
+            for right in settings.rights.iter_mut().flatten() {
+                *right = rights::expanded(right, &one.agent.tenant);
+            }
             let deployment = Deployment {
                 program: program.clone(),
                 source: Some(source(&one.target)),

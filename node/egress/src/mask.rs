@@ -184,9 +184,17 @@ impl Masker {
     }
 
     pub(crate) fn stream(self) -> MaskedStream {
-        let is_unused = |byte: &u8| !self.forms().any(|form| form.contains(byte));
+        // SECURITY: by classes, so that the ends of pieces tell at most one bit about the values for each.
+        let not_ascii: Vec<u8> = (0x80..=u8::MAX).collect();
+        let classes = [b"\n".as_slice(), b" ", b",{}[]<>", &not_ascii];
+        let is_unused = |class: &&[u8]| !self.forms().flatten().any(|byte| class.contains(byte));
         MaskedStream {
-            separators: b"\n ".iter().copied().filter(is_unused).collect(),
+            separators: classes
+                .into_iter()
+                .filter(is_unused)
+                .flatten()
+                .copied()
+                .collect(),
             longest: self.forms().map(Vec::len).max().unwrap_or(0),
             held: Zeroizing::default(),
             masker: self,
@@ -330,6 +338,8 @@ mod tests {
         let passed = |text: &str| masker("abcdefgh").stream().push(text.as_bytes());
         assert_eq!(passed("event 1\nabc"), b"event 1\n");
         assert_eq!(passed("event 1\nxyz"), b"event 1\n");
+        assert_eq!(passed("日本語"), "日本語".as_bytes());
+        assert_eq!(passed("[1,2"), b"[1,");
     }
 
     proptest! {

@@ -270,11 +270,12 @@ impl KeyedMessage {
         if first.receiver == self.receiver && first.content == self.content {
             return Ok(());
         }
-        Err(Failure::invalid(
-            "the Idempotency-Key was used for a message with another receiver or content: use a new key",
-        ))
+        Err(Failure::invalid(KEY_REUSED))
     }
 }
+
+pub(crate) const KEY_REUSED: &str =
+    "the Idempotency-Key was used for a message with another receiver or content: use a new key";
 
 /// Repeats the check of [`earlier`] for a request that was accepted at the same time as the first one.
 pub(super) fn refuse_other(

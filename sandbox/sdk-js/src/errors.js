@@ -5,7 +5,8 @@ export class ContractError extends Error {
   /** @type {string} */
   tag = 'failed';
   get name() {
-    return this.constructor.name;
+    // A bundler renames a class whose name the program also uses.
+    return this.constructor.name.replace(/\$\d+$/, '');
   }
 }
 export class Denied extends ContractError {

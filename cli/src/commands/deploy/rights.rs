@@ -10,6 +10,11 @@ pub(super) fn expanded(right: &str, tenant: &TenantId) -> String {
         .map_or((right, ""), |(action, name)| (action, name.trim()));
     let is_whole =
         name.contains('#') || name == "*" || name.strip_suffix("/*") == Some(tenant.as_str());
+    // Commands print names with their tenant. A server of tools may have the tenant's name.
+    let own = name.strip_prefix(&format!("{tenant}/"));
+    let name = own
+        .filter(|own| action != "tool" || own.contains('/'))
+        .unwrap_or(name);
     let right = match action {
         "tool" if !is_whole && !name.contains(['/', '*']) => format!("tool {tenant}#{name}/*"),
         "tool" | "model" | "secret" if !is_whole => format!("{action} {tenant}#{name}"),
@@ -30,6 +35,9 @@ mod tests {
         for (typed, right) in [
             ("model small", "model acme#small"),
             ("secret api-key", "secret acme#api-key"),
+            ("model acme/small", "model acme#small"),
+            ("tool acme/files/read", "tool acme#files/read"),
+            ("tool acme/read", "tool acme#acme/read"),
             ("tool files", "tool acme#files/*"),
             ("tool files/*", "tool acme#files/*"),
             ("tool files/read", "tool acme#files/read"),

@@ -306,13 +306,10 @@ pub(super) async fn deploy_keeping(
             Current::Default | Current::Unknown => (Deployment::default(), None),
         };
         let keeps_rights = base.rights.is_some() && overrides.flags.rights.is_empty();
-        let mut settings = Deployment {
+        let settings = Deployment {
             if_version: args.if_version.or(version),
             ..overrides.apply(base)?
         };
-        for right in settings.rights.iter_mut().flatten() {
-            *right = super::rights::expanded(right, &agent.tenant);
-        }
         match deploy(settings).await {
             Ok(deployed) => {
                 let changes = deployed.changes.iter().filter(|_| is_unknown);

@@ -5,10 +5,12 @@ use caxton_api::{
     types::{Hook, NewHook},
 };
 use reqwest::Method;
+use serde_json::Value;
 
 use super::rows::{Rows, beside, request};
 use crate::{
     args::HookCommand,
+    client::Request,
     commands::App,
     error::CliError,
     exit::Exit,
@@ -50,6 +52,12 @@ pub(in crate::commands) async fn run(app: &App, command: HookCommand) -> Result<
             );
             app.terminal
                 .item_as(&shapes::HOOK, &hook, |_| format!("{done}\n"))?;
+            let agent = paths::fill(paths::AGENT, &[name.tenant.as_str(), &new.to]);
+            let found = client.call::<Value>(Request::get(agent)).await;
+            if found.is_err_and(|error| error.exit == Exit::NotFound) {
+                app.terminal
+                    .hint("  this agent does not exist: deliveries get 404 until it is deployed");
+            }
             Ok(Exit::Ok)
         }
         HookCommand::List(listing) => HOOKS.list::<Hook>(app, listing).await,

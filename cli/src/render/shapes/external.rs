@@ -76,7 +76,7 @@ pub const HOOK: Shape = Shape {
         column("TO", "to", Id),
         column("SIGNATURE", "signature", Text).dropped(2),
         column("SECRET", "secret", Id).dropped(1),
-        wide("WAIT MS", "wait_ms", Count),
+        column("WAIT MS", "wait_ms", Count).dropped(3),
         wide("SENDER", "sender", Id),
         wide("CHANGED", "changed_at", Time),
         wide("BY", "changed_by", Id),

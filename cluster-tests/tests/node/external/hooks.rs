@@ -95,6 +95,11 @@ async fn signed_delivery_is_handled_once_and_returns_the_reply() -> Result<()> {
         refused.ends_with(" 422") && !refused.contains("unknown-command"),
         "{refused}"
     );
+    assert_eq!(site.operator.dead_letters().await?.len(), 1);
+    contains(
+        &deliver(&site, "shop", KEY, "b", "get n")?,
+        "was used for another body",
+    )?;
     site.sh("echo signing-key-2 | caxton secret rotate key --stdin")?;
     assert_eq!(deliver(&site, "shop", KEY, "e", "get n")?, "2 200");
     assert_eq!(

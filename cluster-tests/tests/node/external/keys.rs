@@ -116,6 +116,10 @@ async fn node_without_the_key_keeps_the_messages_of_an_agent_that_needs_it() -> 
         &site.sh("caxton doctor || true")?,
         "the node lacks the key of 1 secret",
     )?;
+    site.refuses(
+        "echo 'secrets: {key_file: none.key}' >next.yaml; caxton config validate next.yaml",
+        "none.key",
+    )?;
     let site = site.restart(FIRST)?;
     until_key(&site.operator, "one", "done", "1").await
 }

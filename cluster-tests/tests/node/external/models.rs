@@ -50,6 +50,10 @@ async fn model_is_called_with_a_key_that_the_program_cannot_use() -> Result<()> 
         "caxton model add default --url https://elsewhere.test",
         "secret `default/key` is not bound to `https://elsewhere.test`",
     )?;
+    site.refuses(
+        "caxton model add other --provider ollama --dry-run",
+        "another provider needs its `url` too",
+    )?;
     site.sh("echo model-key-2 | caxton secret set key --stdin --host elsewhere.test")?;
     site.expect("one", "model default hello", "is no longer bound to `URL`")
         .await?;
@@ -143,7 +147,9 @@ async fn client_receives_pieces_while_the_model_still_writes() -> Result<()> {
 async fn assistant_answers_with_a_model_and_a_tool() -> Result<()> {
     let site = with_model("", "").await?;
     site.sh("caxton tool add math --url URL/mcp")?;
-    site.sh("caxton agent deploy demo:assistant --right 'model default' --right 'tool math/add'")?;
+    let project = "name = 'assistant'\nprogram = 'demo:assistant'\nrights = ['model default', 'tool math/add']";
+    std::fs::write(site.home.path().join("caxton.toml"), project)?;
+    site.sh("caxton agent deploy")?;
     site.expect(
         "assistant",
         "How many apples are there?\n\nAnn has 2 apples, and Bob has 3.",

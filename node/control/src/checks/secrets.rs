@@ -26,7 +26,7 @@ pub(super) fn check(counts: SecretCounts) -> Check {
         return Check::warn(
             name,
             text,
-            "set `secrets.key_file` to the cluster's key, or place those agents on other nodes",
+            "give it the same `secrets.key_file` as the other nodes, or move its agents away: caxton cluster drain NODE",
         );
     }
     if counts.without_directory > 0 {
@@ -37,7 +37,7 @@ pub(super) fn check(counts: SecretCounts) -> Check {
         return Check::warn(
             name,
             text,
-            "set `secrets.directory`, or place those agents on other nodes",
+            "set `secrets.directory`, or move its agents away: caxton cluster drain NODE",
         );
     }
     if counts.of_previous_key > 0 {

@@ -35,8 +35,8 @@ pub(super) type GcmNonce = [u8; 12];
 /// A configured key cannot be used. The node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenKeysError {
-    #[error("`{0}`: {1}")]
-    Key(&'static str, KekError),
+    #[error("`{0}` cannot be used")]
+    Key(&'static str, #[source] KekError),
     #[error("`secrets.pkcs11.pin_file` cannot be read")]
     Pin(#[from] FileError),
     #[error("`secrets.pkcs11.pin_file`: {0}")]

@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, stream::BoxStream};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use rmcp::{
     ErrorData,
-    model::{ClientJsonRpcMessage, ClientRequest, ServerJsonRpcMessage},
+    model::{ClientJsonRpcMessage, ClientRequest, ServerJsonRpcMessage, ServerResult},
     transport::streamable_http_client::{
         StreamableHttpClient, StreamableHttpError, StreamableHttpPostResponse,
     },
@@ -146,16 +146,22 @@ impl StreamableHttpClient for Transport {
         }
         let body = response.body.collect().await.map_err(Failure::Client)?;
         let is_unauthorized = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status);
+        let is_discovery = matches!(request.request, ClientRequest::DiscoverRequest(_));
         let error = match serde_json::from_slice(&body) {
+            // Some servers of earlier revisions answer every unknown method with an empty result.
+            Ok(ServerJsonRpcMessage::Response(answer))
+                if is_discovery
+                    && status.is_success()
+                    && !matches!(answer.result, ServerResult::DiscoverResult(_)) =>
+            {
+                ErrorData::invalid_request("no result of `server/discover`", None)
+            }
             Ok(answer) if status.is_success() => {
                 return Ok(StreamableHttpPostResponse::Json(answer, new_session));
             }
             Ok(ServerJsonRpcMessage::Error(answer)) if !is_unauthorized => answer.error,
             // A server of an earlier revision; the client continues with `initialize`.
-            _ if status.is_client_error()
-                && !is_unauthorized
-                && matches!(request.request, ClientRequest::DiscoverRequest(_)) =>
-            {
+            _ if status.is_client_error() && !is_unauthorized && is_discovery => {
                 ErrorData::invalid_request(status.to_string(), None)
             }
             _ => return Err(Failure::Client(refusal(status, &body))),

@@ -12,7 +12,8 @@ use rmcp::{
     RoleClient, ServiceError,
     model::{
         CallToolRequestParams, CallToolResponse, ClientCapabilities, ClientConfig, ClientRequest,
-        Implementation, ListToolsRequest, PaginatedRequestParams, ProtocolVersion, ServerResult,
+        ErrorCode, Implementation, ListToolsRequest, PaginatedRequestParams, ProtocolVersion,
+        ServerResult,
     },
     service::{
         ClientInitializeError, ClientLifecycleMode, RunningService,
@@ -52,6 +53,7 @@ const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
 const NAME_BYTES_MAX: usize = 63;
 /// Requests to one server at a time.
 const REQUESTS_MAX: usize = 1_024;
+const OTHER_REVISION: &str = "the tool's server refuses the revision of the protocol";
 
 /// The way to a server.
 #[derive(Clone, Debug)]
@@ -124,6 +126,37 @@ impl Session {
         secret: Option<&SecretValue>,
         masker: Masker,
     ) -> Result<Self, CallFailure> {
+        let newest = || vec![ProtocolVersion::V_2026_07_28];
+        let either = ClientLifecycleMode::Auto {
+            preferred_versions: newest(),
+            legacy_version: Some(ProtocolVersion::V_2025_11_25),
+        };
+        let open = |lifecycle| {
+            Box::pin(Self::open_as(
+                lifecycle,
+                client,
+                endpoint,
+                secret,
+                masker.clone(),
+            ))
+        };
+        match open(either).await {
+            // A server that needs more than 10 s to start has read the first requests of both revisions.
+            Err(failure) if failure.reason.starts_with(OTHER_REVISION) => {
+                let preferred_versions = newest();
+                open(ClientLifecycleMode::Discover { preferred_versions }).await
+            }
+            opened => opened,
+        }
+    }
+
+    async fn open_as(
+        lifecycle: ClientLifecycleMode,
+        client: &Client,
+        endpoint: &Endpoint,
+        secret: Option<&SecretValue>,
+        masker: Masker,
+    ) -> Result<Self, CallFailure> {
         let stop = client.network().stop();
         let guard = stop.clone().drop_guard();
         let (allowance, errors) = (
@@ -134,10 +167,6 @@ impl Session {
             ClientCapabilities::default(),
             Implementation::new("caxton", env!("CARGO_PKG_VERSION")),
         );
-        let lifecycle = ClientLifecycleMode::Auto {
-            preferred_versions: vec![ProtocolVersion::V_2026_07_28],
-            legacy_version: Some(ProtocolVersion::V_2025_11_25),
-        };
         let service = match endpoint {
             Endpoint::Url(to) => {
                 let transport = Transport {
@@ -333,7 +362,10 @@ impl Session {
         let text = document.to_string();
         request.traffic.add(0, text.len());
         if text.len() > request.bytes_max {
-            return Err(too_large(request.bytes_max));
+            let failure = too_large(request.bytes_max);
+            return Err(failure.kind.because(format!(
+                "{failure}, which is the agent's limit `external_bytes`"
+            )));
         }
         Ok(text)
     }
@@ -358,6 +390,11 @@ fn not_opened(error: &ClientInitializeError) -> CallFailure {
         ClientInitializeError::LegacyFallbackFailed { fallback, .. } => not_opened(fallback),
         ClientInitializeError::ConnectionClosed(_) => {
             FailureKind::Unreachable.because("the tool's server has ended before it answered")
+        }
+        ClientInitializeError::JsonRpcError(error)
+            if error.code == ErrorCode::UNSUPPORTED_PROTOCOL_VERSION =>
+        {
+            FailureKind::Failed.because(format!("{OTHER_REVISION}: {}", error.message))
         }
         ClientInitializeError::JsonRpcError(error) => FailureKind::Failed.because(format!(
             "the tool's server refuses the session: {}",

@@ -29,7 +29,7 @@ use crate::{
         Caller, Method, OCTETS, PathParam, RequestTrace, UnauthenticatedRequest, any_body, name,
     },
     limits::{Budget, Kind},
-    messages::send_here,
+    messages::{KEY_REUSED, send_here},
     new_message::IDEMPOTENCY_KEY,
     permit::{HandlerContext, Shared},
     problem::{Answer, Failure},
@@ -190,6 +190,10 @@ pub(crate) async fn deliver_hook(
         Err(failure) if failure.code() == codes::NO_ANSWER => {
             return Err(failure.remedy("repeat the delivery with the same id: it is handled once"));
         }
+        Err(failure) if failure.detail() == KEY_REUSED => {
+            let detail = "the id of the delivery was used for another body";
+            return Err(Failure::invalid(detail).remedy("give each event its own id"));
+        }
         Err(failure) => return Err(failure),
     };
     Ok((StatusCode::ACCEPTED, Json(accepted)).into_response())
@@ -197,7 +201,8 @@ pub(crate) async fn deliver_hook(
 
 /// The response with an agent's reply. Its errors stay in the cluster.
 fn reply(answer: Message) -> Answer<Response> {
-    let remedy = "the operator of the cluster finds the reason in the trace with this id";
+    let remedy =
+        "ask the operator of the cluster, who finds the reason in the agent's log and dead letters";
     match answer.performative.as_str() {
         "failure" => {
             return Err(
@@ -215,9 +220,12 @@ fn reply(answer: Message) -> Answer<Response> {
             .decode(answer.content_base64.unwrap_or_default())
             .unwrap_or_default()
     };
+    let lacks_charset = answer.content.is_some()
+        && answer.content_type.starts_with("text/")
+        && !answer.content_type.contains(';');
+    let charset = if lacks_charset { "; charset=utf-8" } else { "" };
     let content = answer.content.map_or_else(binary, String::into_bytes);
-    let content_type = answer
-        .content_type
+    let content_type = (answer.content_type + charset)
         .parse()
         .unwrap_or(HeaderValue::from_static(OCTETS));
     // SECURITY: a page that a program writes must not run in the origin of the API.

@@ -85,7 +85,7 @@ pub(crate) async fn set_hook(
         .is_some_and(|ms| !(1..=WAIT_MS_MAX).contains(&ms))
     {
         return Err(Failure::invalid(format!(
-            "`wait_ms` must be 1 to {WAIT_MS_MAX}"
+            "a webhook waits for 1 to {WAIT_MS_MAX} ms"
         )));
     }
     let access = plane.access();

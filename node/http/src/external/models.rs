@@ -135,9 +135,14 @@ pub(crate) async fn set_model(
     let provider = provider.ok_or_else(|| {
         Failure::invalid("a new model needs a provider: openai, anthropic or ollama")
     })?;
-    let kept_url = before
-        .filter(|row| row.provider == provider)
-        .map(|row| row.url.as_str());
+    // SECURITY: the prompts for a local server must not leave for the new provider's own.
+    if new.url.is_none() && before.is_some_and(|row| row.provider != provider) {
+        return Err(Failure::invalid(format!(
+            "another provider needs its `url` too; that of {provider} itself is {}",
+            default_url(provider)
+        )));
+    }
+    let kept_url = before.map(|row| row.url.as_str());
     let to = server(
         &plane,
         &caller,

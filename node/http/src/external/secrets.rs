@@ -224,7 +224,7 @@ fn unsealable(node: &App, error: &ValueError) -> Failure {
             node.about.name
         ),
     )
-    .remedy("give each control node the same key; if the key is lost, delete its secrets first")
+    .remedy("give this node the cluster's key, or stop it so that another one leads; only if no node has that key, delete its secrets")
 }
 
 /// Creates a secret, or replaces its value at once.

@@ -63,7 +63,9 @@ fn allowed(budget: Budget, used: Used, input: u64) -> Result<u64, String> {
         .chain(told(tokens, "tokens"))
         .collect();
     let needed = if output == 0 {
-        format!(", and the prompt has about {input} tokens")
+        format!(
+            ", and the prompt has about {input}; calls in progress count with their longest completion until they end"
+        )
     } else {
         String::new()
     };
@@ -213,7 +215,7 @@ mod tests {
         );
         assert_eq!(
             check(1, 90).unwrap_err(),
-            "has 2 of 3 calls and 10 of 100 tokens left today, and the prompt has about 10 tokens"
+            "has 2 of 3 calls and 10 of 100 tokens left today, and the prompt has about 10; calls in progress count with their longest completion until they end"
         );
         assert_eq!(
             allowed(

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::{call::late, service::External};
 
 /// Time to open a session, and to list its tools. A server of an earlier revision may ignore the first request for 10 s.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(25);
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a list of tools is used, and how long a failure is repeated without another attempt.
 const LIST_FRESH_FOR: Duration = Duration::from_secs(5);
