@@ -253,15 +253,26 @@ impl Connector {
     }
 }
 
-/// Names the remedy for a server with a certificate of a private CA.
+/// Names the remedy for the usual failures of TLS.
 fn explained(error: io::Error) -> io::Error {
-    let unknown = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
-    if error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&unknown) {
-        return io::Error::other(
-            "the node does not trust the CA of the server's certificate: add it to `egress.ca_file`",
-        );
-    }
-    error
+    use rustls::{
+        CertificateError::{Other, UnknownIssuer},
+        Error::{InvalidCertificate, InvalidMessage},
+    };
+    io::Error::other(
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(InvalidCertificate(UnknownIssuer)) => {
+                "the node does not trust the CA of the server's certificate: add it to `egress.ca_file`"
+            }
+            Some(InvalidCertificate(Other(cause)))
+                if cause.to_string().contains("CaUsedAsEndEntity") =>
+            {
+                "the server's certificate is that of a CA: give the server one with `CA:FALSE`"
+            }
+            Some(InvalidMessage(_)) => "the server does not speak TLS on this port",
+            _ => return error,
+        },
+    )
 }
 
 /// `addresses` is not empty.

@@ -389,7 +389,7 @@ fn not_opened(error: &ClientInitializeError) -> CallFailure {
         ClientInitializeError::TransportError { error, .. } => of_transport(error),
         ClientInitializeError::LegacyFallbackFailed { fallback, .. } => not_opened(fallback),
         ClientInitializeError::ConnectionClosed(_) => {
-            FailureKind::Unreachable.because("the tool's server has ended before it answered")
+            FailureKind::Unreachable.because("the tool's server has ended before it answered; a command needs its interpreter and files in `read`")
         }
         ClientInitializeError::JsonRpcError(error)
             if error.code == ErrorCode::UNSUPPORTED_PROTOCOL_VERSION =>
