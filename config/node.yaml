@@ -353,7 +353,7 @@ encryption:
 
 secrets:
   # File with the key-encryption key of tenants' secrets, in the same form. All nodes of a cluster need the same key;
-  # one without it does not run the agents that need secrets. A development node creates one in its data folder.
+  # one without it does not run the agents that need secrets. A development node creates one.
   #key_file:
 
   # A second key, which only opens secrets: for the time in which the cluster changes its key.

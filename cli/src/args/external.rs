@@ -223,7 +223,7 @@ pub enum ToolCommand {
         /// The name of an entry of `tools.commands` in the configuration file of the nodes
         #[arg(long, value_name = "ENTRY", group = "endpoint")]
         command: Option<String>,
-        /// The name of the secret that is its bearer token, or that the command receives
+        /// The name of the secret that is its bearer token, or that the command receives; '' removes the former one
         #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]
         secret: Option<String>,
     },

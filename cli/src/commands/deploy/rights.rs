@@ -8,12 +8,11 @@ pub(super) fn expanded(right: &str, tenant: &TenantId) -> String {
     let (action, name) = right
         .split_once(' ')
         .map_or((right, ""), |(action, name)| (action, name.trim()));
-    let is_whole =
-        name.contains('#') || name == "*" || name.strip_suffix("/*") == Some(tenant.as_str());
+    let is_whole = name.contains('#');
     // Commands print names with their tenant. A server of tools may have the tenant's name.
     let own = name.strip_prefix(&format!("{tenant}/"));
     let name = own
-        .filter(|own| action != "tool" || own.contains('/'))
+        .filter(|own| action != "tool" || own.contains('/') || *own == "*")
         .unwrap_or(name);
     let right = match action {
         "tool" if !is_whole && !name.contains(['/', '*']) => format!("tool {tenant}#{name}/*"),
@@ -41,7 +40,8 @@ mod tests {
             ("tool files", "tool acme#files/*"),
             ("tool files/*", "tool acme#files/*"),
             ("tool files/read", "tool acme#files/read"),
-            ("tool acme/*", "tool acme/*"),
+            ("tool acme/*", "tool acme#*"),
+            ("model *", "model acme#*"),
             ("model acme#*", "model acme#*"),
             ("send other/*", "send other/*"),
             (

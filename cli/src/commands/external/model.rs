@@ -8,7 +8,7 @@ use caxton_api::{
 };
 use reqwest::Method;
 
-use super::rows::{Rows, beside, request};
+use super::rows::{Rows, request, secret_beside};
 use crate::{
     args::{AddModel, ModelCommand, Most},
     commands::{App, watched},
@@ -124,16 +124,7 @@ fn budget(
 async fn add(app: &App, args: AddModel) -> Result<Exit, CliError> {
     let client = app.client()?;
     let name = MODELS.name(&client, &args.name)?;
-    let secret = args
-        .secret
-        .map(|text| {
-            if text.is_empty() {
-                Ok(text)
-            } else {
-                beside(&name, "--secret", &text)
-            }
-        })
-        .transpose()?;
+    let secret = secret_beside(&name, args.secret)?;
     let before = match client
         .call::<Model>(request(Method::GET, paths::MODEL, &name))
         .await

@@ -46,6 +46,17 @@ pub(super) fn beside(owner: &Address, flag: &str, text: &str) -> Result<String, 
     }
 }
 
+/// The value of `--secret`, of which an empty one removes the former secret.
+pub(super) fn secret_beside(
+    owner: &Address,
+    text: Option<String>,
+) -> Result<Option<String>, CliError> {
+    match text {
+        Some(text) if !text.is_empty() => beside(owner, "--secret", &text).map(Some),
+        other => Ok(other),
+    }
+}
+
 impl Rows {
     /// Reads `name` or `tenant/name`.
     pub(super) fn name(&self, client: &Client, text: &str) -> Result<Address, CliError> {

@@ -9,7 +9,7 @@ use caxton_api::{
 use caxton_capabilities::Address;
 use reqwest::Method;
 
-use super::rows::{Rows, beside, request};
+use super::rows::{Rows, request, secret_beside};
 use crate::{
     args::ToolCommand,
     client::{Client, Request},
@@ -40,9 +40,7 @@ pub(in crate::commands) async fn run(app: &App, command: ToolCommand) -> Result<
         } => {
             let client = app.client()?;
             let name = TOOLS.name(&client, &name)?;
-            let secret = secret
-                .map(|text| beside(&name, "--secret", &text))
-                .transpose()?;
+            let secret = secret_beside(&name, secret)?;
             let request = slow(Method::PUT, paths::TOOL, &name).json(&NewToolServer {
                 url,
                 command,
@@ -173,7 +171,7 @@ async fn approve(app: &App, typed: &str, yes: bool) -> Result<Exit, CliError> {
         );
         return Err(failure
             .why(server.problem.unwrap_or_default())
-            .fix("start or repair the server, then try again"));
+            .fix("correct what the reason names: the server, its secret, or your permission to `execute` it"));
     };
     let changed = unapproved(&server);
     if !changed.is_empty() {

@@ -108,6 +108,7 @@ async fn node_without_the_key_keeps_the_messages_of_an_agent_that_needs_it() -> 
         "cannot use secret `default/key`",
     )?;
     site.expect("two", "say hello", "hello").await?;
+    assert_eq!(site.sh("caxton secret show key --jq .state")?, "locked");
     site.refuses(
         "echo other-value | caxton secret set other --stdin",
         "set `secrets.key_file` to the key of the cluster's secrets",
@@ -175,6 +176,18 @@ async fn secrets_and_budgets_are_those_of_the_whole_cluster() -> Result<()> {
         &ask("on-1").await?,
         "the tenant's budget for model `small` has 0 of 2 calls left",
     )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn development_nodes_of_one_user_share_their_key() -> Result<()> {
+    let site = Site::start().await?;
+    let _second = site
+        .home
+        .start_node(&["--join", &site.node.mesh_address()?])?;
+    site.sh("echo first-value | caxton secret set key --stdin --host URL; caxton secret grant key --to one")?;
+    site.deploy("one", "--node node-2")?;
+    assert_eq!(sent_value(&site).await?, "first-value");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

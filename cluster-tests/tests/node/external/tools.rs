@@ -76,6 +76,7 @@ async fn program_lists_and_calls_the_tools_of_its_rights() -> Result<()> {
         "the server has not answered within 500 ms",
     )
     .await?;
+    site.sh("caxton tool add math --url URL/mcp; caxton agent deploy demo:script --name one --right 'tool *' --grant")?;
     site.sh("echo tool-token-2 | caxton secret rotate key --stdin")?;
     site.expect("one", r#"tool math/add {"a": 1, "b": 1}"#, r#""text":"2""#)
         .await?;

@@ -27,7 +27,7 @@ pub struct Secret {
     pub classification: String,
     /// `stored`, or `directory` if each node reads it from a file.
     pub source: String,
-    /// `current`, or `due` if the value is older than `secrets.rotate_after`.
+    /// `current`; `due` if the value is older than `secrets.rotate_after`; `locked` if this node lacks its key or directory.
     pub state: String,
     /// Counts its values, from 1.
     pub version: u64,
@@ -258,7 +258,7 @@ pub struct NewToolServer {
     /// The name of an entry of `tools.commands` in the configuration of the nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// A secret of the tenant that is bound to the server or the command.
+    /// A secret of the tenant that is bound to the server or the command. Absent: the former one; empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }

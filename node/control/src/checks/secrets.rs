@@ -26,7 +26,7 @@ pub(super) fn check(counts: SecretCounts) -> Check {
         return Check::warn(
             name,
             text,
-            "give it the same `secrets.key_file` as the other nodes, or move its agents away: caxton cluster drain NODE",
+            "give it their key as `secrets.key_file` or `previous_key_file`, or move its agents away: caxton cluster drain NODE",
         );
     }
     if counts.without_directory > 0 {
@@ -51,5 +51,11 @@ pub(super) fn check(counts: SecretCounts) -> Check {
             "wait: the node that leads seals them again as soon as it has the new `secrets.key_file`",
         );
     }
-    Check::pass(name, format!("the node can use {}", secrets(counts.all)))
+    Check::pass(
+        name,
+        format!(
+            "the node has the keys and settings for {}",
+            secrets(counts.all)
+        ),
+    )
 }

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -22,8 +22,9 @@ use zeroize::Zeroizing;
 
 use super::sealed::{SealError, random};
 
-/// The file in which a development node creates its key.
+/// The file in which a development node creates its key, and the folder of the nodes that share it.
 const DEVELOPMENT_FILE: &str = "secrets.key";
+const DEVELOPMENT_NODES: &str = "caxton/dev";
 /// Separates this use of a key file from that for the data folder.
 const PURPOSE: &[u8] = b"caxton secrets 1";
 /// The text whose ciphertext is the id of a key. Only it is encrypted with a nonce of zeroes.
@@ -170,7 +171,8 @@ impl SecretKeys {
             let token = token.as_ref().filter(|_| !label.is_empty());
             token.map(|token| Ok(Key::new(Cipher::Token(token.wrapping_key(label)?))?))
         };
-        let own = data.join(DEVELOPMENT_FILE);
+        let shared = data.parent().filter(|all| all.ends_with(DEVELOPMENT_NODES));
+        let own = shared.unwrap_or(data).join(DEVELOPMENT_FILE);
         // A development node keeps its key beside its data, like those of its CA.
         let created = own
             .exists()
@@ -211,9 +213,23 @@ impl SecretKeys {
         self.find(id).is_some()
     }
 
+    /// The key that seals, which another development node may have created since the start.
+    fn current(&self) -> Option<&Key> {
+        self.current.get().or_else(|| {
+            let file = self.development().clone()?;
+            let key = Key::of(&Kek::read(&file, Path::new("")).ok()?).ok()?;
+            Some(self.current.get_or_init(|| key))
+        })
+    }
+
+    fn development(&self) -> MutexGuard<'_, Option<PathBuf>> {
+        self.development
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn find(&self, id: &str) -> Option<&Key> {
-        self.current
-            .get()
+        self.current()
             .into_iter()
             .chain(&self.previous)
             .find(|key| key.id == id)
@@ -221,23 +237,23 @@ impl SecretKeys {
 
     /// Whether this node has a key that seals, or would create one.
     pub fn can_seal(&self) -> bool {
-        let development = self
-            .development
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        self.current.get().is_some() || development.is_some()
+        self.current.get().is_some() || self.development().is_some()
     }
 
     pub(super) fn sealing(&self) -> Result<&Key, SealError> {
-        let development = self
-            .development
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(key) = self.current() {
+            return Ok(key);
+        }
+        let development = self.development();
         if let Some(key) = self.current.get() {
             return Ok(key);
         }
         let (file, bytes) = (
-            development.as_ref().ok_or(SealError::NoKey)?,
+            // A file that cannot be read must not be replaced.
+            development
+                .as_ref()
+                .filter(|file| !file.exists())
+                .ok_or(SealError::NoKey)?,
             Zeroizing::new(random::<32>()?),
         );
         let text = Zeroizing::new(hex(&*bytes) + "\n");

@@ -58,7 +58,9 @@ pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow
             "directory"
         }
         .to_owned(),
-        state: if is_due && row.sealed.is_some() {
+        state: if node.external.is_locked(row) {
+            "locked"
+        } else if is_due && row.sealed.is_some() {
             "due"
         } else {
             "current"

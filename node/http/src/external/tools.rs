@@ -191,12 +191,12 @@ async fn parsed(
     address: &Address,
     new: NewToolServer,
 ) -> Answer<(ToolServer, Option<Name>)> {
-    let (secret, access) = (
-        new.secret
-            .map(|text| name::<Name>("secret", &text))
-            .transpose()?,
-        plane.access(),
-    );
+    let access = plane.access();
+    let secret: Option<Name> = match new.secret.as_deref() {
+        None => access.tools.get(address).and_then(|row| row.secret.clone()),
+        Some("") => None,
+        Some(text) => Some(name("secret", text)?),
+    };
     let usable = match &secret {
         Some(secret) => {
             Some(usable_secret(plane, caller, &access, (&address.tenant, secret)).await?)

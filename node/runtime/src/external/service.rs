@@ -12,7 +12,10 @@ use caxton_actors::ports::{Version, unix_ms};
 use caxton_capabilities::{Action, Address, Grant, Name, Pattern, TenantId};
 use caxton_config::{Config, MessageAudit, ToolCommand};
 use caxton_control::{
-    access::{document::of_tenant, service::AccessService},
+    access::{
+        document::{SecretRow, of_tenant},
+        service::AccessService,
+    },
     audit::Audit,
     checks::SecretCounts,
     environment::Environment,
@@ -301,6 +304,11 @@ impl External {
             let is_needed = (may_use && row.is_granted(&agent.agent)) || has_user(&name.agent);
             is_needed.then(|| format!("node `{}` cannot use secret `{name}`: {error}", self.node))
         })
+    }
+
+    /// Whether this node lacks the key or the directory of a secret.
+    pub fn is_locked(&self, row: &SecretRow) -> bool {
+        self.values.check(row).is_err()
     }
 
     /// The secrets of the cluster as this node can use them; `None` if there are none.

@@ -27,9 +27,10 @@ impl Agent for Assistant {
             return Ok(message.not_understood("assistant answers request"));
         }
         let model = ctx.env("MODEL").unwrap_or_else(|| "default".to_owned());
-        // Only an operator receives immediate parts. An agent needs the answer in the reply.
-        let is_streamed =
-            ctx.env("STREAM").as_deref() == Some("true") && message.sender.starts_with("operator:");
+        // Only an operator receives immediate parts. An agent or a webhook needs the answer in the reply.
+        let operator = message.sender.strip_prefix("operator:");
+        let is_streamed = ctx.env("STREAM").as_deref() == Some("true")
+            && operator.is_some_and(|name| !name.starts_with("hook-"));
         let prompt = Prompt::new(&model)
             .system(INSTRUCTIONS)
             .user(user_turn(&message.text())?)

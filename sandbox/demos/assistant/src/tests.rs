@@ -97,10 +97,12 @@ fn answer_is_streamed_to_an_operator_and_replied_to_an_agent() {
     node.set_env("STREAM", "true");
     let call = Completion::new("Looking.").with_tool_call("1", "sky/now", "{}");
     let answer = Completion::new("It rains.");
-    node.set_completions("default", [call, answer.clone(), answer]);
+    node.set_completions("default", [call, answer.clone(), answer.clone(), answer]);
     assert_eq!(ask(&node, "Weather?").unwrap(), "");
     assert_eq!(node.sent_parts(), ["Looking.", "\n", "It ", "rains."]);
-    assert_eq!(ask_as(&node, "acme/desk", "Weather?").unwrap(), "It rains.");
+    for sender in ["acme/desk", "operator:hook-shop"] {
+        assert_eq!(ask_as(&node, sender, "Weather?").unwrap(), "It rains.");
+    }
     assert!(node.sent_parts().is_empty());
 }
 
