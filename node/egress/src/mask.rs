@@ -97,6 +97,8 @@ fn spellings(value: &[u8]) -> Vec<Vec<u8>> {
         percent_encode(value, NON_ALPHANUMERIC).to_string(),
         percent,
         json.replace('/', "\\/"),
+        // A server quotes a body of JSON in its own.
+        in_json(json.as_bytes()).unwrap_or_default(),
         in_ascii(&json, |unit| format!("\\u{unit:04x}")),
         in_ascii(&json, |unit| format!("\\u{unit:04X}")),
         json,
@@ -292,6 +294,7 @@ mod tests {
         for form in [
             VALUE,
             r#"s3cr/et+\"väl?>>"#,
+            r#"s3cr/et+\\\"väl?>>"#,
             r#"s3cr\/et+\"väl?>>"#,
             "s3cr%2Fet%2B%22v%C3%A4l%3F%3E%3E",
             "733363722f65742b2276c3a46c3f3e3e",
