@@ -54,6 +54,8 @@ fn write_files(home: &Home, first: &NodeProcess) -> Result<()> {
     let write = |name: &str, bytes: &[u8]| fs::write(home.path().join(name), bytes);
     write("billing.wasm", &journal('A', TRAP_ON_BANG)?)?;
     write("book.txt", b"It was a dark and stormy night\n")?;
+    write("github.token", b"first-value\n")?;
+    write("shop.token", b"other-value\n")?;
     write("eu.env", b"REGION=eu\n")?;
     write(
         "request.yaml",

@@ -62,8 +62,8 @@ pub(super) async fn with_shell(value: &str, more: &str) -> Result<Option<Site>> 
 }
 
 pub(super) async fn shell(site: &Site, line: &str) -> Result<String> {
-    // A semicolon would end the command of the script.
-    let line = line.replace(';', r"\u003b");
+    // The script would replace a word that starts with this sign.
+    let line = line.replace('$', r"\u0024");
     site.ask("user", &format!(r#"tool shell/run {{"line": "{line}"}}"#))
         .await
 }
