@@ -57,7 +57,7 @@ pub(super) async fn with_shell(value: &str, more: &str) -> Result<Option<Site>> 
         return Ok(None);
     }
     added.expect(0)?;
-    site.sh("caxton agent deploy demo:script --name user --right 'tool shell' --limit wait=3s")?;
+    site.sh("caxton agent deploy demo:script --name user --right 'tool shell' --limit wait=5s")?;
     Ok(Some(site))
 }
 
@@ -121,7 +121,7 @@ async fn command_has_only_the_files_and_variables_of_its_entry() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn command_that_dies_or_floods_is_replaced_and_none_outlives_its_tool() -> Result<()> {
+async fn command_that_dies_floods_or_hangs_is_replaced_and_none_outlives_its_tool() -> Result<()> {
     let Some(site) = with_shell("command-token", "").await? else {
         return Ok(());
     };
@@ -143,9 +143,10 @@ async fn command_that_dies_or_floods_is_replaced_and_none_outlives_its_tool() ->
         })
         .await
     };
-    for line in ["kill -9 $$", "cat /dev/urandom >&3"] {
+    for line in ["kill -9 $$", "base64 -w0 /dev/urandom >&3", "sleep 600"] {
         let id = process().await?;
         contains(&shell(&site, line).await?, "error failed")?;
+        assert_ne!(process().await?, id);
         has_ended(id).await?;
     }
     let id = process().await?;

@@ -184,19 +184,27 @@ impl External {
     ) -> Result<Listing, CallFailure> {
         let slot = self.sessions.slot(name, server, secret.as_ref());
         let mut last = slot.lock().await;
-        let listed = match &*last {
+        match &*last {
             Some((at, Err(failure))) if at.elapsed() < FAILURE_FRESH_FOR => {
                 return Err(failure.clone());
             }
-            Some((_, Ok(listing))) if listing.session.is_closed() => None,
-            Some((at, Ok(listing))) if at.elapsed() < LIST_FRESH_FOR => return Ok(listing.clone()),
-            Some((_, Ok(listing))) => Listing::of(Arc::clone(&listing.session)).await.ok(),
-            Some((_, Err(_))) | None => None,
+            Some((at, Ok(listing)))
+                if at.elapsed() < LIST_FRESH_FOR && !listing.session.is_closed() =>
+            {
+                return Ok(listing.clone());
+            }
+            _ => {}
+        }
+        // Taken, so that a server that hangs is also replaced if this call ends before the list's timeout.
+        let listed = match last.take() {
+            Some((_, Ok(listing))) if !listing.session.is_closed() => {
+                Listing::of(listing.session).await.ok()
+            }
+            _ => None,
         };
         let result = match listed {
             Some(listing) => Ok(listing),
             None => {
-                *last = None;
                 self.open(&name.tenant, server, secret.as_deref(), masker)
                     .await
             }
