@@ -253,11 +253,14 @@ mod tests {
     #[test]
     fn rows_are_limited_for_each_tenant_and_for_the_cluster() {
         let (mut access, large) = (Access::default(), model(TENANT_BYTES_MAX - 1_000, 1));
-        for tenant in ["a", "b", "c"] {
+        for tenant in ["one", "two", "three"] {
             let first = name(&format!("{tenant}/first"));
             access.set_model(&first, large.clone()).unwrap();
         }
-        for (next, place) in [("a/second", "in a tenant"), ("d/first", "in the cluster")] {
+        for (next, place) in [
+            ("one/second", "in a tenant"),
+            ("four/first", "in the cluster"),
+        ] {
             let refused = access.clone().set_model(&name(next), model(4_000, 1));
             assert!(refused.unwrap_err().to_string().contains(place));
         }
@@ -274,13 +277,13 @@ mod tests {
     #[test]
     fn merge_keeps_the_rows_and_deletions_of_both_sides() {
         let mut base = Access::default();
-        base.set_model(&name("a/old"), model(1, 1)).unwrap();
+        base.set_model(&name("one/old"), model(1, 1)).unwrap();
         let (mut ours, mut theirs) = (base.clone(), base.clone());
-        ours.set_model(&name("a/ours"), model(1, 2)).unwrap();
-        theirs.set_model(&name("a/theirs"), model(1, 2)).unwrap();
-        theirs.models.remove(&name("a/old"));
+        ours.set_model(&name("one/ours"), model(1, 2)).unwrap();
+        theirs.set_model(&name("one/theirs"), model(1, 2)).unwrap();
+        theirs.models.remove(&name("one/old"));
         theirs.epoch = 2;
         let names: Vec<_> = merged(&base, &ours, &theirs).models.into_keys().collect();
-        assert_eq!(names, [name("a/ours"), name("a/theirs")]);
+        assert_eq!(names, [name("one/ours"), name("one/theirs")]);
     }
 }
