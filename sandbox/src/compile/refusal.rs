@@ -122,15 +122,15 @@ pub(crate) fn detail(error: impl std::fmt::Display) -> String {
 
 fn hint(name: &str) -> &'static str {
     if name.starts_with("wasi") {
-        "of WASI, programs can import version 0.2 of `wasi:io`, `wasi:clocks`, `wasi:random` and `wasi:cli`; \
-         files, sockets and HTTP are not available"
+        "of WASI, programs can import version 0.2 of `wasi:io`, `wasi:clocks`, `wasi:random`, `wasi:cli` and \
+         `wasi:http/outgoing-handler`; files, sockets and HTTP servers are not available"
     } else if name.starts_with(crate::bindings::PACKAGE) {
         "build the program against the WIT of `caxton:agent@0.1.0`"
     } else if name == "env" || name.starts_with("env.") || name.starts_with("__wbindgen") {
         "such imports come from AssemblyScript, wasm-bindgen or an unresolved C symbol; build with a Caxton \
          SDK or with wit-bindgen"
     } else {
-        "programs can import log, messaging, kv and authority of `caxton:agent@0.1.0`, and clocks, \
-         random numbers, environment and output of WASI 0.2"
+        "programs can import the interfaces of `caxton:agent@0.1.0`, and clocks, random numbers, \
+         environment, output and outgoing HTTP of WASI 0.2"
     }
 }

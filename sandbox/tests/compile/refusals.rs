@@ -106,7 +106,7 @@ async fn import_with_the_wrong_type_is_refused() {
 
 #[tokio::test]
 async fn unknown_imports_are_named_with_a_fix() {
-    let http = "(component (import \"wasi:http/outgoing-handler@0.2.0\" (instance)))";
+    let http = "(component (import \"wasi:http/incoming-handler@0.2.0\" (instance)))";
     let newer = "(component (import \"wasi:clocks/monotonic-clock@0.3.0\" (instance)))";
     let core = "(module (import \"wasi_unstable\" \"fd_write\"
         (func (param i32 i32 i32 i32) (result i32))))";
@@ -121,8 +121,8 @@ async fn unknown_imports_are_named_with_a_fix() {
     for (wasm, import, way_out) in [
         (
             wat(http),
-            "wasi:http/outgoing-handler@0.2.0",
-            "HTTP are not available",
+            "wasi:http/incoming-handler@0.2.0",
+            "HTTP servers are not available",
         ),
         (
             wat(newer),
@@ -138,7 +138,7 @@ async fn unknown_imports_are_named_with_a_fix() {
         (
             wat("(component (import \"acme:db/rows\" (instance)))"),
             "acme:db/rows",
-            "log, messaging, kv and authority",
+            "the interfaces of `caxton:agent@0.1.0`",
         ),
         (
             wat(
