@@ -94,8 +94,8 @@ impl Envelope {
         self.reply_with.as_deref()?.strip_prefix(TOPIC)
     }
 
-    /// Whether this is a timer, an occurrence of a schedule, a publication, or a webhook that has been answered already: nobody
-    /// receives an answer of the node to these.
+    /// Whether this is a timer, an occurrence of a schedule, a publication, or a webhook that is already acknowledged: no
+    /// sender waits for the node's answer to these.
     pub(crate) fn is_triggered(&self) -> bool {
         let is_schedule =
             |label: &str| self.sender == Principal::Node && label.starts_with(SCHEDULE);

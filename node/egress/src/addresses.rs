@@ -102,7 +102,7 @@ pub(crate) fn refusal(allowed: &[PrivateNetwork], to: SocketAddr) -> Option<&'st
         let Ok(network) = IpNet::new(one.address, one.prefix) else {
             return false;
         };
-        // SECURITY: whoever allows a whole network has not thought of the metadata service in it.
+        // SECURITY: an allowed network does not include its metadata service.
         let is_meant = *class != METADATA || network.prefix_len() == network.max_prefix_len();
         is_meant && network.contains(&address) && one.port.is_none_or(|port| port == to.port())
     };

@@ -19,7 +19,7 @@ pub(super) struct Draft {
     pub(super) is_complete: bool,
 }
 
-/// The text at a JSON pointer; empty if there is none.
+/// The text at a JSON pointer; empty if it is missing.
 pub(super) fn text<'a>(document: &'a Value, pointer: &str) -> &'a str {
     document
         .pointer(pointer)

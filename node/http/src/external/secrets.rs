@@ -1,6 +1,6 @@
 //! Secrets: set, list, rotate and delete. No response has a value.
 //!
-//! SECURITY: where a value may be sent is set only together with that value, so nobody can redirect one that they do not know.
+//! SECURITY: a binding is set only together with its value, so an operator cannot redirect a secret without knowing it.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -78,7 +78,7 @@ impl SecretRow {
 
     /// What its value is sealed with.
     ///
-    /// SECURITY: whoever edits a backup cannot move the value to another tenant, host or classification.
+    /// SECURITY: an edited backup cannot move the value to another tenant, host or classification.
     pub fn context(&self, name: &Address) -> Vec<u8> {
         let Binding {
             hosts,

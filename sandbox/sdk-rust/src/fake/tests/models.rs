@@ -87,28 +87,28 @@ impl Host for Breaking {
         self
     }
     fn send(&self, _: Outgoing) -> Result<String, Error> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn find(&self, _: &str) -> Vec<String> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn get(&self, _: &str) -> Result<Option<Vec<u8>>, Error> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn set(&self, _: &str, _: &[u8]) -> Result<(), Error> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn delete(&self, _: &str) -> Result<(), Error> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn list_keys(&self, _: &str, _: Option<&str>, _: u32) -> Result<Vec<String>, Error> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn secret(&self, _: &str) -> Result<Vec<u8>, Error> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn call_tool(&self, _: &str, _: &str) -> Result<String, Error> {
-        unimplemented!()
+        panic!("the test calls only a model")
     }
     fn log(&self, _: Level, _: &str) {}
 }
