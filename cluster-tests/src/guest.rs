@@ -85,6 +85,26 @@ pub fn echo() -> Result<Vec<u8>> {
     )
 }
 
+/// Calls a tool without arguments for each message, and then answers with the message's own content.
+///
+/// # Errors
+/// The generated text is not valid WebAssembly.
+pub fn tool_caller(tool: &str) -> Result<Vec<u8>> {
+    let import =
+        r#"(import "caxton:agent/tools@0.1.0" "call" (func $tool (param i32 i32 i32 i32 i32)))"#;
+    let body = format!(
+        "(call $tool (i32.const 4096) (i32.const {}) (i32.const 4096) (i32.const 0) (i32.const 4064))
+         (call $reply (local.get $m) (i32.load offset=96 (local.get $m)) (i32.load offset=100 (local.get $m)))",
+        tool.len()
+    );
+    with_imports(
+        import,
+        "(memory (export \"memory\") 2)",
+        &format!("(data (i32.const 4096) {tool:?})"),
+        &body,
+    )
+}
+
 /// Runs `before`, writes `text` to standard error through the first version of WASI, as C programs do, and traps.
 ///
 /// # Errors

@@ -12,6 +12,7 @@ use caxton_audit::{Ending, EventType};
 use caxton_config::{Config, Encryption, Problem};
 use caxton_files::encryption::{Kek, KekError, Maintained, UnlockError, Vault, is_encrypted};
 use caxton_http::app::App;
+use caxton_runtime::external::refuse_exposure;
 use caxton_store::Store;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -73,7 +74,7 @@ fn forbid_core_dumps() {
     let _lowering_cannot_fail = setrlimit(Resource::Core, limit);
 }
 
-/// Why a node could not use the configured key-encryption keys. A file that the current user cannot read is no problem, because
+/// Why a node could not use or protect the configured key-encryption keys. A file that the current user cannot read is no problem, because
 /// the node's user may be able to, and neither is a credential of systemd, which exists only while its service runs.
 #[must_use]
 pub fn unusable_keys(config: &Config) -> Vec<Problem> {
@@ -86,7 +87,32 @@ pub fn unusable_keys(config: &Config) -> Vec<Problem> {
         ),
     ];
     let problems = files.map(|(setting, file)| unusable_key(config, setting, file.as_deref()));
-    problems.into_iter().flatten().collect()
+    let token = &config.secrets_token;
+    let token_files = [
+        ("secrets.pkcs11.module", &token.module),
+        ("secrets.pkcs11.pin_file", &token.pin_file),
+    ];
+    let missing = token_files.map(|(setting, file)| missing_file(setting, file.as_deref()));
+    let exposed = refuse_exposure(config, &config.node.data).err();
+    let exposed = exposed.map(|error| Problem::new(error.to_string(), None));
+    problems
+        .into_iter()
+        .chain(missing)
+        .chain([exposed])
+        .flatten()
+        .collect()
+}
+
+/// The token itself is not opened, because it locks after a few wrong PINs.
+fn missing_file(setting: &str, file: Option<&Path>) -> Option<Problem> {
+    let file = file.filter(|file| !file.starts_with("/run/credentials"))?;
+    let is_missing = file.try_exists().is_ok_and(|exists| !exists);
+    is_missing.then(|| {
+        Problem::new(
+            format!("`{setting}`: `{}` does not exist", file.display()),
+            None,
+        )
+    })
 }
 
 fn unusable_key(config: &Config, setting: &str, file: Option<&Path>) -> Option<Problem> {

@@ -299,6 +299,7 @@ impl Node {
                     issuer,
                     store: Arc::clone(&store),
                     wasm: Arc::clone(&wasm),
+                    external: Arc::clone(&external),
                     gateway: tree.gateway.clone(),
                     registry: tree.registry.clone(),
                 })

@@ -38,12 +38,12 @@ typedef struct {
   size_t body_bytes;
 } caxton_response_t;
 
-// Sends a GET and waits for the whole response, which may have any status. NULL: there is none. It needs a right such
+// Sends a GET and waits for the whole response, which may have any status. NULL: the call has failed. It needs a right such
 // as `http GET,POST https://api.example.com/v1/*`.
 const caxton_response_t *caxton_fetch(const char *url);
 // The same for any request.
 const caxton_response_t *caxton_fetch_with(caxton_request_t request);
-// The value of the first header with this name, in any case; NULL if there is none.
+// The value of the first header with this name, in any case; NULL if it is missing.
 const char *caxton_header(const caxton_header_t *headers, const char *name);
 
 // A text that the node replaces with a secret's value in the headers of requests to the hosts of the secret, so that

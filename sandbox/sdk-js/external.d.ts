@@ -45,7 +45,7 @@ export interface HttpResponse extends HttpContent {
 }
 
 /**
- * Makes an HTTP request and returns the response, with any status. Throws `FetchError` if there is none. Needs a right
+ * Makes an HTTP request and returns the response, with any status. Throws `FetchError` if the call fails. Needs a right
  * `http METHODS URL`, and a build with `caxton-build --http`.
  */
 export function fetch(url: string, options?: FetchOptions): HttpResponse;
@@ -140,7 +140,7 @@ export interface Stream extends Iterable<string> {
 }
 
 /**
- * The completion of a text, which is one `user` turn, or of turns. Throws `ModelError` if there is none. Needs the right
+ * The completion of a text, which is one `user` turn, or of turns. Throws `ModelError` if the call fails. Needs the right
  * `model NAME`, and a build with `caxton-build --models`.
  */
 export function complete(model: string, prompt: string | readonly Turn[], options?: PromptOptions): Completion;

@@ -213,7 +213,7 @@ limits! {
     external_bytes: usize = 4 * MIB, KIB => 64 * MIB, "bytes",
         "memory of the node for each of up to 16 open calls";
     /// Bytes of the agent's HTTP requests and responses in one day (UTC).
-    external_bytes_per_day: u64 = 1024 * MIB, KIB => 1 << 50, "bytes",
+    external_bytes_per_day: u64 = 1024 * MIB, KIB => 1 << 49, "bytes",
         "traffic of the cluster";
 }
 

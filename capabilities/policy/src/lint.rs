@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use caxton_capabilities::{Name, PolicyAction};
+use caxton_capabilities::{Address, Name, PolicyAction, WebOrigin};
 use cedar_policy::{
     ValidationMode, ValidationWarning, Validator,
     pst::{
@@ -232,6 +232,9 @@ fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
             let message = "the rule reads owners, groups, roles or tags, which requests by agents do not have";
             lints.push(Lint::of(Code::UnknownFact, rule, message));
         }
+        for message in rule.policy.entity_literals().iter().filter_map(misnamed) {
+            lints.push(Lint::of(Code::NeverApplies, rule, &message));
+        }
         if let Some(known) = known {
             for name in unknown_entities(rule, known) {
                 let message = format!("{name} does not exist");
@@ -239,6 +242,26 @@ fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
             }
         }
     }
+}
+
+/// Why no request can have this resource of an external call.
+fn misnamed(entity: &cedar_policy::EntityUid) -> Option<String> {
+    let id: &str = entity.id().as_ref();
+    let form = match entity.type_name().basename() {
+        "Secret" | "Model" | "Tool" | "Hook" if id.parse::<Address>().is_err() => {
+            "TENANT/NAME".to_owned()
+        }
+        "Origin" => match id
+            .trim_end_matches('/')
+            .parse::<WebOrigin>()
+            .map(|origin| origin.to_string())
+        {
+            Ok(origin) if !origin.contains('*') => Some(origin).filter(|origin| origin != id)?,
+            Ok(_) | Err(_) => "https://HOST[:PORT]".to_owned(),
+        },
+        _ => return None,
+    };
+    Some(format!("{entity} matches no request: write \"{form}\""))
 }
 
 fn unknown_entities(rule: &Rule, known: &Known) -> BTreeSet<String> {
@@ -447,6 +470,29 @@ mod tests {
             "@id(\"one\") permit (principal is ApiKey, action == Action::\"audit-read\", resource is Agent);",
             &[("one", "CX-POL-006")],
         );
+    }
+
+    #[test]
+    fn resource_of_an_external_call_in_another_form_is_reported() {
+        let rule =
+            |resource| format!("@id(\"one\") forbid (principal, action, resource == {resource});");
+        for resource in [
+            r#"Secret::"key""#,
+            r#"Model::"acme#chat""#,
+            r#"Tool::"acme/files/write""#,
+            r#"Origin::"https://example.com/""#,
+            r#"Origin::"https://Example.com:443""#,
+            r#"Origin::"https://*.example.com""#,
+            r#"Origin::"example.com""#,
+        ] {
+            check(&rule(resource), &[("one", "CX-POL-006")]);
+        }
+        for resource in [
+            r#"Secret::"acme/key""#,
+            r#"Origin::"http://127.0.0.1:8080""#,
+        ] {
+            check(&rule(resource), &[]);
+        }
     }
 
     #[test]

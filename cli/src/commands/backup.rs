@@ -10,7 +10,7 @@ use std::{
 
 use caxton_api::{
     paths,
-    types::{DryRun, counted},
+    types::{DryRun, Secret, counted},
 };
 use caxton_capabilities::Address;
 use caxton_pki::{SealCost, SealedReader, SealedWriter};
@@ -308,7 +308,26 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
     drop(progress);
     report(app, file, &archive, contents, &skipped, "restored")?;
     kept.inspect(|kept| app.terminal.hint(&format!("  {kept}")));
+    hint_locked_secrets(app, &client).await;
     Ok(Exit::Ok)
+}
+
+/// A backup does not contain the key of its secrets.
+async fn hint_locked_secrets(app: &App, client: &Client) {
+    let secrets = client
+        .list::<Secret>(Request::get(paths::SECRETS), usize::MAX)
+        .await;
+    let secrets = secrets.unwrap_or_default();
+    let locked: Vec<&Secret> = secrets
+        .iter()
+        .filter(|secret| secret.state == "locked")
+        .collect();
+    if let Some(key) = locked.iter().find_map(|secret| secret.key.as_ref()) {
+        app.terminal.hint(&format!(
+            "  {} cannot be used: give all nodes the key {key} as `secrets.previous_key_file`",
+            counted(locked.len(), "secret")
+        ));
+    }
 }
 
 fn step(bytes: Vec<u8>) -> Request {

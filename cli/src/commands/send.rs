@@ -35,6 +35,9 @@ const TRANSFER: Duration = Duration::from_secs(15);
 /// A text with more control characters is sent as base64.
 const CONTROLS_MAX: usize = 1_024;
 
+/// Printed parts that are kept for the comparison with the reply. No reply is longer.
+const PRINTED_BYTES_MAX: usize = 64 << 20;
+
 const WAIT_LONGER: &str = "wait longer with --timeout";
 
 pub(super) async fn run(app: &App, mut args: SendArgs) -> Result<Exit, CliError> {
@@ -129,7 +132,7 @@ async fn send(
     if !args.stream {
         return client.call(request).await;
     }
-    let mut events = client.stream(request).await?;
+    let (mut events, mut printed) = (client.stream(request).await?, Vec::new());
     while let Some(event) = events.next().await? {
         event.refuse_lagged()?;
         // An unknown event of a newer node has none of the fields.
@@ -139,10 +142,29 @@ async fn send(
             problem,
         } = serde_json::from_str(&event.data).unwrap_or_default();
         if let Some(result) = sent.map(Ok).or(problem.map(Err)) {
-            return result.map_err(CliError::from);
+            let mut sent = result?;
+            // A program that streams an answer also replies with all of it, for senders that receive no parts.
+            if let Some(answer) = sent
+                .answer
+                .as_mut()
+                .filter(|answer| !is_negative(&answer.performative))
+                && let Some(rest) = content(answer)?
+                    .strip_prefix(&*printed)
+                    .filter(|_| !printed.is_empty())
+            {
+                (answer.content, answer.content_base64) =
+                    (None, Some(BASE64_STANDARD.encode(rest)));
+            }
+            return Ok(sent);
         }
         match part {
-            Some(part) if app.terminal.format.is_human() => app.terminal.raw(&content(&part)?)?,
+            Some(part) if app.terminal.format.is_human() => {
+                let bytes = content(&part)?;
+                app.terminal.raw(&bytes)?;
+                if printed.len() < PRINTED_BYTES_MAX {
+                    printed.extend(bytes);
+                }
+            }
             Some(part) => app.terminal.item(&shapes::PART, &part)?,
             None => {}
         }

@@ -22,8 +22,8 @@ pub enum Show {
     Id,
     /// The last of several ids, or all of them in wide tables.
     LastId,
-    /// The names in a list of objects.
-    Names,
+    /// The names in a list of tools, with their states unless they are approved.
+    Tools,
     /// A state, with a colour.
     State,
     /// A whole number.
@@ -273,19 +273,21 @@ fn cell(column: &Column, row: &Value, is_wide: bool, now: Timestamp) -> String {
         },
         (Show::Digest, Value::String(digest)) if !is_wide => short_digest(digest),
         (Show::LastId, Value::Array(ids)) if !is_wide => ids.last().map(plain).unwrap_or_default(),
-        (Show::Names, Value::Array(items)) => plain(
-            &items
-                .iter()
-                .filter_map(|item| item.get("name"))
-                .cloned()
-                .collect(),
-        ),
+        (Show::Tools, Value::Array(tools)) => plain(&tools.iter().map(tool_name).collect()),
         (_, value) => plain(value),
     };
     if text.is_empty() {
         "-".to_owned()
     } else {
         values::sanitize(&text, false)
+    }
+}
+
+fn tool_name(tool: &Value) -> String {
+    let field = |name| tool.get(name).and_then(Value::as_str).unwrap_or_default();
+    match field("state") {
+        "approved" => field("name").to_owned(),
+        state => format!("{} ({state})", field("name")),
     }
 }
 

@@ -12,6 +12,9 @@ use crate::event::{Ending, Event, EventType, NAME_BYTES_MAX, Severity, Text, Tim
 /// type of event.
 pub const SOURCES_MAX: usize = 10_000;
 
+/// Different secrets whose denials are written for one source in one window, so that a harmless denial does not hide them.
+const SECRETS_MAX: usize = 8;
+
 /// Events that are the same for this purpose.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Source {
@@ -24,6 +27,8 @@ struct Source {
 struct Count {
     since_ms: i64,
     suppressed: u64,
+    /// The secrets whose denials were written.
+    secrets: Vec<String>,
 }
 
 /// Counts repeated denials. One for each log.
@@ -54,16 +59,28 @@ impl Flood {
         }
         let now = event.timestamp.as_millis();
         let source = self.source(event);
+        let secret = event
+            .resource
+            .as_str()
+            .strip_prefix("secret:")
+            .map(str::to_owned);
         let Some(count) = self.counts.get_mut(&source) else {
             self.counts.insert(
                 source,
                 Count {
                     since_ms: now,
                     suppressed: 0,
+                    secrets: secret.into_iter().collect(),
                 },
             );
             return true;
         };
+        if let Some(secret) = secret.filter(|secret| !count.secrets.contains(secret))
+            && count.secrets.len() < SECRETS_MAX
+        {
+            count.secrets.push(secret);
+            return true;
+        }
         // A window that has ended is reported and removed by `summaries`; until then it continues.
         count.suppressed += 1;
         false
@@ -229,6 +246,22 @@ mod tests {
         let mut success = refusal(0, "eve", "192.0.2.1");
         success.outcome.result = Ending::Success;
         assert!(flood.admit(&success) && flood.admit(&success));
+    }
+
+    #[test]
+    fn first_denial_of_each_secret_is_written_up_to_a_limit() {
+        let mut flood = Flood::new(1_000);
+        assert!(flood.admit(&refusal(0, "eve", "")));
+        let mut admit = |number: usize| {
+            let mut event = refusal(0, "eve", "");
+            event.resource = Text::escape(&format!("secret:acme/key-{number}"));
+            flood.admit(&event)
+        };
+        assert_eq!([0, 1, 0, 1].map(&mut admit), [true, true, false, false]);
+        assert_eq!(
+            (2..100).filter(|number| admit(*number)).count(),
+            SECRETS_MAX - 2
+        );
     }
 
     #[test]

@@ -247,6 +247,16 @@ fn command(from: &mut Resolver<'_>, name: &str) -> Option<(Name, ToolCommand)> {
         network: network?,
         memory_bytes_max: memory_bytes_max?,
     };
+    if command.tenants.len() > 1 && !command.write.is_empty() {
+        from.contradiction(
+            &[&key("write"), &key("tenants")],
+            format!(
+                "the tenants of command `{}` would share its `write` folders",
+                shown(name)
+            ),
+            "give each tenant a command with folders of its own",
+        );
+    }
     Some((parsed.ok()?, command))
 }
 

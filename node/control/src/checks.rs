@@ -4,6 +4,7 @@
 //! ```text
 //! connections .. ports, clocks, MTU and seeds, for authenticated callers only
 //! secrets ...... whether this node can use the secrets of tenants
+//! tools ........ descriptions of tools that wait for approval
 //! encryption ... encryption at rest: what is not encrypted yet, and the rotation of its key
 //! facts ........ the observed state of the running node, which the management API collects
 //! validity ..... what expires: certificates, revocation lists, policies, keys
@@ -171,6 +172,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     checks.extend(facts.disk.map(disk));
     checks.extend(facts.encryption.as_ref().map(encryption::check));
     checks.extend(facts.secrets.map(secrets::check));
+    checks.extend(secrets::check_tools(facts.changed_tools));
     checks.extend(facts.has_workers.then(|| {
         Check::pass(
             "workers",

@@ -3,6 +3,9 @@
 //! Each node adds to rows of its own in the replicated state, and reads the sum of all. So a budget outlasts restarts and failovers,
 //! and no call waits for a commit. The price: until a node has committed, a second later, other nodes can spend the same remainder,
 //! and a crash forgets that second.
+//!
+//! A row is named `usage/NODE/DAY/METER`. Days are deleted in the order in which they were written, not by a clock, so a node with a
+//! wrong date leaves today's rows as they are.
 
 use std::{
     collections::HashMap,
@@ -57,10 +60,23 @@ impl Amount {
     }
 }
 
-/// The day and the amount in a row.
-fn decode(bytes: &[u8]) -> Option<(u64, Amount)> {
-    let (day, calls, units) = decode_exact(bytes).ok()?;
-    Some((day, Amount { calls, units }))
+fn decode(bytes: &[u8]) -> Option<Amount> {
+    let (calls, units) = decode_exact(bytes).ok()?;
+    Some(Amount { calls, units })
+}
+
+/// The day and the meter in the name of a row.
+fn parse(name: &str) -> Option<(u64, &str)> {
+    let (day, meter) = name.splitn(3, '/').nth(2)?.split_once('/')?;
+    Some((day.parse().ok()?, meter))
+}
+
+/// The day besides `today` whose rows are kept: the one that was written last. Takes names with their revisions.
+fn other_day<'a>(rows: impl Iterator<Item = (&'a str, u64)>, today: u64) -> Option<u64> {
+    let days = rows.filter_map(|(name, revision)| Some((revision, parse(name)?.0)));
+    days.filter(|(_, day)| *day != today)
+        .max()
+        .map(|(_, day)| day)
 }
 
 /// The amounts of one day, by the name of their meter.
@@ -161,8 +177,8 @@ impl Usage {
     fn sums(&self, day: u64) -> HashMap<String, Amount> {
         let mut sums = HashMap::<String, Amount>::new();
         for (name, row) in self.control.list(USAGE) {
-            if let Some((_, amount)) = decode(&row.bytes).filter(|(of, _)| *of == day)
-                && let Some(meter) = name.splitn(3, '/').nth(2)
+            if let Some((_, meter)) = parse(&name).filter(|(of, _)| *of == day)
+                && let Some(amount) = decode(&row.bytes)
             {
                 let sum = sums.entry(meter.to_owned()).or_default();
                 // SECURITY: no node can lower what the others have counted.
@@ -236,30 +252,48 @@ impl Usage {
     fn change(&self, day: u64, batch: &[(String, Amount)]) -> Change {
         let (mut writes, mut conditions) = (HashMap::new(), Vec::new());
         let leads = matches!(*self.control.role().borrow(), Role::Leader { .. });
-        for (name, row) in self.control.list(if leads { USAGE } else { &self.own }) {
-            // A node may have left, and its clock may differ at midnight.
-            let kept_days = u64::from(!name.starts_with(&self.own));
-            if writes.len() < WRITES_MAX
-                && decode(&row.bytes).is_none_or(|(of, _)| of.abs_diff(day) > kept_days)
-            {
-                writes.insert(name, None);
-            }
-        }
+        let rows = self.control.list(USAGE);
+        let other = other_day(
+            rows.iter().map(|(name, row)| (name.as_str(), row.revision)),
+            day,
+        );
+        // The leader also deletes those of nodes that may have left.
+        let expired = rows.into_iter().filter(|(name, _)| {
+            (leads || name.starts_with(&self.own))
+                && parse(name).is_none_or(|(of, _)| of != day && Some(of) != other)
+        });
+        writes.extend(expired.take(WRITES_MAX).map(|(name, _)| (name, None)));
         for (meter, amount) in batch {
-            let name = [&self.own, meter.as_str()].concat();
+            let name = format!("{}{day}/{meter}", self.own);
             let row = self.control.get(&name);
             // After a start this node's copy can be older than its last commit.
             conditions.push((name.clone(), row.as_ref().map_or(0, |row| row.revision)));
-            let before = row
-                .and_then(|row| decode(&row.bytes))
-                .filter(|(of, _)| *of == day);
-            let Amount { calls, units } =
-                before.map_or(*amount, |(_, before)| before.plus(*amount));
-            writes.insert(name, postcard::to_allocvec(&(day, calls, units)).ok());
+            let before = row.and_then(|row| decode(&row.bytes)).unwrap_or_default();
+            let Amount { calls, units } = before.plus(*amount);
+            writes.insert(name, postcard::to_allocvec(&(calls, units)).ok());
         }
         Change {
             conditions,
             writes: writes.into_iter().collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn day_that_was_written_last_is_kept_whatever_the_date_is() {
+        let rows = [
+            ("usage/a/99/http/t/x", 1),
+            ("usage/b/100/model/t/m/*", 7),
+            ("usage/a/damaged", 9),
+        ];
+        let check = |today| other_day(rows.into_iter(), today);
+        assert_eq!(
+            [100, 101, 5_000, 3].map(check),
+            [99, 100, 100, 100].map(Some)
+        );
     }
 }

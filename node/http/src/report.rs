@@ -81,6 +81,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
         validities,
         has_workers: app.config.isolation == caxton_config::Isolation::Process,
         secrets: app.external.secret_counts(),
+        changed_tools: app.external.changed_tool_count(),
         encryption: app.vault.as_ref().map(|vault| vault.status()),
         is_without_jwt_keys: jwt_keys == Some(KeysHeld::Missing),
     }

@@ -245,7 +245,7 @@ fn limits(document: &mut OpenApi) {
             .schema_type(Type::Integer)
             .description(Some(info.price))
             .minimum(Some(bound(info.min)))
-            .maximum(Some(bound(info.max.min(whole::MAX))));
+            .maximum(Some(bound(info.max)));
         object.properties.insert(info.name.to_owned(), one.into());
     }
     object.additional_properties = Some(Box::new(AdditionalProperties::FreeForm(false)));

@@ -10,7 +10,7 @@ use std::{
 
 use caxton_actors::{
     gateway::Gateway,
-    ports::{Carried, Digest, PartitionId},
+    ports::{Carried, Digest, Ledger as _, PartitionId},
     registry::Registry,
 };
 use caxton_capabilities::Name;
@@ -23,7 +23,7 @@ use caxton_control::{
     replicated::Inbox,
 };
 use caxton_mesh::Caller;
-use caxton_runtime::programs::Wasm;
+use caxton_runtime::{external::External, programs::Wasm};
 use caxton_store::{Options, Store, StoredLedger};
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -62,6 +62,7 @@ pub struct PartitionsParts {
     pub issuer: Arc<TokenIssuer>,
     pub store: Arc<Store>,
     pub wasm: Arc<Wasm>,
+    pub external: Arc<External>,
     pub gateway: Gateway,
     pub registry: Registry,
 }
@@ -253,6 +254,17 @@ impl Host for Partitions {
             }
             is_complete
         })
+    }
+
+    fn has_locked_secrets(&self) -> bool {
+        self.parts.external.has_locked_secrets()
+    }
+
+    fn lacks_secret(&self, ledger: &StoredLedger) -> bool {
+        let agents = ledger.agents().unwrap_or_default();
+        agents
+            .iter()
+            .any(|agent| self.parts.external.may_lack_secret(agent))
     }
 
     fn refuse(&self, messages: Vec<Carried>) {

@@ -117,6 +117,10 @@ pub trait Host: Send + Sync + 'static {
     fn set_leader(&self, partition: PartitionId, leader: Option<Name>);
     /// Makes the programs of a copy ready to run. Returns whether all are.
     fn prepare(&self, partition: PartitionId, programs: HashSet<Digest>) -> BoxFuture<'_, bool>;
+    /// Whether this node lacks the key or the directory of any secret.
+    fn has_locked_secrets(&self) -> bool;
+    /// Whether an agent of this ledger needs such a secret.
+    fn lacks_secret(&self, ledger: &StoredLedger) -> bool;
     /// Answers the senders of messages that no leader will handle.
     fn refuse(&self, messages: Vec<Carried>);
     /// Answers [`CopyService::call_host`](crate::service::CopyService::call_host) of another node.

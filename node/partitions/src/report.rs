@@ -40,6 +40,8 @@ pub struct CopyReport {
     pub agents: u64,
     /// Whether its node has the programs of these agents.
     pub is_prepared: bool,
+    /// Whether one of these agents needs a secret that its node cannot use.
+    pub lacks_secret: bool,
     /// Why it must be replaced.
     pub damage: Option<String>,
     /// Present while a majority confirms that it leads.

@@ -131,6 +131,7 @@ impl Token {
             .then_some(key)
             .ok_or_else(|| TokenError::WrongKind {
                 label: label.to_owned(),
+                expected: "AES-256",
             })
     }
 }

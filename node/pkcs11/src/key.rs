@@ -58,6 +58,7 @@ impl Pkcs11Key {
         let public = token.find(ObjectClass::PUBLIC_KEY, label)?;
         token.expect_kept(private, label)?;
         let wrong = || TokenError::WrongKind {
+            expected: "ML-DSA-87",
             label: label.to_owned(),
         };
         let found = match token.attributes(public, &[AttributeType::Value]) {

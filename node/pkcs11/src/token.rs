@@ -82,13 +82,17 @@ pub enum TokenError {
         label: String,
     },
     /// The key is of another kind than it should be.
-    #[error("the token's key `{label}` has another type than expected")]
+    #[error("the token's key `{label}` is not a key of {expected}")]
     WrongKind {
         /// The label.
         label: String,
+        /// The algorithm.
+        expected: &'static str,
     },
     /// The token would give the private key away: it was not made for this.
-    #[error("the token's key `{label}` can be exported from the token")]
+    #[error(
+        "the token's key `{label}` can be exported: it must be sensitive (CKA_SENSITIVE) and not extractable"
+    )]
     MayLeave {
         /// The label.
         label: String,

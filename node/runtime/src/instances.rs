@@ -58,9 +58,11 @@ impl Programs for ProgramHost {
                     lasting: true,
                     exception: None,
                 })?;
+            let has_placeholders =
+                (program.imports().iter()).any(|name| name.starts_with("caxton:agent/secrets"));
             if let Some(reason) =
                 node.external
-                    .lacks_secret(&order.address, &order.version, program.imports())
+                    .lacks_secret(&order.address, &order.version, has_placeholders)
             {
                 return Err(ProgramFailure::unavailable(reason));
             }

@@ -62,7 +62,7 @@ void fake_add_completion(const char *model, caxton_completion_t completion);
 size_t fake_prompted_len(void);
 const caxton_prompt_t *fake_prompted(size_t index);
 
-// The texts of `caxton_send_part` in the last reaction, also if it failed, and whoever sent its message. A NULL follows
+// The texts of `caxton_send_part` in the last reaction, also if it failed, and for any sender. A NULL follows
 // the last one.
 const char *const *fake_sent_parts(void);
 

@@ -2,7 +2,7 @@
 
 use super::{Shape, own_name};
 use crate::render::table::{
-    Show::{Count, Id, Names, State, Text, Time},
+    Show::{Count, Id, State, Text, Time, Tools},
     column, wide,
 };
 
@@ -56,7 +56,7 @@ pub const TOOL_SERVER: Shape = Shape {
     name: own_name,
     columns: &[
         column("SERVER", "name", Id),
-        column("TOOLS", "tools", Names),
+        column("TOOLS", "tools", Tools),
         column("URL", "url", Text),
         column("COMMAND", "command", Id),
         column("SECRET", "secret", Id).dropped(2),

@@ -2,12 +2,14 @@
 
 use std::{
     fs,
+    os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Result, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use caxton_cluster_tests::operator::{durable, until};
+use rustix::process::Signal;
 
 use super::{
     commands::{shell, with_shell},
@@ -115,9 +117,18 @@ async fn six_secrets_appear_in_no_file_output_or_memory_of_a_program() -> Result
         found_in(outputs.as_bytes()).is_empty() && outputs.contains("[masked]"),
         "{outputs}"
     );
-    site.node.stop()?;
+    site.node.signal(Signal::ABORT)?;
+    let ended = site.node.wait()?;
+    ensure!(
+        ended.signal() == Some(Signal::ABORT.as_raw()) && !ended.core_dumped(),
+        "{ended}"
+    );
     let mut all = Vec::new();
     files(site.home.path(), &mut all)?;
+    ensure!(
+        !all.iter()
+            .any(|file| file.file_stem() == Some("core".as_ref()))
+    );
     ensure!(all.len() > 20 && fs::metadata(site.home.path().join("plain.backup"))?.len() > 1_000);
     for file in all {
         let found = found_in(&fs::read(&file)?);

@@ -7,6 +7,7 @@ use super::{Site, contains};
 use crate::{BINARY, shell::run};
 
 const SERVER: &str = r#"
+nice >start-priority
 while read -r line; do
     [[ $line =~ \"id\":([0-9]+) ]] && id=${BASH_REMATCH[1]} || continue
     case $line in
@@ -23,6 +24,22 @@ while read -r line; do
 done
 "#;
 
+/// Its first process behaves like one that has needed more than 10 s to start: it refuses the earlier revision.
+const LATE_SERVER: &str = r#"
+[[ -e started ]] && again=1; touch started
+while read -r line; do
+    [[ $line =~ \"id\":([0-9]+) ]] && id=${BASH_REMATCH[1]} || continue
+    fresh='"resultType":"complete","ttlMs":0,"cacheScope":"private"'
+    case $again$line in
+    1*server/discover*) member='"result":{'$fresh',"supportedVersions":["2026-07-28"],"capabilities":{"tools":{}}}' ;;
+    *tools/list*) member='"result":{'$fresh',"tools":[]}' ;;
+    *'"initialize"'*) member='"error":{"code":-32022,"message":"unsupported revision"}' ;;
+    *) member='"error":{"code":-32601,"message":"unknown method"}' ;;
+    esac
+    echo '{"jsonrpc":"2.0","id":'$id','$member'}'
+done
+"#;
+
 const SETTINGS: &str = "
 tools:
   commands:
@@ -33,6 +50,8 @@ tools:
       write: [HOME/work]
       environment: ['GREETING=hello, world']
       secret_variable: TOKEN
+    late: {run: [/bin/bash, HOME/tool/late.sh], tenants: [default], read: [HOME/tool], write: [HOME/work]}
+    homeless: {run: [/bin/true], tenants: [default], write: [HOME/missing]}
     broken:
       run: [/bin/sh, -c, 'echo no licence for $TOKEN >&2']
       tenants: [default]
@@ -41,9 +60,12 @@ tools:
 
 /// A node with the tool `shell`, whose secret has this value; `None` if the kernel cannot confine it.
 pub(super) async fn with_shell(value: &str, more: &str) -> Result<Option<Site>> {
-    let home = Home::new(BINARY)?;
+    // Most systems start processes without core dumps, and a test could then not tell that the node forbids them.
+    let with_dumps = ["sh", "-c", r#"ulimit -S -c 2048; cd && exec "$@""#, "sh"];
+    let home = Home::new(BINARY)?.with_wrapper(with_dumps.map(str::to_owned).into());
     run(&home, "mkdir tool work; echo private >private")?.expect(0)?;
     std::fs::write(home.path().join("tool/server.sh"), SERVER)?;
+    std::fs::write(home.path().join("tool/late.sh"), LATE_SERVER)?;
     let site = Site::in_home(home, &[SETTINGS, more].concat()).await?;
     site.sh(&format!(
         "echo {value} | caxton secret set token --stdin --command shell,broken"
@@ -113,6 +135,10 @@ async fn command_has_only_the_files_and_variables_of_its_entry() -> Result<()> {
         "caxton tool add broken --command broken --secret token",
         "its last output: no licence for [masked]",
     )?;
+    site.refuses(
+        "caxton tool add homeless --command homeless",
+        "/missing` in `write` does not exist",
+    )?;
     site.sh("echo other-value | caxton secret set other --stdin")?;
     site.refuses(
         "caxton tool add shell --command shell --secret other",
@@ -156,16 +182,46 @@ async fn command_that_dies_floods_or_hangs_is_replaced_and_none_outlives_its_too
     has_ended(site.sh("cat work/child")?.parse()?).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn command_starts_at_the_priority_of_the_node_and_then_gets_a_lower_one() -> Result<()> {
+    let Some(site) = with_shell("command-token", "").await? else {
+        return Ok(());
+    };
+    let own: i32 = site.sh("nice")?.parse()?;
+    contains(
+        &shell(&site, "echo $(cat start-priority) then $(nice).").await?,
+        &format!("{own} then {}.", (own + 10).min(19)),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_that_refuses_the_earlier_revision_is_started_again_with_the_current_one()
+-> Result<()> {
+    let Some(site) = with_shell("command-token", "").await? else {
+        return Ok(());
+    };
+    assert_eq!(
+        site.sh("caxton tool add late --command late --jq .revision")?,
+        "2026-07-28"
+    );
+    Ok(())
+}
+
 #[test]
-fn command_that_could_read_the_data_folder_is_refused_at_the_start() -> Result<()> {
+fn command_that_could_read_the_data_folder_is_refused_by_the_start_and_by_validate() -> Result<()> {
     let home = Home::new(BINARY)?;
     std::fs::write(
         home.path().join("node.yaml"),
         "tools: {commands: {wide: {run: [/bin/true], tenants: [default], read: [.]}}}",
     )?;
-    let refused = run(
-        &home,
-        "caxton node start --config node.yaml --data data --listen 127.0.0.1:0",
-    )?;
-    contains(&refused.stderr, "which contains the node's data or keys")
+    for command in [
+        "CAXTON_NODE_DATA=$PWD/data caxton node start --config node.yaml --listen 127.0.0.1:0",
+        "CAXTON_NODE_DATA=$PWD/data caxton config validate node.yaml",
+    ] {
+        contains(
+            &run(&home, command)?.stderr,
+            "which contains the node's data or keys",
+        )?;
+    }
+    Ok(())
 }

@@ -1,8 +1,8 @@
 //! The keys of secrets: their rotation, a PKCS#11 token, nodes without them, and backups.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
     Home,
     operator::{Operator, durable, message, until},
@@ -179,6 +179,59 @@ async fn secrets_and_budgets_are_those_of_the_whole_cluster() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_without_the_key_hands_over_only_the_partitions_that_need_it() -> Result<()> {
+    let (mut home, server) = (home()?, Server::start().await?);
+    configure(&mut home, &server, FIRST)?;
+    let first = home.start_node(&[])?;
+    let join = ["--join", &first.mesh_address()?];
+    let _second = home.start_node(&join)?;
+    configure(&mut home, &server, "secrets: {key_file: HOME/second.key}")?;
+    let _third = home.start_node(&join)?;
+    let sh = |line: &str| {
+        succeed(
+            &home,
+            &format!("set -e; {}", line.replace("URL", &server.url())),
+        )
+    };
+    sh(
+        "caxton cluster status --wait healthy; echo first-value | caxton secret set key --stdin --host URL",
+    )?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    // Two agents of the third node, in different partitions.
+    let mut agents = BTreeMap::new();
+    for name in (0..40).map(|number| format!("user-{number}")) {
+        sh(&format!(
+            "caxton agent deploy demo:script --name {name} --right 'http URL/*'"
+        ))?;
+        let agent = operator.agent(&name).await?;
+        if agent.node == "node-3" {
+            agents.insert(agent.partition, name);
+        }
+        if agents.len() == 2 {
+            break;
+        }
+    }
+    let ((_, user), (_, other)) = agents
+        .pop_first()
+        .zip(agents.pop_first())
+        .context("the third node leads nothing")?;
+    sh(&format!("caxton secret grant key --to {user}"))?;
+    let script = format!(
+        "header authorization {{{{key}}}}\nfetch GET {}/small",
+        server.url()
+    );
+    assert_eq!(
+        operator.ask(durable(&user, "request", &script)).await?,
+        "200 small"
+    );
+    assert_eq!(server.last()?.header("authorization"), "first-value");
+    assert_eq!(operator.agent(&other).await?.node, "node-3");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn development_nodes_of_one_user_share_their_key() -> Result<()> {
     let site = Site::start().await?;
     let _second = site
@@ -221,4 +274,20 @@ async fn backup_restores_secrets_in_a_cluster_with_their_key() -> Result<()> {
         .await?;
     assert_eq!(site.server.last()?.header("authorization"), "first-value");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_names_the_key_that_its_secrets_need() -> Result<()> {
+    let old = with_key(home()?, FIRST).await?;
+    old.sh("caxton backup all.backup --passphrase-file pass")?;
+    let site = Site::in_home(home()?, "secrets: {key_file: HOME/second.key}").await?;
+    let restored = site.sh(&format!(
+        "caxton restore {}/all.backup --passphrase-file pass 2>&1",
+        old.home.path().display()
+    ))?;
+    let key = old.sh("caxton secret show key --jq .key")?;
+    contains(
+        &restored,
+        &format!("1 secret cannot be used: give all nodes the key {key}"),
+    )
 }

@@ -3,9 +3,10 @@
 use std::io::Read as _;
 
 use anyhow::{Context as _, Result};
-use caxton_cluster_tests::operator::message;
+use caxton_cluster_tests::{Home, clock::home_with_clock, operator::message};
 
 use super::{Site, contains};
+use crate::{BINARY, shell::succeed};
 
 async fn with_model(settings: &str, flags: &str) -> Result<Site> {
     let site = Site::with(settings).await?;
@@ -92,6 +93,30 @@ async fn budgets_count_for_agent_and_tenant_and_outlast_a_restart() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn budget_of_today_outlasts_a_wrong_date() -> Result<()> {
+    let Some((home, shift)) = home_with_clock(BINARY)? else {
+        return Ok(());
+    };
+    let mut site = Site::in_home(home, "").await?;
+    site.sh("caxton model add default --provider openai --url URL --agent-calls 1; caxton agent deploy demo:script --name one --right 'model *'")?;
+    let today = || succeed(&Home::new(BINARY)?, "date -u +%F");
+    let begun = today()?;
+    for date in ["+0", "+3d"] {
+        shift(date)?;
+        site.expect("one", "model default hello", "answer").await?;
+        // A stop commits the use.
+        site = site.restart("")?;
+    }
+    shift("+0")?;
+    let output = site.ask("one", "model default hello").await?;
+    assert!(
+        output.contains("has 0 of 1 calls left") || today()? != begun,
+        "{output}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn calls_at_the_same_time_cannot_spend_the_same_tokens() -> Result<()> {
     let site = with_model("", "--tenant-tokens 1000").await?;
     site.operator
@@ -137,10 +162,8 @@ async fn client_receives_pieces_while_the_model_still_writes() -> Result<()> {
     site.server.release();
     output.read_to_string(&mut rest)?;
     client.wait()?;
-    contains(
-        &rest,
-        "answer is please waitThe answer is please wait (end, 10+5 tokens)",
-    )
+    assert_eq!(rest.trim_end(), "answer is please wait (end, 10+5 tokens)");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

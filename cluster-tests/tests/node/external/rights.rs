@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::Site;
+use super::{Site, contains};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn designer_grants_models_and_urls_but_no_secrets() -> Result<()> {
@@ -61,6 +61,11 @@ async fn policy_forbids_a_server_or_a_class_of_secrets_at_once() -> Result<()> {
         "error denied: `execute` of secret `key` is not permitted: denied by policy",
     )
     .await?;
+    let question = "{principal: default/one, action: execute, resource: 'secret:default/key'}";
+    contains(
+        &site.sh(&format!("echo \"{question}\" >question.yaml; caxton policy explain question.yaml --node --jq .permitted || true"))?,
+        "false",
+    )?;
     site.expect("one", plain, "200").await?;
     forbid(r#"action == Action::"fetch", resource == Origin::"URL")"#)?;
     site.expect(

@@ -255,6 +255,20 @@ async fn secret_of_a_directory_follows_its_file() -> Result<()> {
         Ok((sent_value(&site).await? == "renewed-value").then_some(()))
     })
     .await?;
+    // The server returns the greater of the values that it has received.
+    publish("earlier")?;
+    until("the next value", async || {
+        Ok((sent_value(&site).await? == "earlier-value").then_some(()))
+    })
+    .await?;
+    site.expect("one", "fetch GET URL/stored", "200 Bearer [masked]")
+        .await?;
+    site.sh("truncate -s 0 mounted/default.key")?;
+    assert_eq!(site.sh("caxton secret show key --jq .state")?, "missing");
+    contains(
+        &site.sh("caxton doctor || true")?,
+        "has no file, or an empty one, for 1 secret",
+    )?;
     site.sh("mkdir mounted/default; mkfifo mounted/default/key")?;
     until("the refusal", async || {
         Ok(site

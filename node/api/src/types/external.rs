@@ -27,7 +27,8 @@ pub struct Secret {
     pub classification: String,
     /// `stored`, or `directory` if each node reads it from a file.
     pub source: String,
-    /// `current`; `due` if the value is older than `secrets.rotate_after`; `locked` if this node lacks its key or directory.
+    /// `current`; `due` if the value is older than `secrets.rotate_after`; `locked` if this node lacks its key or directory;
+    /// `missing` if its file is missing or empty there.
     pub state: String,
     /// Counts its values, from 1.
     pub version: u64,

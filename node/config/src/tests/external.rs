@@ -35,6 +35,10 @@ fn unsafe_or_incomplete_settings_are_refused_with_their_cause() {
             "must not set `LD_LIBRARY_PATH`",
         ),
         (with("environment: [NAME]"), "NAME=VALUE"),
+        (
+            command("run: [/bin/tool], tenants: [acme, other], write: [/srv]"),
+            "would share its `write` folders",
+        ),
         (with("netwrok: true"), "network"),
         (
             "egress: {allow_private: localhost}".to_owned(),

@@ -50,6 +50,8 @@ pub struct Facts {
     pub encryption: Option<caxton_files::encryption::Status>,
     /// `None` if the cluster has no secrets.
     pub secrets: Option<super::SecretCounts>,
+    /// Approved tools whose descriptions have changed, as far as this node's sessions have seen.
+    pub changed_tools: usize,
 }
 
 /// The validity of CA certificates in files that the configuration names. The API's certificate is observed in use

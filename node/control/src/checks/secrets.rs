@@ -1,4 +1,4 @@
-//! The check of tenants' secrets.
+//! The checks of tenants' secrets and tools.
 
 use caxton_api::types::counted;
 
@@ -12,6 +12,8 @@ pub struct SecretCounts {
     pub locked: usize,
     /// To be read from a directory, although the node has none.
     pub without_directory: usize,
+    /// To be read from the node's directory, which has no file for them.
+    pub without_file: usize,
     /// Sealed with a key that the node has, but does not seal with.
     pub of_previous_key: usize,
 }
@@ -26,7 +28,7 @@ pub(super) fn check(counts: SecretCounts) -> Check {
         return Check::warn(
             name,
             text,
-            "give it their key as `secrets.key_file` or `previous_key_file`, or move its agents away: caxton cluster drain NODE",
+            "give it their key as `secrets.key_file` or `previous_key_file`; `caxton secret show` prints its id",
         );
     }
     if counts.without_directory > 0 {
@@ -34,10 +36,17 @@ pub(super) fn check(counts: SecretCounts) -> Check {
             "the node has no directory for {}, and does not run the agents that need them",
             secrets(counts.without_directory)
         );
+        return Check::warn(name, text, "set `secrets.directory`");
+    }
+    if counts.without_file > 0 {
+        let text = format!(
+            "`secrets.directory` has no file, or an empty one, for {}",
+            secrets(counts.without_file)
+        );
         return Check::warn(
             name,
             text,
-            "set `secrets.directory`, or move its agents away: caxton cluster drain NODE",
+            "write the file `TENANT/NAME` or `TENANT.NAME` of each secret that `caxton secret list` shows as `missing`",
         );
     }
     if counts.of_previous_key > 0 {
@@ -58,4 +67,15 @@ pub(super) fn check(counts: SecretCounts) -> Check {
             secrets(counts.all)
         ),
     )
+}
+
+/// The warning about tools that agents cannot call until an operator approves them.
+pub(super) fn check_tools(changed: usize) -> Option<Check> {
+    let text = format!(
+        "agents cannot call {} whose description has changed",
+        counted(changed, "tool")
+    );
+    let remedy =
+        "`caxton tool list` on this node names them; review them with `caxton tool approve`";
+    (changed > 0).then(|| Check::warn("tools", text, remedy))
 }

@@ -65,6 +65,7 @@ pub(crate) fn healthy() -> Facts {
         has_workers: false,
         encryption: None,
         secrets: None,
+        changed_tools: 0,
     }
 }
 

@@ -89,6 +89,17 @@ impl ControlState {
         part.group.is_caught_up(CATCH_UP).await
     }
 
+    /// A member that is known to run a release without the control group.
+    pub fn earlier_member(&self) -> Option<PeerName> {
+        let view = self.sender.borrow().as_ref()?.view()?;
+        let view = Arc::clone(&view.borrow());
+        let (names, _) = self.rows.with(members)?;
+        let mut known = names.iter().filter_map(|name| view.member(name));
+        known
+            .find(|member| is_old(&member.facts))
+            .map(|member| member.name.clone())
+    }
+
     /// Whether another member answers a request without effect within 2 s.
     pub async fn is_answering(&self, member: &PeerName) -> bool {
         let Some(sender) = self.sender.borrow().clone() else {

@@ -42,7 +42,7 @@ pub enum OpenKeysError {
     Pin(#[from] FileError),
     #[error("`secrets.pkcs11.pin_file`: {0}")]
     Exposed(#[from] ExposedError),
-    #[error("`secrets.pkcs11`: {0}")]
+    #[error("`secrets.pkcs11` cannot be used")]
     Token(#[from] TokenError),
     #[error(transparent)]
     Seal(#[from] SealError),

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, getpriority_process, kill_process_group, setpriority_pgrp};
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex},
@@ -32,6 +32,8 @@ const READ_BYTES: usize = 16 << 10;
 const ERROR_BYTES_MAX: usize = 400;
 /// The pause after each read of standard error, which bounds the time that a noisy process costs the node.
 const ERROR_PAUSE: Duration = Duration::from_millis(2);
+/// How much lower than the node's the priority of a started command is: it gets about a tenth of a contested core.
+const NICENESS: i32 = 10;
 
 /// An entry of the node's configuration.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -79,13 +81,21 @@ impl LastErrors {
 /// A process with all its descendants, which cannot leave its group.
 struct Group(Child);
 
+impl Group {
+    fn id(&self) -> Option<Pid> {
+        Pid::from_raw(self.0.id()?.try_into().ok()?)
+    }
+
+    fn lower_priority(&self) {
+        if let Some((group, own)) = self.id().zip(getpriority_process(None).ok()) {
+            let _ended = setpriority_pgrp(Some(group), own + NICENESS);
+        }
+    }
+}
+
 impl Drop for Group {
     fn drop(&mut self) {
-        if let Some(group) = self
-            .0
-            .id()
-            .and_then(|id| Pid::from_raw(id.try_into().ok()?))
-        {
+        if let Some(group) = self.id() {
             let _ended = kill_process_group(group, Signal::KILL);
         }
     }
@@ -140,7 +150,7 @@ impl Command {
         let (masked, mut sink) = duplex(READ_BYTES);
         network.spawn(async move {
             let forwarding = async {
-                supervision.forward(output, &mut sink).await;
+                supervision.forward(&group, output, &mut sink).await;
                 drop(group);
             };
             // The sink closes last, so that the session knows the last errors when it learns of the end.
@@ -153,9 +163,19 @@ impl Command {
 
 impl Supervision {
     /// Returns when the output ends or exceeds its allowance.
-    async fn forward(&self, mut output: impl AsyncRead + Unpin, sink: &mut DuplexStream) {
+    async fn forward(
+        &self,
+        group: &Group,
+        mut output: impl AsyncRead + Unpin,
+        sink: &mut DuplexStream,
+    ) {
         let (mut masked, mut buffer) = (self.masker.clone().stream(), vec![0; READ_BYTES]);
+        let mut is_starting = true;
         while let Ok(length @ 1..) = output.read(&mut buffer).await {
+            // Not earlier: an interpreter needs a second of processor time to start, and on a busy machine would miss its deadline.
+            if std::mem::take(&mut is_starting) {
+                group.lower_priority();
+            }
             if !self.allowance.take(length) {
                 return self.errors.add(b" (killed: it has written too much)");
             }

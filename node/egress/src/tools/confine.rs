@@ -12,7 +12,7 @@ use landlock::{
     RulesetStatus, Scope, path_beneath_rules,
 };
 use rustix::process::{
-    Resource, Rlimit, Signal, getppid, nice, set_parent_process_death_signal, setrlimit,
+    Resource, Rlimit, Signal, getppid, set_parent_process_death_signal, setrlimit,
 };
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
@@ -115,9 +115,14 @@ fn run(encoded: &str) -> io::Result<Infallible> {
     };
     limit(Resource::Core, 0)?;
     limit(Resource::Data, command.memory_bytes_max)?;
-    // The node and its programs come first, for memory and for the processor. Not every system has the file.
+    // Without memory the kernel ends the command before the node. Not every system has the file.
     let _preferred = std::fs::write("/proc/self/oom_score_adj", "900");
-    nice(10)?;
+    if let Some(folder) = command.write.iter().find(|folder| !folder.exists()) {
+        return Err(io::Error::other(format!(
+            "`{}` in `write` does not exist",
+            folder.display()
+        )));
+    }
     std::env::set_current_dir(command.write.first().map_or(Path::new("/"), |path| path))?;
     drop_capabilities()?;
     if restrict_files(&command, program).map_err(io::Error::other)? == RulesetStatus::NotEnforced {

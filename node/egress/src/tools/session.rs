@@ -53,7 +53,6 @@ const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
 const NAME_BYTES_MAX: usize = 63;
 /// Requests to one server at a time.
 const REQUESTS_MAX: usize = 1_024;
-const OTHER_REVISION: &str = "the tool's server refuses the revision of the protocol";
 
 /// The way to a server.
 #[derive(Clone, Debug)]
@@ -81,6 +80,19 @@ impl Allowance {
                 left.checked_sub(bytes)
             });
         taken.is_ok()
+    }
+}
+
+/// An attempt to open a session has failed.
+enum OpenError {
+    /// The server does not have the revision of the protocol.
+    Revision(CallFailure),
+    Other(CallFailure),
+}
+
+impl From<CallFailure> for OpenError {
+    fn from(failure: CallFailure) -> Self {
+        Self::Other(failure)
     }
 }
 
@@ -140,14 +152,15 @@ impl Session {
                 masker.clone(),
             ))
         };
-        match open(either).await {
+        let opened = match open(either).await {
             // A server that needs more than 10 s to start has read the first requests of both revisions.
-            Err(failure) if failure.reason.starts_with(OTHER_REVISION) => {
+            Err(OpenError::Revision(_)) => {
                 let preferred_versions = newest();
                 open(ClientLifecycleMode::Discover { preferred_versions }).await
             }
             opened => opened,
-        }
+        };
+        opened.map_err(|(OpenError::Revision(failure) | OpenError::Other(failure))| failure)
     }
 
     async fn open_as(
@@ -156,7 +169,7 @@ impl Session {
         endpoint: &Endpoint,
         secret: Option<&SecretValue>,
         masker: Masker,
-    ) -> Result<Self, CallFailure> {
+    ) -> Result<Self, OpenError> {
         let stop = client.network().stop();
         let guard = stop.clone().drop_guard();
         let (allowance, errors) = (
@@ -203,8 +216,16 @@ impl Session {
                 .await
             }
         };
+        let service = service.map_err(|error| {
+            let failure = explained(not_opened(&error), &errors, &masker);
+            if is_of_revision(&error) {
+                OpenError::Revision(failure)
+            } else {
+                OpenError::Other(failure)
+            }
+        })?;
         Ok(Self {
-            service: service.map_err(|error| explained(not_opened(&error), &errors, &masker))?,
+            service,
             masker,
             allowance,
             errors,
@@ -384,17 +405,22 @@ fn of_transport(error: &DynamicTransportError) -> CallFailure {
     }
 }
 
+fn is_of_revision(error: &ClientInitializeError) -> bool {
+    match error {
+        ClientInitializeError::LegacyFallbackFailed { fallback, .. } => is_of_revision(fallback),
+        ClientInitializeError::JsonRpcError(error) => {
+            error.code == ErrorCode::UNSUPPORTED_PROTOCOL_VERSION
+        }
+        _ => false,
+    }
+}
+
 fn not_opened(error: &ClientInitializeError) -> CallFailure {
     match error {
         ClientInitializeError::TransportError { error, .. } => of_transport(error),
         ClientInitializeError::LegacyFallbackFailed { fallback, .. } => not_opened(fallback),
         ClientInitializeError::ConnectionClosed(_) => {
             FailureKind::Unreachable.because("the tool's server has ended before it answered; a command needs its interpreter and files in `read`")
-        }
-        ClientInitializeError::JsonRpcError(error)
-            if error.code == ErrorCode::UNSUPPORTED_PROTOCOL_VERSION =>
-        {
-            FailureKind::Failed.because(format!("{OTHER_REVISION}: {}", error.message))
         }
         ClientInitializeError::JsonRpcError(error) => FailureKind::Failed.because(format!(
             "the tool's server refuses the session: {}",

@@ -13,7 +13,7 @@ use caxton_egress::FailureKind;
 
 use super::rows::{
     RowPath, RowsQuery, check_bound, delete, found, list, of_server, permit_write, resource,
-    server, usable_secret,
+    secret_words, server, usable_secret,
 };
 use crate::{
     access::change_record,
@@ -208,9 +208,10 @@ pub(crate) async fn set_model(
             .remedy("add the address to `egress.allow_private` on each node, and restart it"));
     }
     let effect = format!(
-        "sets model {address} to `{}` of {provider} at {}",
+        "sets model {address} to `{}` of {provider} at {}, with {}",
         row.model,
-        to.origin()
+        to.origin(),
+        secret_words(row.secret.as_ref())
     );
     let change = |access: &mut Access| access.set_model(&address, row);
     node.change_row(&caller, (event, effect), dry_run, change, |access| {

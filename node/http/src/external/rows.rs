@@ -145,10 +145,15 @@ pub(super) async fn permit_write<'a>(
     } else {
         (PolicyAction::Register, EventType::ResourceCreated)
     };
-    Ok((
-        plane.permit(caller, action, resource(kind, name)).await?,
-        event,
-    ))
+    let node = plane.permit(caller, action, resource(kind, name)).await?;
+    // SECURITY: an earlier release refuses an access document with such a row, and with it all later revocations.
+    let cluster = node.cluster.as_ref().filter(|_| !exists);
+    if let Some(member) = cluster.and_then(|cluster| cluster.control.earlier_member()) {
+        let detail =
+            format!("member `{member}` runs an earlier release, which cannot store a {kind}");
+        return Err(Failure::new(codes::CONFLICT, detail).remedy("upgrade all nodes first"));
+    }
+    Ok((node, event))
 }
 
 /// A secret that a model, tool or webhook of `tenant` is to use, if the caller may use it.
@@ -203,6 +208,14 @@ pub(super) fn check_bound((name, row): (&Address, &SecretRow), origin: &WebOrigi
         Failure::invalid(format!("secret `{name}` is not bound to `{origin}`"))
             .remedy("a secret gets its hosts only together with its value: set it again")
             .command(format!("caxton secret set {name} --stdin --host {origin}")),
+    )
+}
+
+/// The secret of a model or tool, for a dry run and the audit log.
+pub(super) fn secret_words(secret: Option<&Name>) -> String {
+    secret.map_or_else(
+        || "no secret".to_owned(),
+        |secret| format!("secret `{secret}`"),
     )
 }
 

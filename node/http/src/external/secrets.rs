@@ -60,6 +60,8 @@ pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow
         .to_owned(),
         state: if node.external.is_locked(row) {
             "locked"
+        } else if node.external.is_missing(name, row) {
+            "missing"
         } else if is_due && row.sealed.is_some() {
             "due"
         } else {

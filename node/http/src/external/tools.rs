@@ -13,12 +13,12 @@ use caxton_api::{
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Digest, ExternalKind, Name, PolicyAction};
 use caxton_control::access::document::{Access, ChangeError, ToolRow, ToolServer};
-use caxton_egress::CallFailure;
+use caxton_egress::{CallFailure, Destination, FailureKind};
 use caxton_runtime::external::Listing;
 
 use super::rows::{
     RowPath, RowsQuery, check_bound, delete, found, list, of_server, permit_write, resource,
-    server, usable_secret,
+    secret_words, server, usable_secret,
 };
 use crate::{
     access::change_record,
@@ -118,9 +118,7 @@ async fn inspect(
         .map(|secret| Address::new(name.tenant.clone(), secret));
     let mut secret = None;
     if let Some(address) = &address {
-        let deleted = || {
-            caxton_egress::FailureKind::NotFound.because(format!("secret `{address}` was deleted"))
-        };
+        let deleted = || FailureKind::NotFound.because(format!("secret `{address}` was deleted"));
         secret = Some((address, access.secrets.get(address).ok_or_else(deleted)?));
         node.record_event(
             caller,
@@ -132,7 +130,7 @@ async fn inspect(
     Box::pin(node.external.inspect(&name.tenant, &row.server, secret)).await
 }
 
-/// Lists the servers of tools that the caller may see, as they were approved.
+/// Lists the servers of tools that the caller may see, with their approved tools. No server is asked.
 #[utoipa::path(get, path = paths::TOOLS, tag = "tools", params(RowsQuery),
     responses((status = 200, description = "A page of servers, by name", body = Page<Shown>)))]
 pub(crate) async fn list_tools(
@@ -145,7 +143,20 @@ pub(crate) async fn list_tools(
         &caller,
         query,
         (KIND, &plane.access().tools),
-        |_, name, row| shape(name, row, None),
+        |node, name, row| {
+            let (mut shown, changed) = (
+                shape(name, row, None),
+                node.external.changed_tools(name, row),
+            );
+            for tool in shown
+                .tools
+                .iter_mut()
+                .filter(|tool| changed.contains(&tool.name))
+            {
+                "changed".clone_into(&mut tool.state);
+            }
+            shown
+        },
     )
     .await
 }
@@ -264,10 +275,19 @@ pub(crate) async fn set_tool(
     row.approved = before
         .filter(|before| before.server == row.server)
         .map_or_else(|| digests(&listing), |before| before.approved.clone());
+    let server = match &row.server {
+        // The rest of a URL can contain a key.
+        ToolServer::Url(url) => Destination::parse(url)
+            .map_err(|failure| of_server(&failure))?
+            .origin()
+            .to_string(),
+        ToolServer::Command(entry) => format!("command `{entry}`"),
+    };
     let (effect, shown) = (
         format!(
-            "sets the server of tools {name}, with {}",
-            counted(row.approved.len(), "tool")
+            "sets the server of tools {name} to {server}, with {} and {}",
+            counted(row.approved.len(), "tool"),
+            secret_words(row.secret.as_ref())
         ),
         shape(&name, &row, Some(&listing)),
     );

@@ -118,6 +118,7 @@ mod tests {
             control_group: None,
             validities: vec![key.named("ci")],
             secrets: None,
+            changed_tools: 0,
             is_without_jwt_keys: false,
             has_workers: false,
             encryption: None,

@@ -42,6 +42,7 @@ fn settle(planner: &mut Planner) {
                 last: (1, copy.voter.0),
                 agents: 0,
                 is_prepared: true,
+                lacks_secret: false,
                 damage: None,
                 leadership: leadership.take(),
             };

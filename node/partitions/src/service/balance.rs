@@ -1,4 +1,5 @@
-//! Hands each partition to the node that should lead it: the first of its copies that is fit, current and stable.
+//! Hands each partition to the node that should lead it: the first of its copies that is fit, current and stable, and has the
+//! secrets of its agents.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -55,7 +56,8 @@ impl CopyService {
         let (layout, id, fitness) = (self.layout(), own.replica.id(), self.fitness());
         let row = layout.partitions.get(&own.partition)?;
         let position = row.copies.iter().position(|copy| copy.voter == id);
-        if fitness == Fitness::Fit && position == Some(0) {
+        let lacks_secret = own.lacks_secret();
+        if fitness == Fitness::Fit && position == Some(0) && !lacks_secret {
             return None;
         }
         let (view, reports) = (own.replica.view(), self.reports());
@@ -63,21 +65,22 @@ impl CopyService {
             let is_current =
                 view.followers.get(&copy.voter)?.is_current && view.voters.contains(&copy.voter);
             let other = reports.0.get(&copy.node)?.fitness;
-            let is_prepared =
-                reports.of(own.partition, copy)?.is_prepared || fitness == Fitness::Stopping;
+            let report = reports.of(own.partition, copy)?;
+            let is_prepared = report.is_prepared || fitness == Fitness::Stopping;
+            let standing = (other, report.lacks_secret);
             let is_better = match position {
                 Some(position) => {
-                    other < fitness
-                        || (other == Fitness::Fit
+                    standing < (fitness, lacks_secret)
+                        || (standing == (Fitness::Fit, lacks_secret)
                             && rank < position
                             && self.fit_for(&copy.node) >= STABLE_AFTER)
                 }
                 None => other < Fitness::Stopping,
             };
-            (is_current && is_prepared && is_better).then_some((other, rank, copy))
+            (is_current && is_prepared && is_better).then_some((standing, rank, copy))
         });
         candidates
-            .min_by_key(|(other, rank, _)| (*other, *rank))
+            .min_by_key(|(standing, rank, _)| (*standing, *rank))
             .map(|(_, _, copy)| copy.clone())
     }
 

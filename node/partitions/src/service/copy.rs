@@ -1,7 +1,10 @@
 //! One open copy: founds its group, follows its leader, and leads when it is elected.
 
 use std::{
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -109,6 +112,7 @@ pub(super) struct LocalCopy {
     /// Messages of the former leader, and when they have arrived.
     pub(super) carried: Mutex<Option<(Instant, Vec<Carried>)>>,
     programs: Mutex<Programs>,
+    lacks_secret: AtomicBool,
     has_crashed: CancellationToken,
     pub(super) stop: CancellationToken,
     tasks: TaskTracker,
@@ -129,6 +133,7 @@ impl LocalCopy {
             leading: Mutex::default(),
             carried: Mutex::default(),
             programs: Mutex::default(),
+            lacks_secret: AtomicBool::new(false),
             has_crashed: CancellationToken::new(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -210,6 +215,16 @@ impl LocalCopy {
         };
     }
 
+    /// Whether one of its agents needs a secret that this node cannot use.
+    pub(super) fn lacks_secret(&self) -> bool {
+        self.lacks_secret.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether that has changed.
+    pub(super) fn set_lacks_secret(&self, lacks: bool) -> bool {
+        self.lacks_secret.swap(lacks, Ordering::Relaxed) != lacks
+    }
+
     fn note_leader(&self, service: &CopyService) {
         self.changed.send_replace(());
         let view = self.replica.view();
@@ -279,6 +294,7 @@ impl LocalCopy {
             last: view.last,
             agents: self.replica.rows().agent_count(),
             is_prepared: self.is_prepared(),
+            lacks_secret: self.lacks_secret(),
             damage: None,
             leadership,
         }

@@ -129,6 +129,7 @@ impl CopyService {
                         last: (0, 0),
                         agents: 0,
                         is_prepared: false,
+                        lacks_secret: false,
                         damage,
                         leadership: None,
                     },

@@ -1,4 +1,5 @@
-//! The periodic work on an opened disk: ticks the copies, saves their rows, purges their log, and prepares their programs.
+//! The periodic work on an opened disk: ticks the copies, saves their rows, purges their log, prepares their programs and
+//! checks their secrets.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
@@ -32,6 +33,9 @@ const COMPACT_EVERY: Duration = Duration::from_secs(10);
 /// The pause after programs could not be prepared.
 const PREPARE_AGAIN: Duration = Duration::from_secs(2);
 
+/// The time between two checks of the agents' secrets. A node that lacks a key reads all its agents each time.
+const CHECK_SECRETS_EVERY: Duration = Duration::from_secs(2);
+
 /// The entries that can be purged, and those of the generation after them.
 #[derive(Default)]
 struct Generations {
@@ -43,7 +47,13 @@ struct Generations {
 impl Session {
     /// Returns when the session has ended.
     pub(super) async fn keep_up(&self, service: &CopyService, host: &dyn Host) {
-        let cancellable = async { tokio::join!(self.tick(service), self.prepare(service, host)) };
+        let cancellable = async {
+            tokio::join!(
+                self.tick(service),
+                self.prepare(service, host),
+                self.check_secrets(service, host)
+            )
+        };
         tokio::join!(
             self.ended.run_until_cancelled(cancellable),
             self.save_and_purge(service)
@@ -59,12 +69,9 @@ impl Session {
                 return self.end(Ending::Error(error));
             }
             let layout = service.layout();
-            let reluctance = if service.fitness() == Fitness::Fit {
-                0
-            } else {
-                4
-            };
+            let is_fit = service.fitness() == Fitness::Fit;
             for copy in self.copies() {
+                let reluctance = if is_fit && !copy.lacks_secret() { 0 } else { 4 };
                 let row = layout.partitions.get(&copy.partition);
                 let leader = service.leader_of(copy.partition);
                 // The leader is not a candidate if it has failed.
@@ -99,6 +106,20 @@ impl Session {
                 }
             }
             sleep(pause).await;
+        }
+    }
+
+    /// Notes the copies whose agents this node cannot run, so that other nodes lead them.
+    async fn check_secrets(&self, service: &CopyService, host: &dyn Host) {
+        loop {
+            let has_locked = host.has_locked_secrets();
+            for copy in self.copies() {
+                let lacks = has_locked && host.lacks_secret(&copy.replica.rows().view().0);
+                if copy.set_lacks_secret(lacks) {
+                    service.changed.send_replace(());
+                }
+            }
+            sleep(CHECK_SECRETS_EVERY).await;
         }
     }
 

@@ -167,6 +167,14 @@ impl Host for SimulatedHost {
         Box::pin(async { true })
     }
 
+    fn has_locked_secrets(&self) -> bool {
+        false
+    }
+
+    fn lacks_secret(&self, _ledger: &StoredLedger) -> bool {
+        false
+    }
+
     fn refuse(&self, _messages: Vec<Carried>) {}
 
     /// Stores a forwarded message.

@@ -1,4 +1,4 @@
-//! One external call: its deadline, the authority that it needs, and the audit of the secrets that it uses.
+//! One external call: its caller, its deadline, and its events.
 
 use std::{
     borrow::Cow,
@@ -12,21 +12,15 @@ use caxton_actors::{
     new_message::NewMessage,
     ports::Authorship,
 };
-use caxton_audit::{CHAIN_MAX, Ending, Event, EventType, Severity, Text};
 use caxton_capabilities::{
-    Action, Address, AgentId, Digest, ExternalCaller, ExternalKind, Name, PolicyAction, Principal,
-    Refusal, Resource, ResourceId, Right, TokenDenied, Verified, allow::DeniedReason,
+    Address, AgentId, Digest, ExternalKind, Name, Principal, Refusal, Verified,
 };
-use caxton_control::access::{
-    document::{Classification, SecretRow},
-    service::InForce,
-};
-use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder, SecretValue};
-use caxton_sandbox::{AgentError, CallError, ExternalCall, ExternalEvent, Limits};
+use caxton_egress::{CallFailure, FailureKind, Masker, SecretValue};
+use caxton_sandbox::{CallError, ExternalCall, ExternalEvent, Limits};
 use caxton_store::history::logs::LineMessage;
 use tokio::{sync::mpsc, time::timeout};
 
-use super::{record::Record, service::External, values::ValueError};
+use super::{record::Record, service::External};
 use crate::{host::ProgramHost, refusals::line_time};
 
 /// What the calls of one instance leave for its host.
@@ -39,6 +33,14 @@ pub(crate) struct CallEffects {
 }
 
 impl CallEffects {
+    /// Notes that the program has read this value.
+    pub(super) fn reveal(&self, value: &Arc<SecretValue>) {
+        self.revealed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .add(value);
+    }
+
     /// A text of the program without the secrets that it has read.
     pub(crate) fn masked<'a>(&self, text: &'a str) -> Cow<'a, str> {
         let revealed = self.revealed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -223,158 +225,8 @@ impl Call<'_> {
         Ok(Address::new(self.caller.address.tenant.clone(), name))
     }
 
-    /// The right to a secret, model or tool with this name.
-    pub(super) fn right(&self, action: Action, name: &str) -> Result<Right, CallFailure> {
-        let thing = name
-            .parse()
-            .map_err(|error| FailureKind::Invalid.because(format!("invalid name: {error}")))?;
-        Ok(Right::new(
-            action,
-            Resource::Thing(self.caller.address.tenant.clone(), thing),
-        ))
-    }
-
-    /// Decides by the token, if the use needs a right, and by the policies.
-    pub(super) fn decide(
-        &self,
-        in_force: &InForce,
-        right: Option<&Right>,
-        (action, kind, name): (PolicyAction, ExternalKind, &str),
-        classification: Option<Classification>,
-    ) -> Result<(), Refusal> {
-        let (
-            Caller {
-                address: agent,
-                handled,
-                ..
-            },
-            now,
-        ) = (self.caller, self.service.environment.now());
-        let (trust, token) = (
-            in_force.trust(),
-            self.caller.token.as_ref().map_err(Clone::clone)?,
-        );
-        let caller = ExternalCaller {
-            agent,
-            token,
-            conversation: Some(handled.conversation),
-        };
-        let behalf = right
-            .map(|right| trust.token_allows(caller, right, now))
-            .transpose()?;
-        let resource = ResourceId::External(kind, agent.tenant.clone(), name.into());
-        let classification = classification.map(Classification::as_str);
-        trust.policies_permit(
-            agent,
-            &behalf.unwrap_or_default(),
-            (action, resource),
-            classification,
-            now,
-        )
-    }
-
-    /// [`Self::decide`], with an audit event for a refusal.
-    pub(super) fn authorize(
-        &self,
-        in_force: &InForce,
-        right: Option<&Right>,
-        request: (PolicyAction, ExternalKind, &str),
-        classification: Option<Classification>,
-    ) -> Result<(), CallFailure> {
-        let Err(refusal) = self.decide(in_force, right, request, classification) else {
-            return Ok(());
-        };
-        let (action, kind, name) = request;
-        let reason = match (&refusal, right) {
-            (
-                Refusal::Token(TokenDenied {
-                    reason: DeniedReason::Right,
-                    ..
-                }),
-                Some(right),
-            ) => format!("the agent has no right `{right}`"),
-            _ => format!("`{action}` of {kind} `{name}` is not permitted: {refusal}"),
-        };
-        let failure = self.deny(request, &reason, &refusal.public_text());
-        if in_force
-            .trust()
-            .is_stale(self.service.environment.now())
-            .is_some()
-        {
-            self.note_outage(&reason);
-        }
-        Err(failure)
-    }
-
-    /// Audits a refusal. Only the audit log gets `details`.
-    pub(super) fn deny(
-        &self,
-        request: (PolicyAction, ExternalKind, &str),
-        reason: &str,
-        details: &str,
-    ) -> CallFailure {
-        let failure = FailureKind::Denied.because(reason);
-        let mut event = self.event(EventType::AuthorizationDeny, request);
-        event.severity = Severity::Low;
-        let words = if details.is_empty() {
-            failure.reason.clone()
-        } else {
-            format!("{failure} ({details})")
-        };
-        self.service
-            .audit
-            .append(event.ended(Ending::Denied, &self.caller.effects.masked(&words)));
-        failure
-    }
-
-    fn event(
-        &self,
-        kind: EventType,
-        (action, resource, name): (PolicyAction, ExternalKind, &str),
-    ) -> Event {
-        let Caller {
-            address,
-            handled,
-            token,
-            ..
-        } = self.caller;
-        let resource = format!("{resource}:{}/{name}", address.tenant);
-        let mut event = self.service.audit.event(
-            kind,
-            action.as_str(),
-            &self.caller.effects.masked(&resource),
-        );
-        event.actor = Text::escape(&address.to_string());
-        event.context.tenant = Some(Text::escape(address.tenant.as_str()));
-        event.context.trace_id = Some(Text::escape(&handled.trace.trace.to_string()));
-        event.context.credential_id = token
-            .iter()
-            .flat_map(|token| token.token().ids())
-            .next()
-            .map(|id| Text::escape(&id.to_string()));
-        // Those on whose behalf the message was sent, the agents that wait for the reply, its sender, and this agent.
-        let callers = handled.callers.iter().map(ToString::to_string);
-        let all = handled
-            .behalf
-            .iter()
-            .map(ToString::to_string)
-            .chain(callers);
-        let mut chain: Vec<String> = all
-            .chain([handled.sender.to_string(), address.to_string()])
-            .collect();
-        chain.dedup();
-        chain.drain(1..=chain.len().saturating_sub(CHAIN_MAX).min(chain.len() - 1));
-        event.context.chain = chain
-            .iter()
-            .map(|one| Text::escape(one))
-            .collect::<Vec<_>>()
-            .try_into()
-            .unwrap_or_default();
-        event
-    }
-
     /// The reaction then has no effect, and a durable message is handled again.
-    fn note_outage(&self, reason: &str) {
+    pub(super) fn note_outage(&self, reason: &str) {
         *self
             .caller
             .effects
@@ -382,143 +234,4 @@ impl Call<'_> {
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = Some(reason.to_owned());
     }
-
-    pub(super) fn unavailable(&self, name: &Address, error: &ValueError) -> CallFailure {
-        let reason = format!(
-            "node `{}` cannot use secret `{name}`: {error}",
-            self.service.node
-        );
-        if error.is_of_node() {
-            self.note_outage(&reason);
-        }
-        FailureKind::NotFound.because(reason)
-    }
-
-    /// The value of a secret whose use is permitted. The use is audited first.
-    pub(super) async fn use_secret(
-        &self,
-        (name, row): (&Address, &SecretRow),
-        action: PolicyAction,
-        purpose: &str,
-        masker: &mut Masker,
-    ) -> Result<Arc<SecretValue>, CallFailure> {
-        let value = self.service.value(name, row, masker).await;
-        let value = value.map_err(|error| self.unavailable(name, &error))?;
-        let words = format!(
-            "{}, version {}, {}",
-            row.classification,
-            row.version,
-            self.caller.effects.masked(purpose)
-        );
-        let event = self.event(
-            EventType::AuthorizationAllow,
-            (action, ExternalKind::Secret, name.agent.as_str()),
-        );
-        let (event, audit) = (event.ended(Ending::Success, &words), &self.service.audit);
-        let is_grave =
-            action == PolicyAction::SecretRead || row.classification == Classification::Restricted;
-        let recorded = if is_grave || self.service.audits_before {
-            audit.record(event).await
-        } else {
-            audit.record_message(event).await
-        };
-        // SECURITY: a use that cannot be audited is refused.
-        recorded.map_err(|error| {
-            let reason = format!("the use of secret `{name}` cannot be audited: {error}");
-            self.note_outage(&reason);
-            FailureKind::Busy.because(reason)
-        })?;
-        self.record.add_secret(&name.agent);
-        Ok(value)
-    }
-
-    /// The row of a secret that was granted to the agent.
-    pub(super) fn granted<'r>(
-        &self,
-        in_force: &'r InForce,
-        name: &Address,
-        action: PolicyAction,
-    ) -> Result<&'r SecretRow, CallFailure> {
-        let agent = &self.caller.address;
-        let row = in_force
-            .access
-            .secrets
-            .get(name)
-            .filter(|row| row.is_granted(&agent.agent));
-        row.ok_or_else(|| {
-            self.deny(
-                (action, ExternalKind::Secret, name.agent.as_str()),
-                &not_granted(&name.agent, agent),
-                "",
-            )
-        })
-    }
-
-    async fn read_secret(&self, name: &str) -> Result<ExternalEvent, CallFailure> {
-        let (in_force, address) = (
-            self.service.access.in_force(),
-            self.named(ExternalKind::Secret, name)?,
-        );
-        let request = (PolicyAction::SecretRead, ExternalKind::Secret, name);
-        let row = self.granted(&in_force, &address, request.0)?;
-        self.authorize(
-            &in_force,
-            Some(&self.right(Action::Secret, name)?),
-            request,
-            Some(row.classification),
-        )?;
-        if row.classification == Classification::Restricted {
-            return Err(self.deny(
-                request,
-                &format!("secret `{name}` is restricted: programs can use only its placeholder"),
-                "",
-            ));
-        }
-        let value = self
-            .use_secret(
-                (&address, row),
-                request.0,
-                "read by the program",
-                &mut Masker::default(),
-            )
-            .await?;
-        self.caller
-            .effects
-            .revealed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .add(&value);
-        Ok(ExternalEvent::Value(value.expose().to_vec()))
-    }
-}
-
-impl External {
-    /// The placeholder of a secret for an agent that it was granted to.
-    pub(crate) fn placeholder(
-        &self,
-        name: &str,
-        id: AgentId,
-        agent: &Address,
-    ) -> Result<String, AgentError> {
-        let name: Name = name
-            .parse()
-            .map_err(|error| AgentError::Invalid(format!("invalid name of a secret: {error}")))?;
-        let in_force = self.access.in_force();
-        let row = in_force
-            .access
-            .secrets
-            .get(&Address::new(agent.tenant.clone(), name.clone()));
-        let row = row
-            .filter(|row| row.is_granted(&agent.agent))
-            .ok_or_else(|| AgentError::Denied(not_granted(&name, agent)))?;
-        Ok(Placeholder::new(&name, row.salt.as_bytes(), id.uuid().as_bytes()).to_string())
-    }
-}
-
-/// Does not tell an agent which secrets exist.
-fn not_granted(secret: &Name, agent: &Address) -> String {
-    format!(
-        "secret `{secret}` does not exist or is not granted to the agent: caxton secret grant {}/{secret} --to {}",
-        agent.tenant, agent.agent
-    )
 }

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! open_calls   the calls of one reaction: each is a task, which the reaction's end cancels
-//!   call         one call: its deadline, rights, secrets and audit events
+//!   call         one call: its deadline and its events
+//!     authorize, secrets    its rights, and the secrets that it uses; both write audit events
 //!     http, models, tools   what each kind adds; `caxton_egress` speaks their protocols
 //!   record       its hop in the trace, and its metrics
 //! service      what all calls of a node share
@@ -12,12 +13,14 @@
 //!   upkeep       new data keys, and the end of unused sessions
 //! ```
 
+mod authorize;
 mod budgets;
 mod call;
 mod http;
 mod models;
 mod open_calls;
 mod record;
+mod secrets;
 mod service;
 mod sessions;
 mod tools;
@@ -28,6 +31,6 @@ pub use budgets::Used;
 pub(crate) use call::{CallEffects, Caller};
 pub(crate) use open_calls::OpenCalls;
 pub use record::Measures;
-pub use service::{External, ExternalParts, OpenExternalError};
+pub use service::{External, ExternalParts, OpenExternalError, refuse_exposure};
 pub use sessions::Listing;
 pub use values::{VALUE_BYTES_MAX, ValueError};

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_actors::ports::{Version, unix_ms};
+use caxton_actors::ports::{AgentRecord, Desired, Version, unix_ms};
 use caxton_capabilities::{Action, Address, Grant, Name, Pattern, TenantId};
 use caxton_config::{Config, MessageAudit, ToolCommand};
 use caxton_control::{
@@ -95,8 +95,12 @@ impl ExternalParts {
     }
 }
 
-/// SECURITY: a command runs as the node's user, so only its paths keep it from the node's files.
-fn refuse_exposure(config: &Config, data: &std::path::Path) -> Result<(), OpenExternalError> {
+/// Checks that no command can reach the node's data or keys. SECURITY: a command runs as the node's user, so only its paths keep
+/// it from them.
+///
+/// # Errors
+/// [`OpenExternalError::Exposed`].
+pub fn refuse_exposure(config: &Config, data: &std::path::Path) -> Result<(), OpenExternalError> {
     let (secrets, real) = (&config.secrets, |path: &std::path::Path| {
         path.canonicalize().ok()
     });
@@ -275,13 +279,10 @@ impl External {
         &self,
         agent: &Address,
         version: &Version,
-        imports: &[String],
+        has_placeholders: bool,
     ) -> Option<String> {
         let access = Arc::clone(&self.access.in_force().access);
         let mut secrets = of_tenant(&access.secrets, &agent.tenant);
-        let may_use = imports
-            .iter()
-            .any(|name| name.starts_with("caxton:agent/secrets"));
         let grants = || {
             version
                 .rights
@@ -301,14 +302,34 @@ impl External {
         };
         secrets.find_map(|(name, row)| {
             let error = self.values.check(row).err()?;
-            let is_needed = (may_use && row.is_granted(&agent.agent)) || has_user(&name.agent);
+            let is_needed =
+                (has_placeholders && row.is_granted(&agent.agent)) || has_user(&name.agent);
             is_needed.then(|| format!("node `{}` cannot use secret `{name}`: {error}", self.node))
         })
+    }
+
+    /// Whether this node lacks the key or the directory of any secret.
+    pub fn has_locked_secrets(&self) -> bool {
+        let access = Arc::clone(&self.access.in_force().access);
+        access.secrets.values().any(|row| self.is_locked(row))
+    }
+
+    /// Whether an agent may need a secret that this node cannot use. Its program is not inspected.
+    pub fn may_lack_secret(&self, agent: &AgentRecord) -> bool {
+        let version = agent
+            .current_version()
+            .filter(|_| agent.desired == Desired::Running);
+        version.is_some_and(|version| self.lacks_secret(&agent.address, version, true).is_some())
     }
 
     /// Whether this node lacks the key or the directory of a secret.
     pub fn is_locked(&self, row: &SecretRow) -> bool {
         self.values.check(row).is_err()
+    }
+
+    /// Whether this node's directory lacks the file of a secret.
+    pub fn is_missing(&self, name: &Address, row: &SecretRow) -> bool {
+        row.sealed.is_none() && !self.values.has_file(name)
     }
 
     /// The secrets of the cluster as this node can use them; `None` if there are none.
@@ -318,14 +339,15 @@ impl External {
             all: access.secrets.len(),
             ..SecretCounts::default()
         };
-        for row in access.secrets.values() {
+        for (name, row) in &access.secrets {
             match (&row.sealed, self.values.check(row).is_ok()) {
                 (Some(sealed), true) => {
                     counts.of_previous_key +=
                         usize::from(Some(&*sealed.kek) != self.values.keys.current_id())
                 }
                 (Some(_), false) => counts.locked += 1,
-                (None, is_usable) => counts.without_directory += usize::from(!is_usable),
+                (None, true) => counts.without_file += usize::from(!self.values.has_file(name)),
+                (None, false) => counts.without_directory += 1,
             }
         }
         (counts.all > 0).then_some(counts)

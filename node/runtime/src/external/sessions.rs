@@ -7,7 +7,7 @@ use std::{
 };
 
 use caxton_capabilities::{Address, Name, TenantId};
-use caxton_control::access::document::{Access, Binding, SecretRow, ToolServer};
+use caxton_control::access::document::{Access, Binding, SecretRow, ToolRow, ToolServer};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
     tools::{Command, Description, Endpoint, Session},
@@ -126,6 +126,32 @@ pub(super) fn is_bound(binding: &Binding, server: &ToolServer) -> bool {
 }
 
 impl External {
+    /// The approved tools of a server whose descriptions differed when an agent of this node last used it.
+    pub fn changed_tools(&self, name: &Address, row: &ToolRow) -> Vec<String> {
+        let slots = self.sessions.slots();
+        let slot = slots.get(name).filter(|slot| slot.server == row.server);
+        let last = slot.and_then(|slot| slot.last.try_lock().ok());
+        let Some(Some((_, Ok(listing)))) = last.as_deref() else {
+            return Vec::new();
+        };
+        let changed = listing.tools.iter().filter(|(tool, digest)| {
+            row.approved
+                .get(&tool.name)
+                .is_some_and(|approved| approved != digest)
+        });
+        changed.map(|(tool, _)| tool.name.clone()).collect()
+    }
+
+    /// The number of [`Self::changed_tools`] of all servers.
+    pub fn changed_tool_count(&self) -> usize {
+        let access = Arc::clone(&self.access.in_force().access);
+        access
+            .tools
+            .iter()
+            .map(|(name, row)| self.changed_tools(name, row).len())
+            .sum()
+    }
+
     fn endpoint(
         &self,
         tenant: &TenantId,

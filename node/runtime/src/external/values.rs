@@ -57,6 +57,8 @@ struct Cached {
     read_at: Instant,
     current: Arc<SecretValue>,
     previous: Option<Arc<SecretValue>>,
+    /// What the file contained before. It is masked, but not valid: a file has no grace period.
+    replaced: Option<Arc<SecretValue>>,
 }
 
 impl Cached {
@@ -98,6 +100,18 @@ impl Values {
         }
     }
 
+    /// Whether the directory has a file for this secret that is not empty.
+    pub(super) fn has_file(&self, name: &Address) -> bool {
+        let mut files = self
+            .directory
+            .iter()
+            .flat_map(|directory| files_of(directory, name));
+        files.any(|file| {
+            file.metadata()
+                .is_ok_and(|file| file.is_file() && file.len() > 0)
+        })
+    }
+
     /// Forgets the values of secrets that were deleted or changed.
     pub(super) fn retain(&self, access: &Access) {
         self.cached().retain(|name, cached| {
@@ -133,6 +147,7 @@ impl Values {
                 read_at: Instant::now(),
                 current: SecretValue::new(current, is_masked),
                 previous: previous.map(|bytes| SecretValue::new(bytes, is_masked)),
+                replaced: None,
             })
         })
         .await
@@ -148,16 +163,20 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// Kubernetes and systemd write flat directories; the Vault agent writes any.
+fn files_of(directory: &Path, name: &Address) -> [PathBuf; 2] {
+    let (tenant, secret) = (name.tenant.as_str(), name.agent.as_str());
+    [
+        directory.join(tenant).join(secret),
+        directory.join(format!("{tenant}.{secret}")),
+    ]
+}
+
 fn read_file(
     directory: &Path,
     name: &Address,
     is_masked: bool,
 ) -> Result<Zeroizing<Vec<u8>>, ValueError> {
-    let (tenant, secret) = (name.tenant.as_str(), name.agent.as_str());
-    for file in [
-        directory.join(tenant).join(secret),
-        directory.join(format!("{tenant}.{secret}")),
-    ] {
+    for file in files_of(directory, name) {
         // Reading a pipe could block for ever.
         match std::fs::metadata(&file) {
             Err(error)
@@ -183,7 +202,10 @@ fn read_file(
         }
         return Ok(value);
     }
-    Err(ValueError::NoFile(tenant.to_owned(), secret.to_owned()))
+    Err(ValueError::NoFile(
+        name.tenant.to_string(),
+        name.agent.to_string(),
+    ))
 }
 
 impl External {
@@ -196,11 +218,10 @@ impl External {
         name: &Address,
         row: &SecretRow,
     ) -> Result<(Arc<SecretValue>, Option<Arc<SecretValue>>), ValueError> {
-        let has_previous = row.sealed.is_none()
-            || row
-                .previous
-                .as_ref()
-                .is_some_and(|previous| self.now_ms() < previous.until_ms);
+        let has_previous = row
+            .previous
+            .as_ref()
+            .is_some_and(|previous| self.now_ms() < previous.until_ms);
         let of = |cached: &Cached| {
             (
                 Arc::clone(&cached.current),
@@ -215,13 +236,16 @@ impl External {
         }
         let mut loaded = self.values.load(name, row).await?;
         let mut cached = self.values.cached();
-        // Sessions are kept while the value is the same object.
         if let Some(before) = cached
             .remove(name)
             .filter(|before| before.source.0 == row.classification)
-            && before.current.expose() == loaded.current.expose()
         {
-            loaded.current = before.current;
+            if before.current.expose() == loaded.current.expose() {
+                // Sessions are kept while the value is the same object.
+                (loaded.current, loaded.replaced) = (before.current, before.replaced);
+            } else if row.sealed.is_none() {
+                loaded.replaced = Some(before.current);
+            }
         }
         let values = of(&loaded);
         cached.insert(name.clone(), loaded);
@@ -235,7 +259,14 @@ impl External {
         row: &SecretRow,
         masker: &mut Masker,
     ) -> Result<Arc<SecretValue>, ValueError> {
-        let (current, previous) = self.values(name, row).await?;
+        let (current, mut previous) = self.values(name, row).await?;
+        if row.sealed.is_none() {
+            previous = self
+                .values
+                .cached()
+                .get(name)
+                .and_then(|cached| cached.replaced.clone());
+        }
         previous
             .iter()
             .chain([&current])

@@ -93,7 +93,7 @@ def fetch(
     timeout: float | timedelta | None = None,
     follow_redirects: bool = True,
 ) -> Response:
-    """Makes an HTTP request and returns the response, with any status. Raises `FetchError` if there is none. Needs a
+    """Makes an HTTP request and returns the response, with any status. Raises `FetchError` if the call fails. Needs a
     right `http METHODS URL`, and the world `connected-agent`.
 
     The default method is `POST` with `body` or `json`, and otherwise `GET`. `json` adds `content-type:

@@ -156,7 +156,7 @@ def complete(
     max_tokens: int | None = None,
     temperature: float | None = None,
 ) -> Completion:
-    """The completion of a text, which is one `user` turn, or of turns. Raises `ModelError` if there is none.
+    """The completion of a text, which is one `user` turn, or of turns. Raises `ModelError` if the call fails.
 
     `system` is a turn before all others, and `tools` are those that the model may request. The default and maximum of
     `max_tokens` is the model's setting.

@@ -57,7 +57,7 @@ impl<In: ?Sized, Out> fmt::Debug for Handler<In, Out> {
 
 impl Node {
     /// The texts of [`Context::send_part`](crate::Context::send_part) in the last reaction, also if it failed, and
-    /// whoever sent its message.
+    /// for any sender.
     #[must_use]
     pub fn sent_parts(&self) -> Vec<String> {
         let parts = &self.state.borrow().outside.parts;

@@ -1,0 +1,150 @@
+//! The use of secrets by programs: grants, placeholders, reading a value, and the audit event of each use.
+
+use std::sync::Arc;
+
+use caxton_audit::{Ending, EventType};
+use caxton_capabilities::{Action, Address, AgentId, ExternalKind, Name, PolicyAction};
+use caxton_control::access::{
+    document::{Classification, SecretRow},
+    service::InForce,
+};
+use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder, SecretValue};
+use caxton_sandbox::{AgentError, ExternalEvent};
+
+use super::{call::Call, service::External, values::ValueError};
+
+impl Call<'_> {
+    pub(super) fn unavailable(&self, name: &Address, error: &ValueError) -> CallFailure {
+        let reason = format!(
+            "node `{}` cannot use secret `{name}`: {error}",
+            self.service.node
+        );
+        if error.is_of_node() {
+            self.note_outage(&reason);
+        }
+        FailureKind::NotFound.because(reason)
+    }
+
+    /// The value of a secret whose use is permitted. The use is audited first.
+    pub(super) async fn use_secret(
+        &self,
+        (name, row): (&Address, &SecretRow),
+        action: PolicyAction,
+        purpose: &str,
+        masker: &mut Masker,
+    ) -> Result<Arc<SecretValue>, CallFailure> {
+        let value = self.service.value(name, row, masker).await;
+        let value = value.map_err(|error| self.unavailable(name, &error))?;
+        let words = format!(
+            "{}, version {}, {}",
+            row.classification,
+            row.version,
+            self.caller.effects.masked(purpose)
+        );
+        let event = self.event(
+            EventType::AuthorizationAllow,
+            (action, ExternalKind::Secret, name.agent.as_str()),
+        );
+        let (event, audit) = (event.ended(Ending::Success, &words), &self.service.audit);
+        let is_grave =
+            action == PolicyAction::SecretRead || row.classification == Classification::Restricted;
+        let recorded = if is_grave || self.service.audits_before {
+            audit.record(event).await
+        } else {
+            audit.record_message(event).await
+        };
+        // SECURITY: a use that cannot be audited is refused.
+        recorded.map_err(|error| {
+            let reason = format!("the use of secret `{name}` cannot be audited: {error}");
+            self.note_outage(&reason);
+            FailureKind::Busy.because(reason)
+        })?;
+        self.record.add_secret(&name.agent);
+        Ok(value)
+    }
+
+    /// The row of a secret that was granted to the agent.
+    pub(super) fn granted<'r>(
+        &self,
+        in_force: &'r InForce,
+        name: &Address,
+        action: PolicyAction,
+    ) -> Result<&'r SecretRow, CallFailure> {
+        let agent = &self.caller.address;
+        let row = in_force
+            .access
+            .secrets
+            .get(name)
+            .filter(|row| row.is_granted(&agent.agent));
+        row.ok_or_else(|| {
+            self.deny(
+                (action, ExternalKind::Secret, name.agent.as_str()),
+                &not_granted(&name.agent, agent),
+                "",
+            )
+        })
+    }
+
+    pub(super) async fn read_secret(&self, name: &str) -> Result<ExternalEvent, CallFailure> {
+        let (in_force, address) = (
+            self.service.access.in_force(),
+            self.named(ExternalKind::Secret, name)?,
+        );
+        let request = (PolicyAction::SecretRead, ExternalKind::Secret, name);
+        let row = self.granted(&in_force, &address, request.0)?;
+        self.authorize(
+            &in_force,
+            Some(&self.right(Action::Secret, name)?),
+            request,
+            Some(row.classification),
+        )?;
+        if row.classification == Classification::Restricted {
+            return Err(self.deny(
+                request,
+                &format!("secret `{name}` is restricted: programs can use only its placeholder"),
+                "",
+            ));
+        }
+        let value = self
+            .use_secret(
+                (&address, row),
+                request.0,
+                "read by the program",
+                &mut Masker::default(),
+            )
+            .await?;
+        self.caller.effects.reveal(&value);
+        Ok(ExternalEvent::Value(value.expose().to_vec()))
+    }
+}
+
+impl External {
+    /// The placeholder of a secret for an agent that it was granted to.
+    pub(crate) fn placeholder(
+        &self,
+        name: &str,
+        id: AgentId,
+        agent: &Address,
+    ) -> Result<String, AgentError> {
+        let name: Name = name
+            .parse()
+            .map_err(|error| AgentError::Invalid(format!("invalid name of a secret: {error}")))?;
+        let in_force = self.access.in_force();
+        let row = in_force
+            .access
+            .secrets
+            .get(&Address::new(agent.tenant.clone(), name.clone()));
+        let row = row
+            .filter(|row| row.is_granted(&agent.agent))
+            .ok_or_else(|| AgentError::Denied(not_granted(&name, agent)))?;
+        Ok(Placeholder::new(&name, row.salt.as_bytes(), id.uuid().as_bytes()).to_string())
+    }
+}
+
+/// Does not tell an agent which secrets exist.
+fn not_granted(secret: &Name, agent: &Address) -> String {
+    format!(
+        "secret `{secret}` does not exist or is not granted to the agent: caxton secret grant {}/{secret} --to {}",
+        agent.tenant, agent.agent
+    )
+}
