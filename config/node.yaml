@@ -303,7 +303,7 @@ limits:
   # Size of one external request, and of its response, 1KiB to 64MiB.
   #external_bytes: 4MiB
 
-  # Bytes of an agent's HTTP requests and responses in one day (UTC), 1KiB to 1024TiB.
+  # Bytes of an agent's HTTP requests and responses in one day (UTC), 1KiB to 512TiB.
   #external_bytes_per_day: 1GiB
 
 # Compilation of a program, once at deployment, in a separate process.

@@ -104,7 +104,9 @@ impl Envelope {
             || (self.performative == Performative::Inform && self.is_hook())
     }
 
-    pub(crate) fn is_hook(&self) -> bool {
+    /// Whether this is the delivery of a webhook.
+    #[must_use]
+    pub fn is_hook(&self) -> bool {
         let label = self.reply_with.as_deref();
         label.is_some_and(|label| label.starts_with(HOOK))
     }

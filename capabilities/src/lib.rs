@@ -43,6 +43,7 @@ pub mod recent;
 pub mod request;
 pub mod right;
 pub mod scope;
+mod short_rights;
 pub mod spoken;
 pub mod standing;
 pub mod terms;
@@ -86,6 +87,7 @@ pub use request::{
 };
 pub use right::{Action, ParseRightError, Resource, Right, ThingName};
 pub use scope::{SCOPES_MAX, Scope, ScopeActions, ScopeError, Scopes};
+pub use short_rights::expand_right;
 pub use spoken::{SPOKEN_SECONDS, Spoken, SpokenRefused, SpokenSignature};
 pub use standing::{Quota, Standing};
 pub use terms::{Block, Origin, Rights, Terms, TermsError, TrustDomain};

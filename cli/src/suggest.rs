@@ -6,14 +6,22 @@ const SIMILARITY_MIN: f64 = 0.8;
 
 /// The name most similar to the typed one, if any is similar enough.
 pub(crate) fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    names
-        .map(|name| (strsim::jaro_winkler(typed, name), name))
-        .filter(|(_, name)| *name != typed)
+    let similarity = |name: &str| {
+        // The same tenant makes no two names similar.
+        let (typed, name) = match (typed.split_once('/'), name.split_once('/')) {
+            (Some((one, typed)), Some((other, name))) if one == other && !one.is_empty() => {
+                (typed, name)
+            }
+            _ => (typed, name),
+        };
+        let similarity = strsim::jaro_winkler(typed, name);
         // In a short name, one error costs much similarity.
-        .filter(|(similarity, name)| {
-            *similarity >= SIMILARITY_MIN
-                || (typed.len() >= 3 && strsim::damerau_levenshtein(typed, name) == 1)
-        })
+        let has_one_error = typed.len() >= 3 && strsim::damerau_levenshtein(typed, name) == 1;
+        (similarity >= SIMILARITY_MIN || has_one_error).then_some(similarity)
+    };
+    names
+        .filter(|name| *name != typed)
+        .filter_map(|name| Some((similarity(name)?, name)))
         .max_by(|(a, _), (b, _)| a.total_cmp(b))
         .map(|(_, name)| name)
 }
@@ -57,6 +65,14 @@ pub(crate) fn is_misspelt(typed: &str, meant: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_of_one_tenant_are_compared_without_it() {
+        let nearest = |typed: &str| nearest(typed, ["acme/llama", "acme/relay"].into_iter());
+        assert_eq!(nearest("acme/crm"), None);
+        assert_eq!(nearest("acme/lama"), Some("acme/llama"));
+        assert_eq!(nearest("acmee/relay"), Some("acme/relay"));
+    }
 
     #[test]
     fn typing_errors_get_a_suggestion() {

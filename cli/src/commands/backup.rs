@@ -239,7 +239,7 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
     );
     let progress = app.terminal.progress();
     progress.step("  verifying the backup …");
-    let (archive, contents) = trial_restore(&args.files, |file| file, &passphrase)?;
+    let (mut archive, contents) = trial_restore(&args.files, |file| file, &passphrase)?;
     if args.verify {
         drop(progress);
         return report(
@@ -269,6 +269,9 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
     }
     if wanted.is_empty() {
         wanted = all;
+    } else {
+        // SECURITY: an operator who restores one agent does not expect a deleted secret or webhook to be valid again.
+        archive.omit_external();
     }
     // This step changes nothing.
     let asking = app.client()?.with_dry_run(false);

@@ -3,7 +3,6 @@
 pub(crate) mod env_file;
 pub(super) mod project;
 pub(crate) mod project_file;
-mod rights;
 mod settings;
 
 use std::{fs, path::Path, time::Duration};
@@ -87,6 +86,12 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
     }
     if let Some(one) = planned.first() {
         let to = shown(&one.agent);
+        if done.first().is_some_and(has_only_external_rights) {
+            let tenant = &one.agent.tenant;
+            app.terminal.hint(&format!(
+                "  note  to reply to other agents, it also needs the right 'send {tenant}/*'"
+            ));
+        }
         if args.canary.is_some() {
             app.terminal
                 .hint(&format!("  next  caxton agent show {to} --watch"));
@@ -97,6 +102,21 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
         ));
     }
     Ok(Exit::Ok)
+}
+
+/// Whether rights for external calls have replaced the default right to send.
+fn has_only_external_rights(deployed: &Deployed) -> bool {
+    let rights = deployed
+        .agent
+        .settings
+        .as_ref()
+        .map_or(&[][..], |settings| &settings.rights);
+    let is_external = |right: &String| {
+        ["http ", "model ", "tool ", "secret "]
+            .iter()
+            .any(|action| right.starts_with(action))
+    };
+    !rights.is_empty() && rights.iter().all(is_external)
 }
 
 /// Builds a project and returns the settings of its file. A program without a project keeps its own settings.
@@ -233,7 +253,7 @@ impl Sender<'_> {
             .filter(|_| placement.nodes.len() == 1);
         let send = async |mut settings: Deployment| {
             for right in settings.rights.iter_mut().flatten() {
-                *right = rights::expanded(right, &one.agent.tenant);
+                *right = caxton_capabilities::expand_right(right, &one.agent.tenant);
             }
             let deployment = Deployment {
                 program: program.clone(),

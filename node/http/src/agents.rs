@@ -27,6 +27,7 @@ use super::{
     page::{limit, page},
     permit::{HandlerContext, Permitted, Shared},
     problem::{Answer, Failure},
+    token_rights::check_returning,
 };
 use crate::dry_run::{DryRunQuery, Outcome, planned, unchanged};
 
@@ -213,12 +214,32 @@ pub(super) async fn roll_back_agent(
 ) -> Answer<Outcome<Json<Deployed>>> {
     let begun = Instant::now();
     let node = plane.agent(&caller, PolicyAction::Deploy, &address).await?;
-    let done = node
-        .tree
-        .registry
-        .rollback(address, body.version, body.force, dry_run)
-        .await;
-    let plan = done.map_err(|error| unknown(&node, error))?;
+    let roll_back = async |dry_run| {
+        let done = node
+            .tree
+            .registry
+            .rollback(address.clone(), body.version, body.force, dry_run)
+            .await;
+        done.map_err(|error| unknown(&node, error))
+    };
+    let plan = roll_back(true).await?;
+    let rights = |number| {
+        let version = plan
+            .record
+            .versions
+            .iter()
+            .find(|version| version.number == number);
+        version.map_or(&[][..], |version| &version.rights)
+    };
+    let current = agent_record(&node, &address).await?.current;
+    check_returning(
+        &plane,
+        &caller,
+        &address,
+        rights(current),
+        rights(plan.record.current),
+    )
+    .await?;
     if dry_run {
         let (address, version) = (&plan.record.address, plan.record.current);
         if plan.outcome == PlanResult::Unchanged {
@@ -231,6 +252,7 @@ pub(super) async fn roll_back_agent(
             "rolls agent {address} back to version {version}, if that passes its trial: {changes}"
         ));
     }
+    let plan = roll_back(false).await?;
     record_deployment(&node, &caller, &plan).await;
     Ok(Outcome::Done(Json(deployed(&node, plan, false, begun))))
 }

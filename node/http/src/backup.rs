@@ -75,7 +75,7 @@ pub(super) async fn restore(
     match Box::pin(partitions(&node)?.restore(&step)).await? {
         Restored::Answer(bytes) => answer = bytes,
         Restored::Access(document) => {
-            let words = "operators, tenants, policies and revocations of a backup";
+            let words = "operators, tenants, policies, revocations, and any secrets, models, tools and webhooks of a backup";
             let event = ActionEvent {
                 words,
                 ..EventType::ResourceUpdated.into()

@@ -48,17 +48,54 @@ pub(super) async fn rights(
     };
     let grants: Vec<Grant> = asked.iter().map(grant).collect::<Answer<_>>()?;
     for grant in &grants {
-        let requested = required_action(grant, &agent.tenant);
-        if !plane.may(caller, &requested) {
-            let refused = plane.refuse(caller, &requested, Refusal::Beyond).await;
-            return Err(refused.findings(vec![format!("right `{grant}`")]));
-        }
+        check_grant(plane, caller, &agent.tenant, grant).await?;
     }
     let mut texts: Vec<String> = grants.iter().map(ToString::to_string).collect();
     Rights::try_new(grants).map_err(|error| Failure::invalid(format!("rights: {error}")))?;
     texts.sort_unstable();
     texts.dedup();
     Ok(texts)
+}
+
+/// SECURITY: a rollback must not return a secret, model, tool or server to an agent if the caller could not grant it.
+///
+/// # Errors
+/// The earlier version has such a right that the current one lacks.
+pub(super) async fn check_returning(
+    plane: &HandlerContext,
+    caller: &Caller,
+    agent: &Address,
+    current: &[String],
+    earlier: &[String],
+) -> Answer<()> {
+    let parsed = |texts: &[String]| -> Vec<Grant> {
+        texts.iter().filter_map(|text| text.parse().ok()).collect()
+    };
+    let current = parsed(current);
+    for grant in parsed(earlier) {
+        let is_external = matches!(
+            grant.action,
+            Action::Http | Action::Model | Action::Tool | Action::Secret
+        );
+        if is_external && !current.iter().any(|held| held.includes(&grant)) {
+            check_grant(plane, caller, &agent.tenant, &grant).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn check_grant(
+    plane: &HandlerContext,
+    caller: &Caller,
+    tenant: &TenantId,
+    grant: &Grant,
+) -> Answer<()> {
+    let requested = required_action(grant, tenant);
+    if plane.may(caller, &requested) {
+        return Ok(());
+    }
+    let refused = plane.refuse(caller, &requested, Refusal::Beyond).await;
+    Err(refused.findings(vec![format!("right `{grant}`")]))
 }
 
 /// The action that the deployer must be permitted to grant this right. For actions that policies do not know, and

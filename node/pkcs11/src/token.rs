@@ -97,6 +97,12 @@ pub enum TokenError {
         /// The label.
         label: String,
     },
+    /// The label names another key than before.
+    #[error("the token's key `{label}` was replaced by another one")]
+    Replaced {
+        /// The label.
+        label: String,
+    },
     /// The label is empty or longer than we use.
     #[error("a label must have 1 to {LABEL_BYTES_MAX} bytes")]
     Label,

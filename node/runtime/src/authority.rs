@@ -14,7 +14,7 @@ use std::{
 use caxton_actors::{envelope::Envelope, gateway::Gateway, ports::Authorship};
 use caxton_capabilities::{
     Address, Caveats, ConversationId, Grant, MessageId, Moment, Narrowing, Performatives,
-    Principal, Refusal, Rights, Verified,
+    Principal, Refusal, Rights, TenantId, Verified, expand_right,
 };
 use caxton_control::environment::Environment;
 use caxton_sandbox::{self as sandbox, AgentError};
@@ -147,7 +147,12 @@ impl SenderAuthority {
 
     pub(crate) fn narrow(&self, limits: &sandbox::Narrowing) -> Result<(), AgentError> {
         let mut reacting = self.called()?;
-        let less = less(limits, &reacting, self.environment.now())?;
+        let less = less(
+            limits,
+            &self.agent.tenant,
+            &reacting,
+            self.environment.now(),
+        )?;
         let held = self.held(&reacting)?;
         let held = self.gateway.narrow(&self.agent, &held, less);
         reacting.chosen = Some(self.chosen(held.map_err(denied)?)?);
@@ -172,7 +177,12 @@ impl SenderAuthority {
             let text = "authority cannot be delegated to an agent of another tenant";
             return Err(AgentError::Denied(text.to_owned()));
         }
-        let less = less(limits, &reacting, self.environment.now())?;
+        let less = less(
+            limits,
+            &self.agent.tenant,
+            &reacting,
+            self.environment.now(),
+        )?;
         let held = self.held(&reacting)?;
         let part = self.gateway.hand_on(&self.agent, &held, to, less);
         reacting.parts.insert(to.clone(), part.map_err(denied)?);
@@ -238,10 +248,15 @@ impl Reacting {
 /// Parses the attenuation that a program requests.
 fn less(
     limits: &sandbox::Narrowing,
+    tenant: &TenantId,
     reacting: &Reacting,
     now: SystemTime,
 ) -> Result<Narrowing, AgentError> {
-    let rights = limits.rights.as_deref().map(rights).transpose()?;
+    let rights = limits
+        .rights
+        .as_deref()
+        .map(|texts| rights(texts, tenant))
+        .transpose()?;
     let expires = limits.expires_in_ms.map(|ms| moment(now, ms)).transpose()?;
     let acts = limits.performatives.as_deref();
     let conversation = reacting.conversation().filter(|_| limits.conversation_only);
@@ -257,8 +272,10 @@ fn less(
     })
 }
 
-fn rights(texts: &[String]) -> Result<Rights, AgentError> {
-    let grants = texts.iter().map(|text| text.parse::<Grant>());
+fn rights(texts: &[String], tenant: &TenantId) -> Result<Rights, AgentError> {
+    let grants = texts
+        .iter()
+        .map(|text| expand_right(text, tenant).parse::<Grant>());
     let grants: Vec<Grant> = grants
         .collect::<Result<_, _>>()
         .map_err(|error| invalid("rights", &error))?;
@@ -309,7 +326,12 @@ mod tests {
     }
 
     fn parsed(limits: &sandbox::Narrowing) -> Result<Narrowing, AgentError> {
-        less(limits, &Reacting::default(), at(1_000_000_000_500))
+        less(
+            limits,
+            &"acme".parse().unwrap(),
+            &Reacting::default(),
+            at(1_000_000_000_500),
+        )
     }
 
     #[test]
@@ -352,5 +374,15 @@ mod tests {
             },
             "performatives: ",
         );
+    }
+
+    #[test]
+    fn rights_are_written_as_in_a_deployment() {
+        let check = |text: &str| {
+            let rights = Some(vec![text.to_owned()]);
+            parsed(&sandbox::Narrowing { rights, ..none() }).unwrap()
+        };
+        assert_eq!(check("model chat"), check("model acme#chat"));
+        assert_eq!(check("tool files/read"), check("tool acme#files/read"));
     }
 }

@@ -408,6 +408,24 @@ impl AgentHost {
         }
     }
 
+    /// Logs a negative reply to a webhook whose sender does not wait for it.
+    pub(crate) fn note_refused_hook(&self, reaction: &Reaction) {
+        use envelope::Performative::{Failure, NotUnderstood, Refuse};
+        let mut replies = reaction
+            .sent
+            .iter()
+            .filter(|sent| matches!(sent.receiver, Principal::Operator(_)));
+        if let Some(reply) =
+            replies.find(|reply| matches!(reply.performative, Failure | NotUnderstood | Refuse))
+        {
+            let text = format!(
+                "the reply `{}` to a webhook is dropped; with `caxton hook add --wait` the agent gets a `request`, and the sender its reply",
+                reply.performative
+            );
+            self.write_log("node", &text);
+        }
+    }
+
     /// A failure without the secrets that the program has read: its texts reach senders, traces and dead letters.
     pub(crate) fn masked(&self, mut failure: ProgramFailure) -> ProgramFailure {
         for text in failure.exception.iter_mut().chain([&mut failure.reason]) {

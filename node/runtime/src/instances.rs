@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use caxton_actors::{
-    envelope::{Delivery, Envelope},
+    envelope::{Delivery, Envelope, Performative},
     ports::{Delivered, Instance, ProgramFailure, Programs, Progress, StartOrder, Usage, Version},
 };
 use caxton_sandbox::Host;
@@ -102,6 +102,8 @@ impl Running {
     async fn react(self: Box<Self>, envelope: Arc<Envelope>) -> Delivered {
         let Self { instance, host } = *self;
         let message = message_of(&envelope);
+        let is_acknowledged_hook =
+            envelope.performative == Performative::Inform && envelope.is_hook();
         let is_durable = envelope.delivery == Delivery::AtLeastOnce;
         host.authority.begin(Some(envelope));
         let delivered = instance.deliver(message).await;
@@ -113,6 +115,9 @@ impl Running {
                 Err(host.masked(fault_of(&fault)))
             }
         };
+        if is_acknowledged_hook && let Ok(reaction) = &result {
+            host.note_refused_hook(reaction);
+        }
         host.authority.begin(None);
         if host.take_met_stopped()
             && is_durable

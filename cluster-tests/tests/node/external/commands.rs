@@ -212,11 +212,11 @@ fn command_that_could_read_the_data_folder_is_refused_by_the_start_and_by_valida
     let home = Home::new(BINARY)?;
     std::fs::write(
         home.path().join("node.yaml"),
-        "tools: {commands: {wide: {run: [/bin/true], tenants: [default], read: [.]}}}",
+        "node: {data: data}\ntools: {commands: {wide: {run: [/bin/true], tenants: [default], read: [.]}}}",
     )?;
     for command in [
-        "CAXTON_NODE_DATA=$PWD/data caxton node start --config node.yaml --listen 127.0.0.1:0",
-        "CAXTON_NODE_DATA=$PWD/data caxton config validate node.yaml",
+        "caxton node start --config node.yaml --listen 127.0.0.1:0",
+        "caxton config validate node.yaml",
     ] {
         contains(
             &run(&home, command)?.stderr,

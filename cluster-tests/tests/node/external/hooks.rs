@@ -164,3 +164,17 @@ async fn delivery_of_github_is_accepted_at_once_and_its_error_is_a_dead_letter()
     contains(&shown, "operator:hook-shop")?;
     contains(&shown, "caxton:hook:shop:push")
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delivery_that_the_agent_does_not_understand_is_in_its_log() -> Result<()> {
+    let site = with_hook("").await?;
+    site.sh("caxton agent deploy demo:assistant --name one --grant")?;
+    contains(&deliver(&site, "shop", KEY, "a", "hello")?, " 202")?;
+    until("the line", async || {
+        let log = site.sh("caxton agent logs one")?;
+        Ok(log
+            .contains("the reply `not-understood` to a webhook is dropped")
+            .then_some(()))
+    })
+    .await
+}

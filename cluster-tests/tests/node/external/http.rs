@@ -1,7 +1,7 @@
 //! HTTP requests of programs: through `fetch` and WASI, in the node and in workers.
 
 use anyhow::{Result, ensure};
-use caxton_cluster_tests::operator::{Operator, durable, message};
+use caxton_cluster_tests::operator::{Operator, durable, message, until};
 
 use super::{Site, contains, server::Server};
 use crate::calls::until_key;
@@ -168,6 +168,33 @@ async fn reaction_that_is_repeated_after_a_kill_sends_the_same_idempotency_keys(
         keys[0] != keys[1] && keys[0] != keys[4] && keys[0].len() == 36,
         "{keys:?}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotency_key_stays_when_a_repeated_reaction_adds_a_call_to_another_target() -> Result<()>
+{
+    let site = Site::start().await?;
+    site.deploy("one", "")?;
+    let script = site.filled("fetch POST URL/charge\nfetch POST URL/charge\nfetch POST URL/wait");
+    site.operator
+        .send(&durable("one", "request", &script), None)
+        .await?;
+    site.server.until_waiting(1).await?;
+    site.sh("caxton agent stop one")?;
+    site.deploy("one", "--env 'BEFORE=fetch GET URL/login'")?;
+    site.server.release();
+    site.sh("caxton agent start one")?;
+    let keys = until("the second attempt", async || {
+        let received = site.server.received();
+        let charges = received.iter().filter(|one| one.path() == "/charge");
+        let keys: Vec<String> = charges
+            .map(|one| one.header("idempotency-key").to_owned())
+            .collect();
+        Ok((keys.len() == 4 && received.iter().any(|one| one.path() == "/login")).then_some(keys))
+    })
+    .await?;
+    ensure!(keys[..2] == keys[2..] && keys[0] != keys[1], "{keys:?}");
     Ok(())
 }
 

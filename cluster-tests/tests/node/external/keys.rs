@@ -56,6 +56,10 @@ async fn data_keys_and_the_key_encryption_key_are_rotated_while_calls_go_on() ->
         site.sh("caxton secret list --jq '.items[] | [.state, .version] | join(\" \")'")?,
         "due 1"
     );
+    contains(
+        &site.sh("caxton doctor || true")?,
+        "has passed for the value of 1 secret",
+    )?;
     let first = site.sh("caxton secret show key --jq .key")?;
     let site =
         site.restart("secrets: {key_file: HOME/second.key, previous_key_file: HOME/first.key}")?;
@@ -92,6 +96,13 @@ async fn secrets_move_from_a_key_file_into_a_token() -> Result<()> {
     until_changed(&site, "key", &first).await?;
     let site = site.restart(&format!("secrets: {{{token}}}"))?;
     assert_eq!(sent_value(&site).await?, "first-value");
+    let rotate = "echo second-value | caxton secret rotate key --stdin";
+    site.refuses(
+        &format!("mv tokens away; mkdir tokens; {rotate}"),
+        "the key-encryption key cannot be used",
+    )?;
+    site.sh(&format!("rmdir tokens; mv away tokens; {rotate}"))?;
+    assert_eq!(sent_value(&site).await?, "second-value");
     Ok(())
 }
 
@@ -263,10 +274,13 @@ async fn backup_restores_secrets_in_a_cluster_with_their_key() -> Result<()> {
         node,
         server,
     };
-    site.sh(&format!(
+    let restore = format!(
         "caxton restore {}/all.backup --passphrase-file pass",
         old_home.path().display()
-    ))?;
+    );
+    site.sh(&format!("{restore} --agent one"))?;
+    assert_eq!(site.sh("caxton secret list -o name")?, "");
+    site.sh(&restore)?;
     ensure!(site.sh("caxton secret show key --jq '.agents[0]'")? == "one");
     site.deploy("two", "")?;
     site.sh("caxton secret grant key --to two")?;

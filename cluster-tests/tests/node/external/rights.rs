@@ -28,6 +28,13 @@ async fn designer_grants_models_and_urls_but_no_secrets() -> Result<()> {
     ] {
         site.refuses(&deploy(who, right), "cannot grant a right")?;
     }
+    site.deploy("one", "--right 'secret key'")?;
+    site.deploy("one", "")?;
+    site.refuses(
+        "caxton --api-key-file pam.key agent rollback one",
+        "right `secret default#key`",
+    )?;
+    site.sh("caxton agent rollback one; caxton --api-key-file pam.key agent rollback one --to 2")?;
     site.refuses(
         "caxton --api-key-file dan.key secret grant key --to of-dan",
         "not permitted",

@@ -162,7 +162,7 @@ async fn version_calls_no_tool_during_its_trial() -> Result<()> {
             .filter(|one| one.body.contains("tools/call"))
             .count()
     };
-    site.sh("for limit in 5s 6s; do caxton agent deploy caller.wasm --right 'tool math' --limit wait=$limit; done")?;
+    site.sh("for limit in 6s 5s; do caxton agent deploy caller.wasm --right 'tool math' --limit wait=$limit; done")?;
     assert_eq!(calls(), 0);
     site.ask("caller", "hello").await?;
     assert_eq!(calls(), 1);

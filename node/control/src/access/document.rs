@@ -131,7 +131,7 @@ impl Access {
     }
 
     /// Encodes the document as JSON, so that a person can read it in an export.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("the document has only text keys")
     }
 }

@@ -16,6 +16,8 @@ pub struct SecretCounts {
     pub without_file: usize,
     /// Sealed with a key that the node has, but does not seal with.
     pub of_previous_key: usize,
+    /// With a value that is older than `secrets.rotate_after`.
+    pub due: usize,
 }
 
 pub(super) fn check(counts: SecretCounts) -> Check {
@@ -58,6 +60,17 @@ pub(super) fn check(counts: SecretCounts) -> Check {
             name,
             text,
             "wait: the node that leads seals them again as soon as it has the new `secrets.key_file`",
+        );
+    }
+    if counts.due > 0 {
+        let text = format!(
+            "`secrets.rotate_after` has passed for the value of {}",
+            secrets(counts.due)
+        );
+        return Check::warn(
+            name,
+            text,
+            "`caxton secret list` shows them as `due`; give each a new value with `caxton secret rotate`",
         );
     }
     Check::pass(

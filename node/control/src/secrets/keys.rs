@@ -3,7 +3,7 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -14,7 +14,7 @@ use caxton_files::{
     encryption::{Kek, KekError},
     secret_file::{self, ExposedError},
 };
-use caxton_pkcs11::{Token, TokenConfig, TokenError, TokenPlace, WrappingKey};
+use caxton_pkcs11::{TokenConfig, TokenError, TokenPlace, WrappingKey};
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
@@ -166,10 +166,10 @@ impl SecretKeys {
             let kek = Kek::read(file, data).map_err(|error| OpenKeysError::Key(setting, error))?;
             Ok::<_, OpenKeysError>(Key::of(&kek)?)
         };
-        let (settings, token) = (&config.secrets, open_token(&config.secrets_token)?);
+        let (settings, token) = (&config.secrets, token_config(&config.secrets_token)?);
         let in_token = |label: &str| {
-            let token = token.as_ref().filter(|_| !label.is_empty());
-            token.map(|token| Ok(Key::new(Cipher::Token(token.wrapping_key(label)?))?))
+            let token = token.clone().filter(|_| !label.is_empty());
+            token.map(|token| Ok(Key::new(Cipher::Token(WrappingKey::open(token, label)?))?))
         };
         let shared = data.parent().filter(|all| all.ends_with(DEVELOPMENT_NODES));
         let own = shared.unwrap_or(data).join(DEVELOPMENT_FILE);
@@ -182,6 +182,8 @@ impl SecretKeys {
             .as_deref()
             .map(|file| read("secrets.key_file", file, data));
         let configured = configured.or_else(|| in_token(&config.secrets_token.key));
+        // A wrong PIN is tried once.
+        let configured = configured.transpose()?.map(Ok);
         let (current, created) = if configured.is_some() {
             (configured, created)
         } else {
@@ -264,13 +266,13 @@ impl SecretKeys {
     }
 }
 
-fn open_token(settings: &TokenSettings) -> Result<Option<Token>, OpenKeysError> {
+fn token_config(settings: &TokenSettings) -> Result<Option<Arc<TokenConfig>>, OpenKeysError> {
     let (Some(module), Some(pin_file)) = (&settings.module, &settings.pin_file) else {
         return Ok(None);
     };
     secret_file::check(pin_file).map_err(durable::at(pin_file))??;
     let pin = durable::read_text(pin_file, PIN_BYTES_MAX)?;
-    Ok(Some(Token::open(&TokenConfig {
+    Ok(Some(Arc::new(TokenConfig {
         module: module.clone(),
         place: TokenPlace::Label(settings.token.clone()),
         pin: pin
@@ -278,5 +280,5 @@ fn open_token(settings: &TokenSettings) -> Result<Option<Token>, OpenKeysError> 
             .as_bytes()
             .to_vec()
             .into(),
-    })?))
+    })))
 }

@@ -3,6 +3,8 @@
 //! Decision: a data key for each value, not one for each tenant. A row then opens by itself, whichever rows a restore or a merge of
 //! documents has kept. The price is 80 bytes a row, and one call of a PKCS#11 token for each secret that a node first uses.
 
+use std::error::Error as _;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_pkcs11::TokenError;
 use serde::{Deserialize, Serialize};
@@ -27,7 +29,11 @@ pub enum SealError {
 
 impl SealError {
     pub(super) fn of_token(error: TokenError) -> Self {
-        Self::Unavailable(error.to_string())
+        let cause = error
+            .source()
+            .map(|cause| format!(": {cause}"))
+            .unwrap_or_default();
+        Self::Unavailable(format!("{error}{cause}"))
     }
 }
 

@@ -49,10 +49,24 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
     let whole = document.pointer("/choices/0/message");
     if let Some(message) = whole.or(document.pointer("/choices/0/delta")) {
         draft.text += text(message, "/content");
+        // Some servers send a list of blocks, also of their reasoning.
+        for block in items(message, "/content")
+            .iter()
+            .filter(|block| text(block, "/type") == "text")
+        {
+            draft.text += text(block, "/text");
+        }
         draft.text += text(message, "/refusal");
         for call in items(message, "/tool_calls") {
             let (id, name) = (text(call, "/id"), text(call, "/function/name"));
-            let index = number(call, "/index").filter(|_| whole.is_none());
+            // Some servers give each whole call the index 0.
+            let is_other = |index: &u64| {
+                draft
+                    .calls
+                    .get(index)
+                    .is_some_and(|known| !id.is_empty() && !known.id.is_empty() && known.id != id)
+            };
+            let index = number(call, "/index").filter(|index| whole.is_none() && !is_other(index));
             draft.add_call(index, id, name, &arguments(call, "/function/arguments"));
         }
     }

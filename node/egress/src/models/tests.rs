@@ -166,6 +166,29 @@ async fn openai_completes_with_text_and_tool_calls() {
 }
 
 #[tokio::test]
+async fn openai_servers_may_send_blocks_and_calls_with_one_index() {
+    let blocks =
+        json!([{ "type": "thinking", "text": "hm" }, { "type": "text", "text": "I add " }]);
+    let whole_call = |id, arguments| {
+        delta(
+            &json!({ "tool_calls": [{ "index": 0, "id": id, "function": { "name": "math__add", "arguments": arguments } }] }),
+        )
+    };
+    let streamed = events(&[
+        delta(&json!({ "content": blocks })),
+        whole_call("c1", r#"{"a":1}"#),
+        whole_call("c2", r#"{"a":2}"#),
+        json!({ "choices": [{ "delta": {}, "finish_reason": "tool_calls" }] }),
+    ]);
+    let (_, completion) = generate(Provider::OpenAi, streamed).await.1.unwrap();
+    assert_eq!(completion.text, "I add ");
+    assert_eq!(
+        completion.tool_calls,
+        [call("c1", r#"{"a":1}"#), call("c2", r#"{"a":2}"#)]
+    );
+}
+
+#[tokio::test]
 async fn anthropic_completes_with_text_and_tool_calls() {
     let block = |index: u8, delta: Value| json!({ "type": "content_block_delta", "index": index, "delta": delta });
     let streamed = events(&[

@@ -2,7 +2,7 @@
 //!
 //! SECURITY: a binding is set only together with its value, so an operator cannot redirect a secret without knowing it.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use axum::{
     Json,
@@ -43,8 +43,6 @@ const GRACE_S_MAX: u64 = 30 * GRACE_S;
 
 pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow) -> Secret {
     let now_ms = unix_ms(node.environment.now());
-    let is_due = Duration::from_millis(now_ms.saturating_sub(row.set.at_ms))
-        >= node.config.secrets.rotate_after;
     let previous = row
         .previous
         .as_ref()
@@ -62,7 +60,7 @@ pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow
             "locked"
         } else if node.external.is_missing(name, row) {
             "missing"
-        } else if is_due && row.sealed.is_some() {
+        } else if node.external.is_value_due(row) {
             "due"
         } else {
             "current"

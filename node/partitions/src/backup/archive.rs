@@ -8,6 +8,7 @@ use std::{
 
 use caxton_actors::ports::{AgentRecord, Digest, LedgerError};
 use caxton_capabilities::{Address, AgentId};
+use caxton_control::access::document::Access;
 use caxton_control::replicated::Constraint;
 use caxton_files::DataFile;
 use caxton_store::{
@@ -106,6 +107,14 @@ impl Archive {
             .flat_map(|ledger| &ledger.agents)
             .map(|agent| agent.address.clone())
             .collect()
+    }
+
+    /// Leaves its secrets, models, tools and webhooks out of a restore.
+    pub fn omit_external(&mut self) {
+        if let Ok(mut access) = Access::decode(&self.access) {
+            (access.secrets, access.models, access.tools, access.hooks) = Default::default();
+            self.access = access.encode();
+        }
     }
 
     /// The step that asks which of the `wanted` agents exist, and refuses a placement of the others that no node meets.

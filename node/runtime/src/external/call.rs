@@ -63,12 +63,20 @@ pub(crate) struct Caller {
     pub(crate) effects: Arc<CallEffects>,
 }
 
+/// Which call of its reaction a call is. Calls are counted for each target, because a repeated reaction may add others: it has
+/// lost its memory, and logs in again.
+#[derive(Clone, Copy)]
+pub(super) struct Position {
+    pub(super) target: Digest,
+    /// From 1.
+    pub(super) number: u32,
+}
+
 /// A call in progress.
 pub(super) struct Call<'a> {
     pub(super) caller: &'a Caller,
     pub(super) service: &'a External,
-    /// Its number in the reaction, from 1.
-    number: u32,
+    position: Position,
     pub(super) record: Record<'a>,
     pub(super) events: &'a mpsc::Sender<ExternalEvent>,
 }
@@ -76,7 +84,7 @@ pub(super) struct Call<'a> {
 /// Performs a call, and sends its events.
 pub(super) async fn perform(
     caller: Caller,
-    number: u32,
+    position: Position,
     request: ExternalCall,
     events: mpsc::Sender<ExternalEvent>,
 ) {
@@ -87,7 +95,7 @@ pub(super) async fn perform(
             let call = Call {
                 caller: &caller,
                 service,
-                number,
+                position,
                 record: Record::begin(&caller, &request),
                 events: &events,
             };
@@ -210,7 +218,8 @@ impl Call<'_> {
     /// The same for each attempt of the reaction, and different for each agent, message and call.
     pub(super) fn idempotency_key(&self) -> String {
         let Caller { id, handled, .. } = self.caller;
-        let digest = Digest::of(format!("{id} {} {}", handled.id, self.number).as_bytes());
+        let Position { target, number } = self.position;
+        let digest = Digest::of(format!("{id} {} {target} {number}", handled.id).as_bytes());
         let bytes = digest.0.first_chunk().copied().unwrap_or_default();
         uuid::Builder::from_random_bytes(bytes)
             .into_uuid()

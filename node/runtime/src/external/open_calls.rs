@@ -8,11 +8,12 @@ use std::{
     time::Duration,
 };
 
+use caxton_capabilities::Digest;
 use caxton_sandbox::{AgentError, AwaitedEvent, CallError, ExternalCall, ExternalEvent};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::call::{Caller, perform};
+use super::call::{Caller, Position, perform};
 
 /// Open calls of one reaction, as `wit/agent.wit` states it.
 const OPEN_MAX: usize = 16;
@@ -29,6 +30,8 @@ pub(crate) struct OpenCalls {
     calls: Calls,
     /// Calls so far, without parts of the reply.
     counted: u32,
+    /// The same for each target.
+    counted_by_target: BTreeMap<Digest, u32>,
     issued: u32,
 }
 
@@ -45,7 +48,6 @@ impl OpenCalls {
                 "a reaction has at most {OPEN_MAX} open requests and streams"
             )));
         }
-        // The number is a part of the idempotency key, so parts, whose number depends on a model's pieces, have none.
         if !matches!(call, ExternalCall::Part(..)) {
             let max = caller.limits.external_calls;
             if u64::from(self.counted) >= max {
@@ -56,10 +58,19 @@ impl OpenCalls {
             self.counted += 1;
         }
         self.issued += 1;
-        let ((sender, events), number) = (mpsc::channel(1), self.counted);
+        let target = target(&call);
+        let number = self.counted_by_target.entry(target).or_default();
+        *number += 1;
+        let ((sender, events), position) = (
+            mpsc::channel(1),
+            Position {
+                target,
+                number: *number,
+            },
+        );
         let service = Arc::clone(&caller.node.external);
         // The large future is made by the task: this runs on the program's small stack.
-        let task = async move { Box::pin(perform(caller, number, call, sender)).await };
+        let task = async move { Box::pin(perform(caller, position, call, sender)).await };
         let task = AbortOnDropHandle::new(service.tasks.spawn_on(task, &service.runtime));
         calls.insert(
             self.issued,
@@ -94,6 +105,22 @@ impl OpenCalls {
             }
         })
     }
+}
+
+/// Identifies what a call goes to. Queries and bodies are left out: they often contain a time, which differs in each attempt.
+fn target(call: &ExternalCall) -> Digest {
+    let text = match call {
+        ExternalCall::Fetch(request) | ExternalCall::FetchStream(request) => {
+            let url = request.url.split(['?', '#']).next().unwrap_or_default();
+            format!("http {} {url}", request.method)
+        }
+        ExternalCall::Complete(prompt) | ExternalCall::CompleteStream(prompt) => {
+            format!("model {}", prompt.model)
+        }
+        ExternalCall::Tool(name, _) => format!("tool {name}"),
+        ExternalCall::ListTools | ExternalCall::Secret(_) | ExternalCall::Part(..) => String::new(),
+    };
+    Digest::of(text.as_bytes())
 }
 
 fn next(

@@ -102,7 +102,10 @@ impl ExternalParts {
 /// [`OpenExternalError::Exposed`].
 pub fn refuse_exposure(config: &Config, data: &std::path::Path) -> Result<(), OpenExternalError> {
     let (secrets, real) = (&config.secrets, |path: &std::path::Path| {
-        path.canonicalize().ok()
+        // The data folder may not exist yet.
+        path.canonicalize()
+            .or_else(|_missing| std::path::absolute(path))
+            .ok()
     });
     let keys = [
         &secrets.key_file,
@@ -327,6 +330,13 @@ impl External {
         self.values.check(row).is_err()
     }
 
+    /// Whether the stored value of a secret is older than `secrets.rotate_after`.
+    pub fn is_value_due(&self, row: &SecretRow) -> bool {
+        row.sealed.is_some()
+            && Duration::from_millis(self.now_ms().saturating_sub(row.set.at_ms))
+                >= self.rotate_after
+    }
+
     /// Whether this node's directory lacks the file of a secret.
     pub fn is_missing(&self, name: &Address, row: &SecretRow) -> bool {
         row.sealed.is_none() && !self.values.has_file(name)
@@ -340,6 +350,7 @@ impl External {
             ..SecretCounts::default()
         };
         for (name, row) in &access.secrets {
+            counts.due += usize::from(self.is_value_due(row));
             match (&row.sealed, self.values.check(row).is_ok()) {
                 (Some(sealed), true) => {
                     counts.of_previous_key +=

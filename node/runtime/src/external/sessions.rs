@@ -87,6 +87,16 @@ impl Sessions {
         });
     }
 
+    /// Has the next call list the tools again, which replaces a session that its server has forgotten.
+    pub(super) fn expire_listing(&self, name: &Address) {
+        let slots = self.slots();
+        if let Some(mut last) = slots.get(name).and_then(|slot| slot.last.try_lock().ok())
+            && let Some((at, Ok(_))) = &mut *last
+        {
+            *at = at.checked_sub(LIST_FRESH_FOR).unwrap_or(*at);
+        }
+    }
+
     fn slot(
         &self,
         name: &Address,

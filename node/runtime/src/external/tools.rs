@@ -88,9 +88,14 @@ impl Call<'_> {
             bytes_max: self.caller.limits.external_bytes,
             traffic: &self.record.traffic,
         };
-        Ok(ExternalEvent::Value(
-            listing.session.call(request).await?.into_bytes(),
-        ))
+        let result = listing.session.call(request).await;
+        if result
+            .as_ref()
+            .is_err_and(|failure| failure.kind == FailureKind::Failed)
+        {
+            self.service.sessions.expire_listing(&address);
+        }
+        Ok(ExternalEvent::Value(result?.into_bytes()))
     }
 
     fn may_call(&self, in_force: &InForce, server: &Address, tool: &str) -> bool {

@@ -116,3 +116,40 @@ fn error_of_the_model_keeps_its_kind_and_reason() {
         assert_eq!(ask(&node, "Weather?"), Err(expected));
     }
 }
+
+#[test]
+fn incomplete_answer_is_an_error() {
+    let node = Node::default();
+    for (reason, text) in [
+        ("length", "--max-tokens"),
+        ("content_filter", "`content_filter`"),
+    ] {
+        let stop_reason = reason.to_owned();
+        node.set_completions(
+            "default",
+            [Completion {
+                stop_reason,
+                ..Completion::new("It")
+            }],
+        );
+        let error = ask(&node, "Weather?").unwrap_err();
+        assert!(format!("{error:?}").contains(text), "{error:?}");
+    }
+}
+
+#[test]
+fn results_that_do_not_fit_into_the_prompt_are_errors_for_the_model() {
+    let node = Node::default();
+    add_tool(&node, "sky/all", ToolResult::new("x".repeat(300_000)));
+    let calls = Completion::new("")
+        .with_tool_call("1", "sky/all", "{}")
+        .with_tool_call("2", "sky/all", "{}");
+    node.set_completions("default", [calls, Completion::new("It rains.")]);
+    ask(&node, "Weather?").unwrap();
+    let turns = node.prompted().remove(1).turns;
+    assert_eq!(turns[3].text.len(), 300_000);
+    assert_eq!(
+        turns[4].text,
+        "error: the result has 300000 bytes, which is too large"
+    );
+}

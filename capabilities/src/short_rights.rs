@@ -1,9 +1,10 @@
 //! Rights as people write them: a model, tool or secret without its tenant.
 
-use caxton_capabilities::{Grant, TenantId};
+use crate::{grant::Grant, id::TenantId};
 
 /// The right in the form of tokens. What is invalid is left for the parser to report.
-pub(super) fn expanded(right: &str, tenant: &TenantId) -> String {
+#[must_use]
+pub fn expand_right(right: &str, tenant: &TenantId) -> String {
     let right = right.trim();
     let (action, name) = right
         .split_once(' ')
@@ -49,7 +50,7 @@ mod tests {
                 "http GET https://api.example.com/*",
             ),
         ] {
-            assert_eq!(expanded(typed, &"acme".parse().unwrap()), right);
+            assert_eq!(expand_right(typed, &"acme".parse().unwrap()), right);
         }
     }
 }
