@@ -81,6 +81,12 @@ impl WebOrigin {
         self.host.starts_with('*')
     }
 
+    /// Whether its host is only `*`.
+    #[must_use]
+    pub fn is_any_host(&self) -> bool {
+        &*self.host == "*"
+    }
+
     /// Whether it matches every origin that `other` matches. `*.example.com` does not match `example.com`.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {

@@ -271,9 +271,9 @@ pub enum HookCommand {
         /// The name of the secret that the sender signs with
         #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]
         secret: String,
-        /// Standard Webhooks, or X-Hub-Signature-256
-        #[arg(long, ignore_case = true, default_value = "standard", value_parser = ["standard", "github"])]
-        signature: String,
+        /// Standard Webhooks, or X-Hub-Signature-256 [default: as before, or standard]
+        #[arg(long, ignore_case = true, value_parser = ["standard", "github"])]
+        signature: Option<String>,
         /// Send a request instead of an inform, wait up to so long (at most 1m) for the reply, and return its content
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         wait: Option<Duration>,

@@ -304,7 +304,11 @@ impl Client {
         })?;
         let (head, incoming) = response.into_parts();
         traffic.add(0, size(&head.headers));
-        let headers = masked_headers(&head.headers, &masker)?;
+        let headers = masked_headers(
+            &head.headers,
+            &masker,
+            !hyper::body::Body::is_end_stream(&incoming),
+        )?;
         if hyper::body::Body::size_hint(&incoming).lower() > bytes_max as u64 {
             return Err(too_large(bytes_max));
         }
@@ -333,6 +337,7 @@ fn size(headers: &HeaderMap) -> usize {
 fn masked_headers(
     headers: &HeaderMap,
     masker: &Masker,
+    has_body: bool,
 ) -> Result<Vec<(String, String)>, CallFailure> {
     let mut masked = Vec::with_capacity(headers.len());
     for (name, value) in headers {
@@ -342,7 +347,7 @@ fn masked_headers(
         // SECURITY: the program could decompress a value that was not masked.
         let is_compressed = (name == header::CONTENT_ENCODING && is_coded("identity"))
             || (name == header::TRANSFER_ENCODING && is_coded("chunked"));
-        if is_compressed && !masker.is_empty() {
+        if is_compressed && has_body && !masker.is_empty() {
             let reason = "the server has compressed its response against the request, so secrets cannot be masked in it";
             return Err(FailureKind::Failed.because(reason));
         }

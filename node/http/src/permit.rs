@@ -11,8 +11,8 @@ use axum::{body::Bytes, extract::State};
 use caxton_actors::gateway::Routes;
 use caxton_api::codes;
 use caxton_capabilities::{
-    Address, AgentId, Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, Principal,
-    Refusal, ResourceId, RuleName, TenantId,
+    Address, AgentId, ExternalKind, Name, PolicyAction, PolicyContext, PolicyRequest,
+    PolicyResource, Principal, Refusal, ResourceId, RuleName, TenantId,
 };
 use caxton_config::MessageAudit;
 use caxton_control::access::{
@@ -206,6 +206,7 @@ impl HandlerContext {
         let now = self.now();
         let context = PolicyContext {
             address: caller.origin.trusted_address(),
+            classification: self.classification(&requested.resource.id),
             ..PolicyContext::at(now)
         };
         let request = PolicyRequest {
@@ -215,6 +216,18 @@ impl HandlerContext {
             context,
         };
         trust.decide(&request, now)
+    }
+
+    /// That of a secret that exists.
+    pub(super) fn classification(&self, id: &ResourceId) -> Option<Arc<str>> {
+        let ResourceId::External(ExternalKind::Secret, tenant, name) = id else {
+            return None;
+        };
+        let (access, name) = (
+            self.access(),
+            Address::new(tenant.clone(), name.parse().ok()?),
+        );
+        Some(access.secrets.get(&name)?.classification.as_str().into())
     }
 
     /// Records a refusal that did not come from policies in the audit log, and returns the error for the caller.

@@ -1,7 +1,10 @@
 //! Rights of an agent's capability token, which are never more than its deployer's; and what a new version needs
 //! beyond the current one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::once,
+};
 
 use caxton_actors::{gateway::SENDERS_MAX, ports::Accepts};
 use caxton_api::types;
@@ -9,6 +12,8 @@ use caxton_capabilities::{
     Action, Address, Contents, ExternalKind, Grant, Moment, Name, Pattern, PolicyAction, Rate,
     Refusal, ResourceId, Rights, TenantId, Widened, widening,
 };
+use caxton_control::access::document::Access;
+use caxton_runtime::external::reaches;
 
 use super::{
     extract::{Caller, shown},
@@ -90,12 +95,44 @@ async fn check_grant(
     tenant: &TenantId,
     grant: &Grant,
 ) -> Answer<()> {
-    let requested = required_action(grant, tenant);
-    if plane.may(caller, &requested) {
+    let mut required =
+        once(required_action(grant, tenant)).chain(covered_actions(&plane.access(), grant));
+    let Some(requested) = required.find(|requested| !plane.may(caller, requested)) else {
         return Ok(());
-    }
+    };
     let refused = plane.refuse(caller, &requested, Refusal::Beyond).await;
     Err(refused.findings(vec![format!("right `{grant}`")]))
+}
+
+/// SECURITY: a pattern must not pass a policy that forbids one of the secrets, models or tools that it covers.
+fn covered_actions(access: &Access, grant: &Grant) -> Vec<RequestedAction> {
+    let (kind, action, names): (_, _, Vec<&Address>) = match grant.action {
+        Action::Model => (
+            ExternalKind::Model,
+            PolicyAction::Execute,
+            access.models.keys().collect(),
+        ),
+        Action::Tool => (
+            ExternalKind::Tool,
+            PolicyAction::Execute,
+            access.tools.keys().collect(),
+        ),
+        Action::Secret => (
+            ExternalKind::Secret,
+            PolicyAction::SecretRead,
+            access.secrets.keys().collect(),
+        ),
+        _ => return Vec::new(),
+    };
+    let covered = names.into_iter().filter(|name| reaches(&grant.over, name));
+    covered
+        .map(|name| {
+            RequestedAction::new(
+                action,
+                ResourceId::External(kind, name.tenant.clone(), name.agent.as_str().into()),
+            )
+        })
+        .collect()
 }
 
 /// The action that the deployer must be permitted to grant this right. For actions that policies do not know, and
@@ -134,6 +171,7 @@ fn external_action(grant: &Grant, own: &TenantId) -> Option<RequestedAction> {
         _ => return None,
     };
     let (tenant, name) = match &grant.over {
+        Pattern::Urls(urls) if urls.origin().is_any_host() => return None,
         Pattern::Urls(urls) => (own, urls.origin().to_string()),
         Pattern::Tenant(tenant) => (tenant, "*".to_owned()),
         Pattern::Thing(tenant, name) => (tenant, name.to_string()),
@@ -145,7 +183,7 @@ fn external_action(grant: &Grant, own: &TenantId) -> Option<RequestedAction> {
         .split_once('/')
         .filter(|_| kind == ExternalKind::Tool)
         .map_or(name.as_str(), |(server, _)| server);
-    // SECURITY: a pattern would pass a policy that forbids one of its names, so it needs the permission to add any.
+    // SECURITY: a pattern also covers names that do not exist yet, so it needs the permission to add any.
     let action = if action == PolicyAction::Execute && name.ends_with('*') {
         PolicyAction::Register
     } else {

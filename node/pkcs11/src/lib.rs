@@ -12,7 +12,7 @@
 //! The first needs a token that supports ML-DSA (PKCS#11 3.2); the second any token with AES-GCM.
 //! [`caxton_pki::Custody`] names the two, for logs and pages that show a key.
 //!
-//! A [`WrappingKey`] encrypts the data keys of secrets in the token.
+//! [`WrappingKeys`] encrypt the data keys of secrets in the token.
 //!
 //! A module is native code in this process, so its crash is ours. Its answers are checked: a signature is
 //! verified before it is used. Creating tokens, PINs and backups is left to the token's own tools. A PIN is
@@ -28,4 +28,4 @@ mod wrap;
 pub use envelope::{EnvelopeError, EnvelopedKey};
 pub use key::Pkcs11Key;
 pub use token::{Token, TokenConfig, TokenError, TokenPlace};
-pub use wrap::WrappingKey;
+pub use wrap::WrappingKeys;

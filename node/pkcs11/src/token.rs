@@ -97,12 +97,9 @@ pub enum TokenError {
         /// The label.
         label: String,
     },
-    /// The label names another key than before.
-    #[error("the token's key `{label}` was replaced by another one")]
-    Replaced {
-        /// The label.
-        label: String,
-    },
+    /// A label names another key than before.
+    #[error("a key of the token was replaced by another one with the same label")]
+    Replaced,
     /// The label is empty or longer than we use.
     #[error("a label must have 1 to {LABEL_BYTES_MAX} bytes")]
     Label,

@@ -1,47 +1,65 @@
-//! Encrypts small values, such as data keys, with an AES-256 key that never leaves its token.
+//! Encrypts small values, such as data keys, with AES-256 keys that never leave their token.
 //!
-//! A token in the network loses its sessions when it restarts. So after a failure the key is opened again, once for each call.
+//! A token in the network loses its sessions when it restarts, and some modules then find it only after they are initialized
+//! again. That ends all sessions of the process, so one value has all keys that the process uses.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
+use cryptoki::context::Pkcs11;
 use cryptoki::object::ObjectHandle;
 use zeroize::Zeroizing;
 
 use crate::envelope::gcm;
 use crate::token::{Token, TokenConfig, TokenError};
 
-/// The nonce of the check value. No other text is encrypted with it.
+/// The nonce of the check values. No other text is encrypted with it.
 const CHECK_NONCE: [u8; 12] = [0xff; 12];
 
-/// An AES-256 key in a token that cannot be exported. Its calls block.
+/// AES-256 keys in one token that cannot be exported. Its calls block. The process MUST NOT use their module otherwise.
 #[derive(Debug)]
-pub struct WrappingKey {
-    config: Arc<TokenConfig>,
-    label: String,
-    /// Identifies the key: after a restart of the token the label could name another one.
-    check_value: Vec<u8>,
-    /// `None` after the token has rejected the PIN: more attempts would lock it.
-    opened: Mutex<Option<OpenKey>>,
+pub struct WrappingKeys {
+    config: TokenConfig,
+    labels: Vec<String>,
+    /// Identify the keys: after a restart of the token a label could name another one.
+    check_values: Vec<Vec<u8>>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug)]
-struct OpenKey {
+enum State {
+    Open(Login),
+    Closed,
+    /// The token has rejected the PIN, and more attempts would lock it.
+    Rejected,
+}
+
+/// A session, and the key of each label.
+#[derive(Debug)]
+struct Login {
     token: Token,
-    key: ObjectHandle,
+    keys: Vec<ObjectHandle>,
 }
 
-impl OpenKey {
-    /// Returns the key and its check value.
-    fn open(config: &TokenConfig, label: &str) -> Result<(Self, Vec<u8>), TokenError> {
+impl Login {
+    fn open(config: &TokenConfig, labels: &[String]) -> Result<Self, TokenError> {
         let token = Token::open(config)?;
-        let key = token.envelope_key(label)?;
-        let opened = Self { token, key };
-        let check_value = opened.encrypt(CHECK_NONCE, b"check", b"value")?;
-        Ok((opened, check_value))
+        let keys = labels
+            .iter()
+            .map(|label| token.envelope_key(label))
+            .collect::<Result<_, _>>()?;
+        Ok(Self { token, keys })
+    }
+
+    fn check_values(&self) -> Result<Vec<Vec<u8>>, TokenError> {
+        self.keys
+            .iter()
+            .map(|key| self.encrypt(*key, CHECK_NONCE, b"check", b"value"))
+            .collect()
     }
 
     fn encrypt(
         &self,
+        key: ObjectHandle,
         mut nonce: [u8; 12],
         authenticated: &[u8],
         plain: &[u8],
@@ -49,11 +67,12 @@ impl OpenKey {
         let mechanism = gcm(&mut nonce, authenticated)?;
         Ok(self
             .token
-            .with(|session| session.encrypt(&mechanism, self.key, plain))?)
+            .with(|session| session.encrypt(&mechanism, key, plain))?)
     }
 
     fn decrypt(
         &self,
+        key: ObjectHandle,
         mut nonce: [u8; 12],
         authenticated: &[u8],
         sealed: &[u8],
@@ -61,22 +80,22 @@ impl OpenKey {
         let mechanism = gcm(&mut nonce, authenticated)?;
         Ok(self
             .token
-            .with(|session| session.decrypt(&mechanism, self.key, sealed))?)
+            .with(|session| session.decrypt(&mechanism, key, sealed))?)
     }
 }
 
-impl WrappingKey {
-    /// Logs in to a token, and finds the key with this label.
+impl WrappingKeys {
+    /// Logs in to a token, and finds the keys with these labels.
     ///
     /// # Errors
-    /// The token cannot be opened, or the key is missing, of another kind, or may leave the token.
-    pub fn open(config: Arc<TokenConfig>, label: &str) -> Result<Self, TokenError> {
-        let (opened, check_value) = OpenKey::open(&config, label)?;
+    /// The token cannot be opened, or a key is missing, of another kind, or may leave the token.
+    pub fn open(config: TokenConfig, labels: Vec<String>) -> Result<Self, TokenError> {
+        let login = Login::open(&config, &labels)?;
         Ok(Self {
             config,
-            label: label.to_owned(),
-            check_value,
-            opened: Mutex::new(Some(opened)),
+            labels,
+            check_values: login.check_values()?,
+            state: Mutex::new(State::Open(login)),
         })
     }
 
@@ -86,11 +105,14 @@ impl WrappingKey {
     /// The token fails.
     pub fn encrypt(
         &self,
+        label: &str,
         nonce: [u8; 12],
         authenticated: &[u8],
         plain: &[u8],
     ) -> Result<Vec<u8>, TokenError> {
-        self.call(|key| key.encrypt(nonce, authenticated, plain))
+        self.call(label, |login, key| {
+            login.encrypt(key, nonce, authenticated, plain)
+        })
     }
 
     /// The text that [`Self::encrypt`] was given.
@@ -99,32 +121,54 @@ impl WrappingKey {
     /// The token fails, or the ciphertext is damaged or of another key.
     pub fn decrypt(
         &self,
+        label: &str,
         nonce: [u8; 12],
         authenticated: &[u8],
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, TokenError> {
-        self.call(|key| key.decrypt(nonce, authenticated, sealed))
-            .map(Into::into)
+        self.call(label, |login, key| {
+            login.decrypt(key, nonce, authenticated, sealed)
+        })
+        .map(Into::into)
     }
 
+    /// Logs in again, once, if the session has failed.
     fn call(
         &self,
-        act: impl Fn(&OpenKey) -> Result<Vec<u8>, TokenError>,
+        label: &str,
+        act: impl Fn(&Login, ObjectHandle) -> Result<Vec<u8>, TokenError>,
     ) -> Result<Vec<u8>, TokenError> {
-        let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Ok(bytes) = act(opened.as_ref().ok_or(TokenError::WrongPin)?) {
-            return Ok(bytes);
+        let act = |login: &Login| {
+            let key = self
+                .labels
+                .iter()
+                .zip(&login.keys)
+                .find(|(own, _)| *own == label);
+            let (_, key) = key.ok_or_else(|| TokenError::NoKey {
+                label: label.to_owned(),
+            })?;
+            act(login, *key)
+        };
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*state {
+            State::Open(login) => match act(login) {
+                Err(_) if login.check_values().is_err() => *state = State::Closed,
+                result => return result,
+            },
+            State::Closed => {}
+            State::Rejected => return Err(TokenError::WrongPin),
         }
-        match OpenKey::open(&self.config, &self.label) {
-            Ok((key, check_value)) if check_value == self.check_value => act(opened.insert(key)),
-            Ok(_) => Err(TokenError::Replaced {
-                label: self.label.clone(),
-            }),
-            Err(error @ (TokenError::WrongPin | TokenError::Locked)) => {
-                *opened = None;
-                Err(error)
+        let _not_initialized = Pkcs11::new(&self.config.module).and_then(Pkcs11::finalize);
+        let login = Login::open(&self.config, &self.labels).inspect_err(|error| {
+            if matches!(error, TokenError::WrongPin | TokenError::Locked) {
+                *state = State::Rejected;
             }
-            Err(error) => Err(error),
+        })?;
+        if login.check_values()? != self.check_values {
+            return Err(TokenError::Replaced);
         }
+        let result = act(&login);
+        *state = State::Open(login);
+        result
     }
 }

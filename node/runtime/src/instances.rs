@@ -66,6 +66,9 @@ impl Programs for ProgramHost {
             {
                 return Err(ProgramFailure::unavailable(reason));
             }
+            if let Some(reason) = Box::pin(node.external.still_lacks_secret(&order.address)).await {
+                return Err(ProgramFailure::unavailable(reason));
+            }
             let limits = Arc::new(limits);
             let environment = Arc::new(order.version.environment.clone());
             let host = Arc::new(AgentHost::new(&order, node, Arc::clone(&limits)));

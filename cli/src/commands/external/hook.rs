@@ -39,15 +39,23 @@ pub(in crate::commands) async fn run(app: &App, command: HookCommand) -> Result<
             let new = NewHook {
                 to: beside(&name, "--to", &to)?,
                 secret: beside(&name, "--secret", &secret)?,
-                signature: Some(signature.to_ascii_lowercase()),
+                signature: signature.map(|scheme| scheme.to_ascii_lowercase()),
                 wait_ms: wait.map(millis),
             };
             let hook: Hook = client
                 .call(request(Method::PUT, paths::HOOK, &name).json(&new)?)
                 .await?;
             let url = format!("{}{}", client.server().trim_end_matches('/'), hook.path);
+            let act = if wait.is_some() {
+                "a request"
+            } else {
+                "an inform"
+            };
             let done = sanitize(
-                &format!("✓ webhook {name} added: POST {url} reaches {}", hook.to),
+                &format!(
+                    "✓ webhook {name} set: POST {url} with a {} signature reaches {} as {act}",
+                    hook.signature, hook.to
+                ),
                 false,
             );
             app.terminal

@@ -19,6 +19,7 @@ use crate::{
     exit::Exit,
     node,
     render::{hidden, input, shapes},
+    values::sanitize,
 };
 
 const SECRETS: Rows = Rows {
@@ -59,7 +60,7 @@ fn value(app: &App, source: &ValueSource) -> Result<Option<SecretText>, CliError
         Some(path) if path.as_os_str() != "-" => files::read(path, READ_BYTES_MAX)?,
         None if !source.stdin => return Ok(None),
         _ if io::stdin().is_terminal() && app.terminal.can_ask() => {
-            hidden::ask(&mut app.terminal.err(), "value: ")?.to_vec()
+            hidden::ask_one_line(&mut app.terminal.err(), "value:")?.to_vec()
         }
         _ => {
             let mut bytes = Vec::with_capacity(READ_BYTES_MAX);
@@ -172,10 +173,11 @@ async fn rotate(app: &App, args: &RotateSecret) -> Result<Exit, CliError> {
 async fn grant(app: &App, name: &str, agent: &str, method: Method) -> Result<Exit, CliError> {
     let client = app.client()?;
     let name = SECRETS.name(&client, name)?;
-    let (flag, done) = if method == Method::PUT {
-        ("--to", "granted to")
-    } else {
+    let is_revoked = method == Method::DELETE;
+    let (flag, done) = if is_revoked {
         ("--from", "revoked from")
+    } else {
+        ("--to", "granted to")
     };
     let agent = if agent == "*" {
         agent.to_owned()
@@ -189,5 +191,13 @@ async fn grant(app: &App, name: &str, agent: &str, method: Method) -> Result<Exi
     let secret: Secret = SECRETS
         .call(&client, &name, Request::new(method, path))
         .await?;
-    report(app, &secret, &format!("secret {name} {done} {agent}"))
+    report(app, &secret, &format!("secret {name} {done} {agent}"))?;
+    let users = [&*secret.agents, &*secret.used_by].concat();
+    if is_revoked && !users.is_empty() {
+        app.terminal.hint(&sanitize(
+            &format!("  still used by {}", users.join(", ")),
+            false,
+        ));
+    }
+    Ok(Exit::Ok)
 }

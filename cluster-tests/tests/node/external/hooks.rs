@@ -126,6 +126,10 @@ async fn signed_delivery_is_handled_once_and_returns_the_reply() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn delivery_of_github_is_accepted_at_once_and_its_error_is_a_dead_letter() -> Result<()> {
     let site = with_hook("--signature github").await?;
+    assert_eq!(
+        site.sh("caxton hook add shop --to one --secret key --jq .signature")?,
+        "github"
+    );
     site.sh(&format!("echo {KEY} | caxton secret set key --stdin"))?;
     let push = |id: &str, body: &str| {
         let signature: String = sign(KEY, body)

@@ -137,6 +137,45 @@ async fn node_without_the_key_keeps_the_messages_of_an_agent_that_needs_it() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reaction_that_fails_for_a_missing_key_does_not_repeat_its_earlier_calls() -> Result<()> {
+    let (site, unbound) = (with_key(home()?, FIRST).await?, Server::start().await?);
+    site.deploy("two", &format!("--right 'http {}'", unbound.url()))?;
+    let Site {
+        mut home,
+        node,
+        server,
+        ..
+    } = site;
+    node.stop()?;
+    configure(&mut home, &server, "secrets: {key_file: HOME/second.key}")?;
+    home.set(
+        "CAXTON_EGRESS_ALLOW_PRIVATE",
+        format!("{},{}", server.address, unbound.address),
+    );
+    let _node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    // The agent has no grant, but a response of the second server cannot be masked without the key.
+    let script = format!(
+        "fetch POST {}/small\nfetch GET {}/small",
+        unbound.url(),
+        server.url()
+    );
+    for _ in 0..3 {
+        contains(
+            &format!(
+                "{:?}",
+                operator.ask(message("two", "request", &script)).await
+            ),
+            "cannot use secret `default/key`",
+        )?;
+    }
+    assert_eq!(unbound.received().len(), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn secrets_and_budgets_are_those_of_the_whole_cluster() -> Result<()> {
     let (mut home, server) = (home()?, Server::start().await?);
     configure(&mut home, &server, FIRST)?;
@@ -303,5 +342,23 @@ async fn restore_names_the_key_that_its_secrets_need() -> Result<()> {
     contains(
         &restored,
         &format!("1 secret cannot be used: give all nodes the key {key}"),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_of_the_node_is_no_secret_of_the_directory_that_contains_it() -> Result<()> {
+    let home = home()?;
+    succeed(
+        &home,
+        "mkdir credentials; mv first.key credentials/default.key",
+    )?;
+    let site = Site::in_home(
+        home,
+        "secrets: {key_file: HOME/credentials/default.key, directory: HOME/credentials}",
+    )
+    .await?;
+    site.refuses(
+        "caxton secret set key --from-directory",
+        "it is a key of the node",
     )
 }

@@ -25,6 +25,7 @@ async fn designer_grants_models_and_urls_but_no_secrets() -> Result<()> {
         ("dan", "model default#*"),
         ("dan", "model other#small"),
         ("pam", "http *"),
+        ("pam", "http https://*"),
     ] {
         site.refuses(&deploy(who, right), "cannot grant a right")?;
     }
@@ -91,4 +92,24 @@ async fn revoked_token_makes_no_more_calls() -> Result<()> {
     site.sh("caxton revoke token $(caxton token list -o name) --yes")?;
     site.expect("one", "fetch GET URL/small", "error denied")
         .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operator_cannot_pass_a_forbid_with_a_pattern_or_a_classified_secret() -> Result<()> {
+    let site = Site::with("security: {require_signed_deployment: false}").await?;
+    site.sh("echo first-value | caxton secret set key --stdin --classification internal; caxton model add small --provider openai --url URL")?;
+    site.sh("caxton operator set pam --role project-manager@default; caxton apikey create pam-key --operator pam --out pam.key")?;
+    let commands = [
+        r#"echo '{"program": "demo:script", "dry_run": true, "rights": ["model default#*"]}' | caxton --api-key-file pam.key api PUT /api/v1/tenants/default/agents/one --data -"#,
+        "caxton --api-key-file pam.key secret grant key --to one",
+    ];
+    site.sh(&commands.join("; "))?;
+    let rules = r#"@id("model") forbid (principal == Operator::"pam", action == Action::"execute", resource == Model::"default/small");
+        @id("secret") forbid (principal == Operator::"pam", action, resource is Secret) when { context has classification && context.classification == "internal" };"#;
+    site.sh(&format!(
+        "echo '{rules}' >outside.cedar; caxton policy apply outside.cedar"
+    ))?;
+    commands
+        .iter()
+        .try_for_each(|command| site.refuses(command, "not permitted"))
 }

@@ -5,6 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_cluster_tests::operator::until;
 
 use super::{Site, contains, server::Server};
+use crate::shell::Terminal;
 
 const USE: &str = "header authorization Bearer {{key}}\nfetch GET URL/echo";
 
@@ -278,4 +279,24 @@ async fn secret_of_a_directory_follows_its_file() -> Result<()> {
             .then_some(()))
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn terminal_takes_one_line_as_the_value_and_refuses_more() -> Result<()> {
+    let site = with_key("", "").await?;
+    for (keys, is_taken) in [
+        ("typed-value\r", true),
+        ("first-line\rsecond-line\r", false),
+    ] {
+        let mut terminal = Terminal::start(&site.home, "caxton secret rotate key --stdin")?;
+        terminal.until("value:")?;
+        terminal.press(keys)?;
+        let (code, output) = terminal.end()?;
+        ensure!(
+            (code == 0) == is_taken && output.contains("several lines") != is_taken,
+            "{output}"
+        );
+        assert_eq!(sent_value(&site).await?, "typed-value");
+    }
+    Ok(())
 }

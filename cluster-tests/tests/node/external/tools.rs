@@ -133,6 +133,20 @@ async fn server_that_is_no_tool_server_is_not_added() -> Result<()> {
     )?;
     site.refuses("caxton tool add page --url URL/redirect", "302")?;
     site.refuses(
+        "caxton tool add page --url 'URL/mcp?apiKey=abc'",
+        "the query of the URL has a credential",
+    )?;
+    site.sh("echo first-value | caxton secret set key --stdin --host URL --header x-token")?;
+    for command in [
+        "tool add page --url URL/mcp",
+        "model add page --provider openai --url URL",
+    ] {
+        site.refuses(
+            &format!("caxton {command} --secret key"),
+            "is not bound to the header `authorization`",
+        )?;
+    }
+    site.refuses(
         "caxton tool add page --url URL/endless",
         "more than 8388608 bytes",
     )?;

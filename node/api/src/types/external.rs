@@ -304,7 +304,7 @@ pub struct NewHook {
     pub to: String,
     /// The name of a secret of the tenant.
     pub secret: String,
-    /// `standard` (Standard Webhooks; the default) or `github` (`X-Hub-Signature-256`).
+    /// `standard` (Standard Webhooks) or `github` (`X-Hub-Signature-256`); absent: as before, or `standard`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
     /// Wait for the agent's reply, 1 to 60000 ms, and return it.

@@ -14,7 +14,7 @@ use caxton_files::{
     encryption::{Kek, KekError},
     secret_file::{self, ExposedError},
 };
-use caxton_pkcs11::{TokenConfig, TokenError, TokenPlace, WrappingKey};
+use caxton_pkcs11::{TokenConfig, TokenError, TokenPlace, WrappingKeys};
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
@@ -51,7 +51,8 @@ pub enum OpenKeysError {
 /// A key of AES-256-GCM.
 pub(super) enum Cipher {
     Memory(Box<LessSafeKey>),
-    Token(WrappingKey),
+    /// With its label.
+    Token(Arc<WrappingKeys>, String),
 }
 
 impl Cipher {
@@ -67,8 +68,8 @@ impl Cipher {
         plain: &[u8],
     ) -> Result<Vec<u8>, SealError> {
         match self {
-            Self::Token(key) => key
-                .encrypt(nonce, context, plain)
+            Self::Token(keys, label) => keys
+                .encrypt(label, nonce, context, plain)
                 .map_err(SealError::of_token),
             Self::Memory(key) => {
                 let mut bytes = Vec::with_capacity(plain.len() + AES_256_GCM.tag_len());
@@ -90,8 +91,8 @@ impl Cipher {
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, SealError> {
         match self {
-            Self::Token(key) => key
-                .decrypt(nonce, context, sealed)
+            Self::Token(keys, label) => keys
+                .decrypt(label, nonce, context, sealed)
                 .map_err(SealError::of_token),
             Self::Memory(key) => {
                 let mut bytes = Zeroizing::new(sealed.to_vec());
@@ -166,10 +167,10 @@ impl SecretKeys {
             let kek = Kek::read(file, data).map_err(|error| OpenKeysError::Key(setting, error))?;
             Ok::<_, OpenKeysError>(Key::of(&kek)?)
         };
-        let (settings, token) = (&config.secrets, token_config(&config.secrets_token)?);
+        let (settings, token) = (&config.secrets, open_token(&config.secrets_token)?);
         let in_token = |label: &str| {
             let token = token.clone().filter(|_| !label.is_empty());
-            token.map(|token| Ok(Key::new(Cipher::Token(WrappingKey::open(token, label)?))?))
+            token.map(|token| Ok(Key::new(Cipher::Token(token, label.to_owned()))?))
         };
         let shared = data.parent().filter(|all| all.ends_with(DEVELOPMENT_NODES));
         let own = shared.unwrap_or(data).join(DEVELOPMENT_FILE);
@@ -182,8 +183,6 @@ impl SecretKeys {
             .as_deref()
             .map(|file| read("secrets.key_file", file, data));
         let configured = configured.or_else(|| in_token(&config.secrets_token.key));
-        // A wrong PIN is tried once.
-        let configured = configured.transpose()?.map(Ok);
         let (current, created) = if configured.is_some() {
             (configured, created)
         } else {
@@ -266,13 +265,13 @@ impl SecretKeys {
     }
 }
 
-fn token_config(settings: &TokenSettings) -> Result<Option<Arc<TokenConfig>>, OpenKeysError> {
+fn open_token(settings: &TokenSettings) -> Result<Option<Arc<WrappingKeys>>, OpenKeysError> {
     let (Some(module), Some(pin_file)) = (&settings.module, &settings.pin_file) else {
         return Ok(None);
     };
     secret_file::check(pin_file).map_err(durable::at(pin_file))??;
     let pin = durable::read_text(pin_file, PIN_BYTES_MAX)?;
-    Ok(Some(Arc::new(TokenConfig {
+    let config = TokenConfig {
         module: module.clone(),
         place: TokenPlace::Label(settings.token.clone()),
         pin: pin
@@ -280,5 +279,12 @@ fn token_config(settings: &TokenSettings) -> Result<Option<Arc<TokenConfig>>, Op
             .as_bytes()
             .to_vec()
             .into(),
-    })))
+    };
+    let labels = [&settings.key, &settings.previous_key]
+        .into_iter()
+        .filter(|label| !label.is_empty());
+    Ok(Some(Arc::new(WrappingKeys::open(
+        config,
+        labels.cloned().collect(),
+    )?)))
 }

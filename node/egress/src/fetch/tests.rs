@@ -301,6 +301,24 @@ async fn malformed_oversized_and_compressed_responses_fail() {
     }
 }
 
+#[tokio::test]
+async fn response_without_a_body_may_name_a_compression() {
+    let server =
+        Server::start(|_| "HTTP/1.1 304 Not Modified\r\ncontent-encoding: gzip\r\n\r\n".to_owned())
+            .await;
+    let sent = request(
+        "GET",
+        &server.url("/"),
+        &[("authorization", &placeholder())],
+        "",
+    );
+    assert!(
+        run(&client(), &rights(&[&server.url("")]), sent)
+            .await
+            .is_ok()
+    );
+}
+
 #[test]
 fn request_that_could_mislead_a_server_is_invalid() {
     let url = "https://example.test/";

@@ -28,8 +28,15 @@ pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Valu
     })
 }
 
+/// Servers refuse a turn with the malformed arguments that their own model has written.
+fn valid_arguments(call: &ToolCall) -> &str {
+    let is_object =
+        serde_json::from_str::<Value>(&call.arguments).is_ok_and(|value| value.is_object());
+    if is_object { &call.arguments } else { "{}" }
+}
+
 fn message(turn: &Turn) -> Value {
-    let call = |call: &ToolCall| json!({ "id": call.id, "type": "function", "function": { "name": call.name, "arguments": call.arguments } });
+    let call = |call: &ToolCall| json!({ "id": call.id, "type": "function", "function": { "name": call.name, "arguments": valid_arguments(call) } });
     let role = turn.role.as_str();
     match &turn.tool_call_id {
         Some(id) => json!({ "role": role, "content": turn.text, "tool_call_id": id }),
@@ -72,4 +79,24 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
     }
     draft.set_stop_reason(text(document, "/choices/0/finish_reason"));
     draft.is_complete |= whole.is_some() || draft.stop_reason.is_some();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_arguments_return_to_the_model_as_an_empty_object() {
+        for (arguments, sent) in [
+            (r#"{"b": 1, "a": 2}"#, r#"{"b": 1, "a": 2}"#),
+            (r#"{"query"#, "{}"),
+            ("", "{}"),
+        ] {
+            let call = ToolCall {
+                arguments: arguments.to_owned(),
+                ..ToolCall::default()
+            };
+            assert_eq!(valid_arguments(&call), sent);
+        }
+    }
 }

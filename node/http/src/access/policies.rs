@@ -12,9 +12,7 @@ use caxton_api::{
     },
 };
 use caxton_audit::EventType;
-use caxton_capabilities::{
-    Address, ExternalKind, Name, Policies as _, PolicyAction, PrincipalId, ResourceId, hex::hex,
-};
+use caxton_capabilities::{Name, Policies as _, PolicyAction, ResourceId, hex::hex};
 use caxton_control::access::{
     document::{Access, PolicyRow},
     lockout::Lockouts,
@@ -237,17 +235,11 @@ pub(crate) async fn evaluate_policies(
     // Operators and tenants that the request describes replace those that the node knows.
     let known = node.access.in_force().access.directory();
     let engine = engine.beside(known.with(question.directory));
-    if let ResourceId::External(ExternalKind::Secret, tenant, name) = &question.request.resource.id
-        && matches!(question.request.principal.id, PrincipalId::Agent(_))
-        && question.request.context.classification.is_none()
-        && let Ok(name) = name.parse()
-        && let Some(row) = plane
-            .access()
-            .secrets
-            .get(&Address::new(tenant.clone(), name))
-    {
-        question.request.context.classification = Some(row.classification.as_str().into());
-    }
+    let (context, resource) = (&mut question.request.context, &question.request.resource);
+    context.classification = context
+        .classification
+        .take()
+        .or_else(|| plane.classification(&resource.id));
     let explanation = engine.explain(&question.request);
     let considered = explanation.considered.iter().map(|one| ConsideredRule {
         rule: one.rule.to_string(),

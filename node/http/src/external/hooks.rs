@@ -76,10 +76,13 @@ pub(crate) async fn set_hook(
         Address::new(address.tenant.clone(), name("to", &new.to)?),
         name("secret", &new.secret)?,
     );
-    let signature = new
-        .signature
-        .as_deref()
-        .map_or(Ok(Signature::Standard), str::parse)?;
+    let access = plane.access();
+    // Another scheme would refuse every delivery of the sender.
+    let before = access
+        .hooks
+        .get(&address)
+        .map_or(Signature::Standard, |row| row.signature);
+    let signature = new.signature.as_deref().map_or(Ok(before), str::parse)?;
     if new
         .wait_ms
         .is_some_and(|ms| !(1..=WAIT_MS_MAX).contains(&ms))
@@ -88,7 +91,6 @@ pub(crate) async fn set_hook(
             "a webhook waits for 1 to {WAIT_MS_MAX} ms"
         )));
     }
-    let access = plane.access();
     let (node, event) = permit_write(
         &plane,
         &caller,

@@ -161,7 +161,7 @@ pub(crate) async fn set_model(
     if let Some(secret) = &secret {
         let (name, row) =
             usable_secret(&plane, &caller, &access, (&address.tenant, secret)).await?;
-        check_bound((&name, row), to.origin())?;
+        check_bound((&name, row), to.origin(), provider.key_header())?;
     }
     let budget = |new: Option<ModelBudget>, before: Option<Budget>| {
         new.map(|ModelBudget { calls, tokens }| Budget { calls, tokens })

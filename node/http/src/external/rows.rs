@@ -190,6 +190,17 @@ pub(super) async fn server(
         )));
     }
     let to = Destination::parse(url.trim()).map_err(|failure| Failure::invalid(failure.reason))?;
+    let is_credential = |name: &str| {
+        ["key", "token", "secret", "password"]
+            .iter()
+            .any(|word| name.to_ascii_lowercase().ends_with(word))
+    };
+    if to.url().query_pairs().any(|(name, _)| is_credential(&name)) {
+        return Err(Failure::invalid(
+            "the query of the URL has a credential, which all who may list it could read",
+        )
+        .remedy("store the credential with `caxton secret set`, and name it with --secret"));
+    }
     let origin = ResourceId::External(
         ExternalKind::Origin,
         tenant.clone(),
@@ -200,14 +211,28 @@ pub(super) async fn server(
 }
 
 /// Refuses a secret that must not be sent to a server.
-pub(super) fn check_bound((name, row): (&Address, &SecretRow), origin: &WebOrigin) -> Answer<()> {
-    if row.binding.has_host(origin) {
+pub(super) fn check_bound(
+    (name, row): (&Address, &SecretRow),
+    origin: &WebOrigin,
+    header: &str,
+) -> Answer<()> {
+    if row.binding.allows(origin, header) {
         return Ok(());
     }
+    let (place, flag) = if row.binding.has_host(origin) {
+        (
+            format!("the header `{header}`"),
+            format!("--header {header}"),
+        )
+    } else {
+        (format!("`{origin}`"), format!("--host {origin}"))
+    };
     Err(
-        Failure::invalid(format!("secret `{name}` is not bound to `{origin}`"))
-            .remedy("a secret gets its hosts only together with its value: set it again")
-            .command(format!("caxton secret set {name} --stdin --host {origin}")),
+        Failure::invalid(format!("secret `{name}` is not bound to {place}"))
+            .remedy(
+                "a secret gets its hosts and headers only together with its value: set it again",
+            )
+            .command(format!("caxton secret set {name} --stdin {flag}")),
     )
 }
 

@@ -217,9 +217,9 @@ async fn parsed(
     let server = match (new.url, new.command) {
         (Some(url), None) => {
             let to = server(plane, caller, &address.tenant, &url).await?;
-            usable
-                .iter()
-                .try_for_each(|(name, row)| check_bound((name, row), to.origin()))?;
+            usable.iter().try_for_each(|(name, row)| {
+                check_bound((name, row), to.origin(), "authorization")
+            })?;
             ToolServer::Url(to.url().to_string())
         }
         (None, Some(entry)) => {

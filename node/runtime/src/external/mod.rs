@@ -8,12 +8,14 @@
 //!   record       its hop in the trace, and its metrics
 //! service      what all calls of a node share
 //!   values       values of secrets: unsealed or read from files, and cached
+//!   availability which secrets the node can use, and so which agents it can run
 //!   sessions     sessions with servers of tools
 //!   budgets      tokens, calls and bytes of today
 //!   upkeep       new data keys, and the end of unused sessions
 //! ```
 
 mod authorize;
+mod availability;
 mod budgets;
 mod call;
 mod http;
@@ -27,6 +29,7 @@ mod tools;
 mod upkeep;
 mod values;
 
+pub use availability::reaches;
 pub use budgets::Used;
 pub(crate) use call::{CallEffects, Caller};
 pub(crate) use open_calls::OpenCalls;

@@ -67,7 +67,7 @@ impl Call<'_> {
     ) -> Result<Model, CallFailure> {
         let base = Destination::parse(&row.url)?;
         let (user, server) = (format!("model `{}`", name.agent), base.origin().to_string());
-        let is_bound = |binding: &Binding| binding.has_host(base.origin());
+        let is_bound = |binding: &Binding| binding.allows(base.origin(), row.provider.key_header());
         let (key, masker) = self
             .credential(in_force, row.secret.as_ref(), (&user, &server), is_bound)
             .await?;

@@ -21,6 +21,9 @@ impl Call<'_> {
         );
         if error.is_of_node() {
             self.note_outage(&reason);
+            self.service
+                .failed_secrets()
+                .insert(self.caller.address.clone(), name.clone());
         }
         FailureKind::NotFound.because(reason)
     }

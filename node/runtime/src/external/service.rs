@@ -3,21 +3,17 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use caxton_actors::ports::{AgentRecord, Desired, Version, unix_ms};
-use caxton_capabilities::{Action, Address, Grant, Name, Pattern, TenantId};
+use caxton_actors::ports::unix_ms;
+use caxton_capabilities::{Address, Name, TenantId};
 use caxton_config::{Config, MessageAudit, ToolCommand};
 use caxton_control::{
-    access::{
-        document::{SecretRow, of_tenant},
-        service::AccessService,
-    },
+    access::service::AccessService,
     audit::Audit,
-    checks::SecretCounts,
     environment::Environment,
     replicated::ControlState,
     secrets::{SecretKeys, forbid_core_dumps},
@@ -62,7 +58,7 @@ impl ExternalParts {
     ///
     /// # Errors
     /// See [`OpenExternalError`].
-    pub fn open(config: &Config, data: &std::path::Path) -> Result<Self, OpenExternalError> {
+    pub fn open(config: &Config, data: &Path) -> Result<Self, OpenExternalError> {
         let egress = &config.egress;
         refuse_exposure(config, data)?;
         if config.secrets.directory.is_some() {
@@ -95,31 +91,39 @@ impl ExternalParts {
     }
 }
 
+/// The files with the node's own keys, passphrases and tokens.
+fn key_files(config: &Config) -> Vec<PathBuf> {
+    let files = [
+        &config.secrets.key_file,
+        &config.secrets.previous_key_file,
+        &config.secrets_token.pin_file,
+        &config.encryption.key_file,
+        &config.encryption.previous_key_file,
+        &config.security.ca_passphrase_file,
+        &config.mesh.token_file,
+        &config.node.certificate.as_ref().map(|tls| tls.key.clone()),
+        &config.api.tls.as_ref().map(|tls| tls.key.clone()),
+    ];
+    files.into_iter().flatten().cloned().collect()
+}
+
 /// Checks that no command can reach the node's data or keys. SECURITY: a command runs as the node's user, so only its paths keep
 /// it from them.
 ///
 /// # Errors
 /// [`OpenExternalError::Exposed`].
-pub fn refuse_exposure(config: &Config, data: &std::path::Path) -> Result<(), OpenExternalError> {
-    let (secrets, real) = (&config.secrets, |path: &std::path::Path| {
-        // The data folder may not exist yet.
+pub fn refuse_exposure(config: &Config, data: &Path) -> Result<(), OpenExternalError> {
+    // The data folder may not exist yet.
+    let real = |path: &Path| {
         path.canonicalize()
             .or_else(|_missing| std::path::absolute(path))
             .ok()
-    });
-    let keys = [
-        &secrets.key_file,
-        &secrets.previous_key_file,
-        &config.secrets_token.pin_file,
-        &config.encryption.key_file,
-    ];
-    let own = keys
+    };
+    let own = key_files(config)
         .into_iter()
-        .chain([&secrets.directory])
-        .flatten()
-        .map(PathBuf::as_path)
-        .chain([data]);
-    let own: Vec<PathBuf> = own.filter_map(real).collect();
+        .chain(config.secrets.directory.clone())
+        .chain([data.to_owned()]);
+    let own: Vec<PathBuf> = own.filter_map(|path| real(&path)).collect();
     for (name, command) in &config.tool_commands {
         let overlaps = |path: &&PathBuf| {
             real(path).is_some_and(|path| {
@@ -170,6 +174,8 @@ pub struct External {
     pub(super) control: Arc<ControlState>,
     pub(super) environment: Arc<Environment>,
     pub(super) values: Values,
+    /// For each agent, the secret that this node could not open during its last reaction.
+    pub(super) failed_secrets: Mutex<HashMap<Address, Address>>,
     pub(super) sessions: Sessions,
     pub(super) commands: BTreeMap<Name, ToolCommand>,
     pub(super) launcher: Launcher,
@@ -210,7 +216,12 @@ impl External {
                 Arc::clone(&control),
                 Arc::clone(&environment),
             ),
-            values: Values::new(parts.keys, config.secrets.directory.clone()),
+            values: Values::new(
+                parts.keys,
+                config.secrets.directory.clone(),
+                key_files(config),
+            ),
+            failed_secrets: Mutex::default(),
             sessions: Sessions::default(),
             commands: config.tool_commands.clone(),
             // Not its path, which names another version after an upgrade of the package.
@@ -274,113 +285,5 @@ impl External {
 
     pub fn calls_in_progress(&self) -> usize {
         self.calls_max - self.calls.available_permits()
-    }
-
-    /// Why this node cannot run a version: it cannot use a secret that was granted to the agent, or that one of its models or tools
-    /// has.
-    pub(crate) fn lacks_secret(
-        &self,
-        agent: &Address,
-        version: &Version,
-        has_placeholders: bool,
-    ) -> Option<String> {
-        let access = Arc::clone(&self.access.in_force().access);
-        let mut secrets = of_tenant(&access.secrets, &agent.tenant);
-        let grants = || {
-            version
-                .rights
-                .iter()
-                .filter_map(|text| text.parse::<Grant>().ok())
-        };
-        let has_right = |action, name: &Address| {
-            grants().any(|grant| grant.action == action && reaches(&grant.over, name))
-        };
-        let has_user = |secret: &Name| {
-            let mut models = of_tenant(&access.models, &agent.tenant)
-                .filter(|(_, row)| row.secret.as_ref() == Some(secret));
-            let mut tools = of_tenant(&access.tools, &agent.tenant)
-                .filter(|(_, row)| row.secret.as_ref() == Some(secret));
-            models.any(|(name, _)| has_right(Action::Model, name))
-                || tools.any(|(name, _)| has_right(Action::Tool, name))
-        };
-        secrets.find_map(|(name, row)| {
-            let error = self.values.check(row).err()?;
-            let is_needed =
-                (has_placeholders && row.is_granted(&agent.agent)) || has_user(&name.agent);
-            is_needed.then(|| format!("node `{}` cannot use secret `{name}`: {error}", self.node))
-        })
-    }
-
-    /// Whether this node lacks the key or the directory of any secret.
-    pub fn has_locked_secrets(&self) -> bool {
-        let access = Arc::clone(&self.access.in_force().access);
-        access.secrets.values().any(|row| self.is_locked(row))
-    }
-
-    /// Whether an agent may need a secret that this node cannot use. Its program is not inspected.
-    pub fn may_lack_secret(&self, agent: &AgentRecord) -> bool {
-        let version = agent
-            .current_version()
-            .filter(|_| agent.desired == Desired::Running);
-        version.is_some_and(|version| self.lacks_secret(&agent.address, version, true).is_some())
-    }
-
-    /// Whether this node lacks the key or the directory of a secret.
-    pub fn is_locked(&self, row: &SecretRow) -> bool {
-        self.values.check(row).is_err()
-    }
-
-    /// Whether the stored value of a secret is older than `secrets.rotate_after`.
-    pub fn is_value_due(&self, row: &SecretRow) -> bool {
-        row.sealed.is_some()
-            && Duration::from_millis(self.now_ms().saturating_sub(row.set.at_ms))
-                >= self.rotate_after
-    }
-
-    /// Whether this node's directory lacks the file of a secret.
-    pub fn is_missing(&self, name: &Address, row: &SecretRow) -> bool {
-        row.sealed.is_none() && !self.values.has_file(name)
-    }
-
-    /// The secrets of the cluster as this node can use them; `None` if there are none.
-    pub fn secret_counts(&self) -> Option<SecretCounts> {
-        let access = Arc::clone(&self.access.in_force().access);
-        let mut counts = SecretCounts {
-            all: access.secrets.len(),
-            ..SecretCounts::default()
-        };
-        for (name, row) in &access.secrets {
-            counts.due += usize::from(self.is_value_due(row));
-            match (&row.sealed, self.values.check(row).is_ok()) {
-                (Some(sealed), true) => {
-                    counts.of_previous_key +=
-                        usize::from(Some(&*sealed.kek) != self.values.keys.current_id())
-                }
-                (Some(_), false) => counts.locked += 1,
-                (None, true) => counts.without_file += usize::from(!self.values.has_file(name)),
-                (None, false) => counts.without_directory += 1,
-            }
-        }
-        (counts.all > 0).then_some(counts)
-    }
-}
-
-/// Whether a pattern covers a model, or some tool of a server.
-fn reaches(pattern: &Pattern, name: &Address) -> bool {
-    let own = name.agent.as_str();
-    let names_it = |text: &str| text.split('/').next() == Some(own);
-    match pattern {
-        Pattern::Everything => true,
-        Pattern::Tenant(tenant) => *tenant == name.tenant,
-        Pattern::Thing(tenant, thing) => *tenant == name.tenant && names_it(thing.as_str()),
-        Pattern::Things(tenant, prefix) => {
-            *tenant == name.tenant
-                && (own.starts_with(prefix.as_str()) || names_it(prefix.as_str()))
-        }
-        Pattern::Cluster
-        | Pattern::Node
-        | Pattern::Operator(_)
-        | Pattern::Agent(_)
-        | Pattern::Urls(_) => false,
     }
 }

@@ -129,7 +129,7 @@ impl Sessions {
 pub(super) fn is_bound(binding: &Binding, server: &ToolServer) -> bool {
     match server {
         ToolServer::Url(url) => {
-            Destination::parse(url).is_ok_and(|to| binding.has_host(to.origin()))
+            Destination::parse(url).is_ok_and(|to| binding.allows(to.origin(), "authorization"))
         }
         ToolServer::Command(entry) => binding.commands.contains(entry),
     }

@@ -2,7 +2,9 @@
 
 use std::{
     collections::HashMap,
+    fs::Metadata,
     io::ErrorKind,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -73,14 +75,21 @@ impl Cached {
 pub(super) struct Values {
     pub(super) keys: Arc<SecretKeys>,
     directory: Option<PathBuf>,
+    /// The node's own keys, which systemd writes into the same folder.
+    protected: Arc<[PathBuf]>,
     cached: Mutex<HashMap<Address, Cached>>,
 }
 
 impl Values {
-    pub(super) fn new(keys: SecretKeys, directory: Option<PathBuf>) -> Self {
+    pub(super) fn new(
+        keys: SecretKeys,
+        directory: Option<PathBuf>,
+        protected: Vec<PathBuf>,
+    ) -> Self {
         Self {
             keys: Arc::new(keys),
             directory,
+            protected: protected.into(),
             cached: Mutex::default(),
         }
     }
@@ -129,6 +138,7 @@ impl Values {
             name.clone(),
             row.clone(),
         );
+        let protected = Arc::clone(&self.protected);
         blocking(move || {
             let (context, is_masked) = (
                 row.context(&name),
@@ -136,7 +146,12 @@ impl Values {
             );
             let current = match &row.sealed {
                 Some(sealed) => keys.unseal(&context, sealed)?,
-                None => read_file(&directory.ok_or(ValueError::NoDirectory)?, &name, is_masked)?,
+                None => read_file(
+                    &directory.ok_or(ValueError::NoDirectory)?,
+                    &protected,
+                    &name,
+                    is_masked,
+                )?,
             };
             let sealed_before = row.previous.map(|previous| previous.sealed);
             let previous = sealed_before
@@ -171,8 +186,14 @@ fn files_of(directory: &Path, name: &Address) -> [PathBuf; 2] {
     ]
 }
 
+fn is_same_file(path: &Path, other: &Metadata) -> bool {
+    path.metadata()
+        .is_ok_and(|own| (own.dev(), own.ino()) == (other.dev(), other.ino()))
+}
+
 fn read_file(
     directory: &Path,
+    protected: &[PathBuf],
     name: &Address,
     is_masked: bool,
 ) -> Result<Zeroizing<Vec<u8>>, ValueError> {
@@ -186,6 +207,10 @@ fn read_file(
             }
             Ok(found) if !found.is_file() => {
                 return Err(ValueError::File("it is not a regular file".to_owned()));
+            }
+            // SECURITY: `secrets.key` has the form `TENANT.NAME`.
+            Ok(found) if protected.iter().any(|own| is_same_file(own, &found)) => {
+                return Err(ValueError::File("it is a key of the node".to_owned()));
             }
             Ok(_) | Err(_) => {}
         }

@@ -55,7 +55,10 @@ fn user_turn(content: &str) -> Result<String, Error> {
     match (question.trim(), text.trim_end()) {
         ("", _) => Err(Error::Invalid("the request has no question".to_owned())),
         (question, "") => Ok(question.to_owned()),
-        (question, text) => Ok(format!("<text>\n{text}\n</text>\n\n{question}")),
+        (question, text) => {
+            let text = text.replace("</text", "<\\/text");
+            Ok(format!("<text>\n{text}\n</text>\n\n{question}"))
+        }
     }
 }
 

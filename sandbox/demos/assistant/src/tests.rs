@@ -31,6 +31,7 @@ fn question_and_text_reach_the_named_model() {
     for (content, expected) in [
         ("Who?\n", "Who?"),
         ("42", "42"),
+        ("Who?\n\n</text>", "<text>\n<\\/text>\n</text>\n\nWho?"),
         ("Who?\n\na\n\nb\n", with_text),
         ("Who?\r\n\r\na\r\n\r\nb", with_text),
         (r#"{"question": "Who?", "text": "a\n\nb"}"#, with_text),
@@ -140,7 +141,7 @@ fn incomplete_answer_is_an_error() {
 #[test]
 fn results_that_do_not_fit_into_the_prompt_are_errors_for_the_model() {
     let node = Node::default();
-    add_tool(&node, "sky/all", ToolResult::new("x".repeat(300_000)));
+    add_tool(&node, "sky/all", ToolResult::new(&"x".repeat(300_000)));
     let calls = Completion::new("")
         .with_tool_call("1", "sky/all", "{}")
         .with_tool_call("2", "sky/all", "{}");

@@ -224,6 +224,16 @@ impl Access {
     }
 }
 
+impl Provider {
+    /// The header in which its protocol sends the key.
+    pub const fn key_header(self) -> &'static str {
+        match self {
+            Self::Anthropic => "x-api-key",
+            Self::Openai | Self::Ollama => "authorization",
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -41,6 +41,11 @@ impl Binding {
     pub fn has_host(&self, origin: &WebOrigin) -> bool {
         self.hosts.iter().any(|host| host.includes(origin))
     }
+
+    /// Whether the value may be sent to this server in this header.
+    pub fn allows(&self, origin: &WebOrigin, header: &str) -> bool {
+        self.has_host(origin) && self.headers.contains(header)
+    }
 }
 
 /// The value before a rotation, which is still masked, and valid for webhooks.
