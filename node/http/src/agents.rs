@@ -214,15 +214,15 @@ pub(super) async fn roll_back_agent(
 ) -> Answer<Outcome<Json<Deployed>>> {
     let begun = Instant::now();
     let node = plane.agent(&caller, PolicyAction::Deploy, &address).await?;
-    let roll_back = async |dry_run| {
+    let roll_back = async |version, dry_run| {
         let done = node
             .tree
             .registry
-            .rollback(address.clone(), body.version, body.force, dry_run)
+            .rollback(address.clone(), version, body.force, dry_run)
             .await;
         done.map_err(|error| unknown(&node, error))
     };
-    let plan = roll_back(true).await?;
+    let plan = roll_back(body.version, true).await?;
     let rights = |number| {
         let version = plan
             .record
@@ -252,7 +252,8 @@ pub(super) async fn roll_back_agent(
             "rolls agent {address} back to version {version}, if that passes its trial: {changes}"
         ));
     }
-    let plan = roll_back(false).await?;
+    // SECURITY: the version that was checked, whatever has changed meanwhile.
+    let plan = roll_back(Some(plan.record.current), false).await?;
     record_deployment(&node, &caller, &plan).await;
     Ok(Outcome::Done(Json(deployed(&node, plan, false, begun))))
 }
