@@ -147,8 +147,17 @@ fn http_transport_needs_loopback_the_key_and_no_foreign_origin() -> Result<()> {
         status(&format!("{known} -H 'Host: pages.example'")),
         status(known),
     ];
+    let call = json!({ "jsonrpc": "2.0", "id": 2, "method": "tools/call", "params": { "name": "list_agents", "arguments": {} } });
+    let after_rotation = succeed(
+        &home,
+        &format!(
+            r#"set -e; old=$(cat model.key); caxton apikey create next --out next.key; caxton revoke key model --yes; cat next.key >model.key
+            curl -s -H 'Content-Type: application/json' -H 'Accept: application/json, text/event-stream' -H "Authorization: Bearer $old" -d '{call}' {url}"#
+        ),
+    );
     server.kill()?;
     server.wait()?;
+    assert!(after_rotation?.contains("CX0401"));
     assert_eq!(
         statuses.map(Result::unwrap),
         ["401", "401", "403", "403", "200"]

@@ -267,6 +267,10 @@ impl Host for Partitions {
             .any(|agent| self.parts.external.may_lack_secret(agent))
     }
 
+    fn is_calling_out(&self, partition: PartitionId) -> bool {
+        self.parts.external.is_calling(partition)
+    }
+
     fn refuse(&self, messages: Vec<Carried>) {
         for one in messages {
             let Carried::Message(message) = one else {

@@ -121,6 +121,8 @@ pub trait Host: Send + Sync + 'static {
     fn has_locked_secrets(&self) -> bool;
     /// Whether an agent of this ledger needs such a secret.
     fn lacks_secret(&self, ledger: &StoredLedger) -> bool;
+    /// Whether a handover of this partition would interrupt a call to a server outside the cluster.
+    fn is_calling_out(&self, partition: PartitionId) -> bool;
     /// Answers the senders of messages that no leader will handle.
     fn refuse(&self, messages: Vec<Carried>);
     /// Answers [`CopyService::call_host`](crate::service::CopyService::call_host) of another node.

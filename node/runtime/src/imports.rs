@@ -20,7 +20,8 @@ use caxton_actors::{
     labels,
     new_message::NewMessage,
     ports::{
-        Authorship, Ids as _, Ledger, LedgerError, ProgramFailure, Reaction, StartOrder, unix_ms,
+        Authorship, Ids as _, Ledger, LedgerError, PartitionId, ProgramFailure, Reaction,
+        StartOrder, unix_ms,
     },
     timers::StoredTimers,
 };
@@ -46,6 +47,7 @@ pub(crate) struct AgentHost {
     agent: AgentId,
     address: Address,
     /// The ledger with its keys.
+    partition: Option<PartitionId>,
     ledger: Arc<dyn Ledger>,
     pub(crate) authority: SenderAuthority,
     node: ProgramHost,
@@ -242,6 +244,7 @@ impl Host for AgentHost {
             node: self.node.clone(),
             id: self.agent,
             address: self.address.clone(),
+            partition: self.partition,
             token: self.authority.token(),
             handled: handled.ok_or_else(|| invalid("only a reaction can make external calls"))?,
             limits: Arc::clone(&self.limits),
@@ -274,6 +277,7 @@ impl AgentHost {
         let address = order.address.clone();
         Self {
             agent: order.agent,
+            partition: order.home.partition(),
             ledger: Arc::clone(order.home.ledger()),
             authority: SenderAuthority::new(
                 address.clone(),

@@ -41,7 +41,11 @@ struct Server {
 pub(super) async fn serve(app: &App, args: &ServeMcp) -> Result<Exit, CliError> {
     let client = app.client()?;
     let server = Server {
-        runner: Arc::new(Runner::new(&app.global, client.target())),
+        runner: Arc::new(Runner::new(
+            &app.global,
+            client.target(),
+            args.listen.is_some(),
+        )),
         is_read_only: args.read_only,
     };
     if let Some(address) = args.listen {

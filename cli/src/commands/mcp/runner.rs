@@ -10,7 +10,11 @@ use tokio::{
 };
 
 use super::tools::Call;
-use crate::{args::Global, context::Target, exit::Exit};
+use crate::{
+    args::Global,
+    context::{Secret, Target},
+    exit::Exit,
+};
 
 /// Commands at the same time; further calls wait.
 const RUNNING_MAX: usize = 8;
@@ -23,17 +27,24 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Runner {
     flags: Vec<OsString>,
+    /// Replaces the key in the file or context, which can change.
+    key: Option<Secret>,
     running: Semaphore,
 }
 
 impl Runner {
-    pub(super) fn new(global: &Global, target: &Target) -> Self {
+    pub(super) fn new(global: &Global, target: &Target, is_listening: bool) -> Self {
+        // SECURITY: clients authenticate with the key of the start. A revoked one must not get the rights of its successor.
+        let key = target.api_key.clone().filter(|_| is_listening);
         let selected: [(&str, Option<PathBuf>); 6] = [
             // Also without the flag: the rights must not change when the user selects another context.
             ("--context", target.context.as_ref().map(Into::into)),
             ("--server", global.server.as_ref().map(Into::into)),
             ("--ca-file", global.ca_file.clone()),
-            ("--api-key-file", global.api_key_file.clone()),
+            (
+                "--api-key-file",
+                global.api_key_file.clone().filter(|_| key.is_none()),
+            ),
             ("--local", global.local.clone()),
             ("--tenant", global.tenant.as_ref().map(Into::into)),
         ];
@@ -47,6 +58,7 @@ impl Runner {
         }
         Self {
             flags,
+            key,
             running: Semaphore::new(RUNNING_MAX),
         }
     }
@@ -77,6 +89,7 @@ impl Runner {
         let mut child = Command::new("/proc/self/exe")
             .args(&self.flags)
             .args(call.words)
+            .envs(self.key.iter().map(|key| ("CAXTON_API_KEY", key.expose())))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -1,10 +1,19 @@
 //! HTTP requests of programs: through `fetch` and WASI, in the node and in workers.
 
-use anyhow::{Result, ensure};
-use caxton_cluster_tests::operator::{Operator, durable, message, until};
+use std::collections::BTreeMap;
 
-use super::{Site, contains, server::Server};
-use crate::calls::until_key;
+use anyhow::{Context as _, Result, ensure};
+use caxton_cluster_tests::{
+    Home,
+    operator::{Operator, durable, message, until},
+};
+
+use super::{Site, configure, contains, server::Server};
+use crate::{
+    BINARY,
+    calls::until_key,
+    shell::{succeed, three_nodes},
+};
 
 async fn check_requests(site: &Site) -> Result<()> {
     site.deploy("one", "--limit external_bytes=64KiB")?;
@@ -311,4 +320,60 @@ async fn each_call_is_in_the_trace_and_the_metrics() -> Result<()> {
         &metrics,
         r#"caxton_external_call_duration_seconds_count{kind="http"} 2"#,
     )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_returns_to_its_node_only_after_a_call_has_ended() -> Result<()> {
+    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    configure(&mut home, &server, "")?;
+    let _nodes = three_nodes(&home)?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    let sh = |line: &str| succeed(&home, &format!("set -e; {line}"));
+    sh("caxton cluster status --wait healthy")?;
+    // Two agents of one node, in different partitions.
+    let mut by_node = BTreeMap::<_, BTreeMap<_, _>>::new();
+    let mut names = (0..40).map(|number| format!("user-{number}"));
+    let (node, [caller, idle]) = loop {
+        let name = names.next().context("no node leads two partitions")?;
+        sh(&format!(
+            "caxton agent deploy demo:script --name {name} --right 'http {}/*'",
+            server.url()
+        ))?;
+        let agent = operator.agent(&name).await?;
+        let own = by_node.entry(agent.node.clone()).or_default();
+        own.insert(agent.partition, name);
+        // In the order in which partitions are handed over.
+        if let Ok(pair) = <[String; 2]>::try_from(own.values().cloned().collect::<Vec<_>>()) {
+            break (agent.node, pair);
+        }
+    };
+    let has_returned = async |agent: &str| {
+        let is_back = async || {
+            Ok(operator
+                .agent(agent)
+                .await
+                .is_ok_and(|agent| agent.node == node)
+                .then_some(()))
+        };
+        until("the return", is_back).await
+    };
+    sh(&format!("caxton cluster drain {node}"))?;
+    let call = operator.ask(message(
+        &caller,
+        "request",
+        &format!("fetch GET {}/wait", server.url()),
+    ));
+    let undo = async {
+        server.until_waiting(1).await?;
+        sh(&format!("caxton cluster drain {node} --undo"))?;
+        has_returned(&idle).await?;
+        assert_ne!(operator.agent(&caller).await?.node, node);
+        server.release();
+        anyhow::Ok(())
+    };
+    let (reply, ()) = tokio::try_join!(call, undo)?;
+    ensure!(reply.starts_with("200 "), "{reply}");
+    has_returned(&caller).await
 }

@@ -61,6 +61,12 @@ impl CopyService {
             return None;
         }
         let (view, reports) = (own.replica.view(), self.reports());
+        // Balance can wait for the end of a call that cannot be undone.
+        let may_wait = fitness == Fitness::Fit
+            && self
+                .peers
+                .host()
+                .is_some_and(|host| host.is_calling_out(own.partition));
         let candidates = row.copies.iter().enumerate().filter_map(|(rank, copy)| {
             let is_current =
                 view.followers.get(&copy.voter)?.is_current && view.voters.contains(&copy.voter);
@@ -73,6 +79,7 @@ impl CopyService {
                     standing < (fitness, lacks_secret)
                         || (standing == (Fitness::Fit, lacks_secret)
                             && rank < position
+                            && !may_wait
                             && self.fit_for(&copy.node) >= STABLE_AFTER)
                 }
                 None => other < Fitness::Stopping,

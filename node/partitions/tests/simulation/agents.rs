@@ -175,6 +175,10 @@ impl Host for SimulatedHost {
         false
     }
 
+    fn is_calling_out(&self, _partition: PartitionId) -> bool {
+        false
+    }
+
     fn refuse(&self, _messages: Vec<Carried>) {}
 
     /// Stores a forwarded message.

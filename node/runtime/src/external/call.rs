@@ -10,7 +10,7 @@ use caxton_actors::{
     envelope::{Delivery, Envelope, Performative},
     labels,
     new_message::NewMessage,
-    ports::Authorship,
+    ports::{Authorship, PartitionId},
 };
 use caxton_capabilities::{
     Address, AgentId, Digest, ExternalKind, Name, Principal, Refusal, Verified,
@@ -57,6 +57,7 @@ pub(crate) struct Caller {
     pub(crate) node: ProgramHost,
     pub(crate) id: AgentId,
     pub(crate) address: Address,
+    pub(crate) partition: Option<PartitionId>,
     pub(crate) token: Result<Verified, Refusal>,
     pub(crate) handled: Arc<Envelope>,
     pub(crate) limits: Arc<Limits>,

@@ -33,6 +33,8 @@ pub(crate) struct OpenCalls {
     /// The same for each target.
     counted_by_target: BTreeMap<Digest, u32>,
     issued: u32,
+    /// Keeps the partition from being moved only for balance.
+    partition_mark: Option<Arc<()>>,
 }
 
 fn lock(calls: &Calls) -> MutexGuard<'_, BTreeMap<u32, OpenCall>> {
@@ -69,6 +71,10 @@ impl OpenCalls {
             },
         );
         let service = Arc::clone(&caller.node.external);
+        if let Some(partition) = caller.partition {
+            self.partition_mark
+                .get_or_insert_with(|| service.mark_calling(partition));
+        }
         // The large future is made by the task: this runs on the program's small stack.
         let task = async move { Box::pin(perform(caller, position, call, sender)).await };
         let task = AbortOnDropHandle::new(service.tasks.spawn_on(task, &service.runtime));

@@ -4,11 +4,11 @@ use std::{
     collections::{BTreeMap, HashMap},
     fmt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
 
-use caxton_actors::ports::unix_ms;
+use caxton_actors::ports::{PartitionId, unix_ms};
 use caxton_capabilities::{Address, Name, TenantId};
 use caxton_config::{Config, MessageAudit, ToolCommand};
 use caxton_control::{
@@ -176,6 +176,8 @@ pub struct External {
     pub(super) values: Values,
     /// For each agent, the secret that this node could not open during its last reaction.
     pub(super) failed_secrets: Mutex<HashMap<Address, Address>>,
+    /// Alive while a reaction of the partition has made an external call.
+    calling: Mutex<HashMap<PartitionId, Weak<()>>>,
     pub(super) sessions: Sessions,
     pub(super) commands: BTreeMap<Name, ToolCommand>,
     pub(super) launcher: Launcher,
@@ -222,6 +224,7 @@ impl External {
                 key_files(config),
             ),
             failed_secrets: Mutex::default(),
+            calling: Mutex::default(),
             sessions: Sessions::default(),
             commands: config.tool_commands.clone(),
             // Not its path, which names another version after an upgrade of the package.
@@ -281,6 +284,23 @@ impl External {
             place(own, self.tenant_calls_max, "tenant_calls_max")?,
             place(Arc::clone(&self.calls), self.calls_max, "calls_max")?,
         ])
+    }
+
+    /// Marks a partition until the result is dropped.
+    pub(super) fn mark_calling(&self, partition: PartitionId) -> Arc<()> {
+        let mut calling = self.calling.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = calling.entry(partition).or_default();
+        let mark = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&mark);
+        mark
+    }
+
+    /// Whether a reaction in this partition has made an external call, and still runs.
+    pub fn is_calling(&self, partition: PartitionId) -> bool {
+        let calling = self.calling.lock().unwrap_or_else(PoisonError::into_inner);
+        calling
+            .get(&partition)
+            .is_some_and(|mark| mark.strong_count() > 0)
     }
 
     pub fn calls_in_progress(&self) -> usize {
