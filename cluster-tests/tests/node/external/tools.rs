@@ -134,7 +134,7 @@ async fn server_that_is_no_tool_server_is_not_added() -> Result<()> {
     site.refuses("caxton tool add page --url URL/redirect", "302")?;
     site.refuses(
         "caxton tool add page --url 'URL/mcp?apiKey=abc'",
-        "the query of the URL has a credential",
+        "has a credential",
     )?;
     site.sh("echo first-value | caxton secret set key --stdin --host URL --header x-token")?;
     for command in [
