@@ -23,6 +23,8 @@ pub struct WrappingKeys {
     /// Identify the keys: after a restart of the token a label could name another one.
     check_values: Vec<Vec<u8>>,
     state: Mutex<State>,
+    /// Keeps the module loaded between two logins: one that has threads must not be unloaded before it is finalized.
+    module: Pkcs11,
 }
 
 #[derive(Debug)]
@@ -92,6 +94,7 @@ impl WrappingKeys {
     pub fn open(config: TokenConfig, labels: Vec<String>) -> Result<Self, TokenError> {
         let login = Login::open(&config, &labels)?;
         Ok(Self {
+            module: Pkcs11::new(&config.module)?,
             config,
             labels,
             check_values: login.check_values()?,
@@ -158,7 +161,7 @@ impl WrappingKeys {
             State::Closed => {}
             State::Rejected => return Err(TokenError::WrongPin),
         }
-        let _not_initialized = Pkcs11::new(&self.config.module).and_then(Pkcs11::finalize);
+        let _not_initialized = self.module.clone().finalize();
         let login = Login::open(&self.config, &self.labels).inspect_err(|error| {
             if matches!(error, TokenError::WrongPin | TokenError::Locked) {
                 *state = State::Rejected;
