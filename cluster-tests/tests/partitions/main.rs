@@ -6,6 +6,7 @@ mod operations;
 mod reports;
 
 use anyhow::{Result, anyhow};
+use caxton_cli::error::CliError;
 use caxton_cluster_tests::chaos::{Site, deploy_recorders};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
@@ -23,7 +24,10 @@ fn on_site<T: Default + Send>(test: impl AsyncFnOnce(&mut Site) -> Result<T> + S
         };
         // The cause comes first, because the logs are long.
         let result = tested.await;
-        result.map_err(|error| anyhow!("{error:#}\n{}", site.logs()))
+        result.map_err(|error| {
+            let why = error.downcast_ref::<CliError>().map(|error| &error.why);
+            anyhow!("{error:#} {why:?}\n{}", site.logs())
+        })
     };
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
