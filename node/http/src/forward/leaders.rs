@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::{
     body::Body,
     extract::Request,
-    http::StatusCode,
+    http::{StatusCode, header},
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
@@ -70,7 +70,10 @@ pub(crate) async fn at_leader<F: Future<Output = Answer<Response>>>(
             return Ok(response);
         }
         sleep(RETRY_AFTER).await;
-        if !is_gone() && response.extensions().get::<Elsewhere>().is_none() {
+        // A leader refuses requests before the others learn of its successor, and until it has loaded its agents.
+        let is_changing =
+            (response.headers().get(header::RETRY_AFTER)).is_some_and(|seconds| seconds == "0");
+        if !is_gone() && !is_changing && response.extensions().get::<Elsewhere>().is_none() {
             return Ok(response);
         }
     }
