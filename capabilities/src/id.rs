@@ -166,6 +166,10 @@ id!(
     ConversationId, "cnv"
 );
 id!(
+    /// One session of a remote agent; it lasts across reconnects.
+    SessionId, "ses"
+);
+id!(
     /// One capability token: a hash of all its blocks, so it cannot be chosen.
     TokenId, "tok"
 );

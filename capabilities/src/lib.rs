@@ -68,7 +68,7 @@ pub use extend::{ExtendError, Narrowing, Next};
 pub use grant::{Grant, Pattern, Prefix};
 pub use id::{
     Address, AgentId, ConversationId, MessageId, Name, ParseIdError, ParseNameError, Principal,
-    TenantId, TokenId, TraceId,
+    SessionId, TenantId, TokenId, TraceId,
 };
 pub use issuers::{Issuer, Issuers, IssuersError, Revoked};
 pub use key::{HolderKey, HolderPublic, IssuerKey, IssuerPublic, KeyError, KeyId, SignError};

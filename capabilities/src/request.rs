@@ -132,7 +132,7 @@ words! {
         OperatorAdmin = "operator-admin",
         /// Change who is a member of the cluster.
         ClusterAdmin = "cluster-admin",
-        /// Open a connection from a remote agent to an address.
+        /// Open the session of a remote agent on a node, or a flow through the tunnel to another remote agent.
         Connect = "connect",
         /// Read an agent's stored keys and their values.
         KvRead = "kv-read",
@@ -150,6 +150,10 @@ words! {
         SecretRead = "secret-read",
         /// Send HTTP requests to a server, or let an agent send them.
         Fetch = "fetch",
+        /// Announce a network behind a remote agent.
+        Route = "route",
+        /// Change which agents are in a group.
+        GroupAdmin = "group-admin",
     }
 }
 
@@ -329,6 +333,8 @@ pub enum ResourceId {
     Message(TenantId, Arc<str>),
     /// A secret, model, tool or webhook of a tenant by its name, or a server that the tenant calls by its origin.
     External(ExternalKind, TenantId, Arc<str>),
+    /// A group of agents.
+    Group(Name),
 }
 
 /// A resource with its tenant and owner.
@@ -374,8 +380,8 @@ impl PolicyResource {
             ResourceId::Tenant(tenant)
             | ResourceId::Message(tenant, _)
             | ResourceId::External(_, tenant, _) => Some(tenant),
-            // Nodes and the cluster serve all tenants: a role in one tenant must not cover them.
-            ResourceId::Node(_) | ResourceId::Cluster => None,
+            // Nodes, groups and the cluster serve all tenants: a role in one tenant must not cover them.
+            ResourceId::Node(_) | ResourceId::Group(_) | ResourceId::Cluster => None,
             _ => self.of_tenant.as_ref(),
         }
     }
@@ -400,15 +406,25 @@ pub struct PolicyContext {
     pub size_bytes: Option<u32>,
     /// The destination of a connection.
     pub destination: Option<Destination>,
+    /// The network that a remote agent announces: its address and the length of its prefix.
+    pub network: Option<(IpAddr, u8)>,
 }
 
-/// A device, as its agent reports it.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+/// A device, as its agent reports it: a claim, not a proof.
+#[derive(Clone, PartialEq, Eq, Hash, Default, Debug)]
 pub struct Device {
     /// Its operating system.
     pub os: Arc<str>,
     /// The result of its posture check, such as `compliant`.
     pub posture: Arc<str>,
+    /// The version of its operating system.
+    pub version: Arc<str>,
+    /// The hash of the client that it runs.
+    pub client: Arc<str>,
+    /// Whether its disk is encrypted.
+    pub disk_encrypted: bool,
+    /// Whether its screen locks.
+    pub screen_lock: bool,
 }
 
 /// The far end of a connection.
@@ -416,9 +432,9 @@ pub struct Device {
 pub struct Destination {
     /// Its address.
     pub address: IpAddr,
-    /// Its port.
+    /// Its port; 0 for `icmp`.
     pub port: u16,
-    /// `tcp` or `udp`.
+    /// `tcp`, `udp` or `icmp`.
     pub protocol: Arc<str>,
 }
 

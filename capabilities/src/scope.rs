@@ -123,9 +123,9 @@ impl Scope {
     /// Whether the scope covers `action` on `resource`.
     ///
     /// `tenant/*` covers everything that belongs to the tenant; `tenant/agent` that agent and its deployment (the id of
-    /// a message names no agent); `node` each node; `cluster` the cluster, and policies, certificates, operators and
-    /// the audit log that belong to no tenant; `operator:name` that operator. Tokens and keys that belong to no tenant
-    /// only `*` covers.
+    /// a message names no agent); `node` each node; `cluster` the cluster, its groups, and policies, certificates,
+    /// operators and the audit log that belong to no tenant; `operator:name` that operator. Tokens and keys that belong
+    /// to no tenant only `*` covers.
     #[must_use]
     pub fn covers(&self, action: PolicyAction, resource: &PolicyResource) -> bool {
         self.actions.contains(action) && self.reaches(resource)
@@ -149,7 +149,7 @@ fn place(resource: &PolicyResource) -> Option<Resource> {
             Some(Resource::Agent(address.clone()))
         }
         ResourceId::Node(_) => Some(Resource::Node),
-        ResourceId::Cluster => Some(Resource::Cluster),
+        ResourceId::Cluster | ResourceId::Group(_) => Some(Resource::Cluster),
         ResourceId::Tenant(tenant)
         | ResourceId::Message(tenant, _)
         | ResourceId::External(_, tenant, _) => Some(Resource::Tenant(tenant.clone())),

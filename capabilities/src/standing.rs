@@ -41,6 +41,8 @@ pub struct Standing {
     pub epoch: u64,
     /// Roles and groups of operators. An operator who is not listed has none.
     pub operators: BTreeMap<Name, Arc<PrincipalFacts>>,
+    /// Groups of agents. An agent that is not listed has none.
+    pub agents: BTreeMap<Address, Arc<PrincipalFacts>>,
     /// Revoked operators.
     pub revoked_operators: BTreeSet<Name>,
     /// Revoked agents, which neither send nor receive.
@@ -66,6 +68,7 @@ impl Standing {
         Self {
             epoch: 1,
             operators: BTreeMap::new(),
+            agents: BTreeMap::new(),
             revoked_operators: BTreeSet::new(),
             revoked_agents: BTreeSet::new(),
             revoked_versions: BTreeSet::new(),
@@ -87,9 +90,12 @@ impl Standing {
     #[must_use]
     pub fn principal(&self, principal: &Principal) -> PolicyPrincipal {
         let mut asking = PolicyPrincipal::of(principal);
-        if let Principal::Operator(name) = principal
-            && let Some(facts) = self.operators.get(name)
-        {
+        let facts = match principal {
+            Principal::Operator(name) => self.operators.get(name),
+            Principal::Agent(address) => self.agents.get(address),
+            Principal::Node => None,
+        };
+        if let Some(facts) = facts {
             asking.facts = Arc::clone(facts);
         }
         asking

@@ -23,6 +23,10 @@ permit (principal is Node, action == Action::"send", resource);
 permit (principal is Agent, action in [Action::"execute", Action::"secret-read", Action::"fetch"], resource)
 when { resource.tenant == principal.tenant };
 
+// An enrolled remote agent may open a session. Flows through the tunnel and routes need a policy.
+@id("session")
+permit (principal is Agent, action == Action::"connect", resource is Node);
+
 // A webhook may send. The node sends only to the agent that the webhook names.
 @id("webhook")
 permit (principal is Operator, action == Action::"send", resource is Agent)

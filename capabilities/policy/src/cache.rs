@@ -74,6 +74,7 @@ fn seen(context: &PolicyContext, reads: Reads) -> PolicyContext {
         performative: (context.performative.clone()).filter(|_| keep("performative")),
         size_bytes: context.size_bytes.filter(|_| keep("size")),
         destination: (context.destination.clone()).filter(|_| to.into_iter().any(keep)),
+        network: context.network.filter(|_| keep("network")),
     }
 }
 
@@ -96,7 +97,9 @@ fn weight(request: &PolicyRequest) -> usize {
     let texts = [&context.classification, &context.performative];
     let texts: usize = texts.into_iter().flatten().map(|text| text.len()).sum();
     let device = context.device.as_ref();
-    let device = device.map_or(0, |device| device.os.len() + device.posture.len());
+    let device = device.map_or(0, |device| {
+        device.os.len() + device.posture.len() + device.version.len() + device.client.len()
+    });
     let protocol = context
         .destination
         .as_ref()

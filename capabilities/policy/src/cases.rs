@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use caxton_capabilities::{
-    Destination, Device, ExternalKind, Name, PolicyAction, PolicyContext, PolicyPrincipal,
+    Address, Destination, Device, ExternalKind, Name, PolicyAction, PolicyContext, PolicyPrincipal,
     PolicyRequest, PolicyResource, PrincipalFacts, PrincipalId, ResourceId, Role, Ruling, TenantId,
 };
 use jiff::Timestamp;
@@ -169,6 +169,8 @@ struct Asked {
     #[serde(default)]
     operators: BTreeMap<Name, Listed>,
     #[serde(default)]
+    agents: BTreeMap<Address, ListedAgent>,
+    #[serde(default)]
     tenants: BTreeMap<TenantId, OwnedTenant>,
 }
 
@@ -179,6 +181,13 @@ struct Listed {
     groups: Vec<Arc<str>>,
     roles: Vec<HeldRole>,
     attributes: BTreeMap<Arc<str>, Arc<str>>,
+}
+
+/// An agent that the request refers to.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ListedAgent {
+    groups: Vec<Arc<str>>,
 }
 
 /// A tenant that the request refers to.
@@ -199,6 +208,8 @@ struct Circumstances {
     performative: Option<Arc<str>>,
     size: Option<u32>,
     destination: Option<Far>,
+    #[serde(deserialize_with = "network")]
+    network: Option<(IpAddr, u8)>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -206,6 +217,14 @@ struct Circumstances {
 struct SeenDevice {
     os: Arc<str>,
     posture: Arc<str>,
+    #[serde(default)]
+    version: Arc<str>,
+    #[serde(default)]
+    client: Arc<str>,
+    #[serde(default)]
+    disk_encrypted: bool,
+    #[serde(default)]
+    screen_lock: bool,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -238,8 +257,16 @@ impl Asked {
         let operators = operators.map(|(name, listed)| (name.clone(), Arc::new(listed.facts())));
         let owners = self.tenants.iter();
         let owners = owners.map(|(tenant, owned)| (tenant.clone(), owned.owner.clone()));
+        let agents = self.agents.iter().map(|(address, listed)| {
+            let facts = PrincipalFacts {
+                groups: listed.groups.iter().cloned().collect(),
+                ..PrincipalFacts::default()
+            };
+            (address.clone(), Arc::new(facts))
+        });
         Directory {
             operators: operators.collect(),
+            agents: agents.collect(),
             tenant_owners: owners.collect(),
         }
     }
@@ -282,8 +309,13 @@ impl Circumstances {
             device: self.device.as_ref().map(|device| Device {
                 os: Arc::clone(&device.os),
                 posture: Arc::clone(&device.posture),
+                version: Arc::clone(&device.version),
+                client: Arc::clone(&device.client),
+                disk_encrypted: device.disk_encrypted,
+                screen_lock: device.screen_lock,
             }),
             address: self.address,
+            network: self.network,
             risk: self.risk,
             classification: self.classification.clone(),
             performative: self.performative.clone(),
@@ -345,6 +377,7 @@ fn what(text: &str) -> Option<What> {
             "certificate" => ResourceId::Certificate(name.into()),
             "operator" => ResourceId::Operator(name.parse().ok()?),
             "key" => ResourceId::ApiKey(name.parse().ok()?),
+            "group" => ResourceId::Group(name.parse().ok()?),
             "deployment" => ResourceId::Deployment(name.parse().ok()?),
             "message" => {
                 let (tenant, id) = name.split_once('/')?;
@@ -390,6 +423,15 @@ impl<'de> Deserialize<'de> for What {
         let what = "a resource: `agent:tenant/name`, `tenant:name`, `node`, `cluster`, `audit`, …";
         word(deserializer, self::what, what)
     }
+}
+
+fn network<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<(IpAddr, u8)>, D::Error> {
+    let read = |text: &str| {
+        let (address, bits) = text.split_once('/')?;
+        let (address, bits): (IpAddr, u8) = (address.parse().ok()?, bits.parse().ok()?);
+        (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some((address, bits))
+    };
+    word(deserializer, read, "a network, such as `10.20.0.0/16`").map(Some)
 }
 
 fn action<'de, D: Deserializer<'de>>(deserializer: D) -> Result<PolicyAction, D::Error> {

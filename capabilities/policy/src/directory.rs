@@ -1,5 +1,5 @@
-//! Facts about operators and tenants that a request refers to without describing them: the owner of an agent, the
-//! tenant of a resource, an entity that a policy names.
+//! Facts about operators, agents and tenants that a request refers to without describing them: the owner or the groups
+//! of a receiver, the tenant of a resource, an entity that a policy names.
 //!
 //! A request describes its principal and resource. A policy can read further (`resource.owner.viewer_of`), and Cedar
 //! fails on entities that it was not given, so an engine has a directory. Only decisions whose policies read that far
@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use caxton_capabilities::{Address, Name, PolicyRequest, PrincipalFacts, TenantId};
+use caxton_capabilities::{Address, Name, PolicyRequest, PrincipalFacts, ResourceId, TenantId};
 use cedar_policy::{Entity, EntityUid};
 
 use crate::{
@@ -19,11 +19,13 @@ use crate::{
     schema::Kind,
 };
 
-/// Operators and tenants of a cluster.
+/// Operators, agents and tenants of a cluster.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Directory {
     /// Groups and roles of operators. An operator who is not listed has none.
     pub operators: BTreeMap<Name, Arc<PrincipalFacts>>,
+    /// Groups of agents. An agent that is not listed has none.
+    pub agents: BTreeMap<Address, Arc<PrincipalFacts>>,
     /// Owners of tenants; a tenant may have none.
     pub tenant_owners: BTreeMap<TenantId, Name>,
 }
@@ -33,11 +35,21 @@ impl Directory {
     #[must_use]
     pub fn with(mut self, other: Self) -> Self {
         self.operators.extend(other.operators);
+        self.agents.extend(other.agents);
         self.tenant_owners.extend(other.tenant_owners);
         self
     }
 
-    pub(crate) fn operator(&self, name: &str) -> Arc<PrincipalFacts> {
+    /// The groups and roles of a resource; `None` if the directory adds nothing to it.
+    pub(crate) fn member(&self, resource: &ResourceId) -> Option<Arc<PrincipalFacts>> {
+        match resource {
+            ResourceId::Operator(name) => Some(self.operator(name.as_str())),
+            ResourceId::Agent(address) => self.agents.get(address).cloned(),
+            _ => None,
+        }
+    }
+
+    fn operator(&self, name: &str) -> Arc<PrincipalFacts> {
         let known = name.parse::<Name>().ok();
         let known = known.and_then(|name| self.operators.get(&name));
         known.cloned().unwrap_or_default()
@@ -84,9 +96,9 @@ impl Directory {
                         continue;
                     };
                     open.push((Kind::Tenant, address.tenant.to_string()));
-                    let attributes = belongings(Some(&address.tenant), None)?;
-                    Entity::new(uid.clone(), attributes, HashSet::new())
-                        .map_err(|_error| ConvertError)?
+                    let facts = self.agents.get(&address).filter(|_| kind == Kind::Agent);
+                    let facts = facts.cloned().unwrap_or_default();
+                    principal_entity(&uid, kind, Some(&address.tenant), None, &facts)?
                 }
                 Kind::Secret | Kind::Model | Kind::Tool | Kind::Hook => {
                     let tenant = id

@@ -74,9 +74,10 @@ fn resource_uid(id: &ResourceId) -> Result<EntityUid, ConvertError> {
         ResourceId::External(_, tenant, name) => uid(kind, &format!("{tenant}/{name}")),
         ResourceId::Cluster => uid(kind, "cluster"),
         ResourceId::AuditLog => uid(kind, "audit"),
-        ResourceId::Policy(name) | ResourceId::Operator(name) | ResourceId::ApiKey(name) => {
-            uid(kind, name.as_str())
-        }
+        ResourceId::Policy(name)
+        | ResourceId::Operator(name)
+        | ResourceId::ApiKey(name)
+        | ResourceId::Group(name) => uid(kind, name.as_str()),
         ResourceId::Token(id) | ResourceId::Certificate(id) | ResourceId::Message(_, id) => {
             uid(kind, id)
         }
@@ -97,12 +98,12 @@ pub(crate) fn to_cedar(
     let mut entities = entities(request, &principal, &resource, &action)?;
     if sight.others {
         if principal != resource
-            && let ResourceId::Operator(name) = &request.resource.id
+            && let Some(facts) = directory.member(&request.resource.id)
         {
             entities.pop();
             let (tenant, owner) = (request.resource.tenant(), request.resource.owner.as_ref());
-            let facts = directory.operator(name.as_str());
-            let entity = principal_entity(&resource, Kind::Operator, tenant, owner, &facts)?;
+            let kind = Kind::of(&request.resource.id);
+            let entity = principal_entity(&resource, kind, tenant, owner, &facts)?;
             entities.push(entity);
         }
         directory.complete(&mut entities, request, sight)?;
@@ -185,6 +186,10 @@ fn roles(
 }
 
 fn resource_entity(uid: &EntityUid, resource: &PolicyResource) -> Result<Entity, ConvertError> {
+    if matches!(resource.id, ResourceId::Group(_)) {
+        // The schema gives a group neither tenant nor owner.
+        return Ok(Entity::new_no_attrs(uid.clone(), HashSet::new()));
+    }
     let mut attributes = belongings(resource.tenant(), resource.owner.as_ref())?;
     if matches!(Kind::of(&resource.id), Kind::Operator | Kind::ApiKey) {
         // For policies that read roles of a resource, `to_cedar` adds those of the directory.
@@ -246,6 +251,7 @@ fn circumstances(
     let text = |text: &str| RestrictedExpression::new_string(text.to_owned());
     let number = RestrictedExpression::new_long;
     let address = |address: &std::net::IpAddr| RestrictedExpression::new_ip(address.to_string());
+    let network = |(address, bits)| RestrictedExpression::new_ip(format!("{address}/{bits}"));
     let destination = context.destination.as_ref();
     let known = [
         ("time", Some(number(context.now_ms))),
@@ -261,6 +267,7 @@ fn circumstances(
         ("dst_ip", destination.map(|to| address(&to.address))),
         ("dst_port", destination.map(|to| number(to.port.into()))),
         ("protocol", destination.map(|to| text(&to.protocol))),
+        ("network", context.network.map(network)),
     ];
     let known = known
         .into_iter()
@@ -269,12 +276,18 @@ fn circumstances(
 }
 
 fn device(device: &caxton_capabilities::Device) -> RestrictedExpression {
-    let fields = [("os", &device.os), ("posture", &device.posture)];
-    let fields = fields.map(|(name, value)| {
-        let value = RestrictedExpression::new_string(value.to_string());
-        (name.to_owned(), value)
-    });
-    RestrictedExpression::new_record(fields).expect("the two fields have different names")
+    let text = |text: &str| RestrictedExpression::new_string(text.to_owned());
+    let flag = RestrictedExpression::new_bool;
+    let fields = [
+        ("os", text(&device.os)),
+        ("posture", text(&device.posture)),
+        ("version", text(&device.version)),
+        ("client", text(&device.client)),
+        ("disk_encrypted", flag(device.disk_encrypted)),
+        ("screen_lock", flag(device.screen_lock)),
+    ];
+    let fields = fields.map(|(name, value)| (name.to_owned(), value));
+    RestrictedExpression::new_record(fields).expect("the fields have different names")
 }
 
 fn clocks(now_ms: i64, sight: &Sight, zones: &Zones) -> Result<RestrictedExpression, ConvertError> {

@@ -229,7 +229,8 @@ fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
             }
         }
         if asks_more_of_agents(body) {
-            let message = "the rule reads owners, groups, roles or tags, which requests by agents do not have";
+            let message =
+                "the rule reads owners, roles or tags, which requests by agents do not have";
             lints.push(Lint::of(Code::UnknownFact, rule, message));
         }
         for message in rule.policy.entity_literals().iter().filter_map(misnamed) {
@@ -500,10 +501,14 @@ mod tests {
         check(
             "@id(\"one\") forbid (principal is Agent, action == Action::\"send\", resource is Agent)
                when { resource has owner && resource.owner == Operator::\"eve\" };
-             @id(\"two\") forbid (principal is Agent in Group::\"a\", action == Action::\"send\", resource is Agent);
+             @id(\"two\") forbid (principal is Agent in Role::\"viewer\", action == Action::\"send\", resource is Agent);
+             @id(\"role\") forbid (principal is Agent, action == Action::\"connect\", resource is Node)
+               when { principal in [Role::\"viewer\"] };
+             @id(\"group\") forbid (principal is Agent in Group::\"a\", action == Action::\"send\", resource is Agent)
+               when { principal in Group::\"b\" };
              @id(\"three\") forbid (principal is Agent, action == Action::\"send\", resource is Agent)
                when { resource.tenant has owner && resource.tenant.owner == Operator::\"eve\" };",
-            &[("one", "CX-POL-009"), ("two", "CX-POL-009")],
+            &[("one", "CX-POL-009"), ("two", "CX-POL-009"), ("role", "CX-POL-009")],
         );
     }
 

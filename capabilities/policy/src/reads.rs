@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use caxton_capabilities::{PolicyAction, Role};
 use cedar_policy::pst::{
-    ActionConstraint, BinaryOp, Clause, EntityOrSlot, EntityType, EntityUID, Expr,
+    ActionConstraint, BinaryOp, Clause, EntityOrSlot, EntityType, EntityUID, Expr, Literal,
     PrincipalConstraint, ResourceConstraint, Template, Var,
 };
 
@@ -106,13 +106,16 @@ fn body(clause: &Clause) -> &Expr {
     }
 }
 
-/// Whether a policy about agents as principals reads an owner, a group, a role or a tag. Requests by agents have none
-/// of these facts.
+/// Whether a policy about agents as principals reads an owner, a role or a tag. Requests by agents have none of these
+/// facts.
 pub(crate) fn asks_more_of_agents(policy: &Template) -> bool {
     let kind = match &policy.principal {
         PrincipalConstraint::Eq(EntityOrSlot::Entity(entity)) => &entity.ty,
         PrincipalConstraint::Is(kind) => kind,
-        PrincipalConstraint::IsIn(kind, _) => return is_kind(kind, Kind::Agent),
+        PrincipalConstraint::IsIn(kind, within) if of_kind(within, Kind::Role) => {
+            return is_kind(kind, Kind::Agent);
+        }
+        PrincipalConstraint::IsIn(kind, _) => kind,
         _ => return false,
     };
     if !is_kind(kind, Kind::Agent) {
@@ -124,10 +127,15 @@ pub(crate) fn asks_more_of_agents(policy: &Template) -> bool {
             Expr::GetAttr { expr, attr } => is_party(expr) && attr == "owner",
             Expr::HasAttr { expr, attrs } => is_party(expr) && attrs.first() == "owner",
             Expr::BinaryOp {
-                op: BinaryOp::In | BinaryOp::GetTag | BinaryOp::HasTag,
+                op: BinaryOp::GetTag | BinaryOp::HasTag,
                 left,
                 ..
             } => matches!(&**left, Expr::Var(Var::Principal)),
+            Expr::BinaryOp {
+                op: BinaryOp::In,
+                left,
+                right,
+            } => matches!(&**left, Expr::Var(Var::Principal)) && names_role(right),
             _ => false,
         };
         if asks {
@@ -138,11 +146,20 @@ pub(crate) fn asks_more_of_agents(policy: &Template) -> bool {
     false
 }
 
+/// Whether an expression is a role, or a set with one.
+fn names_role(expression: &Expr) -> bool {
+    let is_role = |one: &Expr| matches!(one, Expr::Literal(Literal::EntityUID(entity)) if is_kind(&entity.ty, Kind::Role));
+    match expression {
+        Expr::Set(parts) => parts.iter().any(|part| is_role(part)),
+        other => is_role(other),
+    }
+}
+
 fn is_party(expression: &Expr) -> bool {
     matches!(expression, Expr::Var(Var::Principal | Var::Resource))
 }
 
-/// Whether the scope reads the groups or roles of the resource, which is then an operator.
+/// Whether the scope reads the groups or roles of the resource, which is then an operator or an agent.
 fn is_about_members(resource: &ResourceConstraint) -> bool {
     let (ResourceConstraint::In(within) | ResourceConstraint::IsIn(_, within)) = resource else {
         return false;

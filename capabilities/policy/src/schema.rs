@@ -77,7 +77,7 @@ pub enum Kind {
     Message,
     /// A role over everything: `Role::"viewer"`.
     Role,
-    /// A group of an identity provider.
+    /// A group of operators and agents.
     Group,
     /// A secret: `Secret::"TENANT/NAME"`.
     Secret,
@@ -162,6 +162,7 @@ impl Kind {
             ResourceId::ApiKey(_) => Self::ApiKey,
             ResourceId::Deployment(_) => Self::Deployment,
             ResourceId::Message(..) => Self::Message,
+            ResourceId::Group(_) => Self::Group,
             ResourceId::External(ExternalKind::Secret, ..) => Self::Secret,
             ResourceId::External(ExternalKind::Model, ..) => Self::Model,
             ResourceId::External(ExternalKind::Tool, ..) => Self::Tool,
@@ -220,8 +221,8 @@ impl Kind {
 #[must_use]
 pub const fn resources(action: PolicyAction) -> &'static [Kind] {
     use Kind::{
-        Agent, ApiKey, AuditLog, Certificate, Cluster, Deployment, Hook, Message, Model, Node,
-        Operator, Origin, Policy, Secret, Tenant, Token, Tool,
+        Agent, ApiKey, AuditLog, Certificate, Cluster, Deployment, Group, Hook, Message, Model,
+        Node, Operator, Origin, Policy, Secret, Tenant, Token, Tool,
     };
     match action {
         PolicyAction::Send => &[Agent, Tenant, Operator, ApiKey, Node],
@@ -256,7 +257,7 @@ pub const fn resources(action: PolicyAction) -> &'static [Kind] {
         PolicyAction::Revoke => &[Token, ApiKey, Certificate, Operator],
         PolicyAction::AuditRead => &[AuditLog],
         PolicyAction::CertificateRotate => &[Certificate, Node, Cluster],
-        PolicyAction::TenantAdmin => &[Tenant],
+        PolicyAction::TenantAdmin | PolicyAction::Route => &[Tenant],
         PolicyAction::OperatorAdmin => &[Operator, ApiKey],
         PolicyAction::ClusterAdmin => &[Cluster, Node],
         PolicyAction::Connect => &[Agent, Tenant, Node],
@@ -265,6 +266,7 @@ pub const fn resources(action: PolicyAction) -> &'static [Kind] {
         PolicyAction::Execute => &[Secret, Model, Tool],
         PolicyAction::SecretRead => &[Secret],
         PolicyAction::Fetch => &[Origin],
+        PolicyAction::GroupAdmin => &[Group],
     }
 }
 
@@ -311,11 +313,14 @@ const fn circumstance(
     }
 }
 
+/// The type of `context.device`.
+const DEVICE: &str = "{os: String, posture: String, version: String, client: String, disk_encrypted: Bool, screen_lock: Bool}";
+
 /// The attributes of the context. At most 16, because `Reads` has one bit for each.
 pub const CONTEXT: &[Circumstance] = &[
     circumstance("time", Some("Long"), true),
     circumstance("clock", None, true),
-    circumstance("device", Some("{os: String, posture: String}"), false),
+    circumstance("device", Some(DEVICE), false),
     circumstance("address", Some("ipaddr"), false),
     circumstance("risk", Some("Long"), false),
     circumstance("classification", Some("String"), false),
@@ -324,6 +329,7 @@ pub const CONTEXT: &[Circumstance] = &[
     circumstance("dst_ip", Some("ipaddr"), false),
     circumstance("dst_port", Some("Long"), false),
     circumstance("protocol", Some("String"), false),
+    circumstance("network", Some("ipaddr"), false),
 ];
 
 /// The Cedar schema, for policies that read the clocks of `zones`.

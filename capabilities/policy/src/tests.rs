@@ -2,6 +2,7 @@
 
 mod directory;
 mod problems;
+mod remote;
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -192,6 +193,7 @@ fn decision_uses_every_fact_that_its_policies_read() {
         Some(Device {
             os: "Linux".into(),
             posture: posture.into(),
+            ..Device::default()
         })
     };
     asked.principal.facts = Arc::new(facts.clone());

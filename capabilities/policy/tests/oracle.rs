@@ -18,6 +18,6 @@ fn slices_and_cache_decide_like_plain_cedar() {
         ("failed", seen.undecided),
         ("asked elsewhere", seen.elsewhere),
     ] {
-        assert!(count > 200, "only {count} were {what}");
+        assert!(count > 200, "only {count} were {what}: {seen:?}");
     }
 }

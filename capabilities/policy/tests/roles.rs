@@ -50,7 +50,8 @@ fn reach(
                 let kind = ExternalKind::from_word(&kind.as_str().to_lowercase()).unwrap();
                 ResourceId::External(kind, "acme".parse().unwrap(), "one".into())
             }
-            Kind::Role | Kind::Group => unreachable!("no action has them"),
+            Kind::Group => ResourceId::Group("staff".parse().unwrap()),
+            Kind::Role => unreachable!("no action has a role as its resource"),
         }
     };
     let kinds = resources(action).iter().filter(|kind| {

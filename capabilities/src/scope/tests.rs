@@ -105,7 +105,7 @@ fn each_resource_is_covered_only_by_its_pattern() {
     let billing = || address("acme/billing");
     let tenant = || "acme".parse().unwrap();
     // Each resource with the indexes of the patterns in `PATTERNS` that cover it.
-    let rows: [(PolicyResource, &[usize]); 23] = [
+    let rows: [(PolicyResource, &[usize]); 25] = [
         (free(ResourceId::Agent(billing())), &[0, 4, 5]),
         (free(ResourceId::Agent(address("acme/other"))), &[0, 4]),
         (free(ResourceId::Agent(address("third/billing"))), &[0]),
@@ -120,6 +120,8 @@ fn each_resource_is_covered_only_by_its_pattern() {
         (acme(ResourceId::Node(None)), &[0, 2]),
         (free(ResourceId::Policy(name("base"))), &[0, 1]),
         (acme(ResourceId::Policy(name("base"))), &[0, 4]),
+        (free(ResourceId::Group(name("staff"))), &[0, 1]),
+        (acme(ResourceId::Group(name("staff"))), &[0, 1]),
         (free(ResourceId::AuditLog), &[0, 1]),
         (acme(ResourceId::AuditLog), &[0, 4]),
         (free(ResourceId::Certificate("01".into())), &[0, 1]),

@@ -116,6 +116,7 @@ pub(super) fn resource(resource: &PolicyResource) -> String {
         ResourceId::Node(Some(name)) => format!("node:{name}"),
         ResourceId::Cluster => "cluster".to_owned(),
         ResourceId::Policy(name) => format!("policy:{name}"),
+        ResourceId::Group(name) => format!("group:{name}"),
         ResourceId::Token(id) => format!("token:{id}"),
         ResourceId::AuditLog => "audit-log".to_owned(),
         ResourceId::Certificate(serial) => format!("certificate:{serial}"),

@@ -9,14 +9,19 @@ use caxton_capabilities::{
 use super::{agent, engine, forbidden, permit, request, try_load};
 use crate::Directory;
 
-/// `ada` is a viewer of `acme` and in the group `staff`; `eve` owns `acme`.
+/// `ada` is a viewer of `acme` and in the group `staff`; `eve` owns `acme`; `acme/database` is in the group `servers`.
 fn directory() -> Directory {
     let facts = PrincipalFacts {
         groups: ["staff".into()].into(),
         tenant_roles: [(Role::Viewer, "acme".parse().unwrap())].into(),
         ..PrincipalFacts::default()
     };
+    let server = PrincipalFacts {
+        groups: ["servers".into()].into(),
+        ..PrincipalFacts::default()
+    };
     Directory {
+        agents: [("acme/database".parse().unwrap(), Arc::new(server))].into(),
         operators: [("ada".parse().unwrap(), Arc::new(facts))].into(),
         tenant_owners: [("acme".parse().unwrap(), "eve".parse().unwrap())].into(),
     }
@@ -133,4 +138,20 @@ fn new_directory_invalidates_cached_decisions() {
     // Policies that read no facts keep their cached decisions.
     let plain = Arc::new(try_load(&[]).unwrap());
     assert!(Arc::ptr_eq(&plain, &plain.beside(directory())));
+}
+
+#[test]
+fn policy_reads_the_groups_of_an_agent_that_is_not_the_principal() {
+    for rest in [
+        "resource in Group::\"servers\")",
+        "resource is Agent) when { resource in Group::\"servers\" }",
+        "resource == Agent::\"acme/database\") when { Agent::\"acme/database\" in Group::\"servers\" }",
+    ] {
+        let text =
+            format!("@id(\"one\") permit (principal, action == Action::\"connect\", {rest};");
+        let engine = Arc::new(engine(&text)).beside(directory());
+        let to = |to| engine.decide(&request("acme/laptop", PolicyAction::Connect, agent(to)));
+        assert_eq!(to("acme/database"), permit(&["first/one"]), "{rest}");
+        assert_eq!(to("acme/printer"), Ruling::NoRule, "{rest}");
+    }
 }

@@ -82,7 +82,7 @@ fn principal(chance: &mut Chance) -> PolicyPrincipal {
 fn resource(chance: &mut Chance) -> PolicyResource {
     let name = chance.of(&NAMES);
     let address = format!("{name}/{}", chance.of(&NAMES)).parse().unwrap();
-    let id = match chance.below(18) {
+    let id = match chance.below(19) {
         0 => ResourceId::Tenant(name.parse().unwrap()),
         1 => ResourceId::Node(None),
         2 => ResourceId::Node(Some(name.parse().unwrap())),
@@ -100,6 +100,7 @@ fn resource(chance: &mut Chance) -> PolicyResource {
             name.parse().unwrap(),
             name.into(),
         ),
+        15 => ResourceId::Group(name.parse().unwrap()),
         _ => ResourceId::Agent(address),
     };
     PolicyResource {
@@ -121,6 +122,10 @@ fn context(chance: &mut Chance) -> PolicyContext {
         device: chance.maybe(|chance| Device {
             os: chance.of(&["Linux", "macOS"]).into(),
             posture: chance.of(&["compliant", "stale"]).into(),
+            version: chance.of(&["6.12", "15.1"]).into(),
+            client: chance.of(&["0a1b", "ffff"]).into(),
+            disk_encrypted: chance.of(&[false, true]),
+            screen_lock: chance.of(&[false, true]),
         }),
         address: chance.maybe(|chance| {
             let addresses = ["10.1.2.3", "192.168.0.1", "::1"];
@@ -133,7 +138,11 @@ fn context(chance: &mut Chance) -> PolicyContext {
         destination: chance.maybe(|chance| Destination {
             address: chance.of(&["10.100.1.1", "8.8.8.8"]).parse().unwrap(),
             port: chance.of(&[22, 443, 8_080]),
-            protocol: chance.of(&["tcp", "udp"]).into(),
+            protocol: chance.of(&["tcp", "udp", "icmp"]).into(),
+        }),
+        network: chance.maybe(|chance| {
+            let address = chance.of(&["10.20.0.0", "192.168.0.0", "fd00::"]);
+            (address.parse().unwrap(), chance.of(&[14, 16, 24]))
         }),
     }
 }
@@ -151,7 +160,7 @@ pub(crate) fn request(chance: &mut Chance) -> PolicyRequest {
 fn next(chance: &mut Chance, before: PolicyRequest) -> PolicyRequest {
     let other = request(chance);
     let mut asked = before;
-    match chance.below(16) {
+    match chance.below(17) {
         0 => asked.principal = other.principal,
         1 => asked.principal.id = other.principal.id,
         2 => asked.principal.owner = other.principal.owner,
@@ -167,6 +176,7 @@ fn next(chance: &mut Chance, before: PolicyRequest) -> PolicyRequest {
         12 => asked.context.classification = other.context.classification,
         13 => asked.context.size_bytes = other.context.size_bytes,
         14 => asked.context.destination = other.context.destination,
+        15 => asked.context.network = other.context.network,
         _ => return other,
     }
     asked
@@ -183,7 +193,9 @@ const PRINCIPALS: [&str; 9] = [
     "principal == Agent::\"acme/beta\"",
     "principal in Operator::\"beta\"",
 ];
-const ACTIONS: [&str; 7] = [
+/// An unconstrained scope is listed twice, here and in [`RESOURCES`], so that enough rules apply.
+const ACTIONS: [&str; 9] = [
+    "action",
     "action",
     "action == Action::\"send\"",
     "action in Action::\"observe\"",
@@ -191,16 +203,19 @@ const ACTIONS: [&str; 7] = [
     "action == Action::\"read\"",
     "action in [Action::\"run\", Action::\"administer\"]",
     "action in Action::\"secure\"",
+    "action in [Action::\"route\", Action::\"group-admin\"]",
 ];
-const RESOURCES: [&str; 6] = [
+const RESOURCES: [&str; 8] = [
+    "resource",
     "resource",
     "resource is Agent",
     "resource is Operator",
+    "resource in Group::\"beta\"",
     "resource == Tenant::\"acme\"",
     "resource in Agent::\"beta/vault\"",
     "resource == Cluster::\"cluster\"",
 ];
-const CONDITIONS: [&str; 28] = [
+const CONDITIONS: [&str; 32] = [
     "true",
     "principal has owner && principal.owner has viewer_of && principal.owner.viewer_of.contains(Tenant::\"acme\")",
     "resource has owner && resource.owner in Group::\"beta\"",
@@ -219,6 +234,10 @@ const CONDITIONS: [&str; 28] = [
     "context has device && context.device.posture == \"compliant\"",
     "context has device && [\"Linux\"].contains(context.device.os)",
     "context has address && context.address.isInRange(ip(\"10.0.0.0/8\"))",
+    "context has device && context.device.disk_encrypted && !context.device.screen_lock",
+    "context has device && (context.device.version like \"6.*\" || context.device.client == \"ffff\")",
+    "context has network && context.network.isInRange(ip(\"10.20.0.0/16\"))",
+    "Agent::\"acme/beta\" in Group::\"vault\"",
     "context has risk && context.risk > 50",
     "context has classification && context.classification == \"secret\"",
     "context has performative && context.performative == \"request\"",
@@ -233,7 +252,7 @@ const CONDITIONS: [&str; 28] = [
 
 pub(crate) fn document(chance: &mut Chance, rules: usize) -> PolicyDocument {
     let text = (0..rules).map(|at| {
-        let effect = if chance.one_in(4) { "forbid" } else { "permit" };
+        let effect = if chance.one_in(3) { "forbid" } else { "permit" };
         let mut clauses = String::new();
         for _ in 0..=chance.below(2) {
             let clause = if chance.one_in(4) { "unless" } else { "when" };
@@ -260,7 +279,7 @@ pub(crate) fn document(chance: &mut Chance, rules: usize) -> PolicyDocument {
     }
 }
 
-/// Half of the names are operators with facts who own tenants.
+/// Half of the names are operators with facts who own tenants, and half of the agents have a group.
 fn directory(chance: &mut Chance) -> Directory {
     let mut directory = Directory::default();
     for name in NAMES {
@@ -272,6 +291,16 @@ fn directory(chance: &mut Chance) -> Directory {
         if chance.one_in(2) {
             let owner = chance.of(&NAMES).parse().unwrap();
             directory.tenant_owners.insert(name.parse().unwrap(), owner);
+        }
+        for agent in NAMES {
+            if let Some(group) = chance.maybe(|chance| chance.of(&NAMES)) {
+                let facts = PrincipalFacts {
+                    groups: [group.into()].into(),
+                    ..PrincipalFacts::default()
+                };
+                let address = format!("{name}/{agent}").parse().unwrap();
+                directory.agents.insert(address, Arc::new(facts));
+            }
         }
     }
     directory

@@ -3,21 +3,23 @@
 //!
 //! - `operators`: operators, their deployment keys and API keys
 //! - `tenants`: tenants and quotas
+//! - `groups`: the groups of agents
 //! - `policies`: policy documents
 //! - `revocations`: revoked tokens, agents and versions
 //! - `secrets`: sealed secrets, their bindings and grants
 //! - `external`: models, servers of tools and webhooks
 //! - `standing`: the form that decisions are based on
 //!
-//! A change is applied as a whole or not at all. Every list is bounded, because the document travels between nodes: at
-//! its fullest it has under 4 MiB, most of it policies.
+//! A change is applied as a whole or not at all. Every list is bounded, because the document travels between nodes in
+//! the signed cluster state, which has at most 4 MiB. A change that would exceed that is refused.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use caxton_capabilities::{Address, Name, TenantId, TokenId};
 use serde::{Deserialize, Serialize};
 
 mod external;
+mod groups;
 mod operators;
 mod policies;
 mod revocations;
@@ -67,6 +69,9 @@ pub struct Access {
     pub tools: BTreeMap<Address, ToolRow>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hooks: BTreeMap<Address, HookRow>,
+    /// The groups of each agent that has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub groups: BTreeMap<Address, BTreeSet<Name>>,
 }
 
 /// The change was refused. The document is unchanged.
@@ -128,6 +133,7 @@ impl Access {
         add(&mut self.models, other.models);
         add(&mut self.tools, other.tools);
         add(&mut self.hooks, other.hooks);
+        add(&mut self.groups, other.groups);
     }
 
     /// Encodes the document as JSON, so that a person can read it in an export.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use caxton_capabilities::hex::hex;
+use caxton_capabilities::{Address, Name, hex::hex};
 
 use super::document::{Access, ChangeRecord, KeyRow};
 
@@ -53,6 +53,7 @@ pub(crate) fn merged(base: &Access, ours: &Access, theirs: &Access) -> Access {
         models: rows!(models),
         tools: rows!(tools),
         hooks: rows!(hooks),
+        groups: groups(base, ours, theirs),
         frozen: row(&base.frozen, &ours.frozen, &theirs.frozen).clone(),
     };
     keep_displaced_keys(&mut merged, ours);
@@ -120,6 +121,12 @@ fn common(base: &Access, theirs: &Access) -> Access {
     }
     common.agents.retain(|_, revoked| !is_later(revoked));
     common.frozen.take_if(is_later);
+    // SECURITY: a membership has no time, so an addition on one side looks like a removal on the other. It is taken for a
+    // removal.
+    for (agent, groups) in &theirs.groups {
+        let known = common.groups.entry(agent.clone()).or_default();
+        known.extend(groups.iter().cloned());
+    }
     undo(&mut common.policies, &theirs.policies, |row| {
         row.applied_ms > theirs.epoch
     });
@@ -151,6 +158,28 @@ fn undo<K: Ord + Clone, V: Clone>(
                 .map(|earlier| row.clone_from(earlier))
                 .is_some()
     });
+}
+
+/// The groups of agents. Each membership is merged by itself: an addition to one group does not undo the other side's
+/// removal from another.
+fn groups(base: &Access, ours: &Access, theirs: &Access) -> BTreeMap<Address, BTreeSet<Name>> {
+    let mut merged: BTreeMap<Address, BTreeSet<Name>> = BTreeMap::new();
+    for (agent, groups) in ours.groups.iter().chain(&theirs.groups) {
+        for group in groups {
+            let has = |side: &Access| {
+                side.groups
+                    .get(agent)
+                    .is_some_and(|all| all.contains(group))
+            };
+            if *row(&has(base), &has(ours), &has(theirs)) {
+                merged
+                    .entry(agent.clone())
+                    .or_default()
+                    .insert(group.clone());
+            }
+        }
+    }
+    merged
 }
 
 /// Renames the keys of `ours` whose names the other side has used too. Nodes that know one refuse a document without it.
@@ -200,7 +229,7 @@ mod tests {
     fn access(epoch: u64, names: &[&str]) -> Access {
         let mut access = Access::default();
         for (number, name) in names.iter().enumerate() {
-            let name: caxton_capabilities::Name = name.parse().unwrap();
+            let name: Name = name.parse().unwrap();
             let (roles, groups) = (BTreeSet::new(), BTreeSet::new());
             let made = record("made");
             access
@@ -221,7 +250,7 @@ mod tests {
         access
     }
 
-    fn name(text: &str) -> caxton_capabilities::Name {
+    fn name(text: &str) -> Name {
         text.parse().unwrap()
     }
 
@@ -312,6 +341,39 @@ mod tests {
         theirs.delete_policy(&name("old")).unwrap();
         theirs.revoke_operator(&name("ann"), None).unwrap();
         assert_eq!(merged(&base, &base, &theirs), theirs);
+    }
+
+    #[test]
+    fn group_memberships_are_merged_one_by_one() {
+        let laptop: Address = "acme/laptop".parse().unwrap();
+        let robot: Address = "acme/robot".parse().unwrap();
+        let mut base = access(5, &["ann"]);
+        for agent in [&laptop, &robot] {
+            let groups = [name("staff"), name("admins")].into();
+            base.set_groups(agent, groups).unwrap();
+        }
+        let (mut ours, mut theirs) = (base.clone(), base.clone());
+        (ours.epoch, theirs.epoch) = (20, 9);
+        ours.remove_from_group(&name("admins"), &laptop).unwrap();
+        theirs.add_to_group(&name("berlin"), &laptop).unwrap();
+        ours.remove_from_group(&name("admins"), &robot).unwrap();
+        theirs.remove_from_group(&name("staff"), &robot).unwrap();
+        let expected = [(laptop, [name("berlin"), name("staff")].into())];
+        assert_eq!(merged(&base, &ours, &theirs).groups, expected.into());
+    }
+
+    #[test]
+    fn removals_from_groups_are_kept_when_several_nodes_were_restored() {
+        let laptop: Address = "acme/laptop".parse().unwrap();
+        let member_of = |epoch, groups: [&str; 2]| {
+            let mut access = access(epoch, &["ann"]);
+            access.set_groups(&laptop, groups.map(name).into()).unwrap();
+            access
+        };
+        let ours = member_of(20, ["staff", "admins"]);
+        let theirs = member_of(9, ["staff", "berlin"]);
+        let both = merged(&ours, &ours, &theirs);
+        assert_eq!(both.groups[&laptop], [name("staff")].into());
     }
 
     #[test]

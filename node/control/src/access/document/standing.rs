@@ -1,8 +1,11 @@
 //! What decisions are based on: the document in the form that policies and the gateway use.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
-use caxton_capabilities::{Issuers, Name, PrincipalFacts, Revoked, Standing};
+use caxton_capabilities::{Address, Issuers, Name, PrincipalFacts, Revoked, Standing};
 use caxton_policy::Directory;
 
 use super::{Access, OperatorRow, deployment, hook_sender, tenants::quota};
@@ -39,12 +42,28 @@ impl Access {
             .collect()
     }
 
-    /// The owners and tenants that policies can refer to.
+    /// The groups of agents. Agents with the same groups share their facts: a fleet has few combinations.
+    fn agent_facts(&self) -> BTreeMap<Address, Arc<PrincipalFacts>> {
+        let mut shared = HashMap::new();
+        let agents = self.groups.iter().map(|(agent, groups)| {
+            let facts = shared.entry(groups).or_insert_with(|| {
+                Arc::new(PrincipalFacts {
+                    groups: groups.iter().map(|one| Arc::from(one.as_str())).collect(),
+                    ..PrincipalFacts::default()
+                })
+            });
+            (agent.clone(), Arc::clone(facts))
+        });
+        agents.collect()
+    }
+
+    /// The operators, agents and tenants that policies can refer to.
     pub fn directory(&self) -> Directory {
         let owners = self.tenants.keys();
         let owners = owners.filter_map(|name| Some((name.clone(), self.tenant_owner(name)?)));
         Directory {
             operators: self.facts(),
+            agents: self.agent_facts(),
             tenant_owners: owners.collect(),
         }
     }
@@ -63,6 +82,7 @@ impl Access {
         Standing {
             epoch: self.epoch.max(1),
             operators: self.facts(),
+            agents: self.agent_facts(),
             revoked_operators: revoked.map(|(name, _)| name.clone()).collect(),
             revoked_agents: self.agents.keys().cloned().collect(),
             revoked_versions: (self.deployments.keys())
