@@ -154,6 +154,40 @@ mesh:
   # How often connections rotate their keys, 1s to 30d.
   #key_rotation_interval: 24h
 
+# The gateway for remote agents: QUIC connections from devices outside the cluster, on one UDP port (docs/remote.md).
+remote:
+  # IP address and port, or `off`. Unset: the IP address of `mesh.listen`, with port 4600 or the next free port.
+  #listen:
+
+  # HOST:PORT at which devices reach this node; the host may be a DNS name. Unset: the IP address that the mesh
+  # advertises, with the port of the gateway.
+  #advertise:
+
+  # How often a device proves its key and reports its posture, 1s to 5m. Policies are evaluated again each time.
+  #heartbeat_interval: 10s
+
+  # The age of a session token after which the next heartbeat rotates it, 1s to 1h.
+  #token_rotation: 30s
+
+  # Validity period of the certificates of devices, 10s to 100d.
+  #certificate_lifetime: 90d
+
+  # How long after its certificate has expired a device can still renew it with its key, 1s to 3650d.
+  #absence_max: 365d
+
+  # How long a remote agent may take to handle one message, 1s to 1h.
+  #handling_timeout: 60s
+
+  # Sessions on this node, 1 to 1000000.
+  #sessions_max: 20000
+
+  # New connections per second from one IP address, 1 to 1000000, with bursts of five times as many. An IPv4 /24 or an
+  # IPv6 /48 has four times these limits.
+  #connections_per_s: 20
+
+  # The IPv4 network from which devices get their tunnel addresses, /8 to /24. Set the same network on all nodes.
+  #tunnel_network: 100.96.0.0/12
+
 # The state that all nodes of a cluster share: members, operators, policies, and where agents run.
 cluster:
   # Nodes that vote on changes of this state: 1, 3 or 5. More than half of them must be running, so 3 survive the loss
@@ -177,6 +211,10 @@ security:
 
   # Whether only signed deployments are accepted and started (docs/spec/manifest.md). `caxton agent deploy` signs them.
   #require_signed_deployment: true
+
+  # How long the node works without contact to a majority of the control nodes, 5s to 30d. A revocation can be withheld
+  # from it for as long. Afterwards it refuses all requests, messages and sessions until it has contact again.
+  #isolation_max: 24h
 
 # How long stopping may take, 1s to 10m: agents finish their message, and the store is flushed.
 # Agents that still run after it are killed and named in the log. Systemd's TimeoutStopSec must be longer.

@@ -227,6 +227,7 @@ fn flags(flags: &NodeFlags) -> config::Flags {
         ephemeral: flags.ephemeral,
         listen: flags.listen.clone(),
         mesh_listen: flags.mesh_listen.clone(),
+        remote_listen: flags.remote_listen.clone(),
         advertise: flags.advertise.clone(),
         join: flags.join.clone(),
         token_file: flags.token_file.clone(),

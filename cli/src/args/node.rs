@@ -96,6 +96,9 @@ pub struct NodeFlags {
     /// Address and port of the mesh; port 0 selects a free port
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub mesh_listen: Option<String>,
+    /// Address and port for remote agents, or `off`; port 0 selects a free port
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    pub remote_listen: Option<String>,
     /// Address and port at which other nodes connect to this one
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub advertise: Option<String>,

@@ -16,12 +16,13 @@ use super::{
     external::{self, ToolCommand},
     limits,
     lists::{Labels, Seeds},
+    remote::RemoteListen,
     resolve::{Origin, Resolver, Summary},
     sections::{
         Agents, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Egress, Encryption,
         ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings, MessageAudit,
-        Messages, Metrics, Mode, NodeSettings, SecretSettings, Security, Store, TlsSettings,
-        TokenSettings, Top, Trace, Workers,
+        Messages, Metrics, Mode, NodeSettings, Remote, SecretSettings, Security, Store,
+        TlsSettings, TokenSettings, Top, Trace, Workers,
     },
 };
 
@@ -39,6 +40,8 @@ pub struct Config {
     pub jwt: Option<Jwt>,
     /// Connections to the other nodes.
     pub mesh: Mesh,
+    /// The gateway for remote agents.
+    pub remote: Remote,
     /// The replicated state of the cluster.
     pub cluster: Cluster,
     /// Certificates of the cluster's own CA.
@@ -196,6 +199,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let rates = LimitSettings::read(from);
     let jwt = JwtSettings::read(from);
     let mesh = MeshSettings::read(from);
+    let remote = Remote::read(from);
     let cluster = Cluster::read(from);
     let security = Security::read(from);
     let top = Top::read(from);
@@ -235,6 +239,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     if let (Some(node), Some(api), Some(mesh)) = (&node, &api, &mesh) {
         check_exposure(from, node.mode, api.listen, mesh);
     }
+    if let (Some(node), Some(remote)) = (&node, &remote) {
+        check_remote_exposure(from, node.mode, remote.listen);
+    }
     if let Some(security) = &security {
         check_security(from, security);
     }
@@ -248,6 +255,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         api: api_of(from, api?, tls?, rates?),
         jwt: jwt?,
         mesh: mesh_of(from, mesh?),
+        remote: remote?,
         cluster: cluster?,
         security: security?,
         encryption: encryption?,
@@ -350,6 +358,21 @@ fn check_exposure(from: &mut Resolver<'_>, mode: Mode, listen: SocketAddr, mesh:
             &["mesh.advertise", "mesh.listen"],
             format!("other nodes cannot connect to `{}`", mesh.listen),
             "set `mesh.advertise` to the address at which other nodes reach this one",
+        );
+    }
+}
+
+/// SECURITY: the same for the gateway. Its default is the IP address of the mesh, which was checked.
+fn check_remote_exposure(from: &mut Resolver<'_>, mode: Mode, listen: RemoteListen) {
+    if let (Mode::Development, RemoteListen::At(listen)) = (mode, listen)
+        && !listen.ip().is_loopback()
+    {
+        from.contradiction(
+            &["remote.listen"],
+            format!(
+                "a development node listens only on loopback addresses, and `{listen}` is not one"
+            ),
+            "use 127.0.0.1 or ::1, or set `node.mode: production` for devices on other machines",
         );
     }
 }

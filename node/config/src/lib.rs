@@ -14,6 +14,7 @@
 //! | [`sections`] | the settings |
 //! | [`api_access`] | access to the management API: rate limits, proxies, JSON Web Tokens |
 //! | [`external`] | keys of secrets, private addresses, and commands of tools |
+//! | [`remote`] | addresses and networks of the gateway for remote agents |
 //! | [`limits`] | default limits of programs |
 //! | [`documented`] | names of settings in the published security architecture |
 //! | [`resolve`] | precedence of the sources, and the origin of each value |
@@ -50,6 +51,7 @@ mod load;
 mod network;
 mod problem;
 mod raw;
+mod remote;
 mod resolve;
 mod secret;
 mod sections;
@@ -72,11 +74,12 @@ pub use live::{Changes, Settings};
 pub use load::{ConfigError, Flags, Loaded, load, load_from_system, validate};
 pub use network::Network;
 pub use problem::{Position, Problem};
+pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
     Agents, AgentsMax, Cluster, Compile, Egress, Encryption, ExportForm, Isolation, Log, LogFormat,
-    LogLevel, MessageAudit, Messages, Metrics, Mode, SecretSettings, Security, Store,
+    LogLevel, MessageAudit, Messages, Metrics, Mode, Remote, SecretSettings, Security, Store,
     TokenSettings, Trace, Workers,
 };
 

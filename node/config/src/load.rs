@@ -39,6 +39,8 @@ pub struct Flags {
     pub listen: Option<String>,
     /// `--mesh-listen`: `mesh.listen`.
     pub mesh_listen: Option<String>,
+    /// `--remote-listen`: `remote.listen`.
+    pub remote_listen: Option<String>,
     /// `--advertise`: `mesh.advertise`.
     pub advertise: Option<String>,
     /// `--join`: `mesh.join`.
@@ -251,6 +253,7 @@ impl Flags {
             ("ephemeral", "node.ephemeral", ephemeral),
             ("listen", "api.listen", self.listen.clone()),
             ("mesh-listen", "mesh.listen", self.mesh_listen.clone()),
+            ("remote-listen", "remote.listen", self.remote_listen.clone()),
             ("advertise", "mesh.advertise", self.advertise.clone()),
             ("join", "mesh.join", self.join.clone()),
             ("token-file", "mesh.token_file", token_file),

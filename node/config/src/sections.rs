@@ -2,7 +2,11 @@
 //!
 //! `config/node.yaml` explains them to operators; a test compares the two.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
 use caxton_capabilities::Name;
 
@@ -10,6 +14,7 @@ use super::{
     api_access::{Algorithms, Names, Networks, RateMax, rate},
     external::{AllowedAddresses, label, list},
     lists::{Labels, Seeds},
+    remote::{self, RemoteListen},
     resolve::Resolver,
     units::{InvalidValue, parse_count},
     values::{
@@ -157,6 +162,32 @@ section! {
 }
 
 section! {
+    /// The gateway for remote agents: QUIC on one UDP port.
+    pub struct Remote in "remote." {
+        /// Listen address.
+        listen: RemoteListen = "", remote::listen;
+        /// `HOST:PORT` to which devices connect. `None`: the mesh's advertised IP address with the gateway's port.
+        advertise: Option<String> = "", remote::advertise;
+        /// How often a device proves its key and reports its posture.
+        heartbeat_interval: Duration = "10s", duration(secs(1), mins(5));
+        /// The age after which the next heartbeat rotates a session token.
+        token_rotation: Duration = "30s", duration(secs(1), hours(1));
+        /// Validity period of a device's certificate; never above the CA's maximum for leaves.
+        certificate_lifetime: Duration = "90d", duration(secs(10), hours(24 * 100));
+        /// How long after its certificate has expired a device can still renew it with its key.
+        absence_max: Duration = "365d", duration(secs(1), hours(24 * 3_650));
+        /// How long a remote agent may take for one message.
+        handling_timeout: Duration = "60s", duration(secs(1), hours(1));
+        /// Sessions on this node.
+        sessions_max: usize = "20000", count(1, 1_000_000);
+        /// New connections from one IP address in a second.
+        connections_per_s: u32 = "20", count(1, 1_000_000);
+        /// The network of tunnel addresses: its first address and the length of its prefix.
+        tunnel_network: (Ipv4Addr, u8) = "100.96.0.0/12", remote::tunnel_network;
+    }
+}
+
+section! {
     /// The replicated state of the cluster.
     pub struct Cluster in "cluster." {
         /// Nodes that vote on changes: 1, 3 or 5.
@@ -190,6 +221,8 @@ section! {
         ca_passphrase_file: Option<PathBuf> = "", path;
         /// Whether only signed deployments run.
         require_signed_deployment: bool = "true", word;
+        /// How long the node works without contact to a majority of the control nodes.
+        isolation_max: Duration = "24h", duration(secs(5), hours(24 * 30));
     }
 }
 
@@ -523,6 +556,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         LimitSettings::KEYS,
         JwtSettings::KEYS,
         MeshSettings::KEYS,
+        Remote::KEYS,
         Cluster::KEYS,
         Security::KEYS,
         Top::KEYS,

@@ -86,6 +86,8 @@ fn example_file_states_the_defaults() {
         "mesh.advertise",
         "mesh.join",
         "mesh.token_file",
+        "remote.listen",
+        "remote.advertise",
         "security.ca_passphrase_file",
         "audit.export.address",
         "audit.export.ca",

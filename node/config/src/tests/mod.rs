@@ -7,6 +7,7 @@ mod hostile;
 mod precedence;
 mod problems;
 mod reference;
+mod remote;
 mod suggestions;
 mod unit_file;
 mod unreadable;

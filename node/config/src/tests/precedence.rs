@@ -124,6 +124,7 @@ fn each_flag_sets_its_setting() {
         ephemeral: false,
         listen: Some("[::1]:9000".to_owned()),
         mesh_listen: Some("127.0.0.1:7947".to_owned()),
+        remote_listen: Some("off".to_owned()),
         advertise: Some("127.0.0.1:7948".to_owned()),
         join: Some("127.0.0.1:7949".to_owned()),
         token_file: Some("/run/token".into()),
@@ -139,6 +140,7 @@ fn each_flag_sets_its_setting() {
     assert_eq!(config.mesh.listen.to_string(), "127.0.0.1:7947");
     let advertise = config.mesh.advertise.map(|address| address.to_string());
     assert_eq!(advertise.as_deref(), Some("127.0.0.1:7948"));
+    assert_eq!(config.remote.listen, crate::RemoteListen::Off);
     assert_eq!(config.mesh.join.0, ["127.0.0.1:7949"]);
     let token = config.mesh.token_file.as_deref();
     assert_eq!(token, Some(std::path::Path::new("/run/token")));
@@ -151,7 +153,7 @@ fn each_flag_sets_its_setting() {
         .origins
         .iter()
         .filter(|setting| setting.origin.to_string().starts_with("flag --"));
-    assert_eq!(flags.count(), 10);
+    assert_eq!(flags.count(), 11);
 
     let ephemeral = Machine::new()
         .load(&Flags {

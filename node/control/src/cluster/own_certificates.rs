@@ -260,6 +260,7 @@ mod tests {
             check_interval: DAY,
             ca_passphrase_file: None,
             require_signed_deployment: true,
+            isolation_max: DAY,
         };
         let identity = Identity::member(data, &membership, None, security).unwrap();
         freshened(membership.state, false, &[], data, None, &environment).await;
