@@ -6,8 +6,8 @@ use std::time::Duration;
 use caxton_api::{
     paths,
     types::{
-        Agent, ApiKey, CapabilityToken, DeadLetter, Hook, JoinToken, Member, Model, Node, Operator,
-        Policy, Secret, Tenant, ToolServer, TraceSummary,
+        Agent, ApiKey, CapabilityToken, DeadLetter, EnrollmentToken, Group, Hook, JoinToken,
+        Member, Model, Node, Operator, Policy, Secret, Session, Tenant, ToolServer, TraceSummary,
     },
 };
 use clap_complete::CompletionCandidate;
@@ -157,6 +157,32 @@ pub fn tools() -> Vec<CompletionCandidate> {
 pub fn hooks() -> Vec<CompletionCandidate> {
     live(paths::HOOKS, |hook: &Hook| {
         candidate(&hook.name, format!("to {}", hook.to))
+    })
+}
+
+/// IDs of enrolment tokens, with their labels.
+#[must_use]
+pub fn enrollment_tokens() -> Vec<CompletionCandidate> {
+    live(paths::ENROLLMENT_TOKENS, |token: &EnrollmentToken| {
+        candidate(&token.id, format!("{}, {}", token.name, token.state))
+    })
+}
+
+/// IDs of sessions, with their agents.
+#[must_use]
+pub fn sessions() -> Vec<CompletionCandidate> {
+    live(paths::SESSIONS, |session: &Session| {
+        let about = format!("{}, of {}", session.state, session.agent);
+        candidate(&session.id, about)
+    })
+}
+
+/// Names of groups, with their sizes.
+#[must_use]
+pub fn groups() -> Vec<CompletionCandidate> {
+    live(paths::GROUPS, |group: &Group| {
+        let members = group.agents.len() + group.operators.len();
+        candidate(&group.name, caxton_api::types::counted(members, "member"))
     })
 }
 

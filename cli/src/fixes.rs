@@ -107,11 +107,13 @@ impl Invocation {
 
     /// The command that lists what the failed one is about.
     fn list(&self) -> Option<&'static str> {
-        const LISTS: [(&str, &str); 15] = [
+        const LISTS: [(&str, &str); 18] = [
             ("agent", "caxton agent list"),
             ("apikey", "caxton apikey list"),
             ("cluster", "caxton cluster members"),
             ("config", "caxton node list"),
+            ("enroll-token", "caxton enroll-token list"),
+            ("group", "caxton group list"),
             ("message dead-letters", "caxton message dead-letters list"),
             ("message send", "caxton agent list"),
             ("message", "caxton trace list"),
@@ -121,6 +123,7 @@ impl Invocation {
             ("revoke join-token", "caxton token list --join"),
             ("revoke token", "caxton token list"),
             ("security", "caxton security show"),
+            ("session", "caxton session list"),
             ("tenant", "caxton tenant list"),
             ("trace", "caxton trace list"),
         ];

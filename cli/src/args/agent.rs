@@ -57,7 +57,16 @@ pub enum AgentCommand {
         #[command(flatten)]
         placement: super::PlacementFlags,
     },
-    /// Reinstate a revoked agent, so that it sends and receives again
+    /// Revoke an agent: it neither sends nor receives, and the session of a remote agent ends
+    Revoke {
+        /// The agent.
+        #[command(flatten)]
+        agent: AgentRef,
+        /// Reason and confirmation.
+        #[command(flatten)]
+        options: super::IncidentOptions,
+    },
+    /// Reinstate a revoked agent, so that it sends and receives again; a remote agent must enrol again
     Reinstate(AgentRef),
     /// Stop the programs of all tenants at once
     Freeze(Freeze),

@@ -14,6 +14,7 @@ mod machine;
 mod message;
 mod node;
 mod policy;
+mod remote;
 mod security;
 mod token;
 mod tools;
@@ -50,6 +51,10 @@ pub use message::{
 };
 pub use node::{ActorCommand, NodeCommand, NodeFlags, Start};
 pub use policy::{ApplyPolicy, ExplainRequest, PolicyCommand, PolicyFiles};
+pub use remote::{
+    CreateEnrollToken, EnrollTokenCommand, GroupCommand, GroupMember, IncidentOptions,
+    ListSessions, SessionCommand, SessionRef,
+};
 pub use security::{
     CaLocation, Crl, EmergencyRotate, GenCert, InitCa, ListFormat, PassphraseFrom, Reason,
     RenewCert, Retire, Revoke, RotateIntermediate, RotateRoot, SecurityCommand, SetCrlLifetime,
@@ -190,6 +195,15 @@ pub enum Command {
     /// Create, deploy and manage agents
     #[command(subcommand, alias = "agents")]
     Agent(Box<AgentCommand>),
+    /// Create, list and revoke tokens with which devices enrol as remote agents
+    #[command(subcommand)]
+    EnrollToken(EnrollTokenCommand),
+    /// List and terminate the sessions of remote agents
+    #[command(subcommand)]
+    Session(SessionCommand),
+    /// List groups, and add and remove their remote agents
+    #[command(subcommand)]
+    Group(GroupCommand),
     /// Send messages, follow their delivery and replay dead letters
     #[command(subcommand)]
     Message(MessageCommand),

@@ -48,10 +48,10 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         AgentCommand::Delete(args) => delete(app, &args).await,
         AgentCommand::Rollback(args) => rollback(app, args).await,
         AgentCommand::Unpin { agent, placement } => unpin(app, &agent, placement).await,
-        AgentCommand::Reinstate(agent) => {
-            let (path, done) = (paths::AGENT_REINSTATE, "reinstated");
-            act(app, &agent, Method::POST, path, done).await
+        AgentCommand::Revoke { agent, options } => {
+            super::revoke::agent(app, &agent.name, options.into()).await
         }
+        AgentCommand::Reinstate(agent) => reinstate(app, &agent).await,
         AgentCommand::Freeze(args) => freeze::run(app, args).await,
         AgentCommand::Unfreeze => freeze::lift(app).await,
     }
@@ -91,6 +91,11 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
                 }
             }
         }
+        if app.terminal.format.is_human() {
+            for agent in agents.iter_mut().filter(|agent| is_offline(agent)) {
+                "offline".clone_into(&mut agent.state);
+            }
+        }
         app.terminal.list(&shapes::AGENT, &agents)?;
         if let Some(tenant) = tenant.as_deref().filter(|_| agents.is_empty()) {
             super::hint_unknown(app, &client, Request::get(paths::TENANTS), "tenant", tenant).await;
@@ -99,6 +104,32 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
         Ok(())
     })
     .await
+}
+
+/// Whether a remote agent would run, but no program on its device listens.
+fn is_offline(agent: &Agent) -> bool {
+    agent.state == "running" && agent.remote.as_ref().is_some_and(|device| !device.online)
+}
+
+async fn reinstate(app: &App, agent: &AgentRef) -> Result<Exit, CliError> {
+    let (client, name) = (app.client()?, &agent.name);
+    let path = path_of(&client, agent, paths::AGENT_REINSTATE)?;
+    let answer = match client.call_or_empty(Request::new(Method::POST, path)).await {
+        Err(error) => return Err(suggest_agent(&client, name, error).await),
+        Ok(answer) => answer,
+    };
+    if answer.get("key_forgotten") != Some(&Value::Bool(true)) {
+        outcome(app, &answer, &format!("{name} reinstated"))?;
+        return Ok(Exit::Ok);
+    }
+    let done = format!("{name} reinstated; its key is forgotten, so the device must enrol again");
+    report_done(app, &shapes::REINSTATED, &answer, &done)?;
+    let address = address(&client.target().tenant, name)?;
+    let label = &address.agent;
+    app.terminal.hint(&format!(
+        "  next  caxton enroll-token create --name {label} --agent {address}"
+    ));
+    Ok(Exit::Ok)
 }
 
 /// Suggests the list of one tenant to operators who may not list all.

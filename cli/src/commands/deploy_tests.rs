@@ -117,6 +117,7 @@ fn program_source_does_not_reveal_folders() {
 #[test]
 fn plan_lists_the_changes() {
     let agent = Agent {
+        remote: None,
         waits_for: None,
         paused_for: None,
         partition: None,

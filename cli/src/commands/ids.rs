@@ -12,8 +12,8 @@ use serde_json::Value;
 use super::App;
 use crate::{
     args::{
-        AgentCommand, Command, DeadLetterCommand, KvCommand, MessageCommand, RevokeCommand,
-        SubscriptionCommand, TimerCommand,
+        AgentCommand, Command, DeadLetterCommand, EnrollTokenCommand, GroupCommand, KvCommand,
+        MessageCommand, RevokeCommand, SessionCommand, SubscriptionCommand, TimerCommand,
     },
     client::{Client, Request},
     error::CliError,
@@ -83,6 +83,7 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
         Command::Agent(command) => match &mut **command {
             AgentCommand::Show { agent, .. }
             | AgentCommand::Unpin { agent, .. }
+            | AgentCommand::Revoke { agent, .. }
             | AgentCommand::Start(agent)
             | AgentCommand::Stop(agent)
             | AgentCommand::Reinstate(agent)
@@ -117,6 +118,14 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
             DeadLetterCommand::Purge(args) => args.batch.filter.agent.iter_mut().collect(),
             DeadLetterCommand::Show { .. } => Vec::new(),
         },
+        Command::EnrollToken(EnrollTokenCommand::Create(args)) => args.agent.iter_mut().collect(),
+        Command::Session(SessionCommand::List(args)) => args.agent.iter_mut().collect(),
+        Command::Session(
+            SessionCommand::Show { session, .. } | SessionCommand::Terminate { session, .. },
+        ) => vec![&mut session.id],
+        Command::Group(GroupCommand::Add(member) | GroupCommand::Delete(member)) => {
+            vec![&mut member.agent.name]
+        }
         Command::Revoke(
             RevokeCommand::Agent { name, .. } | RevokeCommand::Deployment { version: name, .. },
         ) => vec![name],

@@ -20,9 +20,11 @@ pub(crate) mod deploy;
 mod dev;
 mod develop;
 pub mod doctor;
+mod enroll_token;
 mod external;
 mod files;
 mod freeze;
+mod group;
 mod help;
 mod ids;
 mod kv;
@@ -38,6 +40,7 @@ mod project;
 mod revoke;
 mod security;
 mod send;
+mod session;
 mod store;
 mod subscriptions;
 mod templates;
@@ -152,6 +155,9 @@ pub async fn run(app: &App, command: Option<Command>) -> Result<Exit, CliError> 
         Command::Token(command) => token::run(app, *command).await,
         Command::Security(command) => security::run(app, *command).await,
         Command::Agent(command) => agent::run(app, *command).await,
+        Command::EnrollToken(command) => enroll_token::run(app, command).await,
+        Command::Session(command) => session::run(app, command).await,
+        Command::Group(command) => group::run(app, command).await,
         Command::Message(command) => message::run(app, command).await,
         Command::Trace(command) => trace::run(app, command).await,
         Command::Operator(command) => operator::run(app, command).await,

@@ -157,7 +157,8 @@ async fn operator(app: &App, name: &str, options: RevokeOptions) -> Result<Exit,
     }
 }
 
-async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
+/// Revokes an agent.
+pub(super) async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
     let agent = address(&client.target().tenant, name)?.to_string();
     let effect = format!("revokes agent {agent}: it neither sends nor receives");

@@ -13,6 +13,7 @@ use caxton_api::{
     codes, paths,
     types::{Message, ReplyEvent, SendMessage, Sent, Trace},
 };
+use caxton_capabilities::Principal;
 use reqwest::Method;
 
 use super::{
@@ -337,8 +338,25 @@ fn is_negative(performative: &str) -> bool {
     matches!(performative, "failure" | "refuse" | "not-understood")
 }
 
+/// Whether the node has refused a message because no program listens on the device of its receiver.
+fn is_offline(answer: &Message) -> bool {
+    let content = answer.content.as_deref().unwrap_or_default();
+    let content = serde_json::from_str::<serde_json::Value>(content).unwrap_or_default();
+    answer.sender == Principal::Node.to_string()
+        && content.get("error").is_some_and(|kind| kind == "offline")
+}
+
 fn verdict(args: &SendArgs, sent: &Sent) -> Result<Exit, CliError> {
     match &sent.answer {
+        Some(answer) if is_offline(answer) => {
+            let what = format!("remote agent {} is offline", args.to);
+            let mut error = CliError::new(&explain::AGENT_SAID_NO, Exit::Failed, what)
+                .why("no program on its device listens for messages, and only durable ones wait")
+                .fix("send it with --delivery at-least-once, or start the program on the device")
+                .command(format!("caxton session list --agent {}", args.to));
+            error.trace = Some(sent.trace.clone().into());
+            Err(error)
+        }
         Some(answer) if is_negative(&answer.performative) => {
             let what = format!("{} replied with {}", answer.sender, answer.performative);
             let said = content(answer).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());

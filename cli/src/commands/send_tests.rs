@@ -137,6 +137,20 @@ fn reply_determines_the_exit_code() {
 }
 
 #[test]
+fn only_the_node_can_report_a_receiver_as_offline() {
+    let wait = args(&["--wait"]);
+    let mut refused = sent(Some(("refuse", r#"{"error":"offline"}"#)));
+    let session_list = "caxton session list --agent ping";
+    let names_sessions = |sent: &Sent| {
+        let error = verdict(&wait, sent).unwrap_err();
+        error.fix.iter().any(|fix| *fix == session_list)
+    };
+    assert!(!names_sessions(&refused));
+    refused.answer.as_mut().unwrap().sender = Principal::Node.to_string();
+    assert!(names_sessions(&refused));
+}
+
+#[test]
 fn content_with_many_control_characters_is_sent_as_base64() {
     let sent = message(&args(&[]), Some(vec![0; 3_000]), "default").unwrap();
     assert_eq!(

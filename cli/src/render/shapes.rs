@@ -16,6 +16,7 @@ mod message;
 mod node;
 mod operations;
 mod policy;
+mod remote;
 mod token;
 
 pub use access::{
@@ -36,6 +37,7 @@ pub use message::{
 pub use node::{ACTOR, LIMIT, NODE, NODE_READY};
 pub use operations::{AGENT_LOAD, BUNDLE_FILE, DRY_RUN, OVERVIEW, RELOADED};
 pub use policy::{APPLIED, CASE, CONSIDERED, LINT, POLICY, RULING};
+pub use remote::{ENROLLMENT_TOKEN, GROUP, REINSTATED, SESSION, TERMINATED};
 pub use token::{CAPABILITY_TOKEN, TOKEN_BLOCK, TOKEN_VERDICT};
 
 /// How a kind of object is shown.
@@ -90,6 +92,7 @@ mod tests {
             include_str!("../../../node/api/src/types/keys.rs"),
             include_str!("../../../node/api/src/types/messages.rs"),
             include_str!("../../../node/api/src/types/operations.rs"),
+            include_str!("../../../node/api/src/types/remote.rs"),
         ]
         .concat();
         for shape in [
@@ -117,6 +120,9 @@ mod tests {
             MODEL,
             TOOL_SERVER,
             HOOK,
+            ENROLLMENT_TOKEN,
+            SESSION,
+            GROUP,
             TENANT,
             TENANT_QUOTA,
             FREEZE,

@@ -120,7 +120,7 @@ impl Tone {
             | "expired" | "denied" | "failure" => Self::Bad,
             "starting" | "restarting" | "draining" | "warn" | "pending" | "accepted"
             | "started" | "suspect" | "degraded" | "stopped" | "left" | "unknown" | "frozen"
-            | "drained" | "suspended" => Self::Notable,
+            | "drained" | "suspended" | "offline" | "disconnected" => Self::Notable,
             _ => Self::Plain,
         }
     }

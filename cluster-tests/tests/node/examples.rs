@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The ids that examples show, and the commands that print real ones.
-const IDS: [(&str, &str); 6] = [
+const IDS: [(&str, &str); 7] = [
     ("agt_01mag8ds9ge0", "caxton agent show ping --jq '.id[:-2]'"),
     ("msg_01k9x3v", "cat dead-letter"),
     (
@@ -30,6 +30,10 @@ const IDS: [(&str, &str); 6] = [
     (
         "tok_7c1e90ab",
         "caxton token list -o name | sed -n '1s/..$//p'",
+    ),
+    (
+        "3fa81c52",
+        "caxton enroll-token list -o name | sed -n 1p | cut -c -8",
     ),
     (
         "5d08be77",

@@ -20,6 +20,7 @@ mod diagnosis;
 mod dry_runs;
 mod durable;
 mod encryption;
+mod enrollment_tokens;
 mod examples;
 mod exceptions;
 mod external;

@@ -6,6 +6,7 @@
 
 pub(crate) mod callers;
 mod external;
+mod remote;
 mod table;
 
 use std::collections::BTreeSet;
@@ -152,7 +153,13 @@ fn filled(text: &str, resource: &Resource) -> String {
 }
 
 fn request(row: &Row, resource: &Resource) -> Result<Request> {
-    let parts = resource.parts.iter().map(String::as_str);
+    let own = Vec::from_iter(row.parts.iter().map(|part| filled(part, resource)));
+    let parts = if own.is_empty() {
+        &resource.parts
+    } else {
+        &own
+    };
+    let parts = parts.iter().map(String::as_str);
     // Names below a resource do not exist.
     let parts: Vec<&str> = parts.chain(["none"]).collect();
     let path = fill(row.path, &parts) + &filled(row.query, resource);

@@ -188,6 +188,32 @@ pub const HOOKS: &str = "/api/v1/hooks";
 pub const HOOK: &str = "/api/v1/tenants/{tenant}/hooks/{hook}";
 /// `POST`: a delivery of a webhook, which its signature authenticates.
 pub const HOOK_DELIVERY: &str = "/api/v1/hooks/{hook}";
+/// `GET`, `POST`: enrolment tokens.
+pub const ENROLLMENT_TOKENS: &str = "/api/v1/enrollment-tokens";
+/// `DELETE`: revokes an enrolment token.
+pub const ENROLLMENT_TOKEN: &str = "/api/v1/enrollment-tokens/{id}";
+/// `GET`: sessions of remote agents.
+pub const SESSIONS: &str = "/api/v1/sessions";
+/// `GET`: one session. `DELETE`: terminates it.
+pub const SESSION: &str = "/api/v1/sessions/{id}";
+/// `POST`: terminates a session.
+pub const SESSION_TERMINATE: &str = "/api/v1/sessions/{id}/terminate";
+/// `GET`: a WebSocket for the messages of a session, which the session token authenticates.
+pub const SESSION_SOCKET: &str = "/api/v1/sessions/{id}/ws";
+/// `POST`: terminates all sessions.
+pub const SESSIONS_TERMINATE_ALL: &str = "/api/v1/sessions/terminate-all";
+/// `POST`: the same as [`SESSIONS_TERMINATE_ALL`].
+pub const ADMIN_REVOKE_ALL_SESSIONS: &str = "/api/v1/admin/revoke-all-sessions";
+/// `POST`: revokes an agent, by its id, address or name.
+pub const AGENT_REVOKE: &str = "/api/v1/agents/{id}/revoke";
+/// `POST`: the same as [`AGENT_REVOKE`].
+pub const ADMIN_BLOCK_USER: &str = "/api/v1/admin/block-user/{user_id}";
+/// `GET`: groups of agents and operators.
+pub const GROUPS: &str = "/api/v1/groups";
+/// `GET`: one group.
+pub const GROUP: &str = "/api/v1/groups/{group}";
+/// `PUT`: adds a remote agent to a group. `DELETE`: removes it.
+pub const GROUP_AGENT: &str = "/api/v1/groups/{group}/agents/{tenant}/{agent}";
 
 /// Fills the `{…}` parts of a path in order. All but unreserved characters (RFC 3986, section 2.3) are percent-encoded.
 #[must_use]

@@ -15,6 +15,7 @@ mod external;
 mod keys;
 mod messages;
 mod operations;
+mod remote;
 mod triggers;
 
 pub use access::{
@@ -47,6 +48,10 @@ pub use messages::{
 pub use operations::{
     AgentLoad, DryRun, LatencyBucket, LoadOrder, NodeChecks, NodeLoad, PlannedHop, Reloaded,
     counted,
+};
+pub use remote::{
+    EnrollmentToken, Group, Incident, NewEnrollmentToken, Posture, Reinstated, RemoteAgent,
+    Session, TerminateAll, Terminated,
 };
 pub use triggers::{Publication, Publish, Published, RefusedCopy, Schedule, Timer};
 
@@ -161,6 +166,9 @@ pub struct Node {
     pub version: String,
     /// Address of the management API.
     pub address: String,
+    /// `HOST:PORT` of its gateway for remote agents; absent if that is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<String>,
     /// When the node started.
     pub started_at: String,
     /// Running agents.

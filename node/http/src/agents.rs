@@ -27,6 +27,7 @@ use super::{
     page::{limit, page},
     permit::{HandlerContext, Permitted, Shared},
     problem::{Answer, Failure},
+    remote::facts::refuse_remote,
     token_rights::check_returning,
 };
 use crate::dry_run::{DryRunQuery, Outcome, planned, unchanged};
@@ -203,7 +204,7 @@ async fn set_desired(
 #[utoipa::path(post, path = paths::AGENT_ROLLBACK, tag = "agents", request_body = Rollback,
     params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 200, description = "The result of the rollback", body = Deployed),
-        (status = 409, description = "A deployment of this agent is in progress", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "A deployment of this agent is in progress, or it is a remote agent", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The version failed its trial", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn roll_back_agent(
     State(plane): Shared,
@@ -214,6 +215,7 @@ pub(super) async fn roll_back_agent(
 ) -> Answer<Outcome<Json<Deployed>>> {
     let begun = Instant::now();
     let node = plane.agent(&caller, PolicyAction::Deploy, &address).await?;
+    refuse_remote(&agent_record(&node, &address).await?)?;
     let roll_back = async |version, dry_run| {
         let done = node
             .tree

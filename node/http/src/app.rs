@@ -14,6 +14,7 @@ use caxton_control::{
     environment::Environment,
     identity::Identity,
 };
+use caxton_devices::Devices;
 use caxton_partitions::Partitions;
 use caxton_runtime::programs::Wasm;
 use caxton_store::{
@@ -78,6 +79,8 @@ pub struct App {
     pub cluster: Option<Arc<Cluster>>,
     /// The partitions of that cluster.
     pub partitions: Option<Arc<Partitions>>,
+    /// The remote agents of that cluster.
+    pub devices: Option<Arc<Devices>>,
     /// Whether the node is drained: it accepts no new agents.
     pub drain: Arc<Drain>,
     pub about: About,

@@ -72,16 +72,20 @@ impl From<String> for AuthenticationFailure {
     }
 }
 
-/// Passes on authenticated requests, all requests for the health probes, and deliveries of webhooks, whose handler verifies their
-/// signatures.
+/// Passes on authenticated requests, all requests for the health probes, and requests whose handlers authenticate them:
+/// deliveries of webhooks by their signatures, WebSockets by the token of their session.
 pub(super) async fn authenticate(
     State(plane): State<Arc<HandlerContext>>,
     request: Request,
     next: Next,
 ) -> Response {
     let route = request.extensions().get().map(MatchedPath::as_str);
-    let is_delivery = route == Some(paths::HOOK_DELIVERY) && request.method() == http::Method::POST;
-    if is_delivery || matches!(request.uri().path(), paths::LIVE | paths::READY) {
+    let has_own_proof = matches!(
+        (request.method(), route),
+        (&http::Method::POST, Some(paths::HOOK_DELIVERY))
+            | (&http::Method::GET, Some(paths::SESSION_SOCKET))
+    );
+    if has_own_proof || matches!(request.uri().path(), paths::LIVE | paths::READY) {
         return next.run(request).await;
     }
     let origin = origin(&plane, &request);

@@ -4,6 +4,9 @@
 //! `api.keep_alive`. The head of a request must arrive within `api.header_timeout` of its first byte. hyper's own
 //! timeout for heads would also run between requests, so it is disabled, and [`Activity`] applies these times to
 //! HTTP/1.1 and HTTP/2.
+//!
+//! A handler can take over a connection of HTTP/1.1 by an upgrade. These timeouts end there, and the handler applies its
+//! own; the connection keeps its slot until the handler drops it.
 
 use std::{
     convert::Infallible,
@@ -19,18 +22,24 @@ use axum::{
     body::Body,
     http::{Request, Response},
 };
-use hyper::{body::Incoming, rt::Executor, service::service_fn};
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    server::conn::auto,
+use futures_util::future::Either;
+use hyper::{
+    body::Incoming,
+    rt::Executor,
+    server::conn::{http1, http2},
+    service::service_fn,
 };
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Instant, sleep_until},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::activity::{Activity, Due, Timeouts};
+use super::{
+    activity::{Activity, Due, Timeouts},
+    connection_limit::ConnectionSlot,
+};
 
 /// Streams of one HTTP/2 connection: × 1,024 connections, each an authenticated request.
 const H2_STREAMS_MAX: u32 = 128;
@@ -85,6 +94,7 @@ pub(super) enum Ended {
 /// A connection to serve.
 pub(super) struct Connection<I> {
     pub(super) stream: I,
+    pub(super) slot: ConnectionSlot,
     /// Whether the TLS handshake selected HTTP/2.
     pub(super) is_h2: bool,
     pub(super) activity: Arc<Activity>,
@@ -102,6 +112,7 @@ impl<I: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<I> {
     {
         let Self {
             stream,
+            slot,
             is_h2,
             activity,
             timeouts,
@@ -112,10 +123,15 @@ impl<I: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<I> {
             stream,
             // HTTP/2 also sends frames outside of requests, such as answers to pings.
             heads: (!is_h2).then(|| Arc::clone(&activity)),
+            _slot: slot,
         };
-        let builder = builder(tasks, is_h2);
-        let mut connection =
-            pin!(builder.serve_connection(TokioIo::new(stream), service_fn(answer)));
+        let (stream, service) = (TokioIo::new(stream), service_fn(answer));
+        // The version is not guessed from the first bytes, because a client that sends none would then have no timeout.
+        let mut connection = pin!(if is_h2 {
+            Either::Left(http_2(tasks).serve_connection(stream, service))
+        } else {
+            Either::Right(http_1().serve_connection(stream, service).with_upgrades())
+        });
         let mut stopped = pin!(stop.cancelled());
         // One timer for the whole connection: to postpone it for each request is cheaper than to make another one.
         let mut timer = pin!(sleep_until(Instant::now() + timeouts.first));
@@ -124,11 +140,18 @@ impl<I: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<I> {
             activity.run();
             loop {
                 if let Poll::Ready(ended) = connection.as_mut().poll(context) {
-                    return Poll::Ready(ended.map_or_else(Ended::Broken, |()| Ended::Closed));
+                    let broken = |error: hyper::Error| Ended::Broken(error.into());
+                    return Poll::Ready(ended.map_or_else(broken, |()| Ended::Closed));
                 }
+                let mut close = || {
+                    match connection.as_mut().as_pin_mut() {
+                        Either::Left(connection) => connection.graceful_shutdown(),
+                        Either::Right(connection) => connection.graceful_shutdown(),
+                    }
+                    Some(Instant::now() + CLOSING)
+                };
                 if closing.is_none() && stopped.as_mut().poll(context).is_ready() {
-                    connection.as_mut().graceful_shutdown();
-                    closing = Some(Instant::now() + CLOSING);
+                    closing = close();
                     continue;
                 }
                 let due = activity.sleep(timeouts, context.waker());
@@ -144,10 +167,7 @@ impl<I: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<I> {
                 }
                 ready!(timer.as_mut().poll(context));
                 match due {
-                    Some(Due::Idle(_)) if closing.is_none() => {
-                        connection.as_mut().graceful_shutdown();
-                        closing = Some(Instant::now() + CLOSING);
-                    }
+                    Some(Due::Idle(_)) if closing.is_none() => closing = close(),
                     _ => return Poll::Ready(Ended::TooSlow),
                 }
             }
@@ -156,18 +176,21 @@ impl<I: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<I> {
     }
 }
 
-/// The HTTP version that the handshake selected, with its limits. The version is not guessed from the first bytes,
-/// because a client that sends none would then have no timeout.
-fn builder(tasks: Tasks, is_h2: bool) -> auto::Builder<Tasks> {
-    let mut builder = auto::Builder::new(tasks);
+/// HTTP/1.1 with its limits.
+fn http_1() -> http1::Builder {
+    let mut builder = http1::Builder::new();
     builder
-        .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(None)
         .max_headers(H1_HEADERS_MAX)
         .max_buf_size(H1_BUFFER_BYTES_MAX);
     builder
-        .http2()
+}
+
+/// HTTP/2 with its limits.
+fn http_2(tasks: Tasks) -> http2::Builder<Tasks> {
+    let mut builder = http2::Builder::new(tasks);
+    builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(H2_STREAMS_MAX)
         .max_header_list_size(H2_HEADER_BYTES_MAX)
@@ -176,17 +199,15 @@ fn builder(tasks: Tasks, is_h2: bool) -> auto::Builder<Tasks> {
         .max_send_buf_size(H2_SEND_BYTES_MAX)
         .keep_alive_interval(H2_PING_EVERY)
         .keep_alive_timeout(H2_PING_TIMEOUT);
-    if is_h2 {
-        builder.http2_only()
-    } else {
-        builder.http1_only()
-    }
+    builder
 }
 
 /// A stream that reports when the head of a request starts to arrive.
 struct Watched<I> {
     stream: I,
     heads: Option<Arc<Activity>>,
+    /// Part of the stream, so that an upgraded connection keeps it.
+    _slot: ConnectionSlot,
 }
 
 impl<I: AsyncRead + Unpin> AsyncRead for Watched<I> {
@@ -239,22 +260,26 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Watched<I> {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::request_body::{Exchange, Kept},
+        super::{
+            connection_limit::ConnectionSlots,
+            request_body::{Exchange, Kept},
+        },
         *,
     };
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: node\r\n\r\n";
 
-    /// The client's end of an HTTP/1.1 connection with default timeouts.
-    fn connected(tasks: &TaskTracker) -> DuplexStream {
+    const CLIENT: std::net::IpAddr = std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    /// Both ends of an HTTP/1.1 connection with default timeouts.
+    fn pair(tasks: &TaskTracker, slot: ConnectionSlot) -> (DuplexStream, Connection<DuplexStream>) {
         let (client, stream) = tokio::io::duplex(64 << 10);
-        let activity = Activity::new();
-        let counted = Arc::clone(&activity);
         let connection = Connection {
             stream,
+            slot,
             is_h2: false,
-            activity,
+            activity: Activity::new(),
             timeouts: Timeouts {
                 first: Duration::from_secs(10),
                 between: Duration::from_secs(60),
@@ -265,6 +290,13 @@ mod tests {
             },
             stop: CancellationToken::new(),
         };
+        (client, connection)
+    }
+
+    /// The client's end of a connection on which every request is answered with `ok`.
+    fn connected(tasks: &TaskTracker) -> DuplexStream {
+        let (client, connection) = pair(tasks, ConnectionSlots::new(1).take(CLIENT).unwrap());
+        let counted = Arc::clone(&connection.activity);
         let lingering = connection.tasks.clone();
         tasks.spawn(connection.serve(move |request| {
             let exchange = Exchange {
@@ -309,6 +341,30 @@ mod tests {
             ask(&mut client).await;
         }
         assert_eq!(closed_after(&mut client).await, 60);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_upgraded_connection_keeps_its_slot_and_outlives_the_keep_alive_time() {
+        let slots = ConnectionSlots::new(1);
+        let (mut client, connection) = pair(&TaskTracker::new(), slots.take(CLIENT).unwrap());
+        let head = b"GET / HTTP/1.1\r\nhost: node\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n";
+        client.write_all(head).await.unwrap();
+        let upgrade = std::sync::Mutex::new(None);
+        let ended = connection.serve(|request| {
+            *upgrade.lock().unwrap() = Some(hyper::upgrade::on(request));
+            let answer = Response::builder().status(101).body(Body::empty());
+            std::future::ready(Ok(answer.unwrap()))
+        });
+        assert!(matches!(ended.await, Ended::Closed));
+        let upgrade = upgrade.into_inner().unwrap().unwrap();
+        let mut upgraded = TokioIo::new(upgrade.await.unwrap());
+
+        tokio::time::sleep(Duration::from_secs(600)).await;
+        client.write_u8(7).await.unwrap();
+        assert_eq!(upgraded.read_u8().await.unwrap(), 7);
+        assert!(slots.take(CLIENT).is_none());
+        drop(upgraded);
+        assert!(slots.take(CLIENT).is_some());
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,7 +18,7 @@ use caxton_actors::{
 use caxton_api::types;
 use jiff::Timestamp;
 
-use crate::app::App;
+use crate::{app::App, remote::facts::device_of};
 
 /// A duration in microseconds.
 pub(super) fn micros(time: Duration) -> u64 {
@@ -101,9 +101,7 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         version: record.current,
         sequence: record.sequence,
         partition: crate::ledgers::number(record.partition),
-        program: version
-            .map(|version| version.program.to_string())
-            .unwrap_or_default(),
+        program: version.map(program).unwrap_or_default(),
         source: version
             .map(|version| version.source.clone())
             .unwrap_or_default(),
@@ -143,6 +141,16 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
             .and_then(|port| Some(port.paused_for()?.as_str().to_owned())),
         state_format: version.map(|version| version.state_format.0.into()),
         canary: canary(record, port.as_deref()),
+        remote: device_of(app, record),
+    }
+}
+
+/// The program of a version. The digest of a remote agent names no stored program.
+fn program(version: &Version) -> String {
+    if version.is_remote() {
+        "remote".to_owned()
+    } else {
+        version.program.to_string()
     }
 }
 
@@ -207,7 +215,7 @@ pub(super) fn whole_agent(app: &App, record: &AgentRecord) -> types::Agent {
                 (version.is_rejected && version.number != record.current)
                     .then(|| "rolled-back".to_owned())
             },
-            program: version.program.to_string(),
+            program: program(version),
             source: version.source.clone(),
             deployed_at: rfc3339_ms(version.deployed_ms),
             deployed_by: version.deployed_by.to_string(),
@@ -248,7 +256,8 @@ fn accepts(accepts: &Accepts) -> types::Accepts {
     }
 }
 
-fn words<'a, T: ToString + 'a>(words: impl IntoIterator<Item = &'a T>) -> Vec<String> {
+/// Each value as text.
+pub(super) fn words<'a, T: ToString + 'a>(words: impl IntoIterator<Item = &'a T>) -> Vec<String> {
     words.into_iter().map(ToString::to_string).collect()
 }
 

@@ -34,6 +34,7 @@ use super::{
     permit::{HandlerContext, Permitted, RequestedAction, Shared},
     placement::Wanted,
     problem::{Answer, Failure},
+    remote::facts::refuse_remote,
 };
 
 /// How long a deployment waits until the leader of a new partition has loaded it.
@@ -47,7 +48,7 @@ const OPENED_WITHIN: Duration = Duration::from_secs(1);
     params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent")),
     responses((status = 200, description = "The agent was updated or is unchanged, or this is a dry run", body = Deployed),
         (status = 201, description = "The agent was created", body = Deployed),
-        (status = 409, description = "Another deployment of this agent is in progress, or the node is drained", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "Another deployment of this agent is in progress, it is a remote agent, or the node is drained", body = Problem, content_type = "application/problem+json"),
         (status = 412, description = "`if_version` is not the current version", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The body is too large", body = Problem, content_type = "application/problem+json"),
         (status = 415, description = "The body is not JSON", body = Problem, content_type = "application/problem+json"),
@@ -229,6 +230,8 @@ async fn deploy_here(
     let node = node?;
     let (dry_run, grant) = (body.dry_run, body.grant);
     let partition = home_for(&node, &address, &wanted, dry_run).await?;
+    let existing = node.tree.registry.get(address.clone()).await.ok();
+    existing.as_ref().map(refuse_remote).transpose()?;
     let (deployment, imports) =
         checked(plane, caller, &node, address.clone(), body, manifest).await?;
     if !grant {
@@ -247,7 +250,7 @@ async fn deploy_here(
             return Err(Failure::new(codes::CONFLICT, detail));
         }
     }
-    if !dry_run && node.tree.registry.get(address).await.is_err() {
+    if !dry_run && existing.is_none() {
         // Counted before the trial, which is the expensive part.
         plane
             .limits()

@@ -95,7 +95,7 @@ pub(super) async fn checked(
     let triggers = triggers(&body, unix_ms(plane.now()))?;
     let canary = body.canary.map(canary).transpose()?;
     let signed = signed_fields(&body, &environment, &triggers, manifest)?;
-    let rights = rights(plane, caller, &address, body.rights.clone()).await?;
+    let rights = rights(plane, caller, &address.tenant, body.rights.clone()).await?;
     let accepts = accepts(body.accepts.clone())?;
     let protocols = body.protocols.as_deref().map(protocols).transpose()?;
     let services = body.services.as_deref().map(services).transpose()?;
@@ -284,7 +284,7 @@ fn protocols(words: &[String]) -> Answer<Vec<Protocol>> {
     Ok(protocols)
 }
 
-fn services(words: &[String]) -> Answer<Vec<Name>> {
+pub(super) fn services(words: &[String]) -> Answer<Vec<Name>> {
     let mut services = words
         .iter()
         .map(|word| name("service", word))

@@ -26,6 +26,8 @@
 //!   agents, deploy, deploy_checks ... agents and their deployments
 //!   messages, traces, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
 //!   external .............. secrets, models, tools and webhooks
+//!   remote ................ enrolment tokens, sessions and groups of remote agents
+//!   websocket ............. messages of a session, for browsers
 //!   kv ......... keys that agents store
 //!   cluster, drain, authority, join_tokens ... members and certificates
 //!   actors, audit, health, load, metrics, nodes, programs ... the node
@@ -114,6 +116,7 @@ mod permit;
 mod placement;
 mod problem;
 mod programs;
+mod remote;
 mod reply_stream;
 pub mod report;
 mod request_body;
@@ -129,6 +132,7 @@ mod token_rights;
 mod topics;
 mod trace_view;
 mod traces;
+mod websocket;
 mod write_timeout;
 
 pub use nodes::resident_bytes;

@@ -4,6 +4,7 @@
 mod agents;
 mod health;
 mod mesh;
+mod sessions;
 
 use std::{
     fmt,
@@ -110,6 +111,7 @@ fn encode(app: &App, plane: &HandlerContext) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     agents::register(app, &mut registry);
     mesh::register(app, &mut registry);
+    sessions::register(app, &mut registry);
     app.external.measures.register(&mut registry);
     let mut gauge = |name: &str, help: &str, value: u64| {
         registry.register(name, help, gauge_of(value));

@@ -178,6 +178,7 @@ fn shape(plane: &HandlerContext, node: &Permitted<'_>) -> Answer<Node> {
         development: about.development,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         address: about.address.to_string(),
+        gateway: (node.devices.as_ref()).and_then(|devices| Some(devices.address()?.to_owned())),
         started_at: rfc3339(about.started),
         agents_running: count(running),
         agents_max: about.agents_max,

@@ -24,14 +24,19 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    access::{api_keys, certificates, freeze, operators, policies, revocations, tenants, tokens},
+    access::{
+        agent_revocation, api_keys, certificates, freeze, operators, policies, revocations,
+        tenants, tokens,
+    },
     actors, agents, audit, authority, cluster, dead_letter_batches, dead_letters, deploy,
     external::{deliveries, grants, hooks, models, secrets, tools},
     extract::{Caller, NoQuery},
     health, join_tokens, kv, load, log_search, logs, messages, metrics, nodes,
     permit::{HandlerContext, Shared},
     problem::PROBLEM_JSON,
-    programs, schemas, traces,
+    programs,
+    remote::{enrollment_tokens, groups, sessions, terminations},
+    schemas, traces,
 };
 
 /// Names of the security schemes. One of them is enough.
@@ -40,6 +45,17 @@ const CERTIFICATE: &str = "client_certificate";
 const NO_SCOPES: [&str; 0] = [];
 /// Name of the error response that every path can give.
 const PROBLEM: &str = "Problem";
+/// Paths whose requests may have no body.
+const OPTIONAL_BODIES: [&str; 8] = [
+    paths::AGENT_ROLLBACK,
+    paths::AGENT_UNPIN,
+    paths::AGENT_REVOKE,
+    paths::ADMIN_BLOCK_USER,
+    paths::SESSION,
+    paths::SESSION_TERMINATE,
+    paths::SESSIONS_TERMINATE_ALL,
+    paths::ADMIN_REVOKE_ALL_SESSIONS,
+];
 
 /// The document as it is checked in and served.
 #[must_use]
@@ -123,6 +139,22 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         ))
         .routes(routes!(revocations::list_revocations, revocations::revoke))
         .routes(routes!(revocations::reinstate_agent))
+        .routes(routes!(agent_revocation::revoke_agent))
+        .routes(routes!(agent_revocation::block_user))
+        .routes(routes!(
+            enrollment_tokens::list_enrollment_tokens,
+            enrollment_tokens::create_enrollment_token
+        ))
+        .routes(routes!(enrollment_tokens::revoke_enrollment_token))
+        .routes(routes!(sessions::list_sessions))
+        .routes(routes!(sessions::get_session, terminations::delete_session))
+        .routes(routes!(crate::websocket::session_socket))
+        .routes(routes!(terminations::terminate_session))
+        .routes(routes!(terminations::terminate_all_sessions))
+        .routes(routes!(terminations::revoke_all_sessions))
+        .routes(routes!(groups::list_groups))
+        .routes(routes!(groups::get_group))
+        .routes(routes!(groups::add_to_group, groups::remove_from_group))
         .routes(routes!(
             freeze::get_freeze,
             freeze::freeze,
@@ -195,14 +227,11 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
             add_problems(operation, path);
             add_dry_run(operation);
             schemas::parameters(operation);
-        }
-        let post = item
-            .post
-            .as_mut()
-            .filter(|_| [paths::AGENT_ROLLBACK, paths::AGENT_UNPIN].contains(&path.as_str()));
-        if let Some(RefOr::T(body)) = post.and_then(|post| post.request_body.as_mut()) {
-            // Without a body the previous version is restored.
-            body.required = Some(Required::False);
+            if let Some(RefOr::T(body)) = &mut operation.request_body
+                && OPTIONAL_BODIES.contains(&path.as_str())
+            {
+                body.required = Some(Required::False);
+            }
         }
     }
     all

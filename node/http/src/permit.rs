@@ -316,6 +316,12 @@ impl HandlerContext {
         self.decide(caller, requested).is_ok()
     }
 
+    /// As [`Self::may`], for the resource with this id and the attributes that the node knows.
+    pub(super) fn may_on(&self, caller: &Caller, action: PolicyAction, id: ResourceId) -> bool {
+        let resource = self.resource(id);
+        self.may(caller, &RequestedAction { action, resource })
+    }
+
     /// Whether an operator may do it, whatever credential they use.
     pub(super) fn operator_may(&self, operator: &Name, requested: &RequestedAction) -> bool {
         let trust = self.app.tree.trust.now();

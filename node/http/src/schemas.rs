@@ -47,12 +47,14 @@ const STORED_KEY: &str = r"^[^\u0001][\s\S]{0,1023}$";
 const STORED_PREFIX: &str = r"^([^\u0001][\s\S]*)?$";
 const IF_DIGEST: &str = "^(none|sha256:[0-9a-f]{64})$";
 const STATE: &str = "^(running|starting|restarting|stopped|failed)$";
+const SESSION_STATE: &str = "^(active|suspended|disconnected)$";
 
 /// Cursors are opaque to clients, but a value that no list can have written is refused.
 const NUMBER_CURSOR: &str = "^[0-9]{1,19}$";
 const DEAD_LETTER_CURSOR: &str = "^[0-9]{1,19}-msg_[0-7][0-9a-hjkmnp-tv-z]{25}$";
 const LINE_CURSOR: &str = "^[0-9TZ:.-]{1,32}@[a-z0-9][a-z0-9-]{1,62}[a-z0-9]/[a-z0-9][a-z0-9-]{1,62}[a-z0-9]@[0-9]{1,19}$";
 const DEAD_LETTER_BATCH_CURSOR: &str = "^[0-9]{1,19}-[0-9]{1,19}-msg_[0-7][0-9a-hjkmnp-tv-z]{25}$";
+const SESSION_CURSOR: &str = "^ses_[0-7][0-9a-hjkmnp-tv-z]{25}$";
 const TRACE_CURSOR: &str = "^[0-9]{1,19}-(?!0{32}$)[0-9a-f]{32}$";
 
 /// Patterns of parameters, by operation (empty: all operations) and name.
@@ -68,6 +70,11 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("follow_logs", "trace", TRACE_START),
     ("follow_logs", "level", LEVEL),
     ("follow_logs", "since", TIME),
+    ("list_sessions", "agent", ADDRESS),
+    ("list_sessions", "state", SESSION_STATE),
+    ("list_sessions", "cursor", SESSION_CURSOR),
+    ("get_group", "group", GROUP),
+    ("", "group", NAME),
     ("", "tenant", NAME),
     ("", "operator", NAME),
     ("", "policy", NAME),
@@ -131,6 +138,15 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("NewToolServer", "secret", NAME),
     ("NewHook", "to", NAME),
     ("NewHook", "secret", NAME),
+    ("NewEnrollmentToken", "name", NAME),
+    ("NewEnrollmentToken", "tenant", NAME),
+    ("NewEnrollmentToken", "agent", NAME),
+    ("NewEnrollmentToken", "groups", NAME),
+    ("NewEnrollmentToken", "services", NAME),
+    ("NewEnrollmentToken", "topics", TOPIC),
+    ("Incident", "reason", SOURCE),
+    ("TerminateAll", "reason", SOURCE),
+    ("TerminateAll", "tenant", NAME),
 ];
 
 /// A schema, one of its fields, and the pattern for the permitted words.

@@ -141,19 +141,24 @@ struct Server {
 }
 
 impl Server {
-    async fn connection(&self, socket: TcpStream, peer: SocketAddr, _slot: ConnectionSlot) {
+    async fn connection(&self, socket: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
         let api = &self.app.config.api;
         let _slower_without = socket.set_nodelay(true);
         let acceptor = TlsAcceptor::from(self.app.identity.server_config());
         let socket = WriteTimeout::new(socket, api.header_timeout);
         match timeout(api.header_timeout, acceptor.accept(socket)).await {
-            Ok(Ok(stream)) => self.requests(stream, peer).await,
+            Ok(Ok(stream)) => self.requests(stream, peer, slot).await,
             Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
             Err(_elapsed) => tracing::debug!(%peer, "TLS handshake took too long"),
         }
     }
 
-    async fn requests(&self, stream: TlsStream<WriteTimeout<TcpStream>>, peer: SocketAddr) {
+    async fn requests(
+        &self,
+        stream: TlsStream<WriteTimeout<TcpStream>>,
+        peer: SocketAddr,
+        slot: ConnectionSlot,
+    ) {
         let api = &self.app.config.api;
         let activity = Activity::new();
         let shown = stream.get_ref().1.peer_certificates();
@@ -161,6 +166,7 @@ impl Server {
         let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         let connection = Connection {
             stream,
+            slot,
             is_h2,
             activity: Arc::clone(&activity),
             timeouts: Timeouts {

@@ -41,11 +41,11 @@ const WITHOUT_AUTHORITY: [&str; 6] = [
 pub(super) async fn rights(
     plane: &HandlerContext,
     caller: &Caller,
-    agent: &Address,
+    tenant: &TenantId,
     asked: Option<Vec<String>>,
 ) -> Answer<Vec<String>> {
     let Some(asked) = asked else {
-        return Ok(vec![format!("send {}/*", agent.tenant)]);
+        return Ok(vec![format!("send {tenant}/*")]);
     };
     let grant = |text: &String| {
         let parsed = text.parse::<Grant>();
@@ -53,7 +53,7 @@ pub(super) async fn rights(
     };
     let grants: Vec<Grant> = asked.iter().map(grant).collect::<Answer<_>>()?;
     for grant in &grants {
-        check_grant(plane, caller, &agent.tenant, grant).await?;
+        check_grant(plane, caller, tenant, grant).await?;
     }
     let mut texts: Vec<String> = grants.iter().map(ToString::to_string).collect();
     Rights::try_new(grants).map_err(|error| Failure::invalid(format!("rights: {error}")))?;

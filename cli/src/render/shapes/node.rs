@@ -23,6 +23,7 @@ pub const NODE: Shape = Shape {
         column("CERT EXPIRES", "certificate_expires_at", Time).dropped(2),
         column("UP", "started_at", Time).dropped(4),
         wide("VERSION", "version", Id),
+        wide("GATEWAY", "gateway", Id),
         wide("SPIFFE ID", "spiffe_id", Id),
         wide("DEVELOPMENT", "development", Text),
         wide("CA", "ca_fingerprint", Digest),

@@ -51,6 +51,8 @@ pub(super) enum Scope {
 pub(super) struct Row {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
+    /// The parameters of the path, if they are not the names of the resource.
+    pub(super) parts: &'static [&'static str],
     pub(super) query: &'static str,
     pub(super) body: &'static str,
     pub(super) target: Target,
@@ -73,6 +75,7 @@ pub(super) const fn row(
     Row {
         method,
         path,
+        parts: &[],
         query: "",
         body: "",
         target,
@@ -88,6 +91,10 @@ impl Row {
     pub(super) fn makes_keys(&self) -> bool {
         let makes = [paths::API_KEYS, paths::OPERATOR_CERTIFICATES];
         self.method == "POST" && makes.contains(&self.path)
+    }
+
+    pub(super) const fn parts(self, parts: &'static [&'static str]) -> Self {
+        Self { parts, ..self }
     }
 
     pub(super) const fn query(self, query: &'static str) -> Self {
@@ -137,6 +144,7 @@ pub(super) fn table() -> Vec<Row> {
         agents(),
         messages(),
         super::external::rows(),
+        super::remote::rows(),
         access(),
         revocations(),
         cluster(),

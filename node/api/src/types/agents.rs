@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::Schedule;
+use super::{RemoteAgent, Schedule};
 use crate::whole;
 
 /// A program in the store of the node.
@@ -229,7 +229,7 @@ pub struct Agent {
     /// Sequence number of the agent's last change in the node's store. Each change has a new, higher number; `caxton
     /// store export` lists them.
     pub sequence: u64,
-    /// Program of the current version.
+    /// Program of the current version; `remote` for a remote agent.
     pub program: String,
     /// Origin of the program.
     pub source: String,
@@ -295,6 +295,9 @@ pub struct Agent {
     /// Its canary, while that runs or is its newest version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
+    /// Its device, if it is a remote agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote: Option<RemoteAgent>,
 }
 
 /// What a version was deployed with. A deployment with the same program and settings changes nothing.
@@ -336,7 +339,7 @@ pub struct AgentVersion {
     /// `running` or `rolled-back`, if the version is or was a canary that has not been promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<String>,
-    /// Program of the version.
+    /// Program of the version; `remote` for a remote agent.
     pub program: String,
     /// Origin of the program.
     pub source: String,

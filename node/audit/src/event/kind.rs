@@ -117,6 +117,7 @@ kinds! {
     AgentUpdated = "agent.updated" in Agent, "An agent runs another version.";
     AgentRestored = "agent.restored" in Agent, "An agent's revoked authority was restored.";
     AgentEnrolled = "agent.enrolled" in Agent, "A remote agent received an identity.";
+    AgentUnenrolled = "agent.unenrolled" in Agent, "A remote agent gave up its identity.";
     AgentRevoked = "agent.revoked" in Agent, "An agent's authority was revoked, for all its versions or for one.";
     AgentCompromised = "agent.compromised" in Agent, "An agent is considered compromised.";
     SessionOpened = "session.opened" in Session, "A remote agent connected.";
@@ -126,6 +127,8 @@ kinds! {
     SessionTunnelUp = "session.tunnel_up" in Session, "A tunnel was opened.";
     SessionTunnelDown = "session.tunnel_down" in Session, "A tunnel was closed.";
     SessionTunnelRekeyed = "session.tunnel_rekeyed" in Session, "A tunnel has new keys.";
+    FlowOpened = "session.flow_opened" in Session, "A flow of packets through a tunnel was permitted.";
+    FlowClosed = "session.flow_closed" in Session, "A flow of packets through a tunnel ended.";
     CertificateIssued = "certificate.issued" in Certificate, "A certificate was issued.";
     CertificateRenewed = "certificate.renewed" in Certificate, "A certificate was renewed.";
     CertificateRotated = "certificate.rotated" in Certificate, "An authority was rotated.";
@@ -141,6 +144,10 @@ kinds! {
     OperatorRestored = "administration.operator_restored" in Administration, "An operator's authority was restored.";
     KeyCreated = "administration.key_created" in Administration, "An operator's API or deployment key was created or added.";
     KeyRevoked = "administration.key_revoked" in Administration, "An operator's key was revoked.";
+    EnrollmentTokenCreated = "administration.enrollment_token_created" in Administration, "An enrolment token was created.";
+    EnrollmentTokenRevoked = "administration.enrollment_token_revoked" in Administration, "An enrolment token was revoked.";
+    SessionsTerminated = "administration.sessions_terminated" in Administration, "An operator ended sessions of remote agents.";
+    GroupUpdated = "administration.group_updated" in Administration, "A remote agent was added to a group, or removed from it.";
     TokenRevoked = "administration.token_revoked" in Administration, "A capability token was revoked.";
     TenantUpdated = "administration.tenant_updated" in Administration, "A tenant was created, or has another quota.";
     TenantBlocked = "administration.tenant_blocked" in Administration, "A tenant was blocked.";

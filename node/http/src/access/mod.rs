@@ -1,5 +1,6 @@
 //! Routes of access control: tenants, operators, credentials, policies, revocations and the freeze.
 
+pub(super) mod agent_revocation;
 pub(crate) mod api_keys;
 pub(super) mod certificates;
 pub(super) mod freeze;
@@ -35,6 +36,15 @@ pub(super) fn change_record(node: &Permitted<'_>, reason: Option<String>) -> Ans
         at_ms: unix_ms(node.environment.now()),
         reason,
     })
+}
+
+/// The details of an audit event, with the reason for the change if the caller gave one.
+pub(super) fn with_reason(details: String, record: &ChangeRecord) -> String {
+    if record.reason.is_empty() {
+        details
+    } else {
+        format!("{details}, reason: {}", record.reason)
+    }
 }
 
 /// The operator who is permitted.

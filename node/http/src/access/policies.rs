@@ -12,7 +12,7 @@ use caxton_api::{
     },
 };
 use caxton_audit::EventType;
-use caxton_capabilities::{Name, Policies as _, PolicyAction, ResourceId, hex::hex};
+use caxton_capabilities::{Name, Policies as _, PolicyAction, PrincipalId, ResourceId, hex::hex};
 use caxton_control::access::{
     document::{Access, PolicyRow},
     lockout::Lockouts,
@@ -211,7 +211,8 @@ pub(crate) async fn delete_policy(
 
 /// Evaluates a request against the policies in force, and explains the decision.
 ///
-/// A draft can be evaluated as if it were in force. The request is neither carried out nor stored.
+/// An agent has its groups in the cluster, unless the request gives others. A draft can be evaluated as if it were in force.
+/// The request is neither carried out nor stored.
 #[utoipa::path(post, path = paths::POLICIES_EVALUATE, tag = "access", request_body = EvaluatePolicies,
     responses((status = 200, description = "The decision and its explanation", body = Evaluated),
         (status = 422, description = "The request or the draft is invalid", body = Problem, content_type = "application/problem+json")))]
@@ -234,7 +235,15 @@ pub(crate) async fn evaluate_policies(
     };
     // Operators and tenants that the request describes replace those that the node knows.
     let known = node.access.in_force().access.directory();
-    let engine = engine.beside(known.with(question.directory));
+    let directory = known.with(question.directory);
+    let principal = &mut question.request.principal;
+    if let PrincipalId::Agent(agent) = &principal.id
+        && let Some(listed) = directory.agents.get(agent)
+        && principal.facts.groups.is_empty()
+    {
+        Arc::make_mut(&mut principal.facts).groups = listed.groups.clone();
+    }
+    let engine = engine.beside(directory);
     let (context, resource) = (&mut question.request.context, &question.request.resource);
     context.classification = context
         .classification

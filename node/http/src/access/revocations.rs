@@ -1,9 +1,13 @@
 //! Revocations of tokens, keys, operators, agents and deployments.
 
-use axum::{Json, extract::State};
+use axum::{
+    Json,
+    extract::State,
+    response::{IntoResponse as _, Response},
+};
 use caxton_api::{
     paths,
-    types::{AccessRevocation, NewAccessRevocation, Page, Problem, counted},
+    types::{AccessRevocation, NewAccessRevocation, Page, Problem, Reinstated, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, TokenId};
@@ -12,12 +16,12 @@ use caxton_control::{
     directory::member_of,
 };
 
-use super::change_record;
+use super::{change_record, missing, with_reason};
 use crate::{
     action_events::ActionEvent,
     agents::agent_record,
     app::App,
-    convert::rfc3339_ms,
+    convert::{rfc3339_ms, words},
     dry_run::{DryRunQuery, Outcome},
     extract::{AgentPath, Caller, JsonBody, QueryParams, name, shown},
     nodes::PageQuery,
@@ -153,7 +157,7 @@ fn address(text: &str) -> Answer<Address> {
 }
 
 /// Whether a member runs the agent. That member is not asked: it may be down.
-fn is_in_directory(node: &App, agent: &Address) -> bool {
+pub(super) fn is_in_directory(node: &App, agent: &Address) -> bool {
     let is_pinned = node.cluster.as_ref().is_some_and(|cluster| {
         member_of(&cluster.control, &cluster.state().borrow(), agent).is_some()
     });
@@ -190,10 +194,10 @@ pub(crate) async fn revoke(
     let record = change_record(&node, new.reason)?;
     let (kind, id) = revoked.kind_and_id();
     let revocation = shape(kind, id, &record);
-    let words = format!("{}:{}", revocation.kind, revocation.id);
+    let details = with_reason(format!("{}:{}", revocation.kind, revocation.id), &record);
     let done = ActionEvent {
         kind: revoked.event(),
-        words: &words,
+        words: &details,
         force: false,
     };
     let change = |access: &mut Access| revoked.apply(access, record);
@@ -208,11 +212,24 @@ pub(crate) async fn revoke(
     } else {
         reached.effective_on
     };
-    Ok(Outcome::Done(Json(AccessRevocation {
+    let mut revocation = AccessRevocation {
         effective_on,
         awaited: reached.awaited,
         ..revocation
-    })))
+    };
+    if let (Revoked::Agent(_) | Revoked::Deployment(..), Some(devices)) = (&revoked, &node.devices)
+    {
+        await_also(&mut revocation, words(&devices.confirm().await.awaited));
+    }
+    Ok(Outcome::Done(Json(revocation)))
+}
+
+/// Reports members as awaited that may have the revocation, but have not confirmed that they closed its sessions.
+fn await_also(revocation: &mut AccessRevocation, members: Vec<String>) {
+    revocation.effective_on.retain(|one| !members.contains(one));
+    revocation.awaited.extend(members);
+    revocation.awaited.sort_unstable();
+    revocation.awaited.dedup();
 }
 
 /// Lists revocations.
@@ -262,25 +279,56 @@ fn place(one: &AccessRevocation) -> String {
 }
 
 /// Reinstates a revoked agent, which can then send and receive again.
+///
+/// The key of a remote agent is forgotten, so that a stolen device does not return. The device enrols again, with a token
+/// for this agent.
 #[utoipa::path(post, path = paths::AGENT_REINSTATE, tag = "access",
     params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 204, description = "The agent is reinstated"),
+        (status = 200, description = "The remote agent is reinstated, and must enrol again", body = Reinstated),
         (status = 409, description = "The access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn reinstate_agent(
     State(plane): Shared,
     caller: Caller,
     AgentPath(address): AgentPath,
     QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
-) -> Answer<Outcome<http::StatusCode>> {
+) -> Answer<Outcome<Response>> {
     let node = plane.agent(&caller, PolicyAction::Freeze, &address).await?;
     let change = |access: &mut Access| access.reinstate_agent(&address);
+    let enrolled = (node.devices.as_ref()).filter(|devices| devices.enrolment(&address).is_some());
+    if enrolled.is_some() && !plane.access().agents.contains_key(&address) {
+        // The device of an agent that is not revoked keeps its key.
+        return Err(missing("revoked agent", &address.to_string()));
+    }
     if dry_run {
-        let effect = format!("reinstates agent {address}: it sends and receives again");
+        let effect = match enrolled {
+            Some(_) => format!(
+                "reinstates agent {address} and forgets its key: the device must enrol again"
+            ),
+            None => format!("reinstates agent {address}: it sends and receives again"),
+        };
         return node.plan_change(effect, false, change).await;
     }
-    node.change(&caller, EventType::AgentRestored, change)
-        .await?;
-    Ok(Outcome::Done(http::StatusCode::NO_CONTENT))
+    // SECURITY: the key goes first, so that a stolen device cannot connect between the two changes.
+    let key_forgotten = match enrolled {
+        Some(devices) => devices.forget_key(&address).await?,
+        None => false,
+    };
+    let done = ActionEvent {
+        words: if key_forgotten { "key forgotten" } else { "" },
+        ..EventType::AgentRestored.into()
+    };
+    node.change(&caller, done, change).await?;
+    Ok(Outcome::Done(if key_forgotten {
+        let agent = address.to_string();
+        Json(Reinstated {
+            agent,
+            key_forgotten,
+        })
+        .into_response()
+    } else {
+        http::StatusCode::NO_CONTENT.into_response()
+    }))
 }
 
 fn shape(kind: &str, id: String, record: &ChangeRecord) -> AccessRevocation {
@@ -292,5 +340,27 @@ fn shape(kind: &str, id: String, record: &ChangeRecord) -> AccessRevocation {
         reason: record.reason.clone(),
         effective_on: Vec::new(),
         awaited: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_with_open_sessions_is_reported_as_awaited() {
+        let record = ChangeRecord {
+            by: "operator:ann".to_owned(),
+            at_ms: 1,
+            reason: String::new(),
+        };
+        let mut revocation = AccessRevocation {
+            effective_on: words(&["node-1", "node-2"]),
+            awaited: words(&["node-3"]),
+            ..shape("agent", "acme/laptop".to_owned(), &record)
+        };
+        await_also(&mut revocation, words(&["node-2", "node-3"]));
+        assert_eq!(revocation.effective_on, ["node-1"]);
+        assert_eq!(revocation.awaited, ["node-2", "node-3"]);
     }
 }

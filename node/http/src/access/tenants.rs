@@ -193,6 +193,9 @@ async fn block(
             .await;
     }
     node.change(caller, kind, change).await?;
+    if let Some(devices) = node.devices.as_ref().filter(|_| on) {
+        devices.confirm().await;
+    }
     find_tenant(&node, &tenant).map(Json).map(Outcome::Done)
 }
 

@@ -30,6 +30,14 @@ const ACTIONS: &[(Method, &str)] = &[
     (Method::DELETE, paths::SECRET),
     (Method::DELETE, paths::SECRET_GRANT),
     (Method::DELETE, paths::HOOK),
+    (Method::POST, paths::AGENT_REVOKE),
+    (Method::POST, paths::ADMIN_BLOCK_USER),
+    (Method::POST, paths::SESSION_TERMINATE),
+    (Method::DELETE, paths::SESSION),
+    (Method::POST, paths::SESSIONS_TERMINATE_ALL),
+    (Method::POST, paths::ADMIN_REVOKE_ALL_SESSIONS),
+    (Method::DELETE, paths::ENROLLMENT_TOKEN),
+    (Method::DELETE, paths::GROUP_AGENT),
 ];
 /// What the command line reads to report how far one of [`ACTIONS`] got.
 const OUTCOMES: &[&str] = &[paths::FREEZE, paths::AUTHORITY];
@@ -65,15 +73,23 @@ mod tests {
         for (route, operations) in document["paths"].as_object().unwrap() {
             for method in operations.as_object().unwrap().keys() {
                 let method: Method = method.to_uppercase().parse().unwrap();
-                let words = ["revocations", "rotations", "freeze", "block", "stop"];
-                let ends = words.iter().any(|word| route.ends_with(word));
-                if ends && method == Method::POST {
+                let words = [
+                    "revocations",
+                    "rotations",
+                    "freeze",
+                    "block",
+                    "stop",
+                    "revoke",
+                    "terminate",
+                ];
+                let is_named = words.iter().any(|word| route.contains(word));
+                if is_named && method == Method::POST {
                     found += 1;
                     assert_eq!(Kind::of(&method, Some(route)), Kind::Emergency, "{route}");
                 }
             }
         }
-        assert_eq!(found, 6);
+        assert_eq!(found, 11);
     }
 
     #[test]

@@ -59,6 +59,7 @@ impl Class {
             E::SessionTunnelUp => class(TUNNEL, 1),
             E::SessionTunnelDown => class(TUNNEL, 2),
             E::SessionTunnelRekeyed => class(TUNNEL, 3),
+            E::FlowOpened | E::FlowClosed => class(TUNNEL, OTHER),
             E::CertificateIssued | E::KeyCreated => class(ENTITY, 1),
             E::CertificateRenewed
             | E::CertificateRotated
@@ -70,7 +71,10 @@ impl Class {
             | E::AuditRepaired => class(ENTITY, 3),
             E::PolicyRemoved => class(ENTITY, 4),
             E::AgentEnrolled | E::MemberAdmitted => class(ENTITY, 6),
-            E::MemberRemoved => class(ENTITY, 7),
+            E::AgentUnenrolled | E::MemberRemoved => class(ENTITY, 7),
+            E::EnrollmentTokenCreated => class(ENTITY, 1),
+            E::GroupUpdated => class(ENTITY, 3),
+            E::EnrollmentTokenRevoked | E::SessionsTerminated => class(ENTITY, 9),
             E::AgentRevoked
             | E::CertificateRevoked
             | E::OperatorRevoked

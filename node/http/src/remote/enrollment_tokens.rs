@@ -1,0 +1,326 @@
+//! Enrolment tokens: create, list and revoke. A token creates agents, so each of these needs the right to deploy them.
+
+use std::{collections::BTreeSet, ops::RangeInclusive};
+
+use axum::{Json, extract::State, http::StatusCode};
+use caxton_actors::ports::unix_ms;
+use caxton_api::{
+    paths,
+    types::{EnrollmentToken, NewEnrollmentToken, Page, Problem, counted},
+};
+use caxton_audit::EventType;
+use caxton_capabilities::{
+    Action, Address, Grant, Name, PolicyAction, ResourceId, TenantId, triggers::TOPICS_MAX,
+};
+use caxton_devices::{TokenRow, TokenTerms};
+use serde::Deserialize;
+
+use super::facts::{devices, refuse_earlier_member};
+use crate::{
+    access::operator,
+    convert::{rfc3339_ms, words},
+    deploy_checks::services,
+    dry_run::{DryRunQuery, Outcome, planned, unchanged},
+    extract::{Caller, JsonBody, PathParam, QueryParams, name, shown},
+    page::{limit, page},
+    permit::Shared,
+    problem::{Answer, Failure},
+    token_rights::rights,
+};
+
+/// Default lifetime of a token.
+const LIFETIME_S: u64 = 24 * 3_600;
+/// Permitted lifetimes: at least a minute to type the token in, at most 365 days.
+const LIFETIME_BOUNDS_S: RangeInclusive<u64> = 60..=365 * 24 * 3_600;
+/// Permitted numbers of devices that can enrol with one token.
+const USES_BOUNDS: RangeInclusive<u32> = 1..=100_000;
+/// Most groups of a token: as many as the access document stores for one agent.
+const GROUPS_MAX: usize = 16;
+
+/// Creates an enrolment token.
+///
+/// Only this response contains the secret token. The caller needs `deploy` on the agent if the token names one, otherwise
+/// on the tenant, and `group-admin` on each group.
+#[utoipa::path(post, path = paths::ENROLLMENT_TOKENS, tag = "remote agents", request_body = NewEnrollmentToken, params(DryRunQuery),
+    responses((status = 201, description = "The token with its secret", body = EnrollmentToken),
+        (status = 409, description = "This node is in no cluster, or a member runs an earlier release", body = Problem, content_type = "application/problem+json"),
+        (status = 422, description = "A value is invalid or out of bounds", body = Problem, content_type = "application/problem+json")))]
+pub(crate) async fn create_enrollment_token(
+    State(plane): Shared,
+    caller: Caller,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+    JsonBody(new): JsonBody<NewEnrollmentToken>,
+) -> Answer<Outcome<(StatusCode, Json<EnrollmentToken>)>> {
+    let tenant: TenantId = name("tenant", new.tenant.as_deref().unwrap_or("default"))?;
+    let agent = new.agent.as_deref().map(|text| name("agent", text));
+    let agent: Option<Name> = agent.transpose()?;
+    let deployed = resource(&tenant, agent.as_ref());
+    let node = plane
+        .permit(&caller, PolicyAction::Deploy, deployed)
+        .await?;
+    let label: Name = name("name", &new.name)?;
+    let (lifetime_s, uses_max) = bounds(&new)?;
+    let groups: BTreeSet<Name> = set_of("group", &new.groups, GROUPS_MAX)?;
+    for group in &groups {
+        let group = ResourceId::Group(group.clone());
+        plane
+            .permit(&caller, PolicyAction::GroupAdmin, group)
+            .await?;
+    }
+    refuse_other_rights(new.rights.as_deref().unwrap_or_default())?;
+    let created_ms = unix_ms(plane.now());
+    let terms = TokenTerms {
+        name: label,
+        rights: rights(&plane, &caller, &tenant, new.rights).await?,
+        tenant,
+        agent,
+        groups,
+        services: services(&new.services)?,
+        topics: set_of("topic", &new.topics, TOPICS_MAX)?,
+        uses_max,
+        expires_ms: created_ms.saturating_add(lifetime_s * 1_000),
+        created_ms,
+        created_by: operator(&node)?,
+    };
+    let devices = devices(&node)?;
+    if !terms.groups.is_empty() {
+        refuse_earlier_member(&node)?;
+    }
+    let purpose = purpose(&terms);
+    if dry_run {
+        return planned(format!(
+            "creates an enrolment token for {purpose}, valid for {lifetime_s} s"
+        ));
+    }
+    let described = shape(&terms);
+    let (id, secret) = devices.create_token(terms).await?;
+    let words = format!("token {id} for {purpose}, valid for {lifetime_s} s");
+    node.record_event(&caller, EventType::EnrollmentTokenCreated, &words)
+        .await;
+    let token = EnrollmentToken {
+        id,
+        token: Some(secret.as_str().to_owned()),
+        gateway: devices.address().map(str::to_owned),
+        gateways: devices.gateways(),
+        ..described
+    };
+    Ok(Outcome::Done((StatusCode::CREATED, Json(token))))
+}
+
+/// What a token deploys.
+fn resource(tenant: &TenantId, agent: Option<&Name>) -> ResourceId {
+    match agent {
+        Some(agent) => ResourceId::Agent(Address::new(tenant.clone(), agent.clone())),
+        None => ResourceId::Tenant(tenant.clone()),
+    }
+}
+
+/// The lifetime in seconds, and the number of uses.
+fn bounds(new: &NewEnrollmentToken) -> Answer<(u64, u32)> {
+    let lifetime_s = new.expires_in_s.unwrap_or(LIFETIME_S);
+    if !LIFETIME_BOUNDS_S.contains(&lifetime_s) {
+        let detail = "`expires_in_s` must be 60 to 31536000 seconds: a minute to 365 days";
+        return Err(Failure::invalid(detail));
+    }
+    let uses_max = u32::try_from(new.max_uses.unwrap_or(1))
+        .ok()
+        .filter(|uses| USES_BOUNDS.contains(uses))
+        .ok_or_else(|| Failure::invalid("`max_uses` must be 1 to 100000"))?;
+    Ok((lifetime_s, uses_max))
+}
+
+fn set_of<T>(noun: &str, texts: &[String], max: usize) -> Answer<BTreeSet<T>>
+where
+    T: std::str::FromStr<Err: std::fmt::Display> + Ord,
+{
+    if texts.len() > max {
+        let detail = format!("at most {max} {noun}s are permitted");
+        return Err(Failure::invalid(detail));
+    }
+    texts.iter().map(|text| name(noun, text)).collect()
+}
+
+/// SECURITY: secrets, models, tools and URLs are for programs in the sandbox, not for devices.
+fn refuse_other_rights(texts: &[String]) -> Answer<()> {
+    for text in texts {
+        if name::<Grant>("right", text)?.action != Action::Send {
+            return Err(Failure::invalid(format!(
+                "right `{}`: a remote agent can only have rights to `send`",
+                shown(text)
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Who can enrol with a token, in words.
+fn purpose(terms: &TokenTerms) -> String {
+    let (devices, tenant) = (counted(terms.uses_max, "device"), &terms.tenant);
+    let mut text = match &terms.agent {
+        Some(agent) => format!("{devices} as agent {tenant}/{agent}"),
+        None => format!("{devices} of tenant {tenant}"),
+    };
+    if !terms.groups.is_empty() {
+        text += &format!(" (groups: {})", words(&terms.groups).join(", "));
+    }
+    text
+}
+
+/// Filters for enrolment tokens.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct TokensQuery {
+    /// Only tokens of this tenant.
+    tenant: Option<String>,
+    /// Maximum number of items on the page, 1 to 1,000; absent: 100.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+    /// `next` of the previous page.
+    cursor: Option<String>,
+}
+
+/// Lists the enrolment tokens whose agents the caller may deploy, without their secrets.
+#[utoipa::path(get, path = paths::ENROLLMENT_TOKENS, tag = "remote agents", params(TokensQuery),
+    responses((status = 200, description = "A page of tokens, by id", body = Page<EnrollmentToken>),
+        (status = 409, description = "This node is in no cluster", body = Problem, content_type = "application/problem+json")))]
+pub(crate) async fn list_enrollment_tokens(
+    State(plane): Shared,
+    caller: Caller,
+    QueryParams(query): QueryParams<TokensQuery>,
+) -> Answer<Json<Page<EnrollmentToken>>> {
+    let limit = limit(query.limit)?;
+    let tenant = query.tenant.as_deref().map(|text| name("tenant", text));
+    let tenant: Option<TenantId> = tenant.transpose()?;
+    plane.refuse_when_stale(&caller).await?;
+    let node = plane.seen(&caller);
+    let (after, now_ms) = (query.cursor.unwrap_or_default(), unix_ms(plane.now()));
+    let is_listed = |terms: &TokenTerms| {
+        let deployed = resource(&terms.tenant, terms.agent.as_ref());
+        tenant.as_ref().is_none_or(|only| *only == terms.tenant)
+            && plane.may_on(&caller, PolicyAction::Deploy, deployed)
+    };
+    let tokens = devices(&node)?.tokens().into_iter();
+    let tokens = tokens
+        .filter(|(id, row)| *id > after && is_listed(&row.terms))
+        .take(limit + 1)
+        .map(|(id, row)| EnrollmentToken {
+            id,
+            state: state(&row, now_ms).to_owned(),
+            uses: row.uses.into(),
+            ..shape(&row.terms)
+        });
+    Ok(Json(page(tokens.collect(), limit, |token| {
+        token.id.clone()
+    })))
+}
+
+/// Revokes an enrolment token.
+///
+/// Devices that have enrolled with the token keep their access.
+#[utoipa::path(delete, path = paths::ENROLLMENT_TOKEN, tag = "remote agents",
+    params(("id" = String, Path, description = "Id of the token"), DryRunQuery),
+    responses((status = 204, description = "The token is revoked"),
+        (status = 409, description = "This node is in no cluster", body = Problem, content_type = "application/problem+json")))]
+pub(crate) async fn revoke_enrollment_token(
+    State(plane): Shared,
+    caller: Caller,
+    PathParam(id): PathParam,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
+    plane.refuse_when_stale(&caller).await?;
+    let deployed = |row: &TokenRow| resource(&row.terms.tenant, row.terms.agent.as_ref());
+    let mut tokens = devices(&plane.seen(&caller))?.tokens().into_iter();
+    // SECURITY: a refusal would reveal that the token exists, and its tenant.
+    let found = tokens.find(|(known, row)| {
+        *known == id && plane.may_on(&caller, PolicyAction::Deploy, deployed(row))
+    });
+    let unknown = || Failure::not_found(format!("unknown enrolment token `{}`", shown(&id)));
+    let (_, row) = found.ok_or_else(unknown)?;
+    let node = plane
+        .permit(&caller, PolicyAction::Deploy, deployed(&row))
+        .await?;
+    if dry_run && row.is_revoked {
+        return unchanged(&format!("enrolment token {id} is revoked already"));
+    }
+    if dry_run {
+        let left = counted(row.terms.uses_max.saturating_sub(row.uses), "use");
+        return planned(format!("revokes enrolment token {id}: {left} left"));
+    }
+    if !row.is_revoked {
+        devices(&node)?.revoke_token(&id).await?;
+        let words = format!("token {id}");
+        node.record_event(&caller, EventType::EnrollmentTokenRevoked, &words)
+            .await;
+    }
+    Ok(Outcome::Done(StatusCode::NO_CONTENT))
+}
+
+fn state(row: &TokenRow, now_ms: u64) -> &'static str {
+    if row.is_revoked {
+        "revoked"
+    } else if row.uses >= row.terms.uses_max {
+        "used"
+    } else if now_ms >= row.terms.expires_ms {
+        "expired"
+    } else {
+        "active"
+    }
+}
+
+/// A new token with these terms, without its id.
+fn shape(terms: &TokenTerms) -> EnrollmentToken {
+    EnrollmentToken {
+        id: String::new(),
+        name: terms.name.to_string(),
+        state: "active".to_owned(),
+        tenant: terms.tenant.to_string(),
+        agent: terms.agent.as_ref().map(ToString::to_string),
+        groups: words(&terms.groups),
+        rights: terms.rights.clone(),
+        services: words(&terms.services),
+        topics: words(&terms.topics),
+        uses: 0,
+        max_uses: terms.uses_max.into(),
+        created_at: rfc3339_ms(terms.created_ms),
+        created_by: format!("operator:{}", terms.created_by),
+        expires_at: rfc3339_ms(terms.expires_ms),
+        token: None,
+        gateway: None,
+        gateways: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lifetime_and_uses_have_defaults_and_bounds() {
+        let check = |expires_in_s, max_uses| {
+            let new = NewEnrollmentToken {
+                expires_in_s,
+                max_uses,
+                ..NewEnrollmentToken::default()
+            };
+            bounds(&new).ok()
+        };
+        assert_eq!(check(None, None), Some((86_400, 1)));
+        assert_eq!(check(Some(60), Some(100_000)), Some((60, 100_000)));
+        for lifetime_s in [0, 59, 31_536_001] {
+            assert_eq!(check(Some(lifetime_s), None), None);
+        }
+        for uses in [0, 100_001, (1 << 32) + 1] {
+            assert_eq!(check(None, Some(uses)), None);
+        }
+    }
+
+    #[test]
+    fn only_rights_to_send_are_accepted() {
+        let is_accepted =
+            |right: &str| refuse_other_rights(&["send acme/*".into(), right.into()]).is_ok();
+        assert!(is_accepted("send shop/desk"));
+        assert!(!is_accepted("secret acme/github"));
+        assert!(!is_accepted("send"));
+    }
+}
