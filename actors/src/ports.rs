@@ -18,8 +18,8 @@ use caxton_capabilities::{
 };
 
 pub use agents::{
-    Accepts, AgentRecord, Canary, CanaryResult, CanaryShare, Desired, StateFormat, TokenAuthority,
-    Version,
+    Accepts, AgentRecord, Canary, CanaryResult, CanaryShare, Desired, REMOTE_PROGRAM, StateFormat,
+    TokenAuthority, Version,
 };
 pub use ledger::{
     Acceptance, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,

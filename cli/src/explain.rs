@@ -78,6 +78,15 @@ own! {
     /// A backup cannot be written or read.
     BACKUP = ("CX1022", "the backup cannot be used", "the reason names the cause; caxton restore FILE --verify checks a backup without a cluster",
         "A backup could not be written, its passphrase is wrong, or the file is damaged. A backup that failed leaves no file. A restore that failed has started no agent, and can be repeated.");
+    /// The folder, key or interface of a remote agent's device cannot be used.
+    DEVICE = ("CX1023", "the device cannot be used", "check the device: caxton agent diagnostics",
+        "The device of a remote agent is not enrolled or not connected, or its folder, its key, its socket or its network interface cannot be used. Its folder is --dir, $CAXTON_DEVICE_DIR or ~/.local/state/caxton/device.");
+    /// No gateway answers a device.
+    NO_GATEWAY = ("CX1024", "no gateway can be reached", "check the address, and that firewalls pass UDP to it; `caxton node list -o wide` shows the gateways",
+        "A device reaches its cluster over UDP, at port 4600 of any node. No node answered there, it belongs to another cluster, or it cannot reach the others. An enrolment can be repeated with the same token.");
+    /// The cluster refuses a device.
+    DEVICE_REFUSED = ("CX1025", "the cluster has refused this device", "ask an operator for a new token: caxton enroll-token create --help",
+        "The enrolment token is invalid, expired, used or revoked; or the agent was revoked, deleted or enrolled with another key. A token with --agent NAME replaces the key of an existing remote agent, after `caxton agent reinstate` if it was revoked.");
     /// A bug in the command line.
     INTERNAL = ("CX1099", "internal error of the command", "report it with the command that you ran and the lines above",
         "This is a bug in the command line. It is unknown whether the request took effect: check before you repeat it.");

@@ -48,7 +48,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
-    args::{Command, Global, NodeCommand},
+    args::{AgentCommand, Command, DeviceCommand, Global, NodeCommand},
     commands::App,
     context::Environment,
     error::CliError,
@@ -107,10 +107,19 @@ pub fn run(args: &[OsString], environment: Environment) -> Exit {
     };
     panic::install(starts_node, invocation.path.clone());
     let measures = matches!(&cli.command, Some(Command::Bench(_)));
-    let serves = matches!(&cli.command, Some(Command::Mcp(_)));
-    // A node handles signals itself; a signal ends any other command.
+    let serves = matches!(&cli.command, Some(Command::Mcp(_)))
+        || matches!(&cli.command, Some(Command::Agent(agent)) if matches!(**agent, AgentCommand::Device(DeviceCommand::Mcp(_))));
+    let connects = matches!(&cli.command, Some(Command::Agent(agent)) if matches!(**agent, AgentCommand::Device(DeviceCommand::Connect(_))));
+    // A node and a device handle signals themselves; a signal ends any other command.
     let ended = if starts_node {
         threads(true).and_then(|runtime| runtime.block_on(commands::run(&app, cli.command)))
+    } else if connects {
+        threads(false).and_then(|runtime| {
+            let ended = runtime.block_on(commands::run(&app, cli.command));
+            // As below.
+            runtime.shutdown_background();
+            ended
+        })
     } else {
         signals::run(move |stopped| {
             let runtime = threads(measures)?;

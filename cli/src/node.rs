@@ -71,7 +71,7 @@ pub fn tool() -> ExitCode {
     ExitCode::FAILURE
 }
 
-pub use caxton_node::forbid_core_dumps;
+pub use caxton_node::{forbid_core_dumps, notify_ready};
 
 /// Unlocks an encrypted data folder with the configured key, for as long as the result is kept.
 pub(crate) fn unlock(config: &config::Config) -> Result<Option<Arc<Vault>>, CliError> {
@@ -185,16 +185,21 @@ pub async fn start(app: &App, mut start: Start) -> Result<Exit, CliError> {
 /// A token has about 110 characters.
 const LINE_BYTES_MAX: usize = 1_024;
 
-/// The first line of standard input.
-fn token_from_stdin() -> Result<caxton_node::Secret, CliError> {
+/// The first line of standard input, which is the secret `what`.
+pub(crate) fn line_from_stdin(what: &str) -> Result<Zeroizing<String>, CliError> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(LINE_BYTES_MAX));
     let read = first_line(std::io::stdin().lock(), &mut bytes);
     let wrong = |what: &str| CliError::new(&explain::INPUT, Exit::Usage, what);
     read.map_err(|error| wrong("standard input cannot be read").because(&error))?;
-    let token = text::decode(&bytes)
-        .map_err(|error| wrong("the join token on standard input is not valid").because(&error))?;
+    text::decode(&bytes).map_err(|error| {
+        wrong(&format!("the {what} on standard input is not valid")).because(&error)
+    })
+}
+
+fn token_from_stdin() -> Result<caxton_node::Secret, CliError> {
+    let token = line_from_stdin("join token")?;
     if token.trim().is_empty() {
-        Err(wrong("standard input holds no join token").fix(
+        Err(CliError::new(&explain::INPUT, Exit::Usage, "standard input holds no join token").fix(
             "pipe a token in: caxton token create --join -q | caxton node start --join HOST:PORT --token-stdin",
         ))
     } else {

@@ -28,6 +28,7 @@ pub mod config {
 mod drafts;
 pub mod encryption;
 mod ephemeral;
+mod gateway;
 mod logging;
 mod naming;
 mod node;
@@ -86,6 +87,7 @@ pub use caxton_egress::tools::run_confined;
 pub use caxton_http::openapi_json;
 pub use caxton_partitions::backup;
 pub use caxton_store as store;
+pub use node::notify_ready;
 pub use ownership::Handover;
 pub use parts::StartNodeError;
 pub use ready::Ready;

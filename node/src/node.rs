@@ -34,6 +34,7 @@ use caxton_control::{
     environment::Environment,
     replicated::{ControlParts, ControlState},
 };
+use caxton_devices::{Devices, DevicesParts, WithDevices};
 use caxton_http::{
     self,
     app::{About, App, ReloadRequest},
@@ -55,6 +56,7 @@ use crate::{
     drafts::remove_drafts,
     encryption,
     ephemeral::Scratch,
+    gateway,
     naming::named,
     open_store::open_store,
     parts::{
@@ -76,6 +78,8 @@ pub(crate) struct Node {
     pub(crate) reloads: mpsc::Receiver<ReloadRequest>,
     phase: watch::Sender<Phase>,
     control: Arc<ControlState>,
+    /// `None` if the node accepts no remote agents.
+    gateway: Option<Arc<caxton_remote::gateway::Gateway>>,
     /// INVARIANT: the last field, so that its folder is removed after everything that writes there is dropped.
     _scratch: Option<Scratch>,
 }
@@ -113,6 +117,11 @@ impl Node {
         // cluster: a failed start must not leave a member that never ran.
         let (listener, address) = listen(&config, &mut notes).await?;
         let socket = mesh_socket(&config, &folder, &mut notes).await?;
+        let device_socket = socket
+            .as_ref()
+            .map(|_| gateway::bind(&config, &mut notes))
+            .transpose()?
+            .flatten();
         let (operator, api_key, founding) = first_operator(&folder, &environment)?;
         let (agents_max, agents_max_reason) = agents_max(&config);
         let cores = available_parallelism().map_or(1, usize::from);
@@ -263,17 +272,40 @@ impl Node {
             seed: u64::from_le_bytes(environment.bytes()),
             grace: config.shutdown_grace,
         };
+        let mut devices = None;
         let tree = Tree::start(parts, |gateway| {
             if let Some(remote) = &remote {
                 remote.connect(gateway);
             }
-            Arc::new(ProgramHost {
+            devices = cluster.as_ref().map(|cluster| {
+                Devices::new(DevicesParts {
+                    own: config.node.name.clone(),
+                    settings: config.remote.clone(),
+                    address: device_socket.as_ref().and_then(|socket| {
+                        gateway::advertised(&config, socket, cluster.mesh.advertised())
+                    }),
+                    api_address: address,
+                    cluster: Arc::clone(cluster),
+                    access: Arc::clone(&access),
+                    audit: Arc::clone(&audit),
+                    drain: Arc::clone(&drain),
+                    environment: Arc::clone(&environment),
+                    messages: gateway.clone(),
+                    tasks: tasks.clone(),
+                    stop: stop.clone(),
+                })
+            });
+            let programs = ProgramHost {
                 wasm: wasm.clone(),
                 gateway: gateway.clone(),
                 logs: logs.clone(),
                 environment: environment.clone(),
                 manifests: Arc::clone(&manifests),
                 external: Arc::clone(&external),
+            };
+            Arc::new(WithDevices {
+                programs,
+                devices: devices.clone(),
             })
         })
         .await?;
@@ -341,6 +373,7 @@ impl Node {
             identity,
             cluster,
             partitions,
+            devices,
             drain,
             about,
             freed: Arc::default(),
@@ -352,6 +385,7 @@ impl Node {
             let started = remote.start(&app, cluster);
             started.map_err(|error| StartNodeError::Load(error.to_string()))?;
         }
+        let gateway = gateway::start(&app, device_socket)?;
         let serving = caxton_http::serve(Arc::clone(&app), listener);
         app.tasks.spawn(serving);
         let partitions = app.partitions.clone();
@@ -383,6 +417,7 @@ impl Node {
                 reloads,
                 phase,
                 control,
+                gateway,
                 _scratch: scratch,
             },
             ready,
@@ -394,6 +429,9 @@ impl Node {
         let deadline = tokio::time::Instant::now() + grace;
         self.phase.send_replace(Phase::Draining);
         let app = &self.app;
+        if let Some(gateway) = &self.gateway {
+            gateway.stop().await;
+        }
         if let Some(partitions) = &app.partitions {
             // While the gateway still accepts messages: they follow their partitions to other nodes.
             let _late = tokio::time::timeout(grace / 2, partitions.service.retire()).await;
@@ -489,6 +527,11 @@ fn spawn_maintenance(app: &App) {
     app.tasks
         .spawn(cluster::api_addresses::run(context.clone()));
     app.tasks.spawn(cluster::maintenance::run(context));
+}
+
+/// Tells systemd that the process is ready, if it started it.
+pub fn notify_ready() {
+    notify_systemd(&[sd_notify::NotifyState::Ready]);
 }
 
 /// Notifies systemd, if it started the node.

@@ -95,6 +95,16 @@ pub enum StartNodeError {
         /// The cause.
         source: io::Error,
     },
+    /// The socket for remote agents cannot be used.
+    #[error(
+        "cannot listen for remote agents on {address}: {source}; choose another with --remote-listen, or `off`"
+    )]
+    Gateway {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        source: io::Error,
+    },
     /// Access control cannot start.
     #[error("cannot start access control: {0}")]
     Access(String),

@@ -36,6 +36,8 @@ pub struct Ready {
     pub cluster: Option<String>,
     /// The address at which other nodes reach it.
     pub mesh_address: Option<String>,
+    /// The address at which remote agents reach it.
+    pub gateway: Option<String>,
     /// Whether it joined a cluster of another node.
     pub joined: bool,
     /// The first operator.
@@ -98,6 +100,10 @@ pub(crate) fn ready(
             .cluster
             .as_ref()
             .map(|cluster| cluster.mesh.advertised().to_string()),
+        gateway: app
+            .devices
+            .as_ref()
+            .and_then(|devices| devices.address().map(str::to_owned)),
         joined: app.cluster.is_some() && has_joined(Path::new(&app.about.data)),
         operator: operator.to_string(),
         api_key,

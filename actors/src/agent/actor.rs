@@ -80,6 +80,8 @@ pub(crate) struct AgentState {
     pub(super) has_journal: bool,
     /// Whether the agent has interrupted a reaction with calls, because it stops.
     pub(super) has_left_call: bool,
+    /// Whether a durable message has found the device of a remote agent offline.
+    pub(super) is_offline: bool,
     pub(super) clockwork: Clockwork,
     /// The delays of retries.
     pub(super) timers: JoinSet<()>,
@@ -188,6 +190,7 @@ impl AgentState {
             canary_instance: None,
             has_journal: !Journal(port.own_keys()).is_empty()?,
             has_left_call: false,
+            is_offline: false,
             clockwork: Clockwork::new(port, unix_ms(arguments.gateway.now()))?,
             timers: JoinSet::new(),
             left: HashMap::new(),
@@ -214,6 +217,9 @@ impl AgentState {
         }
         if matches!(message, AgentMessage::TimerDue(_)) {
             self.clockwork.rang();
+        }
+        if matches!(message, AgentMessage::Online) {
+            self.come_online()?;
         }
         // Messages of the former leader may come first. The agent is nudged when it has them.
         if self.arguments.port.home.is_loading() && !matches!(message, AgentMessage::Deliver(_)) {
@@ -256,6 +262,7 @@ impl AgentState {
             AgentMessage::TimerDue(_) => Box::pin(self.fire_timers()).await?,
             AgentMessage::CatchUp(_)
             | AgentMessage::Adopt
+            | AgentMessage::Online
             | AgentMessage::ReplyDue(_)
             | AgentMessage::Drain
             | AgentMessage::Continue => {}

@@ -216,7 +216,7 @@ impl<'a> Caller<'a> {
         }
         let envelope = Arc::clone(&prepared.envelope);
         let sent = gateway
-            .send_call(port, prepared, self.handled.id, writes)
+            .send_call(port, prepared, Some(self.handled.id), writes)
             .await;
         let search = match sent {
             Ok(None) => Search::After(0),
@@ -375,7 +375,7 @@ enum Search {
 }
 
 /// The failure that an answer of the node reports.
-pub(super) fn failure_in(answer: &Envelope) -> CallFailure {
+pub(crate) fn failure_in(answer: &Envelope) -> CallFailure {
     #[derive(Deserialize)]
     struct Content {
         error: String,

@@ -36,6 +36,13 @@ impl AgentState {
                 .skip(job, "answered", "a call waits only for the last reply")
                 .await;
         }
+        if self.version.is_remote() {
+            // Its calls are not durable, and a stored reply stays pending when a call takes it.
+            if self.arguments.gateway.still_permits(reply).is_ok() {
+                port.awaiting.offer_beside(reply);
+            }
+            return self.end(&job, Mark::Done(reply.id), None).await;
+        }
         if let Some(entry) = self.entry_with(reply)? {
             let mark = job.sequence.map_or(Mark::None, |_| Mark::Done(reply.id));
             match self.write(port.own_keys().settlement(mark, entry)).await {

@@ -20,6 +20,8 @@ pub(crate) enum AgentMessage {
     TimerDue(u64),
     /// A new version was deployed, or the clock was set.
     Adopt,
+    /// The device of a remote agent receives messages again.
+    Online,
     /// The node drains.
     Drain,
     /// A sender began to handle a message, which the actor continues before any other.
@@ -35,7 +37,7 @@ impl AgentMessage {
                 None => job.missed,
             },
             Self::CatchUp(missed) | Self::ReplyDue(missed) | Self::TimerDue(missed) => *missed,
-            Self::RetryDue(_) | Self::Adopt | Self::Drain | Self::Continue => 0,
+            Self::RetryDue(_) | Self::Adopt | Self::Online | Self::Drain | Self::Continue => 0,
         }
     }
 }
@@ -49,6 +51,7 @@ impl fmt::Debug for AgentMessage {
             Self::ReplyDue(_) => "ReplyDue",
             Self::TimerDue(_) => "TimerDue",
             Self::Adopt => "Adopt",
+            Self::Online => "Online",
             Self::Drain => "Drain",
             Self::Continue => "Continue",
         })

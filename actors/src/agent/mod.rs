@@ -12,6 +12,7 @@ mod held;
 mod journal;
 mod late_reply;
 mod message;
+mod offline;
 mod order;
 mod run;
 mod shared;
@@ -19,6 +20,7 @@ pub(crate) mod subscriptions;
 mod trial;
 
 pub(crate) use actor::{AgentActor, AgentArguments};
+pub(crate) use call::failure_in;
 pub(crate) use core::Job;
 pub use core::RetryPolicy;
 pub(crate) use held::may_keep;

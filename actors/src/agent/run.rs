@@ -60,6 +60,10 @@ impl AgentState {
     }
 
     pub(super) async fn run(&mut self, mut job: Job) -> Result<(), ActorProcessingErr> {
+        if self.is_offline {
+            self.pass_over(&job);
+            return Ok(());
+        }
         let mut kept_lock = None;
         let (delivered, _lock) = loop {
             let lock = match kept_lock.take() {
@@ -85,6 +89,18 @@ impl AgentState {
             let role = self.role(&job);
             let begun = self.canary.as_ref().map(|_| Instant::now());
             match self.attempt(&job, role).await {
+                Attempt::Ended(
+                    Delivered {
+                        instance,
+                        result: Err(fault),
+                        ..
+                    },
+                    _,
+                ) if fault.kind == ProgramFailure::OFFLINE => {
+                    *self.instance_of(role) = instance;
+                    self.pass_over(&job);
+                    return Ok(());
+                }
                 Attempt::Ended(mut delivered, calls) => {
                     if delivered.result.is_ok() && job.sequence.is_some() && self.has_journal {
                         let journal = Journal(self.arguments.port.own_keys());

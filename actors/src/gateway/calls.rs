@@ -2,10 +2,16 @@
 //!
 //! A waiting agent reads no mailbox, which may therefore be full. So the awaited reply needs no place in it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use caxton_capabilities::{Address, MessageId, Principal};
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::Instant,
+};
 
 use super::{AgentPort, Gateway, Prepared, Refusal};
 use crate::{
@@ -42,6 +48,19 @@ impl Awaited {
 pub(crate) struct Awaiting {
     call: Mutex<Option<Box<Awaited>>>,
     changed: Notify,
+    /// The calls of a remote agent, by label.
+    beside: Mutex<Beside>,
+}
+
+type Beside = BTreeMap<Arc<str>, (Principal, oneshot::Sender<Arc<Envelope>>)>;
+
+/// Whether `answer` ends one of these calls.
+fn ends_one(calls: &Beside, answer: &Envelope) -> bool {
+    let call = answer
+        .in_reply_to
+        .as_ref()
+        .and_then(|label| calls.get(label));
+    call.is_some_and(|(from, _)| answer.sender == *from || answer.sender == Principal::Node)
 }
 
 impl std::fmt::Debug for Awaiting {
@@ -62,6 +81,34 @@ impl Awaiting {
         Wait(self)
     }
 
+    /// Waits for an answer beside other calls, until [`Self::end_beside`].
+    pub(super) fn begin_beside(
+        &self,
+        label: Arc<str>,
+        from: Principal,
+    ) -> oneshot::Receiver<Arc<Envelope>> {
+        let (reply, replied) = oneshot::channel();
+        self.beside().insert(label, (from, reply));
+        replied
+    }
+
+    pub(super) fn end_beside(&self, label: &str) {
+        self.beside().remove(label);
+    }
+
+    /// Delivers the reply to such a call; `false` for any other message.
+    pub(crate) fn offer_beside(&self, answer: &Arc<Envelope>) -> bool {
+        let mut calls = self.beside();
+        let label =
+            (answer.in_reply_to.as_ref()).filter(|_| is_reply(answer) && ends_one(&calls, answer));
+        let call = label.and_then(|label| calls.remove(label));
+        call.is_some_and(|(_, reply)| reply.send(Arc::clone(answer)).is_ok())
+    }
+
+    fn beside(&self) -> MutexGuard<'_, Beside> {
+        self.beside.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The agent whose reply is awaited.
     pub(crate) fn receiver(&self) -> Option<Principal> {
         self.call().as_ref().map(|call| call.from.clone())
@@ -70,10 +117,11 @@ impl Awaiting {
     /// Whether this is the awaited reply.
     pub(crate) fn expects(&self, answer: &Envelope) -> bool {
         is_reply(answer)
-            && self
+            && (self
                 .call()
                 .as_ref()
                 .is_some_and(|call| call.is_answered_by(answer))
+                || ends_one(&self.beside(), answer))
     }
 
     /// Delivers the awaited reply; `false` for any other message.
@@ -85,7 +133,7 @@ impl Awaiting {
         let Some(awaited) =
             (call.as_mut()).filter(|call| call.reply.is_none() && call.is_answered_by(answer))
         else {
-            return false;
+            return self.offer_beside(answer);
         };
         let envelope = Arc::clone(answer);
         awaited.reply = Some(Reply {
@@ -167,14 +215,12 @@ impl Gateway {
         &self,
         from: &AgentPort,
         request: Prepared,
-        cause: MessageId,
+        cause: Option<MessageId>,
         writes: Writes,
     ) -> Result<Option<Acceptance>, Refusal> {
         let Some(stored) = request.stored() else {
             let now = request.at;
-            return self
-                .dispatch(request, None, Some(cause), now)
-                .map(|()| None);
+            return self.dispatch(request, None, cause, now).map(|()| None);
         };
         let settled = from.home.ledger().settle(Settlement {
             agent: from.id,
@@ -186,7 +232,7 @@ impl Gateway {
         let gateway = self.clone();
         let sent = self.0.tasks.spawn(async move {
             let acceptance = settled.await.map_err(Refusal::NotDurable)?.pop();
-            gateway.dispatch(request, acceptance, Some(cause), gateway.now())?;
+            gateway.dispatch(request, acceptance, cause, gateway.now())?;
             Ok(acceptance)
         });
         // The task fails only if the node stops.

@@ -17,6 +17,7 @@ mod cancel;
 mod core;
 mod decision;
 mod deliver;
+mod devices;
 mod final_answer;
 mod handle;
 mod home;
@@ -46,6 +47,7 @@ pub(crate) use calls::{Reply, Wait};
 pub use cancel::CancelError;
 pub(crate) use cancel::REACTION_ENDS_WITHIN;
 pub(crate) use deliver::Prepared;
+pub use devices::OpenCall;
 pub(crate) use final_answer::FinalAnswer;
 
 pub use self::core::Passage;

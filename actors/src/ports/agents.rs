@@ -169,6 +169,23 @@ pub struct Version {
     pub is_rejected: bool,
 }
 
+/// Stands for the program of a remote agent, which runs on its device. No stored program has this digest.
+pub const REMOTE_PROGRAM: Digest = Digest([0xff; 32]);
+
+impl Version {
+    /// Whether its program runs on a device outside the cluster.
+    #[must_use]
+    pub fn is_remote(&self) -> bool {
+        self.program == REMOTE_PROGRAM
+    }
+
+    /// The program that the cluster stores for it.
+    #[must_use]
+    pub fn stored_program(&self) -> Option<Digest> {
+        (!self.is_remote()).then_some(self.program)
+    }
+}
+
 /// The messages that an agent accepts, as its deployer set it. Others are refused even if policies permit them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Accepts {

@@ -33,6 +33,9 @@ impl ProgramFailure {
     /// The kind of failures that the node caused.
     const UNAVAILABLE: &'static str = "unavailable";
 
+    /// The kind for a remote agent whose device does not receive messages. The attempt does not count.
+    pub const OFFLINE: &'static str = "offline";
+
     /// The node failed to provide something that the program needs, such as reading a key.
     #[must_use]
     pub const fn unavailable(reason: String) -> Self {

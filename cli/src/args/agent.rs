@@ -72,6 +72,9 @@ pub enum AgentCommand {
     Freeze(Freeze),
     /// Let the programs of all tenants run again after a freeze
     Unfreeze,
+    /// The commands on the device of a remote agent.
+    #[command(flatten)]
+    Device(super::DeviceCommand),
 }
 
 /// The agent that a command is about.

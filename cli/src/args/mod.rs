@@ -6,6 +6,7 @@ mod audit;
 mod backup;
 mod cluster;
 mod deploy;
+mod device;
 pub mod examples;
 mod external;
 #[cfg(test)]
@@ -37,6 +38,9 @@ pub use audit::{AuditCommand, VerifyAudit};
 pub use backup::{Backup, Restore};
 pub use cluster::{ClusterCommand, DevCommand, InitCluster, Wait};
 pub use deploy::{Deploy, Develop, PlacementFlags, SettingFlags, TypedVariable};
+pub use device::{
+    CertCommand, Connect, DeviceCommand, DeviceFlags, Enroll, KeyStoreFlag, Unenroll, network,
+};
 pub use external::{
     AddModel, HookCommand, Listing, ModelCommand, Most, RotateSecret, SecretCommand, SetSecret,
     ToolCommand, ValueSource,

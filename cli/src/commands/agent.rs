@@ -53,6 +53,7 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         }
         AgentCommand::Reinstate(agent) => reinstate(app, &agent).await,
         AgentCommand::Freeze(args) => freeze::run(app, args).await,
+        AgentCommand::Device(command) => super::device::run(app, command).await,
         AgentCommand::Unfreeze => freeze::lift(app).await,
     }
 }

@@ -106,7 +106,8 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
             | AgentCommand::List(_)
             | AgentCommand::Freeze(_)
             | AgentCommand::Subscriptions(SubscriptionCommand::List { .. })
-            | AgentCommand::Unfreeze => Vec::new(),
+            | AgentCommand::Unfreeze
+            | AgentCommand::Device(_) => Vec::new(),
         },
         Command::Message(MessageCommand::Send(args)) => vec![&mut args.to],
         Command::Message(MessageCommand::Stream(stream) | MessageCommand::List { stream, .. }) => {

@@ -19,6 +19,7 @@ mod demo;
 pub(crate) mod deploy;
 mod dev;
 mod develop;
+mod device;
 pub mod doctor;
 mod enroll_token;
 mod external;

@@ -139,6 +139,7 @@ fn facts(ready: &Ready, context: Option<(String, String)>) -> Facts {
         agents_max_reason: ready.agents_max_reason.clone(),
         cluster: ready.cluster.clone(),
         mesh_address: ready.mesh_address.clone(),
+        gateway: ready.gateway.clone(),
         notes: ready.notes.clone(),
     }
 }

@@ -56,6 +56,8 @@ pub struct Facts {
     /// The address for other nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mesh_address: Option<String>,
+    /// The address at which remote agents reach it.
+    pub gateway: Option<String>,
     /// Notes for the operator.
     pub notes: Vec<String>,
 }
@@ -160,6 +162,13 @@ fn rows(facts: &Facts, home: Option<&str>, now: Timestamp) -> Vec<(&'static str,
             format!("cluster {cluster}, QUIC, post-quantum mutual TLS"),
         ));
     }
+    if let Some(address) = &facts.gateway {
+        rows.push((
+            "gateway",
+            address.clone(),
+            "UDP, for remote agents".to_owned(),
+        ));
+    }
     if let (Some(name), Some(file)) = (&facts.context, &facts.context_file) {
         rows.push((
             "context",
@@ -193,6 +202,7 @@ mod tests {
             agents_max_reason: "vm.max_map_count".into(),
             cluster: Some("dev.caxton".into()),
             mesh_address: Some("127.0.0.1:7946".into()),
+            gateway: None,
             notes: vec!["port 8443 is taken: using 8444".into()],
         }
     }

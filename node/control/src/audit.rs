@@ -287,8 +287,13 @@ impl Audit {
     /// Records an event without waiting for the disk: for what has already happened or is refused anyway. If the queue
     /// is full, the event is dropped, counted, logged and later recorded as part of a count.
     pub fn append(&self, event: Event) {
+        let _counted = self.try_append(event);
+    }
+
+    /// The same. Returns whether the event was queued.
+    pub fn try_append(&self, event: Event) -> bool {
         if !self.pending.enter(&event) {
-            return;
+            return false;
         }
         if let Err(error) = self.commands.try_send(LogCommand::Append(Box::new(event))) {
             self.pending.release();
@@ -296,7 +301,9 @@ impl Audit {
             if let LogCommand::Append(event) = command {
                 self.pending.missed(&event);
             }
+            return false;
         }
+        true
     }
 
     /// How full the queue is, or that of the events of messages if it is fuller. Both have the same size.

@@ -224,6 +224,12 @@ impl Drop for Owner {
     }
 }
 
+/// A runtime for another QUIC endpoint of the process, on which a packet does not change its thread.
+#[must_use]
+pub fn runtime() -> Arc<dyn Runtime> {
+    Arc::new(Handoff::new())
+}
+
 /// Tokio for quinn, whose tasks become followers.
 impl Runtime for Handoff {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {

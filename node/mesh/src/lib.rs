@@ -43,6 +43,7 @@ mod trust;
 mod vitals;
 mod watch;
 
+pub use handoff::runtime;
 pub use mesh::{FactError, Mesh, MeshConfig, root_hash};
 pub use transport::{
     dial::DialError,
@@ -50,7 +51,7 @@ pub use transport::{
     frame::Life,
     peer::CallError,
     refusal::Refusal,
-    tls::{CertificateFinding, Credentials, CredentialsError, provider},
+    tls::{CertificateFinding, Credentials, CredentialsError, provider, quic_client, quic_server},
 };
 pub use trust::Trust;
 pub use watch::{Direction, Watch};

@@ -85,7 +85,7 @@ impl LedAgents {
                     .into_iter()
                     .chain(record.canary_version())
             })
-            .map(|version| version.program)
+            .filter_map(|version| version.stored_program())
             .collect();
         programs.sort_unstable();
         programs.dedup();

@@ -142,7 +142,11 @@ impl Partitions {
             )));
         }
         let partition = self.place(&agent, placement).await?;
-        for version in &record.versions {
+        for version in record
+            .versions
+            .iter()
+            .filter(|version| !version.is_remote())
+        {
             let distributed = self.distribute(partition, version.program).await;
             if version.number == record.current {
                 distributed?;

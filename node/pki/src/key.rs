@@ -330,6 +330,12 @@ pub struct PublicKey {
 }
 
 impl PublicKey {
+    /// The key in a certificate, if it is of a kind that Caxton uses.
+    #[must_use]
+    pub fn of_certificate(der: &[u8]) -> Option<Self> {
+        Self::from_parsed(crate::summary::parse_certificate(der).ok()?.public_key())
+    }
+
     /// The key's algorithm.
     #[must_use]
     pub fn key_algorithm(&self) -> KeyAlgorithm {

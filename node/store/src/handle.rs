@@ -131,7 +131,9 @@ impl StoredLedger {
             .filter_map(|staged| staged.record);
         let agents = moving.chain(self.agents()?);
         let versions = agents.flat_map(|agent| agent.versions);
-        Ok(versions.map(|version| version.program).collect())
+        Ok(versions
+            .filter_map(|version| version.stored_program())
+            .collect())
     }
 
     /// The state of a message.

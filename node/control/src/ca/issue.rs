@@ -80,6 +80,20 @@ pub struct Renewal {
 }
 
 impl CaFolder {
+    /// Issues a chain for a remote agent. Nothing is recorded: its enrolment decides whether it is accepted.
+    pub(crate) fn issue_device(
+        &self,
+        request: &CertificateRequest,
+        id: &SpiffeId,
+        lifetime: Duration,
+        now: SystemTime,
+    ) -> Result<Vec<CertificateDer<'static>>, CaError> {
+        let chain = self
+            .authority
+            .issue_mesh_client(request, id, bounded(lifetime)?, now)?;
+        Ok(self.bundle()?.chain_to_send(&chain))
+    }
+
     /// Issues a certificate for a node.
     ///
     /// # Errors

@@ -20,6 +20,8 @@ pub const PROGRAM: u16 = 12;
 
 /// Requests about partitions.
 pub const PARTITION: u16 = 13;
+/// Sessions, messages and enrolments of remote agents.
+pub const DEVICES: u16 = 14;
 
 /// Serves [`API`] and [`PROGRAM`], or [`PARTITION`].
 pub trait ApiCalls: Send + Sync + 'static {

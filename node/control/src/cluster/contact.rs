@@ -10,22 +10,18 @@ use std::{
 
 use caxton_capabilities::ContactDeadline;
 use caxton_files::durable;
-use tokio::time::timeout;
 
-use super::{
-    ca::VOTERS,
-    expiry::{Expiry, ISOLATION_MAX},
-    start::Cluster,
-};
-use crate::{environment::Environment, replicated::Role};
+use super::{expiry::Expiry, start::Cluster};
+
+pub(super) mod observer;
 
 const FILE: &str = "contact";
 /// Exists while the cluster state on disk is older than the one that was in force. Empty, so that a full disk can hold it.
 const UNSAVED: &str = "state-unsaved";
-/// A restart loses at most this much of the last contact.
-const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
-/// How long the start waits for a contact if the last one was too long ago.
-const FIRST_CONTACT: Duration = Duration::from_secs(5);
+/// The last contact is saved after a tenth of `isolation_max`, within these bounds. A restart loses at most that much of
+/// it, and each write costs a sync.
+const WRITE_EVERY_MIN: Duration = Duration::from_secs(5);
+const WRITE_EVERY_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// Records that the cluster state in force is not on disk.
 ///
@@ -47,6 +43,8 @@ pub(super) fn mark_saved(data: &Path) {
 #[derive(Debug)]
 pub(crate) struct Contact {
     file: PathBuf,
+    /// How long the node works without contact. A revocation can be withheld from it for as long.
+    isolation_max: Duration,
     deadline: ContactDeadline,
     last: Mutex<Last>,
 }
@@ -63,7 +61,7 @@ struct Last {
 
 impl Contact {
     /// Reads the saved time. A node that starts for the first time has just been admitted by a member.
-    pub(crate) fn open(data: &Path, now: SystemTime) -> Self {
+    pub(crate) fn open(data: &Path, isolation_max: Duration, now: SystemTime) -> Self {
         let file = data.join(FILE);
         let text = fs::read_to_string(&file).unwrap_or_default();
         let noted = text.trim().parse().ok().map(Duration::from_secs);
@@ -76,7 +74,7 @@ impl Contact {
                 file = UNSAVED,
                 "the last change of the cluster was not saved: requests are refused until this node reaches a majority"
             );
-            let over = ISOLATION_MAX + Duration::from_secs(1);
+            let over = isolation_max + Duration::from_secs(1);
             at = now.checked_sub(over).unwrap_or(UNIX_EPOCH);
         }
         let last = Last {
@@ -87,6 +85,7 @@ impl Contact {
         };
         Self {
             file,
+            isolation_max,
             deadline: ContactDeadline::default(),
             last: Mutex::new(last),
         }
@@ -105,9 +104,10 @@ impl Contact {
             (last.at, last.is_void) = (now, false);
         }
         self.deadline
-            .set(is_needed.then(|| last.at + ISOLATION_MAX));
+            .set(is_needed.then(|| last.at + self.isolation_max));
         let age = last.at.duration_since(last.written);
-        if last.is_void || age.is_ok_and(|age| age < WRITE_EVERY) {
+        let every = (self.isolation_max / 10).clamp(WRITE_EVERY_MIN, WRITE_EVERY_MAX);
+        if last.is_void || age.is_ok_and(|age| age < every) {
             return;
         }
         last.written = last.at;
@@ -121,55 +121,12 @@ impl Contact {
     /// When this node stops working without contact; none if it depends on no other member.
     pub(crate) fn expiry(&self) -> Option<Expiry> {
         let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.is_needed.then(|| Expiry::of_contact(last.at))
+        last.is_needed
+            .then(|| Expiry::of_contact(last.at, self.isolation_max))
     }
 }
 
 impl Cluster {
-    /// Updates the last contact. A node is in contact while it reaches a majority of the control group. A node that leads
-    /// is that majority's part, and depends on no other.
-    pub(super) fn observe_contact(&self, now: SystemTime) {
-        let is_other = |name: &String| **name != **self.mesh.name();
-        let has_others = self.state.borrow().state.members.iter().any(is_other);
-        let (leads, has_leader) = match &*self.control.role().borrow() {
-            Role::Leader { .. } => (true, true),
-            Role::Follower { leader } => (false, leader.is_some()),
-        };
-        let view = self.mesh.view().borrow().clone();
-        let mut others = view.members.iter().filter(|member| !member.is_own);
-        let is_connected = others.any(|member| member.is_connected);
-        // A CA of an earlier version has no control group.
-        let has_group = !self.control.list(VOTERS).is_empty();
-        let is_in_contact = is_connected && (has_leader || !has_group);
-        self.contact
-            .observe(now, has_others && !leads, is_in_contact);
-    }
-
-    /// Lets a node that was off for a day find other members before it accepts requests.
-    pub(super) async fn await_contact(&self, environment: &Environment) {
-        let (mut view, mut role) = (self.mesh.view(), self.control.role());
-        let meet = async {
-            loop {
-                self.observe_contact(environment.now());
-                if !self.contact.deadline().is_over(environment.now()) {
-                    return;
-                }
-                let changed = tokio::select! {
-                    changed = view.changed() => changed,
-                    changed = role.changed() => changed,
-                };
-                if changed.is_err() {
-                    return;
-                }
-            }
-        };
-        if timeout(FIRST_CONTACT, meet).await.is_err() {
-            tracing::warn!(
-                "no other member responds, and the last contact is too old: requests are refused"
-            );
-        }
-    }
-
     /// The deadline after which this node refuses requests.
     pub fn contact_deadline(&self) -> ContactDeadline {
         self.contact.deadline()
@@ -180,6 +137,7 @@ impl Cluster {
 mod tests {
     use super::*;
 
+    const SECOND: Duration = Duration::from_secs(1);
     const HOUR: Duration = Duration::from_secs(3_600);
 
     fn now() -> SystemTime {
@@ -189,12 +147,12 @@ mod tests {
     #[test]
     fn member_without_contact_for_a_day_is_isolated() {
         let data = tempfile::TempDir::new().unwrap();
-        let contact = Contact::open(data.path(), now());
+        let contact = Contact::open(data.path(), 24 * HOUR, now());
         contact.observe(now(), true, true);
         contact.observe(now() + 23 * HOUR, true, false);
         assert!(!contact.deadline().is_over(now() + 24 * HOUR));
         assert!(contact.deadline().is_over(now() + 25 * HOUR));
-        let restarted = Contact::open(data.path(), now() + 25 * HOUR);
+        let restarted = Contact::open(data.path(), 24 * HOUR, now() + 25 * HOUR);
         restarted.observe(now() + 25 * HOUR, true, false);
         assert!(restarted.deadline().is_over(now() + 25 * HOUR));
         restarted.observe(now() + 25 * HOUR, true, true);
@@ -205,7 +163,7 @@ mod tests {
     fn contact_does_not_count_while_a_state_is_marked_as_unsaved() {
         let data = tempfile::TempDir::new().unwrap();
         let is_isolated_after_start = || {
-            let contact = Contact::open(data.path(), now());
+            let contact = Contact::open(data.path(), 24 * HOUR, now());
             contact.observe(now(), true, false);
             contact.deadline().is_over(now())
         };
@@ -219,18 +177,57 @@ mod tests {
     #[test]
     fn node_without_other_members_is_never_isolated() {
         let data = tempfile::TempDir::new().unwrap();
-        let contact = Contact::open(data.path(), now());
+        let contact = Contact::open(data.path(), 24 * HOUR, now());
         contact.observe(now(), false, false);
         assert!(!contact.deadline().is_over(now() + 10_000 * HOUR));
         assert_eq!(contact.expiry(), None);
     }
 
     #[test]
+    fn connected_member_is_neither_isolated_nor_warned_of_with_the_shortest_period() {
+        let data = tempfile::TempDir::new().unwrap();
+        let contact = Contact::open(data.path(), 5 * SECOND, now());
+        // The deadline is rounded down to a second, so the end of a second is the worst time to observe.
+        let mut at = now() + Duration::from_millis(999);
+        for _ in 0..10 {
+            contact.observe(at, true, true);
+            // Every other observation is missed.
+            at += 2 * observer::OBSERVE_EVERY;
+            assert!(!contact.deadline().is_over(at));
+            assert!(!contact.expiry().unwrap().is_due(at));
+        }
+    }
+
+    #[test]
+    fn leader_is_isolated_after_it_has_lost_its_majority() {
+        let data = tempfile::TempDir::new().unwrap();
+        let contact = Contact::open(data.path(), 5 * SECOND, now());
+        contact.observe(now() + HOUR, false, true);
+        contact.observe(now() + HOUR + SECOND, true, false);
+        assert!(!contact.deadline().is_over(now() + HOUR + 5 * SECOND));
+        assert!(contact.deadline().is_over(now() + HOUR + 6 * SECOND));
+    }
+
+    #[test]
+    fn restart_loses_at_most_a_tenth_of_a_short_period() {
+        let data = tempfile::TempDir::new().unwrap();
+        let contact = Contact::open(data.path(), 100 * SECOND, now());
+        for seconds in 0..=119 {
+            contact.observe(now() + seconds * SECOND, true, true);
+        }
+        let restart = now() + 119 * SECOND;
+        let restarted = Contact::open(data.path(), 100 * SECOND, restart);
+        restarted.observe(restart, true, false);
+        assert!(!restarted.deadline().is_over(restart + 90 * SECOND));
+        assert!(restarted.deadline().is_over(restart + 101 * SECOND));
+    }
+
+    #[test]
     fn future_contact_time_is_ignored() {
         let data = tempfile::TempDir::new().unwrap();
-        let contact = Contact::open(data.path(), now());
+        let contact = Contact::open(data.path(), 24 * HOUR, now());
         contact.observe(now() + 1_000 * HOUR, true, true);
-        let restarted = Contact::open(data.path(), now());
+        let restarted = Contact::open(data.path(), 24 * HOUR, now());
         restarted.observe(now(), true, false);
         assert!(restarted.deadline().is_over(now() + 25 * HOUR));
     }

@@ -2,8 +2,8 @@
 //!
 //! - revocation lists: without valid lists no certificate is trusted. The CA renews them at half-time, so an
 //!   older list shows that no node leads, or that it cannot sign.
-//! - contact: a node that depends on other members refuses requests [`ISOLATION_MAX`] after its last contact to a
-//!   majority of the control group.
+//! - contact: a node that depends on other members refuses requests `security.isolation_max` after its last contact
+//!   to a majority of the control group.
 
 use std::{
     fmt,
@@ -12,8 +12,6 @@ use std::{
 
 use caxton_pki::{RevocationList, Revocations};
 
-/// How long a node works without contact to a majority of the control group. A revocation can be withheld from it for as long.
-pub(crate) const ISOLATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Time for distributing renewed lists, which are signed at half-time.
 const DISTRIBUTION: Duration = Duration::from_secs(5 * 60);
 /// The countdown is logged again after an eighth of the remaining time, but not more often than this.
@@ -70,12 +68,12 @@ impl Expiry {
     }
 
     /// The end of a node's isolation period after its last contact.
-    pub(crate) fn of_contact(last: SystemTime) -> Self {
+    pub(crate) fn of_contact(last: SystemTime, isolation_max: Duration) -> Self {
         Self {
             subject: Subject::Contact,
             from: None,
-            due: last + ISOLATION_MAX / 2,
-            until: last + ISOLATION_MAX,
+            due: last + isolation_max / 2,
+            until: last + isolation_max,
         }
     }
 
@@ -150,7 +148,7 @@ mod tests {
 
     #[test]
     fn countdown_starts_at_half_time() {
-        let expiry = Expiry::of_contact(at(100));
+        let expiry = Expiry::of_contact(at(100), 24 * HOUR);
         for (hours, is_due, left) in [
             (100, false, 24),
             (112, false, 12),
@@ -171,7 +169,7 @@ mod tests {
 
     #[test]
     fn countdown_is_logged_more_often_towards_the_end() {
-        let expiry = Expiry::of_contact(at(0));
+        let expiry = Expiry::of_contact(at(0), 24 * HOUR);
         let mut countdown = Countdown::default();
         let minutes = |from: u32, to: u32| (from * 60..to * 60).map(|minute| minute * 60);
         let mut logged = |from, to| {
@@ -183,7 +181,7 @@ mod tests {
         assert_eq!(logged(0, 12), 0);
         let (first, last) = (logged(12, 18), logged(18, 24));
         assert!(first >= 4 && last > first && last < 60, "{first} {last}");
-        let fresh = Expiry::of_contact(at(24));
+        let fresh = Expiry::of_contact(at(24), 24 * HOUR);
         assert!(!countdown.is_wanted(Some(&fresh), at(24)));
         assert!(countdown.is_wanted(Some(&expiry), at(24)));
     }

@@ -100,7 +100,6 @@ pub async fn run(context: MemberContext) {
                 {
                     tracing::error!(%error, "certificate authority maintenance failed");
                 }
-                cluster.observe_contact(context.environment.now());
                 count_down(&context, &mut countdowns);
                 renewal.request_if_due(cluster);
                 fetch_newer_state(&context, &mut useless).await;

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::{
-    api_calls::{API, ApiCallsSlot, PARTITION, PROGRAM},
+    api_calls::{API, ApiCallsSlot, DEVICES, PARTITION, PROGRAM},
     authority::MemberCa,
     ca::{Ca, RenewRequest},
     cosign::witness::MemberWitness,
@@ -73,6 +73,8 @@ pub(crate) struct Calls {
     pub(crate) api: ApiCallsSlot,
     /// The partitions of this node, once they run.
     pub(crate) partitions: ApiCallsSlot,
+    /// The service for remote agents, once it runs.
+    pub(crate) devices: ApiCallsSlot,
 }
 
 impl Calls {
@@ -186,6 +188,7 @@ impl Service for Calls {
                 STATE => Ok(self.state.borrow().bytes.clone()),
                 API | PROGRAM => self.api.serve(from, kind, body).await,
                 PARTITION => self.partitions.serve(from, kind, body).await,
+                DEVICES => self.devices.serve(from, kind, body).await,
                 _ => Err("no such call".to_owned()),
             }
         })

@@ -19,7 +19,10 @@ use super::{
     api_calls::ApiCallsSlot,
     authority::MemberCa,
     ca::{Ca, CaPlacement, CaServiceError, last_neighbour_token, rows::STATE},
-    contact::Contact,
+    contact::{
+        Contact,
+        observer::{ContactObserver, ContactTask},
+    },
     cosign::witness::{MemberWitness, OpenWitnessError},
     expiry::Expiry,
     files,
@@ -120,6 +123,8 @@ pub struct Cluster {
     pub api_calls: ApiCallsSlot,
     /// Where the partitions register to serve other members.
     pub partition_calls: ApiCallsSlot,
+    /// The same for remote agents.
+    pub device_calls: ApiCallsSlot,
     /// The newest cluster state of this node.
     pub(super) state: watch::Receiver<Arc<SignedState>>,
     /// Receives newer states while this node does not lead.
@@ -130,7 +135,8 @@ pub struct Cluster {
     /// The record of other members' audit logs.
     pub(super) witness: Arc<MemberWitness>,
     /// The last contact to another member.
-    pub(super) contact: Contact,
+    pub(super) contact: Arc<Contact>,
+    contact_task: ContactTask,
     pub(super) data: PathBuf,
     pub(super) identity: Arc<Identity>,
     /// The edition of the certificates that this node has issued to itself at its start, if it has.
@@ -274,7 +280,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     let witness = Arc::new(MemberWitness::open(store, audit, environment)?);
     let mesh_handle = Arc::new(OnceLock::new());
     let lanes = LaneSlot::default();
-    let (api_calls, partition_calls) = (ApiCallsSlot::default(), ApiCallsSlot::default());
+    let [api_calls, partition_calls, device_calls] = <[ApiCallsSlot; 3]>::default();
     let mesh = Arc::new(Mesh::start(MeshConfig {
         wire: Wire::Udp(socket),
         advertise,
@@ -298,6 +304,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
             lanes: lanes.clone(),
             api: api_calls.clone(),
             partitions: partition_calls.clone(),
+            devices: device_calls.clone(),
         }),
         door: Some(Arc::clone(&joining) as Arc<dyn Door>),
     })?);
@@ -319,7 +326,10 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
             left = NeighbourToken::leave(config, mesh.advertised(), &token)?;
         }
     }
-    let contact = Contact::open(data, environment.now());
+    let isolation_max = config.security.isolation_max;
+    let contact = Arc::new(Contact::open(data, isolation_max, environment.now()));
+    let observer = ContactObserver::new(&contact, &mesh, &state, control, environment);
+    let contact_task = observer.start().await;
     let cluster = Cluster {
         mesh,
         authority,
@@ -327,18 +337,19 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         lanes,
         api_calls,
         partition_calls,
+        device_calls,
         state,
         state_sync,
         control: Arc::clone(control),
         failing_checks: FailingChecks::default(),
         witness,
         contact,
+        contact_task,
         data: data.to_owned(),
         identity: Arc::clone(identity),
         interim_edition,
         _neighbour_token: left,
     };
-    cluster.await_contact(environment).await;
     cluster.await_rows().await;
     Ok(Some(cluster))
 }
@@ -478,6 +489,7 @@ impl Cluster {
 
     /// Closes the mesh and all its connections.
     pub async fn stop(&self) {
+        self.contact_task.stop();
         self.mesh.stop().await;
         self.lanes.close();
     }

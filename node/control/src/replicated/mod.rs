@@ -64,6 +64,7 @@ pub use messages::{COMMIT, CONSENSUS, FOLLOW};
 pub use network::SendError;
 pub use partition_row::{Constraint, CopyRow, DISKS, DiskRow, Founding, PARTITIONS, PartitionRow};
 pub use parts::Inbox;
+pub use permission::GATEWAYS;
 pub(crate) use permission::USAGE;
 pub use role::Role;
 pub(crate) use take_part::verify_files;

@@ -3,7 +3,7 @@
 //! | row | writer |
 //! |---|---|
 //! | `agents/TENANT/NAME` | the node that it names, or one with a copy of its partition; a row of another node only if that one was removed. A node can move its own agent into any partition |
-//! | `issuers/NODE`, `disks/NODE`, `usage/NODE/…` | that node |
+//! | `issuers/NODE`, `disks/NODE`, `gateways/NODE`, `usage/NODE/…` | that node |
 //! | all others | the leader |
 //!
 //! SECURITY: the leader evaluates this for every transaction of another member, whose name its certificate proves. A
@@ -19,6 +19,8 @@ use crate::cluster::{decode_exact, state::State};
 
 /// The signing keys of nodes.
 pub(super) const ISSUERS: &str = "issuers/";
+/// Where remote agents reach each node.
+pub const GATEWAYS: &str = "gateways/";
 /// What the agents on each node have used today.
 pub(crate) const USAGE: &str = "usage/";
 /// The signed cluster state.
@@ -54,7 +56,7 @@ pub(super) fn permit(
                 "row `{name}` has more than {MEMBER_ROW_BYTES_MAX} bytes"
             ));
         }
-        if [ISSUERS, DISKS]
+        if [ISSUERS, DISKS, GATEWAYS]
             .iter()
             .any(|prefix| name.strip_prefix(prefix) == Some(author))
         {
@@ -188,6 +190,9 @@ pub(super) mod tests {
             ),
             ("issuers/node-1", Some(b"key".to_vec()), false),
             ("issuers/node-1", None, false),
+            ("gateways/node-2", own.clone(), true),
+            ("gateways/node-1", own.clone(), false),
+            ("remote/agents/acme/a", own.clone(), false),
             ("usage/node-2/http/acme/a", own.clone(), true),
             ("usage/node-1/http/acme/a", None, false),
             ("usage/node-22/http/acme/a", None, false),

@@ -20,6 +20,23 @@ use crate::{app::About, extract::Caller, limits::Limits, report::observe};
 const SPACE_NS: u64 = 100_000_000;
 
 impl HandlerContext {
+    /// Runs a task for a client that authenticates with a session token, until the node stops.
+    pub(crate) fn serve_for_devices<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        task: impl FnOnce(Arc<caxton_devices::Devices>) -> F,
+    ) -> crate::problem::Answer<()> {
+        let devices = self.app.devices.clone().ok_or_else(|| {
+            crate::problem::Failure::not_found("a node outside any cluster has no sessions")
+        })?;
+        self.app.tasks.spawn(
+            self.app
+                .stop
+                .clone()
+                .run_until_cancelled_owned(task(devices)),
+        );
+        Ok(())
+    }
+
     /// The OpenAPI document.
     pub(crate) fn document(&self) -> Bytes {
         self.document.clone()

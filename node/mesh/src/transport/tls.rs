@@ -163,12 +163,17 @@ fn client_with(
     config
 }
 
-pub(crate) fn quic_server(config: ServerConfig) -> QuicServerConfig {
+/// A configuration of the profile, for QUIC.
+#[must_use]
+pub fn quic_server(config: ServerConfig) -> QuicServerConfig {
     QuicServerConfig::with_initial(Arc::new(config), initial_suite())
         .expect("the suite is the one that RFC 9001 names")
 }
 
-pub(crate) fn quic_client(config: ClientConfig) -> QuicClientConfig {
+/// The same for a client. It sends one key share.
+#[must_use]
+pub fn quic_client(mut config: ClientConfig) -> QuicClientConfig {
+    config.kx_selector = &FirstGroup;
     QuicClientConfig::with_initial(Arc::new(config), initial_suite())
         .expect("the suite is the one that RFC 9001 names")
 }

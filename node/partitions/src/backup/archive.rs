@@ -205,7 +205,7 @@ impl Archive {
             };
             let programs = agent
                 .current_version()
-                .map(|version| version.program)
+                .and_then(|version| version.stored_program())
                 .filter(|_| matches!(part, AgentPart::Record(_)));
             imports.push(Import {
                 agent: agent.address.clone(),

@@ -178,8 +178,9 @@ impl ArchiveReader {
                         address,
                         "whose name an agent of another node has too",
                     )),
-                    None if version
-                        .is_some_and(|version| self.places.contains_key(&version.program)) =>
+                    None if version.is_some_and(|version| {
+                        version.is_remote() || self.places.contains_key(&version.program)
+                    }) =>
                     {
                         return ids.insert(address, agent.id).is_none();
                     }

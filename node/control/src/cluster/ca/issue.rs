@@ -186,6 +186,20 @@ impl Ca {
             .await
     }
 
+    /// Issues a chain for a remote agent, leaf first.
+    ///
+    /// It is not among the CA's records: a gateway accepts it only while its key is enrolled.
+    pub async fn issue_device(
+        &self,
+        request: CertificateRequest,
+        id: SpiffeId,
+        lifetime: Duration,
+    ) -> Result<Vec<CertificateDer<'static>>, CaServiceError> {
+        self.check_clock()?;
+        self.work(move |folder, now| Ok(folder.issue_device(&request, &id, lifetime, now)?))
+            .await
+    }
+
     pub(super) fn id(&self, name: &str) -> Result<SpiffeId, String> {
         let domain: TrustDomain = self.published().bundle.trust_domain().clone();
         SpiffeId::node(domain, name).map_err(|error| format!("the node name is not valid: {error}"))

@@ -57,6 +57,7 @@ async fn member(
             authority: None,
             control: None,
             partitions: ApiCallsSlot::default(),
+            devices: ApiCallsSlot::default(),
             state,
             state_sync,
             witness: Arc::new(witness),

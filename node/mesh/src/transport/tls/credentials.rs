@@ -88,6 +88,12 @@ impl Credentials {
         self.not_after
     }
 
+    /// The chain with its key, as rustls takes them.
+    #[must_use]
+    pub const fn certified(&self) -> &Arc<CertifiedKey> {
+        &self.certified
+    }
+
     /// The chain, leaf first.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {

@@ -1,0 +1,195 @@
+//! Messages that a remote agent sends outside a reaction, and the record of its session.
+//!
+//! A device can have many calls open, also while its agent handles a message. Their replies need no place in the mailbox.
+
+use std::sync::Arc;
+
+use caxton_capabilities::Principal;
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+
+use super::{Accepted, AgentPort, Gateway, Prepared, Refusal};
+use crate::{
+    agent::{AgentMessage, failure_in},
+    envelope::{CALLERS_MAX, Delivery, Envelope},
+    labels,
+    new_message::NewMessage,
+    ports::{Acceptance, CallFailure, CallResult, LedgerError, Mark},
+};
+
+const SESSION: &str = "\u{1}session";
+
+/// A call of a remote agent whose request was accepted. Dropping it ends the wait.
+#[derive(Debug)]
+pub struct OpenCall {
+    port: Arc<AgentPort>,
+    label: Arc<str>,
+    reply: oneshot::Receiver<Arc<Envelope>>,
+}
+
+impl OpenCall {
+    /// Waits for the reply, without a timeout.
+    ///
+    /// # Errors
+    /// The node has answered for the receiver.
+    pub async fn reply(mut self, gateway: &Gateway) -> CallResult {
+        let reply = (&mut self.reply).await;
+        let reply = reply
+            .map_err(|_ended| CallFailure::new("interrupted", "the call has ended".to_owned()))?;
+        gateway.record(&reply, crate::envelope::Step::Answered);
+        if reply.sender == Principal::Node {
+            return Err(failure_in(&reply));
+        }
+        Ok(reply)
+    }
+}
+
+impl Drop for OpenCall {
+    fn drop(&mut self) {
+        self.port.awaiting.end_beside(&self.label);
+    }
+}
+
+impl Gateway {
+    /// Sends a message of a remote agent, with that agent's token. It joins the trace of `cause`.
+    ///
+    /// # Errors
+    /// The message was refused and has no effect.
+    pub async fn send_for(
+        &self,
+        from: &AgentPort,
+        cause: Option<&Envelope>,
+        message: NewMessage,
+    ) -> Result<Accepted, Refusal> {
+        let envelope = self.envelope_for(from, cause, message);
+        self.commit_for(from, envelope, cause, false).await
+    }
+
+    /// Sends the request of a call, which is never durable.
+    ///
+    /// # Errors
+    /// The request was refused, or its receiver waits for `cause`.
+    pub async fn call_for(
+        &self,
+        from: &Arc<AgentPort>,
+        cause: Option<&Envelope>,
+        mut request: NewMessage,
+    ) -> Result<OpenCall, CallFailure> {
+        let Some(receiver) = request.receiver.as_agent() else {
+            return Err(CallFailure::new(
+                "invalid",
+                format!("`{}` is not an agent", request.receiver),
+            ));
+        };
+        let waiting = cause.into_iter().flat_map(|cause| &cause.callers);
+        let callers: Vec<_> = waiting.chain([&from.address]).cloned().collect();
+        if callers.contains(receiver) {
+            return Err(CallFailure::new(
+                "cycle",
+                format!("`{receiver}` waits for this agent"),
+            ));
+        }
+        if callers.len() > CALLERS_MAX {
+            return Err(CallFailure::new(
+                "too-deep",
+                format!("at most {CALLERS_MAX} agents may wait in one chain of calls"),
+            ));
+        }
+        let id = self.parts().ids.message();
+        let label = labels::of_call(&from.address, id);
+        (request.id, request.reply_with, request.delivery) = (
+            Some(id),
+            Some(Arc::clone(&label)),
+            Some(Delivery::AtMostOnce),
+        );
+        let call = OpenCall {
+            reply: from
+                .awaiting
+                .begin_beside(Arc::clone(&label), request.receiver.clone()),
+            port: Arc::clone(from),
+            label,
+        };
+        let envelope = Envelope {
+            callers,
+            ..self.envelope_for(from, cause, request)
+        };
+        let sent = self.commit_for(from, envelope, cause, true).await;
+        sent.map(|_accepted| call)
+            .map_err(|refusal| CallFailure::new(refusal.kind(), refusal.to_string()))
+    }
+
+    fn envelope_for(
+        &self,
+        from: &AgentPort,
+        cause: Option<&Envelope>,
+        message: NewMessage,
+    ) -> Envelope {
+        match cause {
+            Some(cause) => self.envelope_of(from, cause, message, self.now()),
+            None => {
+                let sender = Principal::Agent(from.address.clone());
+                self.stamped(NewMessage { sender, ..message }, self.now())
+            }
+        }
+    }
+
+    async fn commit_for(
+        &self,
+        from: &AgentPort,
+        envelope: Envelope,
+        cause: Option<&Envelope>,
+        is_awaited: bool,
+    ) -> Result<Accepted, Refusal> {
+        if self.is_draining() || from.home.is_closed() {
+            return Err(Refusal::Draining);
+        }
+        let prepared = self.prepare(&from.home, envelope, None, false, self.now());
+        let mut prepared: Prepared = prepared.map_err(|(_unsent, refusal)| refusal)?;
+        prepared.is_awaited = is_awaited;
+        let envelope = Arc::clone(&prepared.envelope);
+        // As the request of a program's call: stored in the sender's own ledger, so that a former leader can store nothing.
+        let acceptance = self
+            .send_call(
+                from,
+                prepared,
+                cause.map(|cause| cause.id),
+                Default::default(),
+            )
+            .await?;
+        Ok(Accepted {
+            id: envelope.id,
+            conversation: envelope.conversation,
+            trace: envelope.trace.trace,
+            sequence: acceptance.map(|acceptance| acceptance.sequence),
+            partition: acceptance.and(from.home.partition()),
+            duplicate: acceptance.is_some_and(|acceptance| acceptance.duplicate),
+        })
+    }
+}
+
+impl AgentPort {
+    /// Tells the actor of a remote agent that its device receives messages again.
+    pub fn come_online(&self) {
+        // The next incarnation reads the ledger by itself.
+        let _restarting = self.mailbox.send_unmetered(AgentMessage::Online);
+    }
+
+    /// The record of the agent's open session.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn session(&self) -> Result<Option<Vec<u8>>, LedgerError> {
+        self.home.ledger().kv_get(self.id, SESSION)
+    }
+
+    /// Replaces or deletes that record. Writes are applied in the order of the calls.
+    pub fn store_session(
+        &self,
+        record: Option<Vec<u8>>,
+    ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
+        let settlement = self
+            .own_keys()
+            .settlement(Mark::None, [(SESSION.to_owned(), record)].into());
+        self.home.ledger().settle(settlement)
+    }
+}

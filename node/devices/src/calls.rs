@@ -1,0 +1,134 @@
+//! Requests between the services of two nodes, as JSON. They are rare; frames of the relay are not.
+
+use std::{net::SocketAddr, time::Duration};
+
+use caxton_actors::ports::PartitionId;
+use caxton_capabilities::{Address, Name};
+use caxton_control::cluster::api_calls::{ApiCalls, DEVICES};
+use caxton_mesh::Caller;
+use caxton_remote::protocol::EnrollIntent;
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{Devices, TokenTerms};
+
+/// The first byte of a request.
+pub(crate) const FRAMES: u8 = 0;
+const CALL: u8 = 1;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Call {
+    /// To the leader.
+    Enroll {
+        intent: EnrollIntent,
+        request: Vec<u8>,
+        address: SocketAddr,
+    },
+    /// From the leader to an agent's home.
+    Create {
+        agent: Address,
+        terms: Box<TokenTerms>,
+        partition: Option<PartitionId>,
+    },
+    Remove(Address),
+    IsRemote(Address),
+    /// A page of the node's sessions.
+    Sessions {
+        agent: Option<Address>,
+        after: Option<caxton_capabilities::SessionId>,
+    },
+    /// Closes the sessions that these rows and this access document end.
+    Sweep {
+        revision: u64,
+        epoch: u64,
+    },
+}
+
+fn json(value: &impl Serialize) -> Result<Vec<u8>, String> {
+    serde_json::to_vec(value).map_err(|error| error.to_string())
+}
+
+impl Devices {
+    /// Asks a node, which may be this one.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        to: &Name,
+        call: &Call,
+        limit: Duration,
+    ) -> Result<T, String> {
+        let answer = if *to == self.parts.own {
+            self.answer(to, call.clone()).await?
+        } else {
+            let request = [vec![CALL], json(call)?].concat();
+            self.control()
+                .send(&to.as_str().into(), DEVICES, &request, limit)
+                .await
+                .map_err(|failed| failed.error.to_string())?
+        };
+        serde_json::from_slice(&answer)
+            .map_err(|_unknown| format!("the answer of node `{to}` is malformed"))
+    }
+
+    fn answer<'a>(&'a self, from: &'a Name, call: Call) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            match call {
+                Call::Enroll {
+                    intent,
+                    request,
+                    address,
+                } => json(&self.enroll_here(intent, &request, address).await),
+                // SECURITY: only the leader has checked a token.
+                Call::Create { .. } | Call::Remove(_)
+                    if self.parts.cluster.leader().as_deref() != Some(from.as_str()) =>
+                {
+                    Err(format!("node `{from}` does not lead the cluster"))
+                }
+                Call::Create {
+                    agent,
+                    terms,
+                    partition,
+                } => json(&self.create_here(agent, *terms, partition).await),
+                Call::Remove(agent) => json(&self.remove_here(agent).await),
+                Call::IsRemote(agent) => json(&self.remote_record(&agent).await.map(drop)),
+                Call::Sessions { agent, after } => json(&self.session_page(agent.as_ref(), after)),
+                Call::Sweep { revision, epoch } => json(&self.sweep_at(revision, epoch).await?),
+            }
+        })
+    }
+}
+
+impl ApiCalls for Devices {
+    fn serve<'a>(
+        &'a self,
+        from: &'a Caller,
+        _kind: u16,
+        body: Vec<u8>,
+    ) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let name: Name = from
+                .name
+                .parse()
+                .map_err(|_invalid| "the caller has no valid name")?;
+            let Some(request) =
+                self.relay
+                    .inbox
+                    .take(&from.name, body, self.request_bytes_max())?
+            else {
+                return Ok(Vec::new());
+            };
+            match request.split_first() {
+                Some((&FRAMES, _)) => self
+                    .receive_batch(&name, bytes::Bytes::from(request).slice(1..))
+                    .map(|()| Vec::new()),
+                Some((&CALL, call)) => {
+                    self.answer(
+                        &name,
+                        serde_json::from_slice(call).map_err(|_unknown| "the call is malformed")?,
+                    )
+                    .await
+                }
+                _ => Err("no such call".to_owned()),
+            }
+        })
+    }
+}

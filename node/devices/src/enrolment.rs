@@ -1,0 +1,588 @@
+//! Enrols devices, renews their certificates and unenrols them. Any gateway takes the request; the node with the CA performs it.
+//!
+//! An enrolment has three steps: it claims the name and uses the token in one transaction, creates the agent, and completes its row
+//! with a certificate. After an interruption the same key continues it without using the token again.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+
+use caxton_actors::{
+    ports::{Accepts, AgentRecord, PartitionId, REMOTE_PROGRAM, Version, unix_ms},
+    registry::{Deployment, RegistryError},
+};
+use caxton_audit::{Ending, EventType};
+use caxton_capabilities::{Address, AgentId, Name, Principal, PrincipalId, Triggers};
+use caxton_control::{access::service::Author, replicated::Change};
+use caxton_partitions::Placement;
+use caxton_pki::{CertificateRequest, CertificateSummary, Role, SpiffeId, pem};
+use caxton_remote::{
+    gateway::EnrollRequest,
+    protocol::{EnrollAnswer, EnrollIntent, EnrollToken, RefusalKind},
+};
+use ipnet::Ipv4Net;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    Devices, DevicesError, Enrolment, TokenRow, TokenTerms,
+    calls::Call,
+    rows::{self, ENROLMENTS, LAST_ADDRESS, TOKENS, enrolment_name},
+};
+
+/// How long a gateway waits for a row that the leader may just have written.
+const ROW_DELAY: Duration = Duration::from_millis(300);
+/// How long a request waits for an election, and for its answer.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const RETRY: Duration = Duration::from_millis(100);
+/// About 200 bytes each, on every node.
+const ENROLMENTS_MAX: usize = 100_000;
+
+type Answer<T> = Result<T, EnrollAnswer>;
+
+fn unavailable(error: impl ToString) -> EnrollAnswer {
+    RefusalKind::Unavailable.because(error)
+}
+
+const fn is_unavailable<T>(answer: &Answer<T>) -> bool {
+    matches!(
+        answer,
+        Err(EnrollAnswer::Refused {
+            kind: RefusalKind::Unavailable,
+            ..
+        })
+    )
+}
+
+fn name_taken(agent: &Address) -> EnrollAnswer {
+    RefusalKind::NameTaken.because(format!(
+        "agent `{agent}` exists: choose another name, or, to replace a remote agent's key, ask for a token with `--agent {}`",
+        agent.agent
+    ))
+}
+
+/// Repeats an attempt while no node can perform it.
+async fn patiently<T, F: Future<Output = Answer<T>>>(attempt: impl Fn() -> F) -> Answer<T> {
+    let deadline = Instant::now() + LEADER_TIMEOUT;
+    loop {
+        let answer = attempt().await;
+        if !is_unavailable(&answer) || Instant::now() >= deadline {
+            return answer;
+        }
+        sleep(RETRY).await;
+    }
+}
+
+impl Devices {
+    /// The enrolment of an agent that exists.
+    #[must_use]
+    pub fn enrolment(&self, agent: &Address) -> Option<Enrolment> {
+        let (row, _) = rows::read::<Enrolment>(self.control(), enrolment_name(agent));
+        row.filter(|row| row.agent.is_some() && row.agent == self.agent_id(agent))
+    }
+
+    /// Forgets an agent's key, on the leader. Returns whether it had one.
+    pub async fn forget_key(&self, agent: &Address) -> Result<bool, DevicesError> {
+        let (_one, name) = (self.changing.lock().await, enrolment_name(agent));
+        let has_key = self.control().get(&name).is_some();
+        if has_key {
+            self.control()
+                .commit(Change {
+                    conditions: Vec::new(),
+                    writes: vec![(name, None)],
+                })
+                .await?;
+        }
+        Ok(has_key)
+    }
+
+    /// Answers a device, on its gateway.
+    pub(crate) async fn request_enrolment(&self, request: EnrollRequest) -> EnrollAnswer {
+        let answer = async {
+            // SECURITY: a stranger's request does not reach the leader.
+            self.caught_up(|| self.screen(&request), Result::is_ok)
+                .await?;
+            let call = Call::Enroll {
+                intent: request.intent.clone(),
+                request: request.request.clone(),
+                address: request.address,
+            };
+            patiently(|| async {
+                let leader = self
+                    .parts
+                    .cluster
+                    .leader()
+                    .and_then(|leader| leader.parse().ok());
+                let leader = leader.ok_or_else(|| {
+                    unavailable("the gateway cannot reach a majority of its cluster")
+                })?;
+                self.call::<Answer<EnrollAnswer>>(&leader, &call, ANSWER_TIMEOUT)
+                    .await
+                    .map_err(unavailable)?
+            })
+            .await
+        };
+        answer.await.unwrap_or_else(|refusal| {
+            // A device stops for good if it is not enrolled, and rows without a leader can be old.
+            let is_sure = self.control().has_caught_up() && self.parts.cluster.leader().is_some();
+            let refusal = if is_sure {
+                refusal
+            } else {
+                unavailable("the gateway cannot reach a majority of its cluster")
+            };
+            self.audit_refused_enrolment(&request, &refusal);
+            refusal
+        })
+    }
+
+    /// The result of `check` once it `is_final`, or after the rows have had the time to arrive.
+    pub(crate) async fn caught_up<T>(
+        &self,
+        check: impl Fn() -> T,
+        is_final: impl Fn(&T) -> bool,
+    ) -> T {
+        let mut revision = self.control().revision();
+        let _late = timeout(ROW_DELAY, async {
+            while !is_final(&check()) && revision.changed().await.is_ok() {}
+        })
+        .await;
+        check()
+    }
+
+    /// The checks that need only this node's rows.
+    fn screen(&self, request: &EnrollRequest) -> Answer<()> {
+        match &request.intent {
+            EnrollIntent::Enroll { token, .. } => self.token(token).map(drop),
+            EnrollIntent::Renew { agent } | EnrollIntent::Unenroll { agent } => {
+                self.holder(agent, &request.key).map(drop)
+            }
+        }
+    }
+
+    /// The id and the row of a token whose secret is right.
+    fn token(&self, text: &str) -> Answer<(String, TokenRow, (String, u64))> {
+        let token: EnrollToken = text
+            .parse()
+            .map_err(|error| RefusalKind::TokenInvalid.because(error))?;
+        let (row, unchanged) = rows::read(self.control(), format!("{TOKENS}{}", token.id()));
+        Ok((token.id(), TokenRow::of(row, &token)?, unchanged))
+    }
+
+    /// The enrolment of an agent, if this is its key and it is not revoked.
+    fn holder(&self, agent: &Address, key: &[u8; 32]) -> Answer<Enrolment> {
+        let row = self.enrolment(agent).filter(|row| row.key == *key);
+        let row = row.ok_or_else(|| {
+            RefusalKind::NotEnrolled.because(crate::authorize::not_enrolled(agent))
+        })?;
+        self.refuse_revoked(agent).map(|()| row)
+    }
+
+    fn refuse_revoked(&self, agent: &Address) -> Answer<()> {
+        self.authority_of(agent)
+            .map_err(|closed| match closed.code {
+                caxton_remote::protocol::CloseCode::Revoked => RefusalKind::Revoked.because(closed),
+                _ => RefusalKind::Invalid.because(closed),
+            })
+    }
+
+    /// Performs a request, on the leader.
+    pub(crate) async fn enroll_here(
+        &self,
+        intent: EnrollIntent,
+        request: &[u8],
+        from: SocketAddr,
+    ) -> Answer<EnrollAnswer> {
+        let request = CertificateRequest::parse_and_verify(request)
+            .map_err(|error| RefusalKind::Invalid.because(error))?;
+        let key = *request.public_key().fingerprint().as_bytes();
+        if self.parts.cluster.authority.acting().await.is_none() {
+            return Err(unavailable(
+                "no node acts as the cluster's certificate authority now",
+            ));
+        }
+        match intent {
+            EnrollIntent::Enroll { token, name } => {
+                let (agent, terms, row) = self.claim(&token, name, key).await?;
+                // SECURITY: a repetition must not return groups or rights that an operator has removed since.
+                if row.agent.is_some() {
+                    return self.renew(agent, request, from).await;
+                }
+                let id = self.create(&agent, &terms).await?;
+                self.certify(
+                    agent,
+                    request,
+                    Enrolment {
+                        agent: Some(id),
+                        ..row
+                    },
+                    EventType::AgentEnrolled,
+                    from,
+                )
+                .await
+            }
+            EnrollIntent::Renew { agent } => self.renew(agent, request, from).await,
+            EnrollIntent::Unenroll { agent } => {
+                self.holder(&agent, &key)?;
+                self.audit_enrolment(
+                    EventType::AgentUnenrolled,
+                    &agent,
+                    from,
+                    Ending::Success,
+                    "by its device",
+                )
+                .await
+                .map_err(unavailable)?;
+                patiently(|| self.at_home::<()>(self.home_of(&agent), Call::Remove(agent.clone())))
+                    .await?;
+                self.forget_key(&agent).await.map_err(unavailable)?;
+                Ok(EnrollAnswer::Unenrolled)
+            }
+        }
+    }
+
+    async fn renew(
+        &self,
+        agent: Address,
+        request: CertificateRequest,
+        from: SocketAddr,
+    ) -> Answer<EnrollAnswer> {
+        let row = self.holder(&agent, request.public_key().fingerprint().as_bytes())?;
+        let absent = Duration::from_millis(
+            self.parts
+                .environment
+                .expiry_ms()
+                .saturating_sub(row.expires_ms),
+        );
+        if absent > self.parts.settings.absence_max {
+            return Err(RefusalKind::NotEnrolled.because(format!(
+                "the certificate has expired longer ago than remote.absence_max: enrol again, with a token with `--agent {}`",
+                agent.agent
+            )));
+        }
+        self.certify(agent, request, row, EventType::CertificateRenewed, from)
+            .await
+    }
+
+    /// Uses the token and reserves the name for the key, unless this key has done so before.
+    async fn claim(
+        &self,
+        token: &str,
+        name: Name,
+        key: [u8; 32],
+    ) -> Answer<(Address, TokenTerms, Enrolment)> {
+        let _one = self.changing.lock().await;
+        let (id, mut token, token_unchanged) = self.token(token)?;
+        let agent = Address::new(token.terms.tenant.clone(), name);
+        if let Some(only) = token
+            .terms
+            .agent
+            .as_ref()
+            .filter(|only| **only != agent.agent)
+        {
+            return Err(RefusalKind::Invalid
+                .because(format!("the enrolment token is only for the name `{only}`")));
+        }
+        let creator = PrincipalId::Operator(token.terms.created_by.clone());
+        if self
+            .parts
+            .access
+            .in_force()
+            .trust()
+            .standing()
+            .refuses(&creator)
+            .is_some()
+        {
+            return Err(RefusalKind::TokenRevoked
+                .because("the operator who has created the enrolment token was revoked"));
+        }
+        let (row, row_unchanged) = rows::read::<Enrolment>(self.control(), enrolment_name(&agent));
+        let existing = self.agent_id(&agent);
+        let row = row.filter(|row| row.agent.is_none() || row.agent == existing);
+        if let Some(row) = row.clone().filter(|row| row.key == key && row.token == id) {
+            return self
+                .refuse_revoked(&agent)
+                .map(|()| (agent, token.terms, row));
+        }
+        token.check_use(self.parts.environment.expiry_ms())?;
+        self.refuse_revoked(&agent)?;
+        let is_own = row.as_ref().is_some_and(|row| row.key == key);
+        if (existing.is_some() || row.is_some()) && !is_own && token.terms.agent.is_none() {
+            return Err(name_taken(&agent));
+        }
+        if existing.is_some() && row.is_none() {
+            self.at_home::<()>(self.home_of(&agent), Call::IsRemote(agent.clone()))
+                .await?;
+        }
+        let kept = row
+            .map(|row| row.tunnel_address)
+            .filter(|address| self.tunnel_network().contains(address));
+        let tunnel_address = kept.map_or_else(|| self.free_address(), Ok)?;
+        let row = Enrolment {
+            key,
+            token: id,
+            enrolled_ms: self.now_ms(),
+            expires_ms: 0,
+            tunnel_address,
+            agent: None,
+        };
+        token.uses += 1;
+        let mut writes = vec![
+            (token_unchanged.0.clone(), rows::encode(&token)),
+            (row_unchanged.0.clone(), rows::encode(&row)),
+        ];
+        writes.extend(kept.is_none().then(|| {
+            (
+                LAST_ADDRESS.to_owned(),
+                rows::encode(&tunnel_address.to_bits()),
+            )
+        }));
+        self.control()
+            .commit(Change {
+                conditions: vec![token_unchanged, row_unchanged],
+                writes,
+            })
+            .await
+            .map_err(unavailable)?;
+        Ok((agent, token.terms, row))
+    }
+
+    pub(crate) fn tunnel_network(&self) -> Ipv4Net {
+        let (address, prefix) = self.parts.settings.tunnel_network;
+        Ipv4Net::new(address, prefix).unwrap_or_else(|_checked| address.into())
+    }
+
+    /// The next address after the last assigned one, so that policies which name an address do not soon apply to another device.
+    fn free_address(&self) -> Answer<Ipv4Addr> {
+        let enrolments = rows::list::<Enrolment>(self.control(), ENROLMENTS);
+        let used: HashSet<Ipv4Addr> = enrolments
+            .iter()
+            .map(|(_, row)| row.tunnel_address)
+            .collect();
+        let last = rows::read::<u32>(self.control(), LAST_ADDRESS.to_owned())
+            .0
+            .unwrap_or_default();
+        let network = self.tunnel_network();
+        let (first, end) = (
+            network.network().to_bits() + 1,
+            network.broadcast().to_bits(),
+        );
+        let next = last.saturating_add(1).clamp(first, end);
+        let free = (next..end)
+            .chain(first..next)
+            .map(Ipv4Addr::from_bits)
+            .find(|address| !used.contains(address));
+        free.filter(|_| enrolments.len() < ENROLMENTS_MAX)
+            .ok_or_else(|| RefusalKind::Invalid.because(format!("the cluster has {ENROLMENTS_MAX} remote agents, or no address left in remote.tunnel_network")))
+    }
+
+    async fn at_home<T: serde::de::DeserializeOwned>(
+        &self,
+        home: Option<Name>,
+        call: Call,
+    ) -> Answer<T> {
+        let home = home.ok_or_else(|| unavailable("no node runs the agent's partition now"))?;
+        self.call(&home, &call, LEADER_TIMEOUT)
+            .await
+            .map_err(unavailable)?
+    }
+
+    /// Gives the agent the token's groups, and creates or updates it.
+    async fn create(&self, agent: &Address, terms: &TokenTerms) -> Answer<AgentId> {
+        let (_, partitions) = self
+            .placement
+            .get()
+            .ok_or_else(|| unavailable("the node is starting"))?;
+        let exists = self.agent_id(agent).is_some();
+        let partition = if !exists && partitions.is_default().await {
+            Some(
+                Box::pin(partitions.place(agent, &Placement::default()))
+                    .await
+                    .map_err(unavailable)?,
+            )
+        } else {
+            None
+        };
+        let home = || match partition {
+            Some(partition) => self.parts.messages.running_leader_of(partition),
+            None if exists => self.home_of(agent),
+            None => Some(self.parts.own.clone()),
+        };
+        let created = patiently(|| {
+            self.at_home(
+                home(),
+                Call::Create {
+                    agent: agent.clone(),
+                    terms: Box::new(terms.clone()),
+                    partition,
+                },
+            )
+        })
+        .await;
+        if matches!(
+            created,
+            Err(EnrollAnswer::Refused {
+                kind: RefusalKind::NameTaken,
+                ..
+            })
+        ) {
+            self.forget_key(agent).await.map_err(unavailable)?;
+        }
+        let (id, author) = (
+            created?,
+            Author {
+                operator: &terms.created_by,
+                force: false,
+            },
+        );
+        if self
+            .parts
+            .access
+            .in_force()
+            .access
+            .groups
+            .get(agent)
+            .cloned()
+            .unwrap_or_default()
+            != terms.groups
+        {
+            let changed = self
+                .parts
+                .access
+                .change(author, |access| {
+                    access.set_groups(agent, terms.groups.clone())
+                })
+                .await;
+            changed.map_err(unavailable)?;
+        }
+        Ok(id)
+    }
+
+    /// Issues a certificate, audits it, and notes it in the row, if that still has this key.
+    async fn certify(
+        &self,
+        agent: Address,
+        request: CertificateRequest,
+        mut row: Enrolment,
+        kind: EventType,
+        from: SocketAddr,
+    ) -> Answer<EnrollAnswer> {
+        let ca =
+            self.parts.cluster.ca().ok_or_else(|| {
+                unavailable("the node no longer acts as the certificate authority")
+            })?;
+        let domain = self.publish(false).bundle.trust_domain().clone();
+        let id = SpiffeId::try_new(domain, Role::Agent, &agent.to_string()).map_err(unavailable)?;
+        let chain = ca
+            .issue_device(request, id, self.parts.settings.certificate_lifetime)
+            .await
+            .map_err(unavailable)?;
+        let leaf = chain
+            .first()
+            .and_then(|leaf| CertificateSummary::parse(leaf).ok())
+            .ok_or_else(|| unavailable("no certificate was issued"))?;
+        let words = format!(
+            "certificate:{} for key {}, enrolment token {}",
+            leaf.serial, leaf.key_fingerprint, row.token
+        );
+        self.audit_enrolment(kind, &agent, from, Ending::Success, &words)
+            .await
+            .map_err(unavailable)?;
+        let (current, unchanged) = rows::read::<Enrolment>(self.control(), enrolment_name(&agent));
+        if current.is_none_or(|current| current.key != row.key) {
+            return Err(RefusalKind::NotEnrolled.because(crate::authorize::not_enrolled(&agent)));
+        }
+        row.expires_ms = unix_ms(leaf.not_after);
+        let writes = vec![(unchanged.0.clone(), rows::encode(&row))];
+        self.control()
+            .commit(Change {
+                conditions: vec![unchanged],
+                writes,
+            })
+            .await
+            .map_err(unavailable)?;
+        let update = self.publish(true).update(None);
+        Ok(EnrollAnswer::Certificate {
+            agent,
+            chain: pem::encode_certificates(&chain),
+            trust: update.trust.unwrap_or_default(),
+            gateways: update.gateways,
+        })
+    }
+
+    /// The record of an agent on this node; an error unless it is remote.
+    pub(crate) async fn remote_record(&self, agent: &Address) -> Answer<Option<AgentRecord>> {
+        let (registry, _) = self
+            .placement
+            .get()
+            .ok_or_else(|| unavailable("the node is starting"))?;
+        match registry.get(agent.clone()).await {
+            Ok(record) if record.current_version().is_some_and(Version::is_remote) => {
+                Ok(Some(record))
+            }
+            Ok(_) => Err(RefusalKind::NameTaken.because(format!(
+                "agent `{agent}` exists, and runs a program in the cluster: choose another name"
+            ))),
+            Err(RegistryError::Unknown(_)) => Ok(None),
+            Err(error) => Err(unavailable(error)),
+        }
+    }
+
+    /// Creates or updates a remote agent, on its home.
+    pub(crate) async fn create_here(
+        &self,
+        agent: Address,
+        terms: TokenTerms,
+        partition: Option<PartitionId>,
+    ) -> Answer<AgentId> {
+        let record = self.remote_record(&agent).await?;
+        let partition = record.as_ref().map_or_else(
+            || partition.or_else(|| self.parts.messages.partition_of(&agent)),
+            |record| record.partition,
+        );
+        let deployment = Deployment {
+            address: agent,
+            by: Principal::Operator(terms.created_by),
+            program: REMOTE_PROGRAM,
+            source: "remote".to_owned(),
+            limits: BTreeMap::new(),
+            protocols: Vec::new(),
+            services: terms.services,
+            rights: terms.rights,
+            accepts: Accepts::default(),
+            environment: BTreeMap::new(),
+            manifest: Vec::new(),
+            // SECURITY: a program that was deployed since the check is not replaced.
+            if_version: Some(record.map_or(0, |record| record.current)),
+            triggers: Triggers {
+                topics: terms.topics,
+                ..Triggers::default()
+            },
+            canary: None,
+            force: false,
+        };
+        let (registry, _) = self
+            .placement
+            .get()
+            .ok_or_else(|| unavailable("the node is starting"))?;
+        match registry.deploy_in(partition, deployment, false).await {
+            Ok(plan) => Ok(plan.record.id),
+            Err(
+                error @ (RegistryError::OverQuota(_)
+                | RegistryError::Stopped(_)
+                | RegistryError::NotIssued(_)),
+            ) => Err(RefusalKind::Invalid.because(error)),
+            Err(error) => Err(unavailable(error)),
+        }
+    }
+
+    pub(crate) async fn remove_here(&self, agent: Address) -> Answer<()> {
+        self.remote_record(&agent).await?;
+        let (registry, _) = self
+            .placement
+            .get()
+            .ok_or_else(|| unavailable("the node is starting"))?;
+        registry.remove(agent).await.map(drop).map_err(unavailable)
+    }
+}

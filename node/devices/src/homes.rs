@@ -1,0 +1,234 @@
+//! The home's part: the session of each remote agent that this node runs, and the connection that has it.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `sessions` | opens, continues and ends sessions |
+//! | `requests` | performs the lines of a device, in their order |
+//! | `instance` | delivers messages: the instance of a remote agent |
+//! | `convert` | messages between lines and envelopes |
+
+mod convert;
+mod instance;
+mod requests;
+mod sessions;
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::{Arc, Mutex, atomic::AtomicUsize},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use caxton_actors::{envelope::Envelope, gateway::AgentPort};
+use caxton_capabilities::{Address, Name, SessionId};
+use caxton_remote::{
+    gateway::ClientId,
+    lease::{ConnectionId, Lease},
+    protocol::{Event, line},
+};
+use tokio::{
+    sync::{Notify, Semaphore},
+    time::Instant,
+};
+use tokio_util::sync::DropGuard;
+
+use crate::{
+    Devices, locked,
+    relay::{Frame, ToGateway},
+    rows::{self, SessionRecord},
+};
+use instance::Delivery;
+pub use instance::WithDevices;
+use requests::Work;
+
+/// How long messages wait for a device that was listening, and connects again.
+const RECONNECT_GRACE: Duration = Duration::from_secs(5);
+
+/// A connection that is attached to this home.
+struct Link {
+    node: Name,
+    connection: ConnectionId,
+    is_suspended: bool,
+    /// The last one receives the messages.
+    listeners: Vec<ClientId>,
+    /// Its open calls, which end with it; `None` before the first.
+    calls: Option<(Arc<Semaphore>, DropGuard)>,
+}
+
+struct OpenSession {
+    record: SessionRecord,
+    lease: Lease<SessionId>,
+    last_heartbeat: Instant,
+}
+
+#[derive(Default)]
+struct State {
+    session: Option<OpenSession>,
+    link: Option<Link>,
+    /// Until when messages wait for a listener.
+    grace: Option<Instant>,
+    /// Whether the actor knows that the device listens, or has not asked.
+    is_actor_online: bool,
+    delivery: Option<Delivery>,
+    /// The last delivered message, without its content.
+    cause: Option<Arc<Envelope>>,
+    queue: VecDeque<Work>,
+    is_working: bool,
+}
+
+impl State {
+    /// The client that receives messages now.
+    fn listener(&self) -> Option<(&Link, ClientId)> {
+        let link = self.link.as_ref().filter(|link| !link.is_suspended)?;
+        Some((link, *link.listeners.last()?))
+    }
+
+    fn link_of(&mut self, node: &Name, connection: ConnectionId) -> Option<&mut Link> {
+        self.link
+            .as_mut()
+            .filter(|link| link.connection == connection && link.node == *node)
+    }
+}
+
+/// A remote agent that has a session, or is opening one.
+struct Presence {
+    port: Arc<AgentPort>,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+impl Presence {
+    /// Changes the state, and wakes the agent.
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = locked(&self.state);
+        let changed = change(&mut state);
+        if state.listener().is_some() {
+            state.grace = None;
+            if !std::mem::replace(&mut state.is_actor_online, true) {
+                self.port.come_online();
+            }
+        }
+        drop(state);
+        self.changed.notify_waiters();
+        changed
+    }
+}
+
+/// Forgets the connection, with its listeners and calls.
+fn unlink(state: &mut State) -> Option<Link> {
+    let link = state.link.take()?;
+    if !link.listeners.is_empty() {
+        state.grace = Some(Instant::now() + RECONNECT_GRACE);
+    }
+    state.delivery.iter_mut().for_each(Delivery::interrupt);
+    Some(link)
+}
+
+#[derive(Default)]
+pub(crate) struct Homes {
+    present: Mutex<HashMap<Address, Arc<Presence>>>,
+    /// Bytes of all lines that wait.
+    queued_bytes: Arc<AtomicUsize>,
+}
+
+impl Homes {
+    pub(crate) fn is_empty(&self) -> bool {
+        locked(&self.present).is_empty()
+    }
+
+    fn get(&self, agent: &Address) -> Option<Arc<Presence>> {
+        locked(&self.present).get(agent).cloned()
+    }
+
+    fn all(&self) -> Vec<Arc<Presence>> {
+        locked(&self.present).values().cloned().collect()
+    }
+}
+
+impl Devices {
+    /// Whether a program on the agent's device listens. Only the agent's home knows that.
+    #[must_use]
+    pub fn is_online(&self, agent: &Address) -> bool {
+        self.homes
+            .get(agent)
+            .is_some_and(|presence| locked(&presence.state).listener().is_some())
+    }
+
+    /// The presence of the agent behind `port`, with the session that an earlier leader has stored.
+    fn presence(&self, port: &Arc<AgentPort>) -> Option<Arc<Presence>> {
+        let mut present = locked(&self.homes.present);
+        if let Some(known) = present
+            .get(&port.address)
+            .filter(|known| Arc::ptr_eq(&known.port, port))
+        {
+            return Some(Arc::clone(known));
+        }
+        let session = port
+            .session()
+            .ok()?
+            .and_then(|bytes| rows::decode(&bytes))
+            .map(|record| self.begin(record));
+        let state = State {
+            grace: session.as_ref().map(|_| Instant::now() + RECONNECT_GRACE),
+            session,
+            ..State::default()
+        };
+        let presence = Arc::new(Presence {
+            port: Arc::clone(port),
+            state: Mutex::new(state),
+            changed: Notify::new(),
+        });
+        let former = present.insert(port.address.clone(), Arc::clone(&presence));
+        drop(present);
+        former.inspect(|former| self.abandon(former));
+        self.has_work.notify_one();
+        Some(presence)
+    }
+
+    fn begin(&self, record: SessionRecord) -> OpenSession {
+        let lease = Lease::new(
+            record.session,
+            record.origin.connection,
+            self.uptime(),
+            record.origin.heartbeat_interval,
+        );
+        OpenSession {
+            record,
+            lease,
+            last_heartbeat: Instant::now(),
+        }
+    }
+
+    /// Leaves an agent to its next home.
+    fn abandon(&self, presence: &Presence) {
+        presence.change(|state| {
+            state.session = None;
+            unlink(state)
+                .inspect(|link| self.tell_gateway(&link.node, link.connection, ToGateway::Lost));
+        });
+    }
+
+    pub(crate) fn lose_gateway(&self, node: &Name) {
+        for presence in self.homes.all() {
+            presence.change(|state| {
+                state
+                    .link
+                    .as_ref()
+                    .is_some_and(|link| link.node == *node)
+                    .then(|| unlink(state))
+            });
+        }
+    }
+
+    fn tell_gateway(&self, node: &Name, connection: ConnectionId, frame: ToGateway) {
+        self.send(node, Frame::Gateway(connection, frame), Bytes::new());
+    }
+
+    fn tell_client(&self, node: &Name, connection: ConnectionId, client: ClientId, event: &Event) {
+        self.send(
+            node,
+            Frame::Gateway(connection, ToGateway::Line(client)),
+            line(event),
+        );
+    }
+}

@@ -1,0 +1,342 @@
+//! The instance of a remote agent: passes a message to the device, and turns its `done` into the reaction.
+//!
+//! So the agent's actor keeps order, retries and dead letters, and commits a reply together with the end of its message.
+
+use std::{sync::Arc, time::Duration};
+
+use caxton_actors::{
+    agent::HEALTH_CONTENT_TYPE,
+    envelope::{self, Envelope},
+    gateway::Passage,
+    ports::{
+        Delivered, Instance, ProgramFailure, Programs, Progress, Reaction, Rest, StartOrder, Usage,
+        Version,
+    },
+};
+use caxton_capabilities::{Address, MessageId, Performative, Principal};
+use caxton_remote::{
+    gateway::ClientId,
+    protocol::{Event, Outgoing},
+};
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    Presence, RECONNECT_GRACE, State,
+    convert::{Invalid, incoming, new_message},
+};
+use crate::{Devices, locked};
+
+/// Messages in one `done`.
+const SENT_MAX: usize = 256;
+const REASON_CHARS_MAX: usize = 512;
+
+pub(super) enum Outcome {
+    Ended(Result<Reaction, ProgramFailure>),
+    /// The client has not handled the message.
+    Returned,
+}
+
+impl Outcome {
+    pub(super) fn failed(reason: &str, retry: bool) -> Self {
+        let reason: String = reason
+            .chars()
+            .filter(|letter| !letter.is_control())
+            .take(REASON_CHARS_MAX)
+            .collect();
+        let failure = ProgramFailure::lasting(
+            "agent-error",
+            format!("the remote agent has failed: {reason}"),
+        );
+        Self::Ended(Err(ProgramFailure {
+            own: (!retry).then_some(false),
+            lasting: !retry,
+            ..failure
+        }))
+    }
+}
+
+/// The message that a client handles.
+pub(super) struct Delivery {
+    envelope: Arc<Envelope>,
+    client: ClientId,
+    deadline: Instant,
+    /// Whether its connection was lost. The next one can still end it.
+    is_interrupted: bool,
+    outcome: Option<Outcome>,
+}
+
+impl Delivery {
+    pub(super) fn interrupt(&mut self) {
+        self.is_interrupted = true;
+        self.deadline = self.deadline.min(Instant::now() + RECONNECT_GRACE);
+    }
+
+    /// A WebSocket has closed.
+    pub(super) fn leave(&mut self, client: ClientId) {
+        if self.client == client && self.outcome.is_none() {
+            self.outcome = Some(Outcome::failed("its WebSocket was closed", true));
+        }
+    }
+}
+
+/// What a delivery does next.
+enum Next {
+    End(Result<Reaction, ProgramFailure>),
+    Wait(Instant),
+}
+
+fn offline() -> ProgramFailure {
+    ProgramFailure::lasting(ProgramFailure::OFFLINE, String::new())
+}
+
+impl Devices {
+    /// Ends the delivery of the message `id`. Any other id is that of a message which was given up, or has ended already.
+    pub(super) fn end_delivery(
+        &self,
+        presence: &Presence,
+        id: MessageId,
+        outcome: impl FnOnce(&Envelope) -> Result<Outcome, Invalid>,
+    ) -> Option<Event> {
+        let is_open =
+            |delivery: &Delivery| delivery.envelope.id == id && delivery.outcome.is_none();
+        let handled = Arc::clone(
+            &locked(&presence.state)
+                .delivery
+                .as_ref()
+                .filter(|delivery| is_open(delivery))?
+                .envelope,
+        );
+        let (outcome, answer) = match outcome(&handled) {
+            Ok(outcome) => (outcome, None),
+            Err(Invalid(kind, reason)) => {
+                let reason = format!("`done` for message {id} was refused: {reason}");
+                (
+                    Outcome::Ended(Err(ProgramFailure::lasting("agent-error", reason.clone()))),
+                    Some(Event::error(None, &kind, reason)),
+                )
+            }
+        };
+        presence.change(|state| {
+            state
+                .delivery
+                .as_mut()
+                .filter(|delivery| is_open(delivery))
+                .map(|delivery| delivery.outcome = Some(outcome))
+        });
+        answer
+    }
+
+    /// The reaction of a `done`.
+    pub(super) fn reaction(
+        &self,
+        presence: &Presence,
+        handled: &Envelope,
+        send: Vec<Outgoing>,
+    ) -> Result<Outcome, Invalid> {
+        if send.len() > SENT_MAX {
+            return Err(Invalid::new(
+                "invalid",
+                format!("it may send at most {SENT_MAX} messages"),
+            ));
+        }
+        let convert = |message| {
+            new_message(
+                message,
+                &presence.port.address,
+                Some(handled),
+                Performative::Inform,
+                self.now_ms(),
+            )
+        };
+        let sent = send
+            .into_iter()
+            .map(convert)
+            .collect::<Result<Vec<_>, _>>()?;
+        // The commit of a reaction makes no dead letter of a message that is refused; a program learns of that when it sends.
+        for message in sent
+            .iter()
+            .filter(|message| message.receiver != handled.sender)
+        {
+            let passage = Passage {
+                sender: &message.sender,
+                receiver: &message.receiver,
+                delivery: message.delivery.unwrap_or(handled.delivery),
+                performative: message.performative,
+                bytes: message.content.len(),
+                conversation: message.conversation.or(Some(handled.conversation)),
+                token: None,
+                is_signed: false,
+                answers_call: false,
+            };
+            match self.parts.messages.may_send(&passage) {
+                Ok(()) => {}
+                Err(refusal) if self.parts.messages.is_caused_by_node(&passage, &refusal) => {
+                    return Ok(Outcome::Ended(Err(ProgramFailure::unavailable(
+                        refusal.to_string(),
+                    ))));
+                }
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        Ok(Outcome::Ended(Ok(Reaction {
+            sent,
+            ..Reaction::default()
+        })))
+    }
+
+    fn advance(&self, state: &mut State, envelope: &Arc<Envelope>) -> Next {
+        let (now, is_durable) = (
+            Instant::now(),
+            envelope.delivery == envelope::Delivery::AtLeastOnce,
+        );
+        if let Some(mut delivery) = state.delivery.take() {
+            match delivery.outcome.take() {
+                Some(Outcome::Ended(result)) => return Next::End(result),
+                Some(Outcome::Returned) => {}
+                None if delivery.is_interrupted && is_durable => {}
+                None if delivery.is_interrupted
+                    && (now >= delivery.deadline || state.session.is_none()) =>
+                {
+                    let reason = "the device was disconnected while it had the message: send such messages at-least-once";
+                    return Next::End(Err(ProgramFailure::lasting(
+                        "interrupted",
+                        reason.to_owned(),
+                    )));
+                }
+                None if now >= delivery.deadline => {
+                    let reason = format!(
+                        "the remote agent has not ended the message within {:?} (remote.handling_timeout)",
+                        self.parts.settings.handling_timeout
+                    );
+                    return Next::End(Err(ProgramFailure {
+                        lasting: false,
+                        ..ProgramFailure::lasting("out-of-time", reason)
+                    }));
+                }
+                None => return Next::Wait(state.delivery.insert(delivery).deadline),
+            }
+        }
+        let Some((link, client)) = state.listener() else {
+            state.is_actor_online = false;
+            return state
+                .grace
+                .filter(|until| now < *until)
+                .map_or_else(|| Next::End(Err(offline())), Next::Wait);
+        };
+        self.tell_client(
+            &link.node,
+            link.connection,
+            client,
+            &Event::Message {
+                message: incoming(envelope),
+            },
+        );
+        let deadline = now + self.parts.settings.handling_timeout;
+        state.cause = Some(Arc::new(Envelope {
+            content: Arc::default(),
+            ..Envelope::clone(envelope)
+        }));
+        state.delivery = Some(Delivery {
+            envelope: Arc::clone(envelope),
+            client,
+            deadline,
+            is_interrupted: false,
+            outcome: None,
+        });
+        Next::Wait(deadline)
+    }
+
+    async fn deliver(
+        &self,
+        agent: &Address,
+        envelope: &Arc<Envelope>,
+    ) -> Result<Reaction, ProgramFailure> {
+        let presence = self.homes.get(agent).ok_or_else(offline)?;
+        // That of a reaction which the actor has given up.
+        locked(&presence.state).delivery = None;
+        loop {
+            let changed = presence.changed.notified();
+            let next = self.advance(&mut locked(&presence.state), envelope);
+            match next {
+                Next::End(result) => return result,
+                Next::Wait(until) => drop(timeout_at(until, changed).await),
+            }
+        }
+    }
+}
+
+struct RemoteInstance {
+    devices: Option<Arc<Devices>>,
+    agent: Address,
+}
+
+impl Instance for RemoteInstance {
+    fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
+        let rest = async move {
+            let begun = Instant::now();
+            let result = match &self.devices {
+                // The trial of a new version does not need the device.
+                _ if envelope.sender == Principal::Node
+                    && &*envelope.content_type == HEALTH_CONTENT_TYPE =>
+                {
+                    Ok(Reaction::default())
+                }
+                Some(devices) => devices.deliver(&self.agent, &envelope).await,
+                None => Err(offline()),
+            };
+            Progress::Done(Delivered {
+                instance: Some(self),
+                result,
+                usage: Usage {
+                    wall: begun.elapsed(),
+                    cpu: Duration::ZERO,
+                    ..Usage::default()
+                },
+            })
+        };
+        // As an external call: a stop does not wait long for it, and a message that is not durable is not repeated.
+        Box::pin(std::future::ready(Progress::CallsOut(Rest(Box::pin(rest)))))
+    }
+}
+
+/// Runs remote agents on their devices, and all others as `programs` does.
+#[derive(Debug)]
+pub struct WithDevices<P> {
+    pub programs: P,
+    /// `None` on a node outside any cluster.
+    pub devices: Option<Arc<Devices>>,
+}
+
+impl<P: Programs> Programs for WithDevices<P> {
+    fn start(
+        &self,
+        order: StartOrder,
+    ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>> {
+        if !order.version.is_remote() {
+            return self.programs.start(order);
+        }
+        if let Some(devices) = &self.devices {
+            // A stored session must expire, also if its device never returns.
+            devices
+                .parts
+                .messages
+                .routes()
+                .get(&order.address)
+                .and_then(|port| devices.presence(&port));
+        }
+        let instance: Box<dyn Instance> = Box::new(RemoteInstance {
+            devices: self.devices.clone(),
+            agent: order.address,
+        });
+        Box::pin(std::future::ready(Ok(instance)))
+    }
+
+    fn memory_limit(&self, version: &Version) -> u64 {
+        if version.is_remote() {
+            0
+        } else {
+            self.programs.memory_limit(version)
+        }
+    }
+}

@@ -1,0 +1,102 @@
+"""The agent of this device, as a local program uses it."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import threading
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from .connection import Connection
+from .errors import Disconnected
+from .incoming import Incoming, Messages
+from .message import Content, Fields, Message, Sent, encode
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+log = logging.getLogger("caxton_remote")
+
+
+def default_socket() -> Path:
+    """`$CAXTON_AGENT_SOCKET`, or `agent.sock` in the device's folder."""
+    if socket := os.environ.get("CAXTON_AGENT_SOCKET"):
+        return Path(socket)
+    if folder := os.environ.get("CAXTON_DEVICE_DIR"):
+        return Path(folder, "agent.sock")
+    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state", "caxton/device/agent.sock")
+
+
+def connect(socket: str | os.PathLike[str] | None = None) -> Agent:
+    """Connects to `caxton agent connect`, or raises `NotRunning`."""
+    return Agent(Connection(default_socket() if socket is None else Path(socket)))
+
+
+class Agent:
+    """A connection to the agent. Its methods block, and several threads may call them."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._receiving = threading.Lock()
+
+    def __enter__(self) -> Agent:
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connection. `messages` and `serve` end; open requests raise `Disconnected`."""
+        self._connection.close()
+
+    def send(self, to: str, content: Content = "", *, key: str | None = None, **fields: Unpack[Fields]) -> Sent:
+        """Returns when the message is accepted, and stored if it is durable.
+
+        A message with a `key` is durable, and is sent once however often the call is repeated.
+        """
+        if key is None:
+            line = {"type": "send", "message": encode(to, content, fields)}
+        else:
+            line = {"type": "send", "message": encode(to, content, {"durable": True, **fields}), "key": key}
+        sent = self._connection.request(line)
+        return Sent(sent["id"], sent["conversation"], sent["trace"], sent["duplicate"])
+
+    def ask(self, to: str, content: Content = "", *, timeout: float = 30.0, **fields: Unpack[Fields]) -> Message:
+        """Returns the reply, which may be a `refuse` or a `failure`. Raises `NoReply` after `timeout` seconds."""
+        return self._connection.ask(encode(to, content, fields), timeout)
+
+    def find(self, service: str) -> list[str]:
+        """The agents that offer a service."""
+        return list(self._connection.request({"type": "find", "service": service})["agents"])
+
+    def status(self) -> dict[str, Any]:
+        """The fields of `caxton agent status -o json`."""
+        status = self._connection.request({"type": "status"})
+        return {name: value for name, value in status.items() if name not in ("type", "ref")}
+
+    def messages(self, timeout: float | None = None) -> Iterable[Incoming]:
+        """The messages to the agent, one at a time, until `close` or until none arrives for `timeout` seconds.
+
+        A message that has not ended is done when the loop continues. It fails with retry if the loop is left.
+        """
+        return Messages(self._connection, self._receiving, timeout)
+
+    def serve(self, handler: Callable[[Incoming], Content | None]) -> None:
+        """Calls the handler for each message until `close`, and replies with its result unless that is `None`.
+
+        An exception is logged, and fails the message with retry. The sender learns only its type.
+        """
+        for message in self.messages():
+            try:
+                content = handler(message)
+                if content is not None:
+                    message.reply(content)
+            except Exception as error:
+                log.exception("the handler of message %s has failed", message.id)
+                # If the connection is lost, the loop reports that.
+                if not message.is_ended:
+                    with contextlib.suppress(Disconnected):
+                        message.fail(f"the handler raised {type(error).__name__}", retry=True)

@@ -1,0 +1,96 @@
+"""Receiving: the loop over the agent's messages, and the end of each one."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from .connection import Connection
+from .errors import Disconnected, Error
+from .message import Content, Fields, Line, Message, encode
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+LISTEN, PAUSE = {"type": "listen"}, {"type": "pause"}
+
+
+class Incoming(Message):
+    """A message that is being handled. `reply`, `done` or `fail` ends it, once."""
+
+    _connection: Connection
+    _outgoing: list[Line]
+    is_ended: bool
+
+    @classmethod
+    def _begin(cls, connection: Connection, line: Line) -> Incoming:
+        message = cls.parse(line)
+        message._connection, message._outgoing, message.is_ended = connection, [], False
+        return message
+
+    def reply(self, content: Content = "", **fields: Unpack[Fields]) -> None:
+        """Ends the message with a reply to its sender."""
+        self._end({"type": "done", "send": [*self._outgoing, encode(None, content, fields)]})
+
+    def send(self, to: str, content: Content = "", **fields: Unpack[Fields]) -> None:
+        """Adds a message that is sent when this one is done: once, and not if this one fails."""
+        self._require_open()
+        self._outgoing.append(encode(to, content, fields))
+
+    def ask(self, to: str, content: Content = "", *, timeout: float = 30.0, **fields: Unpack[Fields]) -> Message:
+        """As `Agent.ask`, in the trace and the conversation of this message, and with its delivery mode."""
+        self._require_open()
+        return self._connection.ask(encode(to, content, {"cause": self.id, **fields}), timeout)
+
+    def done(self) -> None:
+        """Ends the message without a reply."""
+        self._end({"type": "done", "send": self._outgoing})
+
+    def fail(self, reason: str, *, retry: bool = False) -> None:
+        """Ends the message with a `failure` for its sender. With `retry`, a durable one is delivered again first."""
+        self._end({"type": "fail", "reason": reason, "retry": retry})
+
+    def _end(self, line: Line) -> None:
+        self._require_open()
+        # Without the pause, the next message would arrive even if the program leaves the loop.
+        self._connection.write(PAUSE, {**line, "id": self.id})
+        self.is_ended = True
+
+    def _require_open(self) -> None:
+        if self.is_ended:
+            raise Error("ended", f"message `{self.id}` has ended already")
+
+
+class Messages:
+    """The agent's messages. It is not an iterator: each loop owns one, which is finalized when the loop is left."""
+
+    def __init__(self, connection: Connection, receiving: threading.Lock, timeout: float | None) -> None:
+        self._connection, self._receiving, self._timeout = connection, receiving, timeout
+
+    def __iter__(self) -> Iterator[Incoming]:
+        if not self._receiving.acquire(blocking=False):
+            raise Error("receiving", "another loop already receives the messages of this connection")
+        message = None
+        try:
+            while message := self._next():
+                yield message
+                if not message.is_ended:
+                    message.done()
+        except Disconnected:
+            if not self._connection.is_closed:
+                raise
+        finally:
+            with contextlib.suppress(Disconnected):
+                # An exception and `break` look the same from here.
+                if message and not message.is_ended:
+                    message.fail("the program left its loop before the message had ended", retry=True)
+                else:
+                    self._connection.write(PAUSE)
+            self._receiving.release()
+
+    def _next(self) -> Incoming | None:
+        self._connection.write(LISTEN)
+        line = self._connection.receive(self._timeout)
+        return Incoming._begin(self._connection, line) if line else None

@@ -1,0 +1,189 @@
+//! Reaches one of several gateways. Each attempt has a head start on the next, and the first handshake wins (RFC 8305).
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use quinn::{Connection, Endpoint, EndpointConfig};
+use rustls::sign::CertifiedKey;
+use tokio::{
+    net::lookup_host,
+    time::{sleep, timeout},
+};
+
+use super::DeviceError;
+use crate::protocol::{
+    CloseCode, PORT,
+    tls::{Anchor, DeviceTls, SERVER_NAME},
+};
+
+const HEAD_START: Duration = Duration::from_millis(500);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Addresses of one name that are tried.
+const ADDRESSES_MAX: usize = 8;
+const SOCKET_BUFFER_BYTES: usize = 2 << 20;
+
+/// A completed handshake. Dropping it closes the connection without ending its session.
+#[derive(Debug)]
+pub(super) struct Dialled {
+    pub(super) gateway: String,
+    pub(super) endpoint: Endpoint,
+    pub(super) connection: Connection,
+}
+
+impl Drop for Dialled {
+    fn drop(&mut self) {
+        CloseCode::Moving.because("").send(&self.connection);
+    }
+}
+
+/// A gateway as people write it, as `HOST:PORT`.
+pub fn with_port(text: &str) -> Result<String, String> {
+    let text = text.trim();
+    let bare = text
+        .strip_prefix('[')
+        .and_then(|text| text.strip_suffix(']'))
+        .unwrap_or(text);
+    if let Ok(address) = text.parse().or_else(|_no_port| {
+        bare.parse::<IpAddr>()
+            .map(|address| SocketAddr::new(address, PORT))
+    }) {
+        return Ok(address.to_string());
+    }
+    let (host, port) = text
+        .split_once(':')
+        .map_or((text, Some(PORT)), |(host, port)| (host, port.parse().ok()));
+    let is_host = !host.is_empty()
+        && host
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    match port.filter(|port| is_host && *port > 0) {
+        Some(port) => Ok(format!("{}:{port}", host.to_ascii_lowercase())),
+        None => Err(format!(
+            "expected HOST or HOST:PORT, where PORT is the gateway's UDP port ({PORT})"
+        )),
+    }
+}
+
+/// The first success of attempts that begin one after the other, or all errors.
+async fn first_of<T>(
+    attempts: impl IntoIterator<Item = impl Future<Output = Result<T, Vec<String>>>>,
+) -> Result<T, Vec<String>> {
+    let (mut waiting, mut running, mut errors) = (
+        attempts.into_iter().peekable(),
+        FuturesUnordered::new(),
+        Vec::new(),
+    );
+    loop {
+        running.extend(waiting.next());
+        tokio::select! {
+            ended = running.next() => match ended {
+                Some(Ok(value)) => return Ok(value),
+                Some(Err(reasons)) => errors.extend(reasons),
+                None => return Err(errors),
+            },
+            () = sleep(HEAD_START), if waiting.peek().is_some() => {}
+        }
+    }
+}
+
+/// Connects for a session with `own`, otherwise for an enrolment.
+pub(super) async fn dial(
+    gateways: &[String],
+    anchor: &Anchor,
+    own: Option<&Arc<CertifiedKey>>,
+) -> Result<Dialled, DeviceError> {
+    let attempts: Vec<_> = gateways
+        .iter()
+        .map(|gateway| dial_name(gateway, anchor, own))
+        .collect();
+    first_of(attempts).await.map_err(DeviceError::Unreachable)
+}
+
+async fn dial_name(
+    gateway: &str,
+    anchor: &Anchor,
+    own: Option<&Arc<CertifiedKey>>,
+) -> Result<Dialled, Vec<String>> {
+    let addresses = timeout(HANDSHAKE_TIMEOUT, lookup_host(gateway))
+        .await
+        .ok()
+        .and_then(Result::ok);
+    let addresses =
+        addresses.ok_or_else(|| vec![format!("{gateway}: the name cannot be resolved")])?;
+    let attempts: Vec<_> = addresses
+        .take(ADDRESSES_MAX)
+        .map(|address| dial_address(gateway, address, anchor, own))
+        .collect();
+    first_of(attempts).await.map_err(|mut reasons| {
+        reasons.dedup();
+        reasons
+    })
+}
+
+async fn dial_address(
+    gateway: &str,
+    address: SocketAddr,
+    anchor: &Anchor,
+    own: Option<&Arc<CertifiedKey>>,
+) -> Result<Dialled, Vec<String>> {
+    let failed = |reason: &dyn std::fmt::Display| vec![format!("{gateway}: {reason}")];
+    let endpoint = endpoint(address).map_err(|error| failed(&error))?;
+    let tls = Arc::new(DeviceTls {
+        anchor: anchor.clone(),
+        rejected: OnceLock::new(),
+    });
+    let connecting = endpoint
+        .connect_with(tls.config(own.cloned()), address, SERVER_NAME)
+        .map_err(|error| failed(&error))?;
+    match timeout(HANDSHAKE_TIMEOUT, connecting).await {
+        Ok(Ok(connection)) => Ok(Dialled { gateway: gateway.to_owned(), endpoint, connection }),
+        Ok(Err(quinn::ConnectionError::ConnectionClosed(close))) => Err(failed(&match u64::from(close.error_code) {
+            0x2 => "the gateway has too many new connections from this address (remote.connections_per_s)".to_owned(),
+            0x178 => "this port is not that of a gateway for remote agents".to_owned(),
+            _ => crate::protocol::printable(&close.to_string()),
+        })),
+        Ok(Err(error)) => Err(tls.rejected.get().map_or_else(|| failed(&error), |reason| failed(reason))),
+        Err(_late) => Err(failed(&"no answer over UDP")),
+    }
+}
+
+/// A socket without an address of its own, so that it follows the device to another network.
+fn endpoint(to: SocketAddr) -> std::io::Result<Endpoint> {
+    let any: IpAddr = if to.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket2::SockRef::from(&socket).set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+    Endpoint::new(
+        EndpointConfig::default(),
+        None,
+        socket,
+        caxton_mesh::runtime(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gateway_is_read_as_people_write_it() {
+        for (text, expected) in [
+            ("Gateway.Example", Some("gateway.example:4600")),
+            (" 192.0.2.1:47 ", Some("192.0.2.1:47")),
+            ("2001:db8::1", Some("[2001:db8::1]:4600")),
+            ("[2001:db8::1]", Some("[2001:db8::1]:4600")),
+            ("https://gateway.example:8443", None),
+            ("gateway.example:", None),
+            ("", None),
+        ] {
+            assert_eq!(with_port(text).ok().as_deref(), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,437 @@
+//! Shares a device's link between its programs, and hides reconnects from them. Pure: times are those of a monotonic clock.
+//!
+//! After a reset the gateway delivers a message again. A program that still has it does not receive it twice, and a `done` that was
+//! lost is repeated.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use caxton_capabilities::{MessageId, hex::hex};
+
+use crate::protocol::{Event, OPEN_REQUESTS_MAX, Request, line, random};
+
+pub(super) type ProgramId = u64;
+
+/// How long a request waits for a connection.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Requests that wait for a connection or a place. Then programs are no longer read.
+const WAITING_MAX: usize = 64;
+/// Messages that are remembered. There are several only after timeouts.
+const REMEMBERED_MAX: usize = 16;
+
+#[derive(Debug)]
+pub(super) enum Effect {
+    ToGateway(Bytes),
+    ToProgram(ProgramId, Bytes),
+}
+
+#[derive(Debug)]
+struct Open {
+    program: ProgramId,
+    /// The program's own `ref`.
+    r#ref: u64,
+    line: Bytes,
+    is_repeatable: bool,
+    is_repeated: bool,
+    since: Duration,
+}
+
+#[derive(Debug)]
+enum Handling {
+    By(ProgramId),
+    Done(Bytes),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Switchboard {
+    /// The limit of a line; `None` without a connection.
+    line_bytes_max: Option<usize>,
+    last_ref: u64,
+    open: BTreeMap<u64, Open>,
+    waiting: BTreeMap<u64, Open>,
+    /// The last one receives the messages.
+    listeners: Vec<ProgramId>,
+    handled: VecDeque<(MessageId, Handling)>,
+    pub(super) effects: Vec<Effect>,
+}
+
+impl Switchboard {
+    pub(super) fn has_room(&self) -> bool {
+        self.waiting.len() < WAITING_MAX
+    }
+
+    pub(super) fn is_listening(&self) -> bool {
+        !self.listeners.is_empty()
+    }
+
+    /// Whether a program waits for an answer.
+    pub(super) fn owes(&self, program: ProgramId) -> bool {
+        self.open
+            .values()
+            .chain(self.waiting.values())
+            .any(|open| open.program == program)
+    }
+
+    fn tell(&mut self, program: ProgramId, event: &Event) {
+        self.effects.push(Effect::ToProgram(program, line(event)));
+    }
+
+    fn send(&mut self, line: Bytes) {
+        self.effects
+            .extend(self.line_bytes_max.map(|_| Effect::ToGateway(line)));
+    }
+
+    pub(super) fn request(&mut self, program: ProgramId, mut request: Request, now: Duration) {
+        let mut is_repeatable = matches!(request, Request::Find { .. });
+        if let Request::Send { message, key, .. } = &mut request
+            && message.delivery.as_deref() == Some("at-least-once")
+        {
+            key.get_or_insert_with(|| hex(&random::<16>()));
+            is_repeatable = true;
+        }
+        match &mut request {
+            Request::Send { r#ref, .. }
+            | Request::Ask { r#ref, .. }
+            | Request::Find { r#ref, .. }
+            | Request::Status { r#ref } => {
+                self.last_ref += 1;
+                let r#ref = std::mem::replace(r#ref, self.last_ref);
+                self.waiting.insert(
+                    self.last_ref,
+                    Open {
+                        program,
+                        r#ref,
+                        line: line(&request),
+                        is_repeatable,
+                        is_repeated: false,
+                        since: now,
+                    },
+                );
+                self.flush();
+            }
+            Request::Listen => self.set_listening(program, true),
+            Request::Pause => self.set_listening(program, false),
+            &mut (Request::Done { id, .. } | Request::Fail { id, .. } | Request::Return { id }) => {
+                self.end(program, id, &request)
+            }
+        }
+    }
+
+    fn set_listening(&mut self, program: ProgramId, is_listening: bool) {
+        let was_listening = self.is_listening();
+        self.listeners.retain(|other| *other != program);
+        self.listeners.extend(is_listening.then_some(program));
+        if was_listening != self.is_listening() {
+            self.send(line(if is_listening {
+                &Request::Listen
+            } else {
+                &Request::Pause
+            }));
+        }
+    }
+
+    fn end(&mut self, program: ProgramId, id: MessageId, request: &Request) {
+        let own = self.handled.iter().position(|(known, handling)| {
+            *known == id && matches!(handling, Handling::By(by) if *by == program)
+        });
+        if own.and_then(|at| self.handled.remove(at)).is_none() {
+            return self.tell(
+                program,
+                &Event::error(
+                    None,
+                    "invalid",
+                    format!("message {id} is not one that this client handles"),
+                ),
+            );
+        }
+        let ending = line(request);
+        if self.line_bytes_max.is_some_and(|most| ending.len() > most) {
+            let reason = "the messages in `done` are too large";
+            self.tell(program, &Event::error(None, "too-large", reason));
+            return self.send(line(&Request::Fail {
+                id,
+                reason: reason.to_owned(),
+                retry: false,
+            }));
+        }
+        if matches!(request, Request::Done { .. }) {
+            self.handled
+                .push_front((id, Handling::Done(ending.clone())));
+        }
+        self.send(ending);
+        // It implies a pause, and another program may listen.
+        if matches!(request, Request::Return { .. }) && self.is_listening() {
+            self.send(line(&Request::Listen));
+        }
+    }
+
+    /// Sends the requests that wait, as far as the gateway has room.
+    fn flush(&mut self) {
+        while let Some(most) = self
+            .line_bytes_max
+            .filter(|_| self.open.len() < OPEN_REQUESTS_MAX)
+            && let Some((number, open)) = self.waiting.pop_first()
+        {
+            if open.line.len() > most {
+                self.tell(
+                    open.program,
+                    &Event::error(
+                        Some(open.r#ref),
+                        "too-large",
+                        "the message is larger than messages.bytes_max",
+                    ),
+                );
+            } else {
+                self.send(open.line.clone());
+                self.open.insert(number, open);
+            }
+        }
+    }
+
+    pub(super) fn event(&mut self, received: Bytes, now: Duration) {
+        match serde_json::from_slice(&received).unwrap_or(Event::Unknown) {
+            Event::Unknown => {}
+            Event::Reset => self.reset(self.line_bytes_max, now),
+            Event::Message { message } => self.deliver(message.id, received),
+            // It refuses the last `done`, which must not be repeated.
+            Event::Error { r#ref: None, .. } => {
+                self.handled
+                    .retain(|(_, handling)| matches!(handling, Handling::By(_)));
+                self.effects.extend(
+                    self.listeners
+                        .last()
+                        .map(|program| Effect::ToProgram(*program, received)),
+                );
+            }
+            mut answer => {
+                let Some((r#ref, open)) = answer
+                    .ref_mut()
+                    .and_then(|r#ref| self.open.remove(r#ref).map(|open| (r#ref, open)))
+                else {
+                    return;
+                };
+                *r#ref = open.r#ref;
+                self.tell(open.program, &answer);
+                self.flush();
+            }
+        }
+    }
+
+    fn deliver(&mut self, id: MessageId, received: Bytes) {
+        match (
+            self.handled.iter().find(|(known, _)| *known == id),
+            self.listeners.last(),
+        ) {
+            (Some((_, Handling::By(_))), _) => {}
+            (Some((_, Handling::Done(done))), _) => self.send(done.clone()),
+            (None, None) => self.send(line(&Request::Return { id })),
+            (None, Some(&program)) => {
+                self.handled.truncate(REMEMBERED_MAX - 1);
+                self.handled.push_front((id, Handling::By(program)));
+                self.effects.push(Effect::ToProgram(program, received));
+            }
+        }
+    }
+
+    /// The link was lost or replaced: `line_bytes_max` is that of the new one.
+    pub(super) fn reset(&mut self, line_bytes_max: Option<usize>, now: Duration) {
+        self.line_bytes_max = line_bytes_max;
+        for (number, open) in std::mem::take(&mut self.open) {
+            if open.is_repeatable {
+                self.waiting.insert(
+                    number,
+                    Open {
+                        since: now,
+                        is_repeated: true,
+                        ..open
+                    },
+                );
+            } else {
+                let reason = "the connection was lost or the agent has moved; the message may have been sent";
+                self.tell(
+                    open.program,
+                    &Event::error(Some(open.r#ref), "interrupted", reason),
+                );
+            }
+        }
+        // A message that is not durable is not delivered again, and may still wait for its end.
+        if let Some((_, Handling::Done(done))) = self.handled.front() {
+            self.send(done.clone());
+        }
+        if self.is_listening() {
+            self.send(line(&Request::Listen));
+        }
+        self.flush();
+    }
+
+    /// Answers the requests that have waited too long for a connection, which is missing for `reason`.
+    pub(super) fn tick(&mut self, now: Duration, reason: &str) {
+        let is_late =
+            |open: &Open| self.line_bytes_max.is_none() && now >= open.since + CONNECTION_TIMEOUT;
+        let late: Vec<_> = self
+            .waiting
+            .extract_if(.., |_, open| is_late(open))
+            .collect();
+        for (_, open) in late {
+            let kind = if open.is_repeated {
+                "interrupted"
+            } else {
+                "unreachable"
+            };
+            self.tell(
+                open.program,
+                &Event::error(
+                    Some(open.r#ref),
+                    kind,
+                    format!("the device is not connected: {reason}"),
+                ),
+            );
+        }
+    }
+
+    /// A program has closed its socket. Its requests are still sent.
+    pub(super) fn leave(&mut self, program: ProgramId) {
+        let has_paused = !self.listeners.contains(&program);
+        self.set_listening(program, false);
+        let own = self
+            .handled
+            .iter()
+            .filter(|(_, handling)| matches!(handling, Handling::By(by) if *by == program));
+        for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
+            // The message may be what has crashed the program, so this attempt counts.
+            let failed = Request::Fail {
+                id,
+                reason: "the program has ended before it handled the message".to_owned(),
+                retry: true,
+            };
+            self.end(
+                program,
+                id,
+                &if has_paused {
+                    Request::Return { id }
+                } else {
+                    failed
+                },
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const ID: &str = "msg_00000000000000000000000001";
+
+    /// The lines since the last call, each with its program; 0 is the gateway.
+    fn sent(board: &mut Switchboard) -> Vec<(ProgramId, Value)> {
+        let read = |effect| match effect {
+            Effect::ToGateway(line) => (0, serde_json::from_slice(&line).unwrap()),
+            Effect::ToProgram(program, line) => (program, serde_json::from_slice(&line).unwrap()),
+        };
+        board.effects.drain(..).map(read).collect()
+    }
+
+    fn types(board: &mut Switchboard) -> Vec<String> {
+        sent(board)
+            .iter()
+            .map(|(to, line)| format!("{to} {}", line["type"].as_str().unwrap()))
+            .collect()
+    }
+
+    fn request(board: &mut Switchboard, program: ProgramId, request: Value) {
+        board.request(
+            program,
+            serde_json::from_value(request).unwrap(),
+            Duration::ZERO,
+        );
+    }
+
+    fn deliver(board: &mut Switchboard) {
+        let message = json!({"id": ID, "performative": "request", "sender": "acme/other", "receiver": "acme/laptop", "content_type": "text/plain",
+            "conversation": "cnv_00000000000000000000000001", "trace": "1".repeat(32), "delivery": "at-least-once"});
+        board.event(
+            line(&json!({"type": "message", "message": message})),
+            Duration::ZERO,
+        );
+    }
+
+    #[test]
+    fn program_receives_a_message_once_across_reconnects() {
+        let mut board = Switchboard::default();
+        request(&mut board, 1, json!({"type": "listen"}));
+        for expected in [&["0 listen", "1 message"][..], &["0 listen"]] {
+            board.reset(Some(1_000), Duration::ZERO);
+            deliver(&mut board);
+            assert_eq!(types(&mut board), expected);
+        }
+        board.reset(None, Duration::ZERO);
+        request(&mut board, 2, json!({"type": "done", "id": ID}));
+        request(&mut board, 1, json!({"type": "done", "id": ID}));
+        board.reset(Some(1_000), Duration::ZERO);
+        deliver(&mut board);
+        assert_eq!(
+            types(&mut board),
+            ["2 error", "0 done", "0 listen", "0 done"]
+        );
+    }
+
+    #[test]
+    fn only_a_program_that_has_not_paused_fails_its_message() {
+        let mut board = Switchboard::default();
+        board.reset(Some(1_000), Duration::ZERO);
+        for (has_paused, ending) in [(true, "0 return"), (false, "0 fail")] {
+            request(&mut board, 1, json!({"type": "listen"}));
+            deliver(&mut board);
+            if has_paused {
+                request(&mut board, 1, json!({"type": "pause"}));
+            }
+            board.leave(1);
+            assert_eq!(
+                types(&mut board),
+                ["0 listen", "1 message", "0 pause", ending]
+            );
+        }
+    }
+
+    #[test]
+    fn durable_send_is_repeated_with_its_key_and_others_are_interrupted() {
+        let mut board = Switchboard::default();
+        board.reset(Some(1_000), Duration::ZERO);
+        request(
+            &mut board,
+            1,
+            json!({"type": "send", "ref": 7, "message": {"to": "echo", "delivery": "at-least-once"}}),
+        );
+        request(
+            &mut board,
+            2,
+            json!({"type": "send", "ref": 7, "message": {"to": "echo"}}),
+        );
+        let first = sent(&mut board).remove(0);
+        assert!(first.1["key"].is_string());
+        board.reset(Some(1_000), Duration::ZERO);
+        let [(2, interrupted), repeated] = &sent(&mut board)[..] else {
+            panic!("expected an error and a repetition")
+        };
+        assert_eq!(
+            (&interrupted["ref"], &interrupted["kind"], repeated),
+            (&json!(7), &json!("interrupted"), &first)
+        );
+        board.reset(None, Duration::ZERO);
+        request(&mut board, 2, json!({"type": "find", "service": "echo"}));
+        board.tick(CONNECTION_TIMEOUT, "no answer");
+        assert_eq!(
+            sent(&mut board)
+                .iter()
+                .map(|(_, line)| line["kind"].clone())
+                .collect::<Vec<_>>(),
+            ["interrupted", "unreachable"]
+        );
+    }
+}
