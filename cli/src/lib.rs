@@ -69,6 +69,7 @@ pub fn main() -> ExitCode {
         Some(first) if first == node::COMPILE => return node::compile(),
         Some(first) if first == node::WORKER => return node::worker(),
         Some(first) if first == node::TOOL => return node::tool(),
+        Some(first) if first == commands::BARE_SERVER => return commands::bare_server(),
         Some(_) | None => {}
     }
     // Prints completions and exits if a shell asks for them (`COMPLETE=bash caxton`).

@@ -9,7 +9,9 @@ const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
 #[test]
 fn benchmark_requests_are_all_answered() -> Result<()> {
     let home = Home::new(BINARY)?;
-    let args = ["bench", "--time", "300ms", "--agents", "40", "-o", "json"];
+    let args = [
+        "bench", "--time", "300ms", "--agents", "40", "--count", "6", "-o", "json",
+    ];
     let document = home.run(args)?.expect(0)?.json()?;
     let figures = document["items"].as_array().context("no items")?;
     for figure in figures {
@@ -55,6 +57,10 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "process isolation: durable messages",
         "encryption: durable messages",
         "encryption: a tenant's first agent",
+        "  memory of a session",
+        "connection, until its session is stored",
+        "a device asks an agent",
+        "revocation to closed connection",
     ] {
         let figure = named(paired)?;
         ensure!(

@@ -189,6 +189,9 @@ pub struct Bench {
     /// Numbers of agents that the part `agents` starts
     #[arg(long, value_name = "N,N", value_delimiter = ',', default_values_t = [1_000, 10_000])]
     pub agents: Vec<usize>,
+    /// Number of remote agents that the part `sessions` connects
+    #[arg(long, value_name = "N", default_value = "1000")]
+    pub count: std::num::NonZeroUsize,
     /// Folder for the data of the nodes, on the disk to measure
     #[arg(long, value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
     pub data: Option<PathBuf>,
@@ -223,6 +226,8 @@ pub enum BenchPart {
     Calls,
     /// HTTP requests of agents, with and without a secret, and 1,000 at once
     Fetch,
+    /// Sessions of remote agents: load, connections, messages and revocations, next to bare QUIC
+    Sessions,
 }
 
 /// `caxton doctor`.

@@ -1,9 +1,10 @@
-//! `caxton bench`: benchmarks nodes on this machine. This file, `api`, `revocation` and `idle` measure node processes from
+//! `caxton bench`: benchmarks nodes on this machine. This file, `api`, `revocation`, `sessions` and `idle` measure node processes from
 //! outside; the other parts are measured by the code of the node.
 
 mod api;
 mod idle;
 mod revocation;
+mod sessions;
 
 use std::time::Duration;
 
@@ -32,9 +33,10 @@ use crate::{
     render::{progress::Progress, shapes},
     values,
 };
+pub(crate) use sessions::{BARE_SERVER, bare_server};
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 13] = [
+const ALL: [BenchPart; 14] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -48,6 +50,7 @@ const ALL: [BenchPart; 13] = [
     BenchPart::Cluster,
     BenchPart::Partitions,
     BenchPart::Isolation,
+    BenchPart::Sessions,
 ];
 /// Number of node starts measured.
 const STARTS: usize = 7;
@@ -128,6 +131,9 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
             }
             BenchPart::Isolation => {
                 figures.extend(inside(&args, &progress, Part::Isolation).await?)
+            }
+            BenchPart::Sessions => {
+                figures.extend(sessions::measure(&progress, args.count.get(), args.time).await?)
             }
             BenchPart::Agents => {
                 for count in &args.agents {

@@ -41,6 +41,7 @@ pub(super) struct Node {
     /// Nodes of one cluster share it, so that they find the join token and write their contexts there.
     home: Option<Arc<TempDir>>,
     mesh_address: Option<String>,
+    gateway: Option<String>,
     took: Duration,
     ended: bool,
     // Kept open, because the node may write more lines.
@@ -69,11 +70,19 @@ impl Node {
     /// The node writes the context of that name into its own home folder. With `detached`, Ctrl-C in this terminal does not
     /// reach the node.
     pub(super) async fn start(context: &'static str, detached: bool) -> Result<Self, CliError> {
-        Self::start_in(new_home()?, context, detached, &["--ephemeral"]).await
+        Self::start_in(new_home()?, context, detached, &["--ephemeral"], &[]).await
     }
 
     /// Starts a cluster with a node for each context. The nodes keep their data until all of them are dropped.
     pub(super) async fn start_cluster(contexts: &[&'static str]) -> Result<Vec<Self>, CliError> {
+        Self::start_with(contexts, &[]).await
+    }
+
+    /// The same with variables for their environment.
+    pub(super) async fn start_with(
+        contexts: &[&'static str],
+        variables: &[(&str, String)],
+    ) -> Result<Vec<Self>, CliError> {
         let home = new_home()?;
         let mut nodes: Vec<Self> = Vec::with_capacity(contexts.len());
         for &context in contexts {
@@ -82,7 +91,7 @@ impl Node {
                 .iter()
                 .flat_map(|seed| ["--join", seed.as_str()])
                 .collect();
-            nodes.push(Self::start_in(Arc::clone(&home), context, false, &join).await?);
+            nodes.push(Self::start_in(Arc::clone(&home), context, false, &join, variables).await?);
         }
         Ok(nodes)
     }
@@ -92,6 +101,7 @@ impl Node {
         context: &'static str,
         detached: bool,
         more: &[&str],
+        variables: &[(&str, String)],
     ) -> Result<Self, CliError> {
         let failed = |error: std::io::Error| not_started(&error);
         let log = fs::File::create(home.path().join(log_name(context))).map_err(failed)?;
@@ -113,6 +123,7 @@ impl Node {
             .env("XDG_DATA_HOME", home.path().join("data"))
             .env("TMPDIR", home.path())
             .env_remove("CAXTON_CONFIG")
+            .envs(variables.iter().cloned())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log);
@@ -126,6 +137,7 @@ impl Node {
             context,
             home: Some(home),
             mesh_address: None,
+            gateway: None,
             took: Duration::ZERO,
             ended: false,
             _stdout: None,
@@ -150,8 +162,8 @@ impl Node {
             }
             Ok(Ok(None)) => return Err(self.not_ready("the node exited before it was ready")),
             Ok(Ok(Some(ready))) => {
-                let address = ready.get("mesh_address").and_then(Value::as_str);
-                self.mesh_address = address.map(str::to_owned);
+                let address = |field| ready.get(field).and_then(Value::as_str).map(str::to_owned);
+                (self.mesh_address, self.gateway) = (address("mesh_address"), address("gateway"));
             }
         }
         self._stdout = Some(reader.into_inner());
@@ -177,6 +189,11 @@ impl Node {
     /// Time from the start of the process until it was ready.
     pub(super) fn took_us(&self) -> u64 {
         u64::try_from(self.took.as_micros()).unwrap_or(u64::MAX)
+    }
+
+    /// Where remote agents reach it.
+    pub(super) fn gateways(&self) -> Vec<String> {
+        self.gateway.iter().cloned().collect()
     }
 
     /// The contexts that the node wrote.

@@ -53,6 +53,8 @@ mod topics;
 mod trace;
 mod waiting;
 
+pub(crate) use bench::{BARE_SERVER, bare_server};
+
 use std::time::Duration;
 
 use caxton_api::{

@@ -76,6 +76,14 @@ impl Site {
     /// # Errors
     /// A node does not start.
     pub async fn create(binary: &str) -> Result<Option<Self>> {
+        Self::create_with(binary, &[]).await
+    }
+
+    /// The same, with variables for all nodes.
+    ///
+    /// # Errors
+    /// As [`Self::create`].
+    pub async fn create_with(binary: &str, variables: &[(&str, &str)]) -> Result<Option<Self>> {
         let Some(network) = Network::new(MACHINES + 1)? else {
             return Ok(None);
         };
@@ -91,6 +99,9 @@ impl Site {
         };
         for machine in 0..MACHINES {
             site.build(binary, machine, &clock)?;
+            for (name, value) in variables {
+                site.machine_mut(machine)?.home.set(name, *value);
+            }
         }
         let (data, passphrase) = (site.data(0)?, site.path(0, "passphrase")?);
         let init = [

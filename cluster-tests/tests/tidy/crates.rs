@@ -85,6 +85,30 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node/remote",
+        &[
+            "caxton-capabilities",
+            "caxton-files",
+            "caxton-mesh",
+            "caxton-pkcs11",
+            "caxton-pki",
+        ],
+    ),
+    (
+        "node/devices",
+        &[
+            "caxton-actors",
+            "caxton-audit",
+            "caxton-capabilities",
+            "caxton-config",
+            "caxton-control",
+            "caxton-mesh",
+            "caxton-partitions",
+            "caxton-pki",
+            "caxton-remote",
+        ],
+    ),
+    (
         "node/http",
         &[
             "caxton-actors",
@@ -93,6 +117,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-capabilities",
             "caxton-config",
             "caxton-control",
+            "caxton-devices",
             "caxton-egress",
             "caxton-files",
             "caxton-jwt",
@@ -114,11 +139,13 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-capabilities",
             "caxton-config",
             "caxton-control",
+            "caxton-devices",
             "caxton-egress",
             "caxton-files",
             "caxton-http",
             "caxton-partitions",
             "caxton-pki",
+            "caxton-remote",
             "caxton-runtime",
             "caxton-sandbox",
             "caxton-store",
@@ -133,6 +160,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-node",
             "caxton-pki",
             "caxton-policy",
+            "caxton-remote",
         ],
     ),
     (
@@ -280,6 +308,14 @@ const FORBIDDEN_APIS: &[(&str, &[&str])] = &[
     (
         "node/http/src",
         &["caxton_node", "quinn", "chitchat", "wasmtime", "redb"],
+    ),
+    (
+        "node/remote/src",
+        &["SystemTime::now", "axum", "wasmtime", "redb"],
+    ),
+    (
+        "node/devices/src",
+        &["SystemTime::now", "axum", "quinn", "wasmtime", "redb"],
     ),
     ("node/src", &["caxton_cli", "quinn", "chitchat", "redb"]),
     ("cli/src", &["caxton_actors", "caxton_sandbox"]),

@@ -55,6 +55,7 @@ pub struct SessionView {
     pub address: SocketAddr,
     pub opened_ms: u64,
     pub heartbeat_age: Duration,
+    pub heartbeat_took: Option<Duration>,
     pub rtt: Option<Duration>,
     pub posture: Posture,
     /// The fingerprint of its certificate.
@@ -118,6 +119,7 @@ impl Devices {
             address: session.address(),
             opened_ms: record.opened_ms,
             heartbeat_age: session.heartbeat_age(),
+            heartbeat_took: session.heartbeat_took(),
             rtt: Some(session.round_trip()),
             posture: session.posture(),
             certificate: session.certificate.to_string(),

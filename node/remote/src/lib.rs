@@ -8,6 +8,7 @@
 //! | [`lease`] | which connection has an agent's session, and until when (pure) |
 //! | [`tunnel`] | IP packets between devices: flows, routes, the network interface |
 //! | [`device`] | a device's end: its key and folder, enrolment, the connection, local programs |
+//! | [`bare`] | QUIC without all that, for the benchmark |
 #![forbid(unsafe_code)]
 #![expect(
     missing_docs,
@@ -15,6 +16,7 @@
     reason = "a name that needs no comment has none, and errors are documented where they are defined"
 )]
 
+pub mod bare;
 pub mod device;
 pub mod gateway;
 pub mod lease;

@@ -144,6 +144,9 @@ pub struct Session {
     pub opened_at: String,
     /// Time since the last heartbeat.
     pub heartbeat_age_us: u64,
+    /// Time that the last heartbeat took, from its challenge until the gateway had verified it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heartbeat_us: Option<u64>,
     /// Round-trip time to the device.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rtt_us: Option<u64>,

@@ -34,6 +34,8 @@ const QUEUE_MAX: usize = 16 * OPEN_REQUESTS_MAX;
 /// The bytes of all that wait on this node, above which each agent may have only one.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 const CALLS_MAX: usize = 4 * OPEN_REQUESTS_MAX;
+/// How long messages wait for a program that has paused between two of them.
+const PAUSE_GRACE: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT_MS: u64 = 30_000;
 const CALL_TIMEOUT_MS_MAX: u64 = 600_000;
 
@@ -170,8 +172,12 @@ impl Devices {
         let listen = |is_listening: bool| {
             presence.change(|state| {
                 let link = state.link_of(&client.node, client.connection)?;
+                let had_listener = !link.listeners.is_empty();
                 link.listeners.retain(|listener| *listener != client.id);
                 link.listeners.extend(is_listening.then_some(client.id));
+                if had_listener && link.listeners.is_empty() {
+                    state.grace = Some(tokio::time::Instant::now() + PAUSE_GRACE);
+                }
                 None
             })
         };

@@ -322,6 +322,7 @@ impl Devices {
                 address: open.record.origin.address,
                 opened_ms: open.record.opened_ms,
                 heartbeat_age: open.last_heartbeat.elapsed(),
+                heartbeat_took: None,
                 rtt: None,
                 posture: Posture::default(),
                 certificate: String::new(),

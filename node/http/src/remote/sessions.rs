@@ -208,6 +208,7 @@ fn shape(session: SessionView, access: &Access) -> Session {
         address: session.address.to_string(),
         opened_at: rfc3339_ms(session.opened_ms),
         heartbeat_age_us: micros(session.heartbeat_age),
+        heartbeat_us: session.heartbeat_took.map(micros),
         rtt_us: session.rtt.map(micros),
         posture: Posture {
             os: session.posture.os,

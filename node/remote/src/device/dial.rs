@@ -28,16 +28,35 @@ const SOCKET_BUFFER_BYTES: usize = 2 << 20;
 
 /// A completed handshake. Dropping it closes the connection without ending its session.
 #[derive(Debug)]
-pub(super) struct Dialled {
+pub(crate) struct Dialled {
     pub(super) gateway: String,
     pub(super) endpoint: Endpoint,
-    pub(super) connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 impl Drop for Dialled {
     fn drop(&mut self) {
         CloseCode::Moving.because("").send(&self.connection);
     }
+}
+
+/// One IPv4 socket for many connections of a load generator. A device has one for each.
+#[derive(Clone, Debug)]
+pub struct SharedSocket(Endpoint);
+
+impl SharedSocket {
+    pub fn bind() -> std::io::Result<Self> {
+        endpoint((Ipv4Addr::LOCALHOST, 0).into()).map(Self)
+    }
+}
+
+/// The device's part in a handshake.
+#[derive(Clone, Copy)]
+pub(super) struct Caller<'a> {
+    pub(super) anchor: &'a Anchor,
+    /// `None` for an enrolment.
+    pub(super) own: Option<&'a Arc<CertifiedKey>>,
+    pub(super) socket: Option<&'a SharedSocket>,
 }
 
 /// A gateway as people write it, as `HOST:PORT`.
@@ -90,24 +109,15 @@ async fn first_of<T>(
     }
 }
 
-/// Connects for a session with `own`, otherwise for an enrolment.
-pub(super) async fn dial(
-    gateways: &[String],
-    anchor: &Anchor,
-    own: Option<&Arc<CertifiedKey>>,
-) -> Result<Dialled, DeviceError> {
+pub(super) async fn dial(gateways: &[String], caller: Caller<'_>) -> Result<Dialled, DeviceError> {
     let attempts: Vec<_> = gateways
         .iter()
-        .map(|gateway| dial_name(gateway, anchor, own))
+        .map(|gateway| dial_name(gateway, caller))
         .collect();
     first_of(attempts).await.map_err(DeviceError::Unreachable)
 }
 
-async fn dial_name(
-    gateway: &str,
-    anchor: &Anchor,
-    own: Option<&Arc<CertifiedKey>>,
-) -> Result<Dialled, Vec<String>> {
+async fn dial_name(gateway: &str, caller: Caller<'_>) -> Result<Dialled, Vec<String>> {
     let addresses = timeout(HANDSHAKE_TIMEOUT, lookup_host(gateway))
         .await
         .ok()
@@ -116,7 +126,7 @@ async fn dial_name(
         addresses.ok_or_else(|| vec![format!("{gateway}: the name cannot be resolved")])?;
     let attempts: Vec<_> = addresses
         .take(ADDRESSES_MAX)
-        .map(|address| dial_address(gateway, address, anchor, own))
+        .map(|address| dial_address(gateway, address, caller))
         .collect();
     first_of(attempts).await.map_err(|mut reasons| {
         reasons.dedup();
@@ -127,17 +137,19 @@ async fn dial_name(
 async fn dial_address(
     gateway: &str,
     address: SocketAddr,
-    anchor: &Anchor,
-    own: Option<&Arc<CertifiedKey>>,
+    caller: Caller<'_>,
 ) -> Result<Dialled, Vec<String>> {
     let failed = |reason: &dyn std::fmt::Display| vec![format!("{gateway}: {reason}")];
-    let endpoint = endpoint(address).map_err(|error| failed(&error))?;
+    let endpoint = caller
+        .socket
+        .map_or_else(|| endpoint(address), |shared| Ok(shared.0.clone()))
+        .map_err(|error| failed(&error))?;
     let tls = Arc::new(DeviceTls {
-        anchor: anchor.clone(),
+        anchor: caller.anchor.clone(),
         rejected: OnceLock::new(),
     });
     let connecting = endpoint
-        .connect_with(tls.config(own.cloned()), address, SERVER_NAME)
+        .connect_with(tls.config(caller.own.cloned()), address, SERVER_NAME)
         .map_err(|error| failed(&error))?;
     match timeout(HANDSHAKE_TIMEOUT, connecting).await {
         Ok(Ok(connection)) => Ok(Dialled { gateway: gateway.to_owned(), endpoint, connection }),

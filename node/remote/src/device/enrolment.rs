@@ -11,7 +11,10 @@ use caxton_pki::{CertificateRequest, CertificateSummary, SharedSigner};
 use rcgen::SigningKey as _;
 use tokio::time::{Instant, timeout};
 
-use super::{DeviceError, Folder, Identity, KeyPlace, KeyStore, dial::dial};
+use super::{
+    DeviceError, Folder, Identity, KeyPlace, KeyStore,
+    dial::{Caller, dial},
+};
 use crate::protocol::{
     CloseCode, EnrollAnswer, EnrollIntent, EnrollLine, EnrollToken, GATEWAY_LINE_BYTES_MAX, Lines,
     RefusalKind, line, printable, proof_bytes,
@@ -82,7 +85,15 @@ impl Applicant<'_> {
     ) -> Result<Option<Granted>, DeviceError> {
         let mut gateways = self.gateways.to_vec();
         loop {
-            let dialled = dial(&gateways, anchor, None).await?;
+            let dialled = dial(
+                &gateways,
+                Caller {
+                    anchor,
+                    own: None,
+                    socket: None,
+                },
+            )
+            .await?;
             gateways.retain(|other| *other != dialled.gateway);
             let answer = timeout(
                 ANSWER_TIMEOUT,
@@ -272,8 +283,11 @@ pub async fn probe(identity: &Identity, gateway: &str) -> Result<(String, Durati
     let begun = Instant::now();
     let dialled = dial(
         &[gateway.to_owned()],
-        &Anchor::Bundle(identity.bundle.clone()),
-        None,
+        Caller {
+            anchor: &Anchor::Bundle(identity.bundle.clone()),
+            own: None,
+            socket: None,
+        },
     )
     .await?;
     let chain = dialled.connection.peer_identity().and_then(|chain| {

@@ -7,11 +7,14 @@ use caxton_pki::{CertificateDer, SharedSigner, TrustBundle};
 use quinn::{Connection, SendStream};
 use rcgen::SigningKey as _;
 use rustls::sign::CertifiedKey;
-use tokio::time::timeout;
+use tokio::{sync::Notify, time::timeout};
+
+use crate::tunnel::datagram::PROBE;
 
 use super::{
     DeviceError,
-    dial::{Dialled, dial},
+    dial::{Caller, Dialled, SharedSocket, dial},
+    service::PROBE_AFTER,
 };
 use crate::protocol::{
     CloseCode, Closed, FromDevice, FromGateway, GATEWAY_LINE_BYTES_MAX, Hello, Lines, Posture,
@@ -31,6 +34,7 @@ pub struct Credentials {
     key: SharedSigner,
     own: Arc<CertifiedKey>,
     anchor: Anchor,
+    socket: Option<SharedSocket>,
 }
 
 impl Credentials {
@@ -47,11 +51,29 @@ impl Credentials {
             )),
             key,
             anchor: Anchor::Bundle(bundle),
+            socket: None,
         }
     }
 
-    pub(super) async fn dial(&self, gateways: &[String]) -> Result<Dialled, DeviceError> {
-        dial(gateways, &self.anchor, Some(&self.own)).await
+    /// The same device, on a socket that it shares with others.
+    #[must_use]
+    pub fn on(&self, socket: Option<SharedSocket>) -> Self {
+        Self {
+            socket,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) async fn dial(&self, gateways: &[String]) -> Result<Dialled, DeviceError> {
+        dial(
+            gateways,
+            Caller {
+                anchor: &self.anchor,
+                own: Some(&self.own),
+                socket: self.socket.as_ref(),
+            },
+        )
+        .await
     }
 
     /// Connects to one of the gateways, and opens a session.
@@ -114,10 +136,20 @@ impl Link {
         self.events.next().await
     }
 
-    /// Only answers heartbeats, until the connection ends.
+    /// Only answers heartbeats and probes a silent gateway, as an idle device does, until the connection ends.
     pub async fn idle(&mut self, posture: &Posture) -> Closed {
-        let Err(closed) = self.heart.beat(|| posture.clone(), |_news| {}).await;
-        closed
+        let (connection, heard) = (&self.dialled.connection, Notify::new());
+        let probe = async {
+            loop {
+                if timeout(PROBE_AFTER, heard.notified()).await.is_err() {
+                    let _closed = connection.send_datagram(PROBE);
+                }
+            }
+        };
+        tokio::select! {
+            Err(closed) = self.heart.beat(|| posture.clone(), |_news| heard.notify_one()) => closed,
+            closed = probe => closed,
+        }
     }
 
     /// Ends the session.

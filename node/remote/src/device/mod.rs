@@ -21,7 +21,8 @@ mod programs;
 mod service;
 mod switchboard;
 
-pub use dial::with_port;
+pub(crate) use dial::Dialled;
+pub use dial::{SharedSocket, with_port};
 pub use enrolment::{Applicant, EnrollOptions, Granted, enroll, probe, unenroll};
 pub use error::DeviceError;
 pub use folder::{Folder, Identity, Record};

@@ -6,6 +6,8 @@ mod exchange;
 mod reconnect;
 mod watchdog;
 
+pub(super) use watchdog::PROBE_AFTER;
+
 use std::{
     net::Ipv4Addr,
     path::PathBuf,

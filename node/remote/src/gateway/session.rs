@@ -44,6 +44,8 @@ struct State {
     is_suspended: bool,
     posture: Posture,
     last_heartbeat: Instant,
+    challenged: Instant,
+    heartbeat_took: Option<Duration>,
     clients: BTreeMap<ClientId, Unread>,
     next_client: ClientId,
     closed: Option<Closed>,
@@ -99,6 +101,8 @@ impl Session {
             is_suspended: false,
             posture,
             last_heartbeat: Instant::now(),
+            challenged: Instant::now(),
+            heartbeat_took: None,
             clients,
             next_client: 1,
             closed: None,
@@ -154,6 +158,11 @@ impl Session {
 
     pub fn heartbeat_age(&self) -> Duration {
         locked(&self.state).last_heartbeat.elapsed()
+    }
+
+    /// The time from when the last answered challenge was due until its heartbeat was verified.
+    pub fn heartbeat_took(&self) -> Option<Duration> {
+        locked(&self.state).heartbeat_took
     }
 
     /// Closes the connection now. Returns the first reason, which may be an earlier one.
@@ -275,7 +284,11 @@ impl Session {
 
     pub(super) fn tick(&self) -> Option<Step> {
         let mut state = locked(&self.state);
+        let due = self.begun.0 + state.pulse.due();
         let step = state.pulse.tick(self.begun.0.elapsed(), random);
+        if matches!(step, Some(Step::Challenge { .. })) {
+            state.challenged = due;
+        }
         state.is_suspended |= step == Some(Step::Suspend);
         step
     }
@@ -296,6 +309,7 @@ impl Session {
         pulse.heartbeat(self.begun.0.elapsed(), self.generation_of(token), is_signed)?;
         let mut state = locked(&self.state);
         (state.pulse, state.posture, state.last_heartbeat) = (pulse, posture, Instant::now());
+        state.heartbeat_took = Some(state.challenged.elapsed());
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// How often a link is looked at.
 pub(super) const TICK: Duration = Duration::from_millis(250);
 /// The silence before a probe. 10,000 idle devices cost their gateway 2,000 packets a second.
-const IDLE: Duration = Duration::from_secs(4);
+pub(in crate::device) const PROBE_AFTER: Duration = Duration::from_secs(4);
 /// The same if data was sent since.
 const UNANSWERED: Duration = Duration::from_millis(500);
 /// From the first probe until another connection is tried.
@@ -45,7 +45,7 @@ impl Watchdog {
             };
         }
         let limit = if sent == self.counts.1 {
-            IDLE.min(heartbeat / 2)
+            PROBE_AFTER.min(heartbeat / 2)
         } else {
             UNANSWERED
         };

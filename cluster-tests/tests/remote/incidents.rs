@@ -1,0 +1,163 @@
+//! A session ends as soon as its heartbeat, its policy or its authority does.
+
+use std::fs;
+
+use anyhow::Result;
+use caxton_cluster_tests::operator::until;
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::{Cluster, Single};
+
+async fn until_state(cluster: &impl Cluster, state: Option<&str>) -> Result<()> {
+    let has_state = async || {
+        Ok((cluster
+            .sessions()?
+            .first()
+            .and_then(|session| session["state"].as_str())
+            == state)
+            .then_some(()))
+    };
+    until(&format!("a session that is {state:?}"), has_state).await
+}
+
+#[tokio::test]
+async fn one_missed_heartbeat_suspends_and_the_next_ends() -> Result<()> {
+    let node = Single::start(&[("heartbeat_interval", "4s"), ("token_rotation", "1s")])?;
+    let device = node.connected("laptop").await?;
+    let (first, mut program) = (device.status().await?, device.program().await?);
+    program.listen().await?;
+    device.signal(Signal::STOP)?;
+    until_state(&node, Some("suspended")).await?;
+    node.try_run(&["message", "send", "--to", "laptop", "--wait"])?
+        .expect(1)?;
+    node.run("message send --to laptop --content later --delivery at-least-once")?;
+    device.signal(Signal::CONT)?;
+    assert_eq!(program.take().await?, "later");
+    let second = device.status().await?;
+    assert_eq!(second["session"], first["session"]);
+    assert_ne!(second["token"], first["token"]);
+
+    device.signal(Signal::STOP)?;
+    until_state(&node, None).await?;
+    device.signal(Signal::CONT)?;
+    assert_ne!(
+        device.reconnected(&second).await?["session"],
+        first["session"]
+    );
+    node.until_audited("session.suspended", "laptop").await?;
+    node.until_audited("session.ended", "two heartbeats were missed")
+        .await
+}
+
+#[tokio::test]
+async fn policies_decide_by_group_posture_and_address_at_once_and_at_each_heartbeat() -> Result<()>
+{
+    let node = Single::start(&[("heartbeat_interval", "2s")])?;
+    let (mut staff, robot) = (
+        node.enrolled("laptop", "--group staff")?,
+        node.connected("robot").await?,
+    );
+    let file = staff.home.path().join("posture.json");
+    fs::write(&file, r#"{"disk_encrypted": true, "screen_lock": true}"#)?;
+    let rule = r#"@id("compliant") forbid (principal in Group::"staff", action == Action::"connect", resource)
+        unless { context has device && context.device.posture == "compliant" };"#;
+    node.apply("devices", rule)?;
+    staff
+        .connect(&["--posture-file", &file.to_string_lossy()])
+        .await?;
+    fs::write(&file, r#"{"disk_encrypted": true, "screen_lock": false}"#)?;
+    staff
+        .until_logged("denied by policy (posture `noncompliant`")
+        .await?;
+    node.until_audited("authorization.deny", "devices/compliant")
+        .await?;
+    assert!(!staff.log().contains("devices/compliant"));
+    assert_eq!(robot.status().await?["state"], "connected");
+
+    let rule = r#"@id("office") forbid (principal is Agent, action == Action::"connect", resource) when { context has address && context.address.isLoopback() };"#;
+    node.apply("places", rule)?;
+    robot.until_logged("denied by policy").await?;
+    until_state(&node, None).await
+}
+
+#[tokio::test]
+async fn termination_ends_connected_and_disconnected_sessions_for_good() -> Result<()> {
+    let node = Single::start(&[])?;
+    let (laptop, robot) = (
+        node.connected("laptop").await?,
+        node.connected("robot").await?,
+    );
+    let (of_laptop, of_robot) = (laptop.status().await?, robot.status().await?);
+    node.run("session terminate laptop --reason lost")?;
+    assert_eq!(
+        node.sessions()?
+            .iter()
+            .map(|session| &session["id"])
+            .collect::<Vec<_>>(),
+        [&of_robot["session"]]
+    );
+    laptop
+        .until_logged("terminated by operator:admin: lost")
+        .await?;
+
+    let body = json!({"reason": "compromised", "immediate": true}).to_string();
+    node.try_run(&[
+        "api",
+        "POST",
+        "/api/v1/admin/revoke-all-sessions",
+        "--data",
+        &body,
+    ])?
+    .expect(0)?;
+    assert_ne!(
+        robot.reconnected(&of_robot).await?["session"],
+        of_robot["session"]
+    );
+    assert_ne!(
+        laptop.reconnected(&of_laptop).await?["session"],
+        of_laptop["session"]
+    );
+    node.until_audited("session.ended", "compromised").await
+}
+
+#[tokio::test]
+async fn reinstated_agent_does_not_accept_its_former_key() -> Result<()> {
+    let node = Single::start(&[])?;
+    let mut stolen = node.connected("laptop").await?;
+    node.run("agent revoke laptop --reason stolen --immediate")?;
+    assert_eq!(stolen.exit().await?, Some(4));
+    node.run("agent reinstate laptop")?;
+    assert!(
+        stolen
+            .home
+            .run(["agent", "connect"])?
+            .expect(4)?
+            .stderr
+            .contains("not enrolled")
+    );
+    node.enrolled("laptop", "--agent laptop")?
+        .connect(&[])
+        .await
+        .map(drop)
+}
+
+#[tokio::test]
+async fn deleted_agent_loses_its_session_and_its_groups() -> Result<()> {
+    let node = Single::start(&[])?;
+    let mut device = node.enrolled("laptop", "--group staff")?;
+    device.connect(&[]).await?;
+    node.try_run(&["agent", "deploy", "demo:echo", "--name", "laptop"])?
+        .expect(5)?;
+    node.run("agent delete laptop --yes")?;
+    assert_eq!(device.exit().await?, Some(4));
+    node.run("agent deploy demo:echo --name laptop")?;
+    until("no group", async || {
+        Ok(node
+            .run("group list -o name")?
+            .text()
+            .is_empty()
+            .then_some(()))
+    })
+    .await
+}

@@ -1,0 +1,276 @@
+//! A remote agent is an agent like any other.
+
+use std::process::Stdio;
+
+use anyhow::{Context as _, Result};
+use caxton_cluster_tests::{CommandOutput, operator::until};
+use serde_json::{Value, json};
+
+use crate::{Cluster as _, Single};
+
+/// Sends a request as an operator, whose reply the returned command waits for.
+fn request(node: &Single, line: &str) -> Result<std::process::Child> {
+    let words = ["message", "send", "--wait"]
+        .into_iter()
+        .chain(line.split(' '));
+    Ok(node
+        .home
+        .command(words)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?)
+}
+
+#[tokio::test]
+async fn messages_go_both_ways_in_one_trace_under_the_token() -> Result<()> {
+    let node = Single::start(&[])?;
+    node.run("agent deploy demo:echo demo:pong")?;
+    let mut device = node.enrolled("laptop", "--service desk")?;
+    device.connect(&[]).await?;
+    let mut program = device.program().await?;
+    program.listen().await?;
+    assert_eq!(
+        program
+            .request(json!({"type": "find", "ref": 7, "service": "desk"}))
+            .await?,
+        json!({"type": "found", "ref": 7, "agents": ["default/laptop"]})
+    );
+
+    let waiting = request(&node, "--to laptop --content hello")?;
+    let message = program.receive().await?;
+    assert_eq!(
+        (&message["sender"], &message["content"]),
+        (&json!("operator:admin"), &json!("hello"))
+    );
+    // The reply to a call does not wait behind the message that is being handled.
+    let echoed = program.request(json!({"type": "ask", "message": {"to": "echo", "content_base64": "AP8=", "cause": message["id"]}})).await?;
+    assert_eq!(
+        (
+            &echoed["message"]["content_base64"],
+            &echoed["message"]["trace"]
+        ),
+        (&json!("AP8="), &message["trace"])
+    );
+    program.reply(&message, "hello yourself").await?;
+    assert_eq!(
+        CommandOutput::from(waiting.wait_with_output()?)
+            .expect(0)?
+            .text(),
+        "hello yourself"
+    );
+    let trace = node.json(&format!(
+        "message trace {}",
+        message["id"].as_str().context("no id")?
+    ))?;
+    assert_eq!(
+        trace["messages"].as_array().map(Vec::len),
+        Some(4),
+        "{trace}"
+    );
+
+    let large = "x".repeat(1_000_000);
+    assert_eq!(
+        program.ask("echo", &large).await?["message"]["content"],
+        large
+    );
+    assert_eq!(
+        program.ask("echo", &large.repeat(3)).await?["kind"],
+        "too-large"
+    );
+    assert_eq!(
+        program.ask("missing", "").await?["kind"],
+        "unknown-receiver"
+    );
+
+    let limited = node
+        .try_run(&[
+            "enroll-token",
+            "create",
+            "--name",
+            "limited",
+            "--right",
+            "send default/echo",
+        ])?
+        .expect(0)?
+        .text();
+    let mut other = crate::device::Device::new(Vec::new())?;
+    other
+        .enroll(node.gateway(), &limited, "robot", &[])?
+        .expect(0)?;
+    other.connect(&[]).await?;
+    let mut robot = other.program().await?;
+    robot.until_echoed().await?;
+    assert_eq!(robot.ask("laptop", "").await?["kind"], "denied");
+    node.run("agent freeze --yes")?;
+    assert_eq!(robot.ask("echo", "").await?["kind"], "denied");
+    Ok(())
+}
+
+#[tokio::test]
+async fn durable_messages_wait_in_their_order_across_a_restart_and_others_are_refused() -> Result<()>
+{
+    let first = Single::start(&[])?;
+    let mut device = first.enrolled("laptop", "")?;
+    for number in 0..5 {
+        first.run(&format!(
+            "message send --to laptop --content {number} --delivery at-least-once"
+        ))?;
+    }
+    let refused =
+        CommandOutput::from(request(&first, "--to laptop --content now")?.wait_with_output()?)
+            .expect(1)?;
+    assert!(
+        format!("{}{}", refused.text(), refused.stderr).contains("offline"),
+        "{refused:?}"
+    );
+
+    let Single { node, home } = first;
+    node.kill()?;
+    let node = Single {
+        node: home.start_node(&["--remote-listen", "127.0.0.1:0"])?,
+        home,
+    };
+    device.connect(&["--gateway", node.gateway()]).await?;
+    let mut program = device.program().await?;
+    program.write(json!({"type": "listen"})).await?;
+    assert_eq!(program.take().await?, "0");
+    // A device that crashes receives its message again.
+    assert_eq!(program.receive().await?["content"], "1");
+    device.kill();
+    device.connect(&["--gateway", node.gateway()]).await?;
+    let mut program = device.program().await?;
+    program.write(json!({"type": "listen"})).await?;
+    for number in 1..5 {
+        assert_eq!(program.take().await?, number.to_string());
+    }
+    assert_eq!(node.run("message dead-letters list -o name")?.text(), "");
+    Ok(())
+}
+
+#[tokio::test]
+async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Result<()> {
+    let node = Single::start(&[("handling_timeout", "3s")])?;
+    let (laptop, robot) = (
+        node.connected("laptop").await?,
+        node.connected("robot").await?,
+    );
+    let (mut sender, mut receiver) = (laptop.program().await?, robot.program().await?);
+    receiver.listen().await?;
+
+    let send = |content: &str| json!({"type": "send", "key": content, "message": {"to": "robot", "content": content, "delivery": "at-least-once"}});
+    assert_eq!(sender.request(send("once")).await?["duplicate"], false);
+    assert_eq!(sender.request(send("once")).await?["duplicate"], true);
+    let first = receiver.receive().await?;
+    receiver
+        .write(json!({"type": "fail", "id": first["id"], "reason": "not yet", "retry": true}))
+        .await?;
+    assert_eq!(receiver.take().await?, "once");
+
+    for (ending, kind) in [
+        (
+            Some(json!({"type": "fail", "reason": "no paper"})),
+            "agent-error",
+        ),
+        (None, "out-of-time"),
+    ] {
+        sender
+            .write(json!({"type": "ask", "message": {"to": "robot", "content": kind}}))
+            .await?;
+        let message = receiver.receive().await?;
+        assert_eq!(message["content"], kind);
+        if let Some(mut ending) = ending {
+            ending["id"] = message["id"].clone();
+            receiver.write(ending).await?;
+        }
+        assert_eq!(sender.read().await?["kind"], kind);
+    }
+    let letters = async || {
+        Ok(
+            Some(node.json("message dead-letters list")?["items"][0]["kind"].clone())
+                .filter(Value::is_string),
+        )
+    };
+    assert_eq!(until("a dead letter", letters).await?, "out-of-time");
+    Ok(())
+}
+
+#[tokio::test]
+async fn standard_streams_and_mcp_are_programs_too() -> Result<()> {
+    let node = Single::start(&[])?;
+    node.run("agent deploy demo:echo")?;
+    let mut device = node.enrolled("laptop", "")?;
+    let asks: String = (0..300)
+        .map(|number| {
+            format!(
+                "{}\n",
+                json!({"type": "ask", "ref": number, "message": {"to": "echo", "content": "hi"}})
+            )
+        })
+        .collect();
+    let mut piped = device.home.command(["agent", "connect", "--stdio"]);
+    std::fs::write(device.home.path().join("asks"), asks + "not JSON")?;
+    let output = CommandOutput::from(
+        piped
+            .stdin(std::fs::File::open(device.home.path().join("asks"))?)
+            .output()?,
+    )
+    .expect(0)?
+    .text();
+    assert_eq!(
+        (
+            output.matches(r#""type":"reply""#).count(),
+            output.matches(r#""kind":"invalid""#).count()
+        ),
+        (300, 1)
+    );
+
+    device.connect(&[]).await?;
+    let waiting = request(
+        &node,
+        "--to laptop --content question --delivery at-least-once",
+    )?;
+    let mut server = tokio::process::Command::from(device.home.command(["agent", "mcp"]))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let (mut input, output) = server
+        .stdin
+        .take()
+        .zip(server.stdout.take())
+        .context("no streams")?;
+    let mut lines = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(output));
+    let mut call = async |method: &str, params: Value| {
+        let line = format!(
+            "{}\n",
+            json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
+        );
+        tokio::io::AsyncWriteExt::write_all(&mut input, line.as_bytes()).await?;
+        anyhow::Ok(serde_json::from_str::<Value>(&lines.next_line().await?.context("no answer")?)?["result"].clone())
+    };
+    call("initialize", json!({"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}})).await?;
+    let mut tool = async |name: &str, arguments: Value| {
+        anyhow::Ok(call("tools/call", json!({"name": name, "arguments": arguments})).await?["structuredContent"].clone())
+    };
+    assert_eq!(
+        tool("receive", json!({"timeout_ms": 60_000})).await?["message"]["content"],
+        "question"
+    );
+    assert_eq!(
+        tool("ask", json!({"to": "echo", "content": "hi"})).await?["message"]["content"],
+        "hi"
+    );
+    let status = tool("status", json!({})).await?;
+    assert_eq!(
+        (&status["agent"], &status["token"]),
+        (&json!("default/laptop"), &Value::Null)
+    );
+    tool("reply", json!({"content": "answer"})).await?;
+    assert_eq!(
+        CommandOutput::from(waiting.wait_with_output()?)
+            .expect(0)?
+            .text(),
+        "answer"
+    );
+    Ok(())
+}
