@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from conftest import Device
+from conftest import Device, caxton
 
 import caxton_remote
 from caxton_remote import Agent, Disconnected, Error, Incoming, NoReply, NotRunning
@@ -31,10 +33,19 @@ def raises(kind: str, error: type[Error] = Error) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def serving(agent: Agent, handler: Callable[[Incoming], str | None]) -> Iterator[None]:
+def serving(server: Device, handler: Callable[[Incoming], str | None]) -> Iterator[None]:
+    """Runs the block once the handler receives messages."""
+    is_listening = threading.Event()
+
+    def handle(message: Incoming) -> str | None:
+        is_listening.set()
+        return None if message.durable else handler(message)
+
     with ThreadPoolExecutor() as threads:
-        served = threads.submit(agent.serve, handler)
-        with agent:
+        served = threads.submit(server.agent.serve, handle)
+        with server.agent:
+            server.agent.send(server.name, durable=True)
+            assert is_listening.wait(30)
             yield
         served.result()
 
@@ -58,8 +69,10 @@ def test_errors_have_a_kind_and_leave_the_connection_usable(alice: Device, bob: 
         alice.agent.send("nobody")
     with raises("invalid"):
         alice.agent.send("echo", performative="shout")
-    with raises("no-reply", NoReply):
-        alice.agent.ask(bob.name, durable=True, timeout=0.2)
+    with serving(bob, lambda _: None), raises("no-reply", NoReply):
+        alice.agent.ask(bob.name, timeout=0.2)
+    with raises("too-large"):
+        alice.agent.send("echo", bytes(2**24))
     with pytest.raises(TypeError, match="durabel"):
         alice.agent.send("echo", durabel=True)  # type: ignore[call-arg]
     assert alice.agent.ask("echo", "still").text == "still"
@@ -101,8 +114,8 @@ def test_a_message_is_done_when_the_loop_continues_and_repeated_after_an_excepti
 
 
 def test_a_program_that_has_left_its_loop_holds_no_message(alice: Device, bob: Device) -> None:
-    first = alice.agent.send(bob.name, "first")
-    alice.agent.send(bob.name, "second", conversation=first.conversation)
+    first = alice.agent.send(bob.name, "first", durable=True)
+    alice.agent.send(bob.name, "second", durable=True, conversation=first.conversation)
     assert receive(bob.agent).text == "first"
     with caxton_remote.connect(bob.socket) as other:
         assert receive(other).text == "second"
@@ -118,7 +131,7 @@ def test_a_durable_message_outlives_its_program(alice: Device, bob: Device) -> N
 
 
 def test_a_call_from_a_handler_joins_the_trace(alice: Device, bob: Device) -> None:
-    with serving(bob.agent, lambda message: message.ask("echo").trace):
+    with serving(bob, lambda message: message.ask("echo").trace):
         reply = alice.agent.ask(bob.name)
     assert reply.text == reply.trace
 
@@ -130,30 +143,50 @@ def test_serve_continues_after_failures_and_exceptions(alice: Device, bob: Devic
             return None
         return str(1 / int(message.text))
 
-    with serving(bob.agent, invert):
+    with serving(bob, invert):
         for text, reason in ("", "no number"), ("0", "ZeroDivisionError"):
-            reply = alice.agent.ask(bob.name, text)
-            assert (reply.performative, reason in reply.text) == ("failure", True)
+            with pytest.raises(Error, match=reason):
+                alice.agent.ask(bob.name, text)
         assert alice.agent.ask(bob.name, "4").text == "0.25"
 
 
 def test_an_invalid_reply_is_reported_by_the_loop(alice: Device, bob: Device) -> None:
-    alice.agent.send(bob.name, "first")
+    alice.agent.send(bob.name, "first", durable=True)
     with raises("invalid"):
         for message in bob.agent.messages(timeout=30):
             message.reply(performative="shout")
-    alice.agent.send(bob.name, "second")
+    alice.agent.send(bob.name, "second", durable=True)
     assert receive(bob.agent).text == "second"
+
+
+def test_an_oversized_reply_is_refused_by_the_node(alice: Device, bob: Device) -> None:
+    alice.agent.send(bob.name, durable=True)
+    for message in bob.agent.messages(timeout=30):
+        if message.sender == "node":
+            assert (message.performative, message.json()["error"]) == ("refuse", "too-large")
+            return
+        message.reply(bytes(9 * 2**20))
+    pytest.fail("no refusal has arrived")
+
+
+def test_a_loop_outlives_its_session(alice: Device, bob: Device) -> None:
+    first = bob.agent.status()["session"]
+    alice.agent.send(bob.name, "before", durable=True)
+    for message in bob.agent.messages(timeout=30):
+        message.done()
+        if message.text == "after":
+            assert bob.agent.status()["session"] != first
+            return
+        if bob.agent.status()["session"] == first:
+            caxton("session", "terminate", first)
+        alice.agent.send(bob.name, "after", key="once")
+    pytest.fail("no message has arrived")
 
 
 def test_a_stopped_daemon_is_reported(alice: Device, bob: Device) -> None:
     assert list(alice.agent.messages(timeout=0.01)) == []
-    with ThreadPoolExecutor() as threads:
-        asked = threads.submit(alice.agent.ask, bob.name)
-        receive(bob.agent)
-        alice.daemon.kill()
-        with raises("disconnected", Disconnected):
-            asked.result()
+    with serving(bob, lambda _: alice.daemon.kill()), raises("disconnected", Disconnected):
+        alice.agent.ask(bob.name)
     with raises("disconnected", Disconnected):
         receive(alice.agent)
     alice.daemon.wait()
@@ -163,8 +196,9 @@ def test_a_stopped_daemon_is_reported(alice: Device, bob: Device) -> None:
 
 def test_the_example_replies_to_a_message_that_waited_for_it(alice: Device, bob: Device) -> None:
     alice.agent.send(bob.name, b"\xff", durable=True, performative="request")
+    environment = {**os.environ, "CAXTON_AGENT_SOCKET": str(bob.socket)}
     command = [sys.executable, str(Path(__file__).parent.parent / "examples/echo.py")]
-    with subprocess.Popen(command, env={"CAXTON_DEVICE_DIR": str(bob.folder)}, stderr=subprocess.PIPE) as example:
+    with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE) as example:
         try:
             assert receive(alice.agent).content == b"\xff"
         finally:

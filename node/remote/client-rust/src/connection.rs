@@ -24,6 +24,8 @@ const STOPPED: &str = "`caxton agent connect` has stopped or closed the connecti
 pub(crate) struct Connection {
     socket: UnixStream,
     writing: Mutex<()>,
+    /// `return` pauses too, so it must not follow a `listen`.
+    switching: Mutex<()>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -35,6 +37,7 @@ struct State {
     answers: HashMap<u64, Option<Value>>,
     /// Messages, and errors that belong to no request.
     inbox: VecDeque<Value>,
+    is_listening: bool,
     end_reason: Option<String>,
     is_closed: bool,
 }
@@ -49,6 +52,7 @@ impl Connection {
         Self {
             socket,
             writing: Mutex::default(),
+            switching: Mutex::default(),
             state: Mutex::default(),
             changed: Condvar::new(),
         }
@@ -81,8 +85,8 @@ impl Connection {
         lock(&self.state).is_closed
     }
 
-    pub(crate) fn write(&self, lines: &[Value]) -> Result<(), Error> {
-        let text: String = lines.iter().map(|line| line.to_string() + "\n").collect();
+    pub(crate) fn write(&self, line: &Value) -> Result<(), Error> {
+        let text = line.to_string() + "\n";
         let _writing = lock(&self.writing);
         (&self.socket)
             .write_all(text.as_bytes())
@@ -106,7 +110,7 @@ impl Connection {
         line["ref"] = reference.into();
         let timeout = timeout.saturating_add(ANSWER_TIMEOUT);
         // A failed write ends the connection, and with it the wait.
-        let _ = self.write(&[line]);
+        let _ = self.write(&line);
         let mut state = self.wait(timeout, |state| {
             matches!(state.answers.get(&reference), Some(Some(_)))
         });
@@ -136,6 +140,34 @@ impl Connection {
         Ok(self.request::<Delivery>(line, timeout)?.message)
     }
 
+    pub(crate) fn listen(&self) -> Result<(), Error> {
+        let _switching = lock(&self.switching);
+        lock(&self.state).is_listening = true;
+        self.write(&json!({"type": "listen"}))
+    }
+
+    pub(crate) fn pause(&self) -> Result<(), Error> {
+        lock(&self.state).is_listening = false;
+        self.write(&json!({"type": "pause"}))?;
+        self.return_messages()
+    }
+
+    /// Returns the messages that have crossed a `pause`.
+    fn return_messages(&self) -> Result<(), Error> {
+        let _switching = lock(&self.switching);
+        let mut state = lock(&self.state);
+        let unwanted: VecDeque<Value>;
+        let is_listening = state.is_listening;
+        (unwanted, state.inbox) = state
+            .inbox
+            .drain(..)
+            .partition(|line| !is_listening && line["type"] == "message");
+        drop(state);
+        unwanted.iter().try_for_each(|line| {
+            self.write(&json!({"type": "return", "id": line["message"]["id"]}))
+        })
+    }
+
     /// The next message, or `None` after the timeout.
     pub(crate) fn receive(&self, timeout: Duration) -> Result<Option<Message>, Error> {
         let mut state = self.wait(timeout, |state| !state.inbox.is_empty());
@@ -159,6 +191,7 @@ impl Connection {
 
     fn dispatch(&self, line: Value) {
         let mut state = lock(&self.state);
+        let is_unwanted = line["type"] == "message" && !state.is_listening;
         if let Some(reference) = line["ref"].as_u64() {
             state
                 .answers
@@ -167,7 +200,12 @@ impl Connection {
         } else if line["type"] == "message" || line["type"] == "error" {
             state.inbox.push_back(line);
         }
+        drop(state);
         self.changed.notify_all();
+        if is_unwanted {
+            // A failed write ends the connection.
+            let _ = self.return_messages();
+        }
     }
 
     fn parse<T: DeserializeOwned>(&self, line: Value) -> Result<T, Error> {

@@ -46,7 +46,7 @@ impl Incoming<'_> {
         self.add(Some(to), message.into())
     }
 
-    /// As [`Agent::ask`](crate::Agent::ask), in the trace and the conversation of this message, and with its delivery mode.
+    /// As [`Agent::ask`](crate::Agent::ask), in the trace and the conversation of this message.
     ///
     /// # Errors
     /// As there, or the message has ended.
@@ -102,9 +102,7 @@ impl Incoming<'_> {
 
     fn end(&self, line: impl FnOnce(Vec<Value>) -> Value) -> Result<(), Error> {
         let outgoing = lock(&self.outgoing).take().ok_or_else(|| self.ended())?;
-        // Without the pause, the next message would arrive even if the program leaves the loop.
-        self.connection
-            .write(&[json!({"type": "pause"}), line(outgoing)])
+        self.connection.write(&line(outgoing))
     }
 
     fn ended(&self) -> Error {
@@ -155,14 +153,16 @@ impl<'a> Messages<'a> {
     }
 
     fn receive(&mut self) -> Result<Option<Incoming<'a>>, Error> {
-        if !self.is_listener && self.is_receiving.swap(true, Ordering::AcqRel) {
-            return Err(Error::Receiving);
+        if !self.is_listener {
+            if self.is_receiving.swap(true, Ordering::AcqRel) {
+                return Err(Error::Receiving);
+            }
+            self.is_listener = true;
+            self.connection.listen()?;
         }
-        self.is_listener = true;
         if let Some(open) = self.current.take().filter(|message| !message.is_ended()) {
             open.done()?;
         }
-        self.connection.write(&[json!({"type": "listen"})])?;
         self.current = self
             .connection
             .receive(self.timeout)?
@@ -178,10 +178,10 @@ impl<'a> Messages<'a> {
         self.is_finished = true;
         if std::mem::take(&mut self.is_listener) {
             // If the connection is closed, the daemon has stopped the delivery already.
-            let _ = match self.current.take().filter(|message| !message.is_ended()) {
-                Some(open) => open.retry("the program left its loop before the message had ended"),
-                None => self.connection.write(&[json!({"type": "pause"})]),
-            };
+            let _ = self.connection.pause();
+            if let Some(open) = self.current.take().filter(|message| !message.is_ended()) {
+                let _ = open.retry("the program left its loop before the message had ended");
+            }
             self.is_receiving.store(false, Ordering::Release);
         }
     }

@@ -27,6 +27,8 @@ def new_name() -> str:
 @dataclass
 class Node:
     home: Path
+    # The roots that verify the management API.
+    ca_file: str
     gateway: str = ""
     # An enrolment token for all devices that a test needs.
     token: str = ""
@@ -77,8 +79,10 @@ def running_node(home: Path, **remote: object) -> Iterator[Node]:
         subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=errors) as process,
     ):
         try:
-            assert process.stdout and process.stdout.readline(), log.read_text()
-            node = Node(home)
+            assert process.stdout
+            ready = process.stdout.readline()
+            assert ready, log.read_text()
+            node = Node(home, json.loads(ready)["ca_file"])
             node.run("agent", "deploy", "demo:echo")
             created = node.run("enroll-token", "create", "--name", "tests", "--max-uses", "1000")
             node.gateway, node.token = created["gateway"], created["token"]
@@ -91,6 +95,12 @@ def running_node(home: Path, **remote: object) -> Iterator[Node]:
 async def assert_answers(session: Session) -> None:
     text = secrets.token_hex(4)
     assert (await session.ask({"to": "echo", "content": text}))["content"] == text
+
+
+async def listen(session: Session) -> None:
+    """Returns when the gateway has the `listen`: it has no answer, but lines are accepted in their order."""
+    session.listen()
+    await assert_answers(session)
 
 
 async def assert_closes(link: Link, code: Code) -> None:

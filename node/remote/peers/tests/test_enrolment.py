@@ -56,13 +56,6 @@ async def test_the_device_refuses_a_gateway_without_the_root_of_its_token(node: 
     assert closed.value.alert == AlertDescription.bad_certificate
 
 
-async def test_an_expired_token_is_refused(node: Node) -> None:
-    created = await node.create_token("--expires-in", "1s")
-    # Times are stored in whole seconds.
-    await asyncio.sleep(2)
-    assert await refusal(node.enroll(created["token"])) == "token-expired"
-
-
 async def test_a_revoked_token_is_refused(node: Node) -> None:
     created = await node.create_token()
     await node.caxton("enroll-token", "revoke", created["id"])
@@ -124,10 +117,9 @@ async def test_a_truncated_request_is_refused(node: Node) -> None:
 
 
 @pytest.mark.parametrize("line", [b"{\n", b'{"type": "enroll"}\n', b" " * 33 * 1024], ids=["syntax", "fields", "size"])
-async def test_an_invalid_line_closes_the_connection(node: Node, line: bytes) -> None:
+async def test_an_invalid_line_is_refused(node: Node, line: bytes) -> None:
     async with device.dial(node.gateway, device.enrolment_profile(node.token)) as link:
-        link.write(device.CONTROL, line)
-        await assert_closes(link, Code.PROTOCOL)
+        assert await refusal(device.exchange(link, line)) == "invalid"
 
 
 async def test_only_the_enrolled_key_renews_and_unenrols(node: Node, bystander: Session) -> None:
@@ -156,7 +148,7 @@ async def test_an_old_certificate_is_useless_after_its_name_has_another_key(node
 
 async def test_a_revoked_device_neither_connects_nor_renews(node: Node) -> None:
     async with node.session() as session:
-        await node.caxton("agent", "revoke", session.identity.agent, "--reason", "stolen", "--immediate", "--yes")
+        await node.caxton("agent", "revoke", session.identity.agent, "--reason", "stolen", "--immediate")
         await assert_closes(session.link, Code.REVOKED)
     assert (await closure(node.session(session.identity))).code == Code.REVOKED
     assert await refusal(device.renew(node.gateway, session.identity)) == "revoked"

@@ -1,7 +1,6 @@
 """Opening, continuing and ending sessions, and the lines of their streams."""
 
 import asyncio
-import json
 import sys
 from pathlib import Path
 
@@ -9,7 +8,7 @@ import pytest
 
 import device
 from device import CONTROL, MESSAGES, Code, Line, Session
-from node import Node, assert_answers, assert_closes, closure, new_name, refusal
+from node import Node, assert_answers, assert_closes, closure, listen, new_name, refusal
 
 
 async def test_a_connection_without_hello_is_closed(node: Node, bystander: Session) -> None:
@@ -49,7 +48,7 @@ async def test_the_session_of_another_device_is_not_resumed(node: Node, bystande
 
 async def test_a_terminated_session_is_not_resumed(node: Node) -> None:
     async with node.session() as first:
-        await node.caxton("session", "terminate", first.id, "--yes")
+        await node.caxton("session", "terminate", first.id)
         await assert_closes(first.link, Code.TERMINATED)
     async with node.session(first.identity, resume=first.id) as second:
         assert not second.welcome["resumed"] and second.id != first.id
@@ -100,9 +99,10 @@ async def test_an_oversized_message_line_ends_the_session(node: Node) -> None:
 
 async def test_refused_requests_have_a_kind(node: Node, bystander: Session) -> None:
     async with node.session() as silent:
+        await listen(silent)
         assert await refusal(bystander.ask({"to": silent.identity.agent}, timeout_ms=100)) == "no-reply"
     await node.await_state(silent, None)
-    assert await refusal(bystander.send({"to": silent.identity.agent})) == "offline"
+    assert await refusal(bystander.ask({"to": silent.identity.agent})) == "offline"
     assert await refusal(bystander.send({"to": "nobody"})) == "unknown-receiver"
     for message in {}, {"to": "echo", "performative": "shout"}, {"to": "echo", "content_base64": "?"}, {"to": 7}:
         assert await refusal(bystander.send(message)) == "invalid"
@@ -110,11 +110,8 @@ async def test_refused_requests_have_a_kind(node: Node, bystander: Session) -> N
     assert await refusal(bystander.ask({"to": "echo"}, timeout_ms=600_001)) == "invalid"
 
 
-async def test_the_sender_is_the_device_whatever_it_claims(node: Node, bystander: Session) -> None:
-    bystander.listen()
-    async with node.session() as session:
-        await session.send({"to": bystander.identity.agent, "sender": "operator:admin"})
-        assert (await bystander.receive())["sender"] == session.identity.agent
+async def test_a_device_cannot_name_the_sender(bystander: Session) -> None:
+    assert await refusal(bystander.send({"to": "echo", "sender": "operator:admin"})) == "invalid"
 
 
 async def test_a_durable_message_waits_for_the_device_and_is_delivered_until_done(
@@ -145,8 +142,10 @@ async def test_the_program_echoes_an_operator(node: Node, tmp_path: Path) -> Non
     program = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
     try:
         assert program.stdout and b"is connected" in await program.stdout.readline()
-        answer = await node.caxton("message", "send", "--to", name, "--content", "marco", "--wait")
-        assert answer["reply"]["content"] == "marco", json.dumps(answer)
+        answer = await node.caxton(
+            "message", "send", "--to", name, "--content", "marco", "--wait", "--delivery=at-least-once"
+        )
+        assert answer["answer"]["content"] == "marco"
     finally:
         program.kill()
         await program.communicate()

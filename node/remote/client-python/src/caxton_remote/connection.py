@@ -32,10 +32,11 @@ class Connection:
         self._writing = threading.RLock()
         self._slots = threading.Semaphore(OPEN_REQUESTS_MAX)
         self._refs = itertools.count(1)
-        # Guards the three fields below.
+        # Guards the four fields below.
         self._changed = threading.Condition()
         self._answers: dict[int, Line | None] = {}
         self._inbox: deque[Line] = deque()
+        self._is_listening = False
         self._end_reason: str | None = None
         self.is_closed = False
         threading.Thread(target=self._read, name="caxton-remote", daemon=True).start()
@@ -80,6 +81,28 @@ class Connection:
         line = {"type": "ask", "message": message, "timeout_ms": max(1, round(timeout * 1000))}
         return Message.parse(self.request(line, timeout)["message"])
 
+    def listen(self) -> None:
+        with self._writing:
+            with self._changed:
+                self._is_listening = True
+            self.write({"type": "listen"})
+
+    def pause(self) -> None:
+        with self._writing:
+            with self._changed:
+                self._is_listening = False
+            self.write({"type": "pause"})
+            self._return_messages()
+
+    def _return_messages(self) -> None:
+        """Returns the messages that have crossed a `pause`. `return` pauses too, so it must not follow a `listen`."""
+        with self._writing:
+            with self._changed:
+                lines = [line for line in self._inbox if line["type"] == "message" and not self._is_listening]
+                for line in lines:
+                    self._inbox.remove(line)
+            self.write(*({"type": "return", "id": line["message"]["id"]} for line in lines))
+
     def receive(self, timeout: float | None) -> Line | None:
         """The next message, or `None` after the timeout. Raises errors that belong to no request."""
         with self._changed:
@@ -95,7 +118,7 @@ class Connection:
                 for line in lines:
                     if line.endswith(b"\n"):
                         self._dispatch(json.loads(line))
-        except OSError:
+        except (OSError, Disconnected):
             pass
         except (ValueError, AttributeError, KeyError):
             reason = "the socket does not belong to `caxton agent connect`: it sent an invalid line"
@@ -112,6 +135,9 @@ class Connection:
             elif ref is None and line["type"] in ("message", "error"):
                 self._inbox.append(line)
             self._changed.notify_all()
+            is_unwanted = line["type"] == "message" and not self._is_listening
+        if is_unwanted:
+            self._return_messages()
 
     def _end(self, reason: str) -> None:
         with self._changed:

@@ -14,8 +14,6 @@ from .message import Content, Fields, Line, Message, encode
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-LISTEN, PAUSE = {"type": "listen"}, {"type": "pause"}
-
 
 class Incoming(Message):
     """A message that is being handled. `reply`, `done` or `fail` ends it, once."""
@@ -40,7 +38,7 @@ class Incoming(Message):
         self._outgoing.append(encode(to, content, fields))
 
     def ask(self, to: str, content: Content = "", *, timeout: float = 30.0, **fields: Unpack[Fields]) -> Message:
-        """As `Agent.ask`, in the trace and the conversation of this message, and with its delivery mode."""
+        """As `Agent.ask`, in the trace and the conversation of this message."""
         self._require_open()
         return self._connection.ask(encode(to, content, {"cause": self.id, **fields}), timeout)
 
@@ -54,8 +52,7 @@ class Incoming(Message):
 
     def _end(self, line: Line) -> None:
         self._require_open()
-        # Without the pause, the next message would arrive even if the program leaves the loop.
-        self._connection.write(PAUSE, {**line, "id": self.id})
+        self._connection.write({**line, "id": self.id})
         self.is_ended = True
 
     def _require_open(self) -> None:
@@ -74,7 +71,9 @@ class Messages:
             raise Error("receiving", "another loop already receives the messages of this connection")
         message = None
         try:
-            while message := self._next():
+            self._connection.listen()
+            while line := self._connection.receive(self._timeout):
+                message = Incoming._begin(self._connection, line)
                 yield message
                 if not message.is_ended:
                     message.done()
@@ -83,14 +82,8 @@ class Messages:
                 raise
         finally:
             with contextlib.suppress(Disconnected):
+                self._connection.pause()
                 # An exception and `break` look the same from here.
                 if message and not message.is_ended:
                     message.fail("the program left its loop before the message had ended", retry=True)
-                else:
-                    self._connection.write(PAUSE)
             self._receiving.release()
-
-    def _next(self) -> Incoming | None:
-        self._connection.write(LISTEN)
-        line = self._connection.receive(self._timeout)
-        return Incoming._begin(self._connection, line) if line else None

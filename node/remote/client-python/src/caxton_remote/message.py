@@ -29,7 +29,7 @@ class Fields(TypedDict, total=False):
 
 
 def encode(to: str | None, content: Content, fields: Fields) -> Line:
-    # The gateway ignores unknown fields, so a misspelt `durable` would go unnoticed.
+    # In a reply, the gateway would report a misspelt name only after the call has returned.
     for name in fields.keys() - Fields.__annotations__.keys():
         raise TypeError(f"unknown field `{name}`")
     line = {name: value for name, value in {"to": to, **fields}.items() if value is not None}

@@ -5,6 +5,7 @@ mod device;
 use std::{
     env,
     process::{Command, Stdio},
+    sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
@@ -31,10 +32,24 @@ fn with_server(
     client: impl FnOnce(&Agent, &str) -> Outcome,
 ) -> Outcome {
     let (asking, serving) = (Device::start(), Device::start());
-    let server = std::sync::Arc::new(serving.connect());
+    let server = Arc::new(serving.connect());
     let shared = server.clone();
-    let served = thread::spawn(move || shared.serve(handler));
-    client(&asking.connect(), &serving.name)?;
+    let (listening, is_listening) = mpsc::channel();
+    let served = thread::spawn(move || {
+        shared.serve(|message| {
+            if message.is_durable {
+                listening.send(()).expect("the test waits");
+                return Ok(());
+            }
+            handler(message)
+        })
+    });
+    let agent = asking.connect();
+    agent.send(&serving.name, Outgoing::default().durable(true))?;
+    is_listening
+        .recv_timeout(TIMEOUT)
+        .expect("the server receives a message");
+    client(&agent, &serving.name)?;
     server.close();
     served.join().expect("`serve` catches panics")
 }
@@ -70,27 +85,31 @@ fn more_threads_than_open_requests_get_their_own_replies() {
 
 #[test]
 fn errors_have_a_kind_and_leave_the_connection_usable() -> Outcome {
-    let (device, silent) = (Device::start(), Device::start());
-    let agent = device.connect();
-    assert_eq!(
-        agent.send("nobody", "").unwrap_err().kind(),
-        "unknown-receiver"
-    );
-    assert_eq!(
-        agent
-            .send("echo", Outgoing::default().performative("shout"))
-            .unwrap_err()
-            .kind(),
-        "invalid"
-    );
-    let unanswered = agent.ask(
-        &silent.name,
-        Outgoing::default().durable(true),
-        Duration::from_millis(200),
-    );
-    assert_eq!(unanswered.unwrap_err().kind(), "no-reply");
-    assert_eq!(agent.ask("echo", "still", TIMEOUT)?.text(), "still");
-    Ok(())
+    with_server(
+        |_| Ok(()),
+        |agent, silent| {
+            assert_eq!(
+                agent.send("nobody", "").unwrap_err().kind(),
+                "unknown-receiver"
+            );
+            assert_eq!(
+                agent
+                    .send("echo", Outgoing::default().performative("shout"))
+                    .unwrap_err()
+                    .kind(),
+                "invalid"
+            );
+            assert_eq!(
+                agent
+                    .ask(silent, "", Duration::from_millis(200))
+                    .unwrap_err()
+                    .kind(),
+                "no-reply"
+            );
+            assert_eq!(agent.ask("echo", "still", TIMEOUT)?.text(), "still");
+            Ok(())
+        },
+    )
 }
 
 #[test]
@@ -204,9 +223,8 @@ fn serve_continues_after_failures_and_panics() -> Outcome {
                 ("error", "unknown-receiver"),
                 ("fail", "out of paper"),
             ] {
-                let reply = agent.ask(server, text, TIMEOUT)?;
-                assert_eq!(reply.performative, "failure");
-                assert!(reply.text().contains(reason), "{}", reply.text());
+                let error = agent.ask(server, text, TIMEOUT).unwrap_err().to_string();
+                assert!(error.contains(reason), "{error}");
             }
             assert_eq!(agent.ask(server, "alive", TIMEOUT)?.text(), "alive");
             Ok(())
@@ -245,7 +263,7 @@ fn a_stopped_daemon_is_reported() {
 }
 
 #[test]
-fn the_example_finds_the_socket_and_replies() -> Outcome {
+fn the_example_finds_the_socket_and_replies() {
     let (asking, mut serving) = (Device::start(), Device::start());
     // `cargo test` builds the examples beside the folder of the tests.
     let example = env::current_exe()
@@ -260,11 +278,16 @@ fn the_example_finds_the_socket_and_replies() -> Outcome {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let reply = asking.connect().ask(
-        &serving.name,
-        Outgoing::from("hello").durable(true),
-        TIMEOUT,
-    );
+    let agent = asking.connect();
+    agent
+        .send(
+            &serving.name,
+            Outgoing::from("hello")
+                .performative("request")
+                .durable(true),
+        )
+        .unwrap();
+    assert_eq!(receive(&agent).text(), "hello");
     serving.kill();
     assert!(
         example
@@ -273,6 +296,4 @@ fn the_example_finds_the_socket_and_replies() -> Outcome {
             .stderr
             .starts_with(b"disconnected: ")
     );
-    assert_eq!(reply?.text(), "hello");
-    Ok(())
 }
