@@ -43,6 +43,7 @@ reload_systemd
 %config(noreplace) /etc/caxton/node.yaml
 /usr/bin/caxton
 /usr/lib/systemd/system/caxton.service
+/usr/lib/systemd/system/caxton-agent@.service
 /usr/share/caxton
 %dir /usr/share/licenses
 %dir /usr/share/licenses/caxton

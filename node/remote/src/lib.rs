@@ -18,6 +18,9 @@
 
 pub mod bare;
 pub mod device;
+#[cfg(any(test, fuzzing))]
+#[path = "../fuzz/mod.rs"]
+pub mod fuzz;
 pub mod gateway;
 pub mod lease;
 #[cfg(test)]
