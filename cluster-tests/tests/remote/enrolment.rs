@@ -70,7 +70,8 @@ async fn invalid_tokens_and_taken_names_are_refused_with_the_reason() -> Result<
     let revoked = node.token("")?;
     node.run(&format!("enroll-token revoke {}", &revoked[70..86]))?;
     refused(enroll(&revoked, "fourth")?, 4, "was revoked")?;
-    node.until_audited("authentication.failure", "token-used")
+    // Later refusals of the address are counted in one event.
+    node.until_audited("authentication.failure", "token-invalid")
         .await?;
     assert_eq!(node.events("agent.enrolled")?.len(), 2);
     Ok(())
@@ -178,7 +179,7 @@ async fn device_survives_the_emergency_rotation_of_its_issuer() -> Result<()> {
         node.connected("connected").await?,
     );
     let (before, status) = (certificate(&connected)?, connected.status().await?);
-    node.run("security emergency-rotate --yes")?;
+    node.run("security emergency-rotate --reason leaked --yes")?;
     connected.reconnected(&status).await?;
     assert_ne!(certificate(&connected)?["serial"], before["serial"]);
     away.connect(&[]).await.map(drop)

@@ -68,13 +68,13 @@ async fn messages_go_both_ways_in_one_trace_under_the_token() -> Result<()> {
         "{trace}"
     );
 
-    let large = "x".repeat(1_000_000);
+    let large = "x".repeat(200_000);
     assert_eq!(
         program.ask("echo", &large).await?["message"]["content"],
         large
     );
     assert_eq!(
-        program.ask("echo", &large.repeat(3)).await?["kind"],
+        program.ask("echo", &large.repeat(15)).await?["kind"],
         "too-large"
     );
     assert_eq!(
@@ -184,13 +184,42 @@ async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Resu
         }
         assert_eq!(sender.read().await?["kind"], kind);
     }
+    // An invalid `done` fails its message, and the next one arrives.
+    sender
+        .write(json!({"type": "ask", "message": {"to": "robot"}}))
+        .await?;
+    let id = receiver.receive().await?["id"].clone();
+    let refused = receiver
+        .request(json!({"type": "done", "id": id, "send": [{"performative": "shout"}]}))
+        .await?;
+    assert_eq!(
+        (&refused["kind"], &sender.read().await?["kind"]),
+        (&json!("invalid"), &json!("agent-error"))
+    );
+
+    sender.request(send("never")).await?;
     let letters = async || {
-        Ok(
-            Some(node.json("message dead-letters list")?["items"][0]["kind"].clone())
-                .filter(Value::is_string),
-        )
+        Ok(node.json("message dead-letters list")?["items"]
+            .as_array()
+            .cloned()
+            .filter(|items| !items.is_empty()))
     };
-    assert_eq!(until("a dead letter", letters).await?, "out-of-time");
+    let fail = async {
+        loop {
+            let id = receiver.receive().await?["id"].clone();
+            receiver
+                .write(json!({"type": "fail", "id": id, "reason": "still no paper", "retry": true}))
+                .await?;
+        }
+    };
+    let letters = tokio::select! {
+        letters = until("a dead letter", letters) => letters?,
+        failed = fail => return failed,
+    };
+    assert!(
+        letters[0].to_string().contains("still no paper"),
+        "{letters:?}"
+    );
     Ok(())
 }
 

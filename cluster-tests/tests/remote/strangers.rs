@@ -50,6 +50,8 @@ async fn invalid_and_replayed_packets_are_counted_and_never_amplified() -> Resul
     let node = Single::start(&[])?;
     node.run("agent deploy demo:echo")?;
     let (device, valid) = (node.connected("laptop").await?, first_packet(&node).await?);
+    // Of another connection: the gateway answers two waiting packets of one connection only once.
+    let recorded = first_packet(&node).await?;
     let (before, mut seed, mut answer) = (
         device.status().await?,
         Seed::from_environment(21)?.0,
@@ -69,7 +71,7 @@ async fn invalid_and_replayed_packets_are_counted_and_never_amplified() -> Resul
         let packet = [random, valid[..cut].to_vec(), flipped, spliced][round % 4].clone();
         invalid.send_to(&packet, node.gateway()).await?;
         // A replay is answered by a Retry, which shows that the gateway has read the packet before it.
-        replayed.send_to(&valid, node.gateway()).await?;
+        replayed.send_to(&recorded, node.gateway()).await?;
         let length = timeout(Duration::from_secs(60), replayed.recv(&mut answer))
             .await
             .context("no Retry")??;

@@ -64,6 +64,13 @@ fn permitted_flows_pass_others_are_refused_and_revoked_ones_are_reset() -> Resul
             !ping(site, office, &address(&of_router)?),
             "denied by default"
         );
+        // Later denials of the laptop are counted in one event.
+        At(site, 0)
+            .until_audited(
+                "authorization.deny",
+                &format!("to {}:0", address(&of_router)?),
+            )
+            .await?;
 
         At(site, 0).apply("tunnels", POLICY)?;
         // The laptop's path is wider than the router's; the last size also needs IP fragments.
@@ -115,9 +122,6 @@ fn permitted_flows_pass_others_are_refused_and_revoked_ones_are_reset() -> Resul
             .err()
             .map(|error| error.kind());
         ensure!(refused == Some(ErrorKind::ConnectionRefused), "{refused:?}");
-        At(site, 0)
-            .until_audited("authorization.deny", "to 10.20.0.9:22")
-            .await?;
 
         let mut stream = until("the echo server", async || {
             Ok(TcpStream::connect("10.20.0.9:7000").await.ok())

@@ -43,6 +43,8 @@ use requests::Work;
 
 /// How long messages wait for a device that was listening, and connects again.
 const RECONNECT_GRACE: Duration = Duration::from_secs(5);
+/// The same after the device has connected, sent a message or paused.
+const LISTEN_GRACE: Duration = Duration::from_secs(2);
 
 /// A connection that is attached to this home.
 struct Link {
@@ -77,6 +79,15 @@ struct State {
 }
 
 impl State {
+    /// Lets messages wait for a program that may be about to listen.
+    fn expect_listener(&mut self) {
+        // Not without pause: the messages to a device that only sends would pile up.
+        let now = Instant::now();
+        if self.listener().is_none() && self.grace.is_none_or(|last| now >= last + LISTEN_GRACE) {
+            self.grace = Some(now + LISTEN_GRACE);
+        }
+    }
+
     /// The client that receives messages now.
     fn listener(&self) -> Option<(&Link, ClientId)> {
         let link = self.link.as_ref().filter(|link| !link.is_suspended)?;

@@ -94,6 +94,7 @@ pub async fn serve(
             own: Arc::clone(own.certified()),
             bundle: Arc::clone(&bundle),
             now,
+            is_enrolment: OnceLock::new(),
             device: OnceLock::new(),
         });
         let mut config = ServerConfig::with_crypto(tls.config());

@@ -153,6 +153,13 @@ impl Devices {
             .into_iter()
             .map(convert)
             .collect::<Result<Vec<_>, _>>()?;
+        let bytes_max = self.parts.messages.limits().message_bytes_max;
+        if sent.iter().any(|message| message.content.len() > bytes_max) {
+            return Err(Invalid::new(
+                "too-large",
+                format!("a message has more than {bytes_max} bytes (messages.bytes_max)"),
+            ));
+        }
         // The commit of a reaction makes no dead letter of a message that is refused; a program learns of that when it sends.
         for message in sent
             .iter()

@@ -34,8 +34,6 @@ const QUEUE_MAX: usize = 16 * OPEN_REQUESTS_MAX;
 /// The bytes of all that wait on this node, above which each agent may have only one.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 const CALLS_MAX: usize = 4 * OPEN_REQUESTS_MAX;
-/// How long messages wait for a program that has paused between two of them.
-const PAUSE_GRACE: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT_MS: u64 = 30_000;
 const CALL_TIMEOUT_MS_MAX: u64 = 600_000;
 
@@ -157,7 +155,12 @@ impl Devices {
         }
         let answer = match Request::parse(line) {
             Ok(request) => self.perform(presence, &client, request).await,
-            Err(invalid) => Some(*invalid),
+            Err(invalid) => {
+                if let Some(failure) = Request::failure_in(line) {
+                    self.perform(presence, &client, failure).await;
+                }
+                Some(*invalid)
+            }
         };
         answer
             .inspect(|answer| self.tell_client(&client.node, client.connection, client.id, answer));
@@ -176,7 +179,7 @@ impl Devices {
                 link.listeners.retain(|listener| *listener != client.id);
                 link.listeners.extend(is_listening.then_some(client.id));
                 if had_listener && link.listeners.is_empty() {
-                    state.grace = Some(tokio::time::Instant::now() + PAUSE_GRACE);
+                    state.expect_listener();
                 }
                 None
             })
@@ -267,6 +270,8 @@ impl Devices {
         key: Option<String>,
     ) -> Result<Event, Invalid> {
         let (mut message, cause) = self.outside(presence, message, Performative::Inform)?;
+        // Its reply can be faster than the program's `listen`.
+        locked(&presence.state).expect_listener();
         message.id = key
             .map(|key| keyed_id(presence.port.id, &key))
             .transpose()?;

@@ -126,6 +126,7 @@ impl Devices {
             listeners: Vec::new(),
             calls: None,
         });
+        state.grace = state.grace.max(Some(Instant::now() + super::LISTEN_GRACE));
         self.tell_gateway(
             &origin.node,
             origin.connection,

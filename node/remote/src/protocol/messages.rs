@@ -156,6 +156,22 @@ impl Request {
         })
     }
 
+    /// For an invalid `done` or `fail`, the request that ends its message all the same.
+    #[must_use]
+    pub fn failure_in(line: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Ending {
+            r#type: String,
+            id: MessageId,
+        }
+        let Ending { r#type, id } = serde_json::from_slice(line).ok()?;
+        matches!(&*r#type, "done" | "fail").then(|| Self::Fail {
+            id,
+            reason: format!("its `{type}` was invalid"),
+            retry: false,
+        })
+    }
+
     /// The `ref` of a line that is not handled.
     #[must_use]
     pub fn ref_in(line: &[u8]) -> Option<u64> {

@@ -103,6 +103,8 @@ pub(crate) struct GatewayTls {
     pub(crate) own: Arc<CertifiedKey>,
     pub(crate) bundle: Arc<TrustBundle>,
     pub(crate) now: SystemTime,
+    /// Whether the client's hello selects an enrolment.
+    pub(crate) is_enrolment: OnceLock<bool>,
     /// The result for the device's chain. Its key is proven only once the handshake is complete.
     pub(crate) device: OnceLock<Result<VerifiedChain, VerifyChainError>>,
 }
@@ -115,6 +117,8 @@ impl GatewayTls {
             .with_client_cert_verifier(Arc::clone(self) as _)
             .with_cert_resolver(Arc::clone(self) as _);
         config.alpn_protocols = vec![ALPN_AGENT.to_vec(), ALPN_ENROLL.to_vec()];
+        // Some clients, such as Go's, always put AES-128 first.
+        config.ignore_client_order = true;
         config.send_tls13_tickets = 0;
         // The default one allocates its table, for each connection.
         config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
@@ -124,7 +128,13 @@ impl GatewayTls {
 
 impl ResolvesServerCert for GatewayTls {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        if !hello.alpn()?.any(|protocol| protocol == ALPN_ENROLL) {
+        // The provider has AES-128 only by name, so its handshake would fail without an alert.
+        hello
+            .cipher_suites()
+            .contains(&rustls::CipherSuite::TLS13_AES_256_GCM_SHA384)
+            .then_some(())?;
+        let is_enrolment = !hello.alpn()?.any(|protocol| protocol == ALPN_AGENT);
+        if !self.is_enrolment.get_or_init(|| is_enrolment) {
             return Some(Arc::clone(&self.own));
         }
         let chain = [&self.own.cert, self.bundle.mesh_roots()].concat();
@@ -142,7 +152,7 @@ impl ClientCertVerifier for GatewayTls {
 
     /// A device that enrols has no certificate.
     fn client_auth_mandatory(&self) -> bool {
-        false
+        self.is_enrolment.get() != Some(&true)
     }
 
     fn verify_client_cert(

@@ -185,10 +185,15 @@ impl Exchange {
                     ));
                 }
                 Ok(request) => state.board.request(program, request, now),
-                Err(answer) => state
-                    .board
-                    .effects
-                    .push(Effect::ToProgram(program, line(&answer))),
+                Err(answer) => {
+                    state
+                        .board
+                        .effects
+                        .push(Effect::ToProgram(program, line(&answer)));
+                    if let Some(failure) = Request::failure_in(&text) {
+                        state.board.request(program, failure, now);
+                    }
+                }
             },
         });
     }
