@@ -165,7 +165,7 @@ impl Invocation {
     fn corrected(&self, typed: &str, meant: &str) -> Option<String> {
         let mut words = self.words.clone();
         // SECURITY: a guess must not be carried out without its prompt.
-        words.retain(|word| word != "--yes" && word != "-y");
+        words.retain(|word| !["--yes", "-y", "--immediate"].contains(&word.as_str()));
         let several: Vec<&str> = typed.split(' ').collect();
         if let Some(at) = words
             .windows(several.len())

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::Principal;
+use caxton_capabilities::{Digest, Principal};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
@@ -156,13 +156,26 @@ impl Gateway {
                 Default::default(),
             )
             .await?;
+        let duplicate = acceptance.is_some_and(|acceptance| acceptance.duplicate);
+        let first = duplicate.then(|| from.home.ledger().keyed_request(envelope.id));
+        let (conversation, trace) = match first.transpose().map_err(Refusal::NotDurable)?.flatten()
+        {
+            None => (envelope.conversation, envelope.trace.trace),
+            Some(first)
+                if first.receiver == envelope.receiver
+                    && first.content == Digest::of(&envelope.content) =>
+            {
+                (first.conversation, first.trace)
+            }
+            Some(_) => return Err(Refusal::KeyReused),
+        };
         Ok(Accepted {
             id: envelope.id,
-            conversation: envelope.conversation,
-            trace: envelope.trace.trace,
+            conversation,
+            trace,
             sequence: acceptance.map(|acceptance| acceptance.sequence),
             partition: acceptance.and(from.home.partition()),
-            duplicate: acceptance.is_some_and(|acceptance| acceptance.duplicate),
+            duplicate,
         })
     }
 }

@@ -136,7 +136,7 @@ pub struct KeyedRequest {
     pub reply: Option<Arc<Envelope>>,
 }
 
-/// Whether a message was sent with an idempotency key. The API makes the ids of such messages from the key: they are the
+/// Whether a message was sent with an idempotency key. The ids of such messages are made from the key: they are the
 /// only ones with version 8 (RFC 9562).
 #[must_use]
 pub fn has_idempotency_key(message: MessageId) -> bool {

@@ -46,7 +46,7 @@ pub struct CreateEnrollToken {
     /// How many devices can enrol
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub max_uses: u32,
-    /// Permit only this name or tenant/name; if it is a remote agent already, the enrolment replaces its key
+    /// Permit only this name or tenant/name; if it is a remote agent already, the enrolment replaces its key and keeps its groups and other settings
     #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub agent: Option<String>,
     /// A right of the agents, such as 'send acme/billing'; can be repeated. If absent, they may send within the tenant
@@ -58,6 +58,9 @@ pub struct CreateEnrollToken {
     /// A topic to which they are subscribed; can be repeated
     #[arg(long = "topic", value_name = "TOPIC")]
     pub topics: Vec<Topic>,
+    /// An interaction protocol to enforce: request, query or contract-net; can be repeated
+    #[arg(long = "protocol", value_name = "PROTOCOL")]
+    pub protocols: Vec<String>,
 }
 
 /// `caxton session …`.

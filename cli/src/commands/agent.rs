@@ -28,7 +28,10 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         AgentCommand::Show { agent, watching } => {
             let client = app.client()?;
             watched(app, watching, async |app| {
-                let seen: Agent = on_agent(&client, &agent, Method::GET, paths::AGENT).await?;
+                let mut seen: Agent = on_agent(&client, &agent, Method::GET, paths::AGENT).await?;
+                if app.terminal.format.is_human() {
+                    show_device(&mut seen);
+                }
                 app.terminal.item(&shapes::AGENT, &seen)?;
                 freeze::hint(app, &client).await;
                 Ok(())
@@ -93,9 +96,7 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
             }
         }
         if app.terminal.format.is_human() {
-            for agent in agents.iter_mut().filter(|agent| is_offline(agent)) {
-                "offline".clone_into(&mut agent.state);
-            }
+            agents.iter_mut().for_each(show_device);
         }
         app.terminal.list(&shapes::AGENT, &agents)?;
         if let Some(tenant) = tenant.as_deref().filter(|_| agents.is_empty()) {
@@ -107,9 +108,15 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
     .await
 }
 
-/// Whether a remote agent would run, but no program on its device listens.
-fn is_offline(agent: &Agent) -> bool {
-    agent.state == "running" && agent.remote.as_ref().is_some_and(|device| !device.online)
+/// For people, a remote agent has the state of its device, and none of the limits of programs.
+fn show_device(agent: &mut Agent) {
+    let Some(device) = &agent.remote else { return };
+    if device.revoked {
+        "revoked".clone_into(&mut agent.state);
+    } else if agent.state == "running" && !device.online {
+        "offline".clone_into(&mut agent.state);
+    }
+    agent.limits.clear();
 }
 
 async fn reinstate(app: &App, agent: &AgentRef) -> Result<Exit, CliError> {

@@ -49,6 +49,7 @@ async fn create(app: &App, args: CreateEnrollToken) -> Result<Exit, CliError> {
         rights: Some(args.rights).filter(|rights| !rights.is_empty()),
         services: args.services.iter().map(ToString::to_string).collect(),
         topics: args.topics.iter().map(ToString::to_string).collect(),
+        protocols: args.protocols,
         max_uses: Some(args.max_uses.into()),
         expires_in_s: Some(args.expires_in.as_secs()),
     };
@@ -72,6 +73,13 @@ fn next_step(token: &EnrollmentToken) -> String {
         |(seconds, _fraction)| format!("{seconds}Z"),
     );
     let mut text = format!("  valid for {devices}, until {until}; secret, and shown only once\n");
+    let groups = Some(token.groups.join(", ")).filter(|groups| !groups.is_empty());
+    text += &format!(
+        "  id {}; rights: {}; groups: {}\n",
+        token.id,
+        token.rights.join(", "),
+        groups.as_deref().unwrap_or("none")
+    );
     let gateway = token.gateway.as_ref().or(token.gateways.first());
     if gateway.is_none() {
         text += "  no node is known to have a gateway: set `remote.listen` on one\n";

@@ -78,7 +78,9 @@ async fn id_of(client: &Client, typed: &str) -> Result<String, CliError> {
         let silent = missing
             .iter()
             .map(|node| format!("node `{node}` did not answer"));
-        let error = CliError::new(&codes::NOT_FOUND, Exit::NotFound, what);
+        let error = CliError::new(&codes::NOT_FOUND, Exit::NotFound, what)
+            .fix("`caxton audit list` shows why a session was denied or has ended")
+            .command(format!("caxton agent show {agent}"));
         silent.fold(error, CliError::why)
     })
 }
@@ -103,6 +105,9 @@ async fn terminate_all(
     let request = Request::new(Method::POST, paths::SESSIONS_TERMINATE_ALL).json(&body)?;
     question.about(app, client, &request).await?;
     let terminated: Terminated = client.call(request).await?;
+    if let Some(tenant) = tenant.filter(|_| terminated.sessions == 0) {
+        super::hint_unknown(app, client, Request::get(paths::TENANTS), "tenant", tenant).await;
+    }
     report(app, &counted(terminated.sessions, "session"), &terminated)
 }
 

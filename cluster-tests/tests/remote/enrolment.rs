@@ -47,18 +47,28 @@ async fn invalid_tokens_and_taken_names_are_refused_with_the_reason() -> Result<
     )?;
     refused(
         enroll(&with(20), "laptop")?,
-        6,
+        4,
         "belongs to another cluster",
     )?;
     refused(enroll(&token[..100], "laptop")?, 2, "incomplete or damaged")?;
+    let for_echo = node.token("--agent echo")?;
     node.run("agent deploy demo:echo")?;
+    node.try_run(&[
+        "enroll-token",
+        "create",
+        "--name",
+        "late",
+        "--agent",
+        "echo",
+    ])?
+    .expect(5)?;
     refused(enroll(&token, "echo")?, 5, "`default/echo` exists")?;
     enroll(&format!("\u{feff}{}\r\n", token.trim()), "laptop")?.expect(0)?;
     refused(enroll(&token, "laptop")?, 5, "`default/laptop` exists")?;
     enroll(&token, "robot")?.expect(0)?;
     refused(enroll(&token, "third")?, 4, "used up")?;
     refused(
-        enroll(&node.token("--agent echo")?, "echo")?,
+        enroll(&for_echo, "echo")?,
         5,
         "runs a program in the cluster",
     )?;
@@ -113,12 +123,38 @@ async fn repeated_enrolment_uses_the_token_once_and_returns_no_group() -> Result
 }
 
 #[tokio::test]
-async fn new_key_replaces_the_old_one_and_keeps_the_mailbox() -> Result<()> {
+async fn new_key_replaces_the_old_one_and_keeps_mailbox_and_settings() -> Result<()> {
     let node = Single::start(&[])?;
-    let mut old = node.connected("laptop").await?;
+    let mut old = node.enrolled(
+        "laptop",
+        "--group staff --right=send\tdefault/echo --service desk --topic news --protocol request",
+    )?;
+    old.connect(&[]).await?;
+    let outdated = node.token("--agent laptop")?;
+    node.run("group add contractors laptop")?;
+    refused(
+        Device::new(Vec::new())?.enroll(node.gateway(), &outdated, "laptop", &[])?,
+        4,
+        "groups of `default/laptop` have changed",
+    )?;
+    let settings = || {
+        node.json("agent show laptop").map(|agent| {
+            [
+                &agent["settings"],
+                &agent["remote"]["groups"],
+                &agent["topics"],
+            ]
+            .map(Clone::clone)
+        })
+    };
+    let before = settings()?;
+    assert!(
+        before[0].to_string().contains("send default/echo"),
+        "{before:?}"
+    );
     node.run("message send --to laptop --content waiting --delivery at-least-once")?;
     let mut new = node.enrolled("laptop", "--agent laptop")?;
-    assert_eq!(old.exit().await?, Some(4));
+    assert_eq!((old.exit().await?, settings()?), (Some(4), before));
     assert_eq!(old.home.run(["agent", "connect"])?.code, 4);
     new.connect(&[]).await?;
     let mut program = new.program().await?;

@@ -125,9 +125,22 @@ async fn termination_ends_connected_and_disconnected_sessions_for_good() -> Resu
 async fn reinstated_agent_does_not_accept_its_former_key() -> Result<()> {
     let node = Single::start(&[])?;
     let mut stolen = node.connected("laptop").await?;
+    let left_behind = node.token("--agent laptop")?;
     node.run("agent revoke laptop --reason stolen --immediate")?;
     assert_eq!(stolen.exit().await?, Some(4));
+    assert!(node.run("agent list")?.text().contains("revoked"));
+    assert!(
+        stolen
+            .home
+            .run(["agent", "diagnostics"])?
+            .expect(8)?
+            .text()
+            .contains("was revoked")
+    );
     node.run("agent reinstate laptop")?;
+    stolen
+        .enroll(node.gateway(), &left_behind, "laptop", &[])?
+        .expect(4)?;
     assert!(
         stolen
             .home

@@ -21,9 +21,13 @@ const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
 trait Cluster {
     fn try_run(&self, words: &[&str]) -> Result<CommandOutput>;
 
-    /// Runs a command whose words are separated by spaces.
+    /// Runs a command whose words are separated by spaces. A tab is a space within a word.
     fn run(&self, line: &str) -> Result<CommandOutput> {
-        self.try_run(&line.split(' ').collect::<Vec<_>>())?
+        let words: Vec<String> = line
+            .split(' ')
+            .map(|word| word.replace('\t', " "))
+            .collect();
+        self.try_run(&words.iter().map(String::as_str).collect::<Vec<_>>())?
             .expect(0)
             .context(line.to_owned())
     }

@@ -157,9 +157,16 @@ async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Resu
     let (mut sender, mut receiver) = (laptop.program().await?, robot.program().await?);
     receiver.listen().await?;
 
-    let send = |content: &str| json!({"type": "send", "key": content, "message": {"to": "robot", "content": content, "delivery": "at-least-once"}});
-    assert_eq!(sender.request(send("once")).await?["duplicate"], false);
-    assert_eq!(sender.request(send("once")).await?["duplicate"], true);
+    let send = |content: &str| json!({"type": "send", "key": content, "message": {"to": "robot", "content": content}});
+    let mut sent = sender.request(send("once")).await?;
+    assert_eq!(
+        std::mem::replace(&mut sent["duplicate"], true.into()),
+        false
+    );
+    assert_eq!(sender.request(send("once")).await?, sent);
+    let mut other = send("once");
+    other["message"]["content"] = "twice".into();
+    assert_eq!(sender.request(other).await?["kind"], "denied");
     let first = receiver.receive().await?;
     receiver
         .write(json!({"type": "fail", "id": first["id"], "reason": "not yet", "retry": true}))

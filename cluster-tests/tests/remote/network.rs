@@ -247,7 +247,9 @@ fn revocation_at_another_node_closes_a_device_in_every_state() -> Result<()> {
             );
             if !device.log().is_empty() {
                 ensure!(
-                    device.exit().await? == Some(4) && device.log().contains("compromised"),
+                    device.exit().await? == Some(4)
+                        && device.log().contains("was revoked")
+                        && !device.log().contains("compromised"),
                     "{state}: {}",
                     device.log()
                 );
@@ -259,7 +261,7 @@ fn revocation_at_another_node_closes_a_device_in_every_state() -> Result<()> {
                     .run(["agent", "connect"])?
                     .expect(4)?
                     .stderr
-                    .contains("compromised")
+                    .contains("was revoked")
             );
         }
         At(site, 0)

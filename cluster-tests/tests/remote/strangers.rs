@@ -92,7 +92,6 @@ async fn invalid_and_replayed_packets_are_counted_and_never_amplified() -> Resul
         "packet-truncated",
         "packet-version",
         "packet-unknown-connection",
-        "retry",
     ] {
         assert!(refused(&node, reason)? > 100, "{reason}");
     }

@@ -48,8 +48,16 @@ fn permitted_flows_pass_others_are_refused_and_revoked_ones_are_reset() -> Resul
                 "10.30.0.0/16",
             ])
             .await?;
+        // Both networks contain the gateways.
         let of_laptop = laptop
-            .connect(&["--tun", "caxton0", "--accept-route", "10.0.0.0/10"])
+            .connect(&[
+                "--tun",
+                "caxton0",
+                "--accept-route",
+                "10.0.0.0/9",
+                "--accept-route",
+                "10.77.0.0/29",
+            ])
             .await?;
         let address = |status: &serde_json::Value| {
             status["tunnel_address"]

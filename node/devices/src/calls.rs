@@ -31,7 +31,7 @@ pub(crate) enum Call {
         partition: Option<PartitionId>,
     },
     Remove(Address),
-    IsRemote(Address),
+    Settings(Address),
     /// A page of the node's sessions.
     Sessions {
         agent: Option<Address>,
@@ -89,7 +89,7 @@ impl Devices {
                     partition,
                 } => json(&self.create_here(agent, *terms, partition).await),
                 Call::Remove(agent) => json(&self.remove_here(agent).await),
-                Call::IsRemote(agent) => json(&self.remote_record(&agent).await.map(drop)),
+                Call::Settings(agent) => json(&self.settings_here(&agent).await),
                 Call::Sessions { agent, after } => json(&self.session_page(agent.as_ref(), after)),
                 Call::Sweep { revision, epoch } => json(&self.sweep_at(revision, epoch).await?),
             }

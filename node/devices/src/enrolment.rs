@@ -3,20 +3,18 @@
 //! An enrolment has three steps: it claims the name and uses the token in one transaction, creates the agent, and completes its row
 //! with a certificate. After an interruption the same key continues it without using the token again.
 
+mod agents;
+
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::HashSet,
     net::{Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
-use caxton_actors::{
-    ports::{Accepts, AgentRecord, PartitionId, REMOTE_PROGRAM, Version, unix_ms},
-    registry::{Deployment, RegistryError},
-};
+use caxton_actors::ports::unix_ms;
 use caxton_audit::{Ending, EventType};
-use caxton_capabilities::{Address, AgentId, Name, Principal, PrincipalId, Triggers};
-use caxton_control::{access::service::Author, replicated::Change};
-use caxton_partitions::Placement;
+use caxton_capabilities::{Address, Name, PrincipalId};
+use caxton_control::replicated::Change;
 use caxton_pki::{CertificateRequest, CertificateSummary, Role, SpiffeId, pem};
 use caxton_remote::{
     gateway::EnrollRequest,
@@ -26,7 +24,7 @@ use ipnet::Ipv4Net;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    Devices, DevicesError, Enrolment, TokenRow, TokenTerms,
+    AgentSettings, Devices, DevicesError, Enrolment, TokenRow, TokenTerms,
     calls::Call,
     rows::{self, ENROLMENTS, LAST_ADDRESS, TOKENS, enrolment_name},
 };
@@ -58,7 +56,7 @@ const fn is_unavailable<T>(answer: &Answer<T>) -> bool {
 
 fn name_taken(agent: &Address) -> EnrollAnswer {
     RefusalKind::NameTaken.because(format!(
-        "agent `{agent}` exists: choose another name, or, to replace a remote agent's key, ask for a token with `--agent {}`",
+        "agent `{agent}` exists: choose another name, or, if it is a remote agent whose key you replace, ask for a token with `--agent {}`",
         agent.agent
     ))
 }
@@ -83,15 +81,31 @@ impl Devices {
         row.filter(|row| row.agent.is_some() && row.agent == self.agent_id(agent))
     }
 
-    /// Forgets an agent's key, on the leader. Returns whether it had one.
+    /// Forgets an agent's key and revokes the tokens that name it, on the leader. Returns whether it had one.
     pub async fn forget_key(&self, agent: &Address) -> Result<bool, DevicesError> {
         let (_one, name) = (self.changing.lock().await, enrolment_name(agent));
         let has_key = self.control().get(&name).is_some();
+        // SECURITY: a token for this agent may be on the device that has lost its key.
+        let is_own = |row: &TokenRow| {
+            row.terms.tenant == agent.tenant
+                && row.terms.agent.as_ref() == Some(&agent.agent)
+                && row.uses < row.terms.uses_max
+        };
+        let tokens = self.tokens().into_iter().filter(|(_, row)| is_own(row));
+        let revoked = tokens.map(|(id, row)| {
+            (
+                format!("{TOKENS}{id}"),
+                rows::encode(&TokenRow {
+                    is_revoked: true,
+                    ..row
+                }),
+            )
+        });
         if has_key {
             self.control()
                 .commit(Change {
                     conditions: Vec::new(),
-                    writes: vec![(name, None)],
+                    writes: revoked.chain([(name, None)]).collect(),
                 })
                 .await?;
         }
@@ -182,7 +196,9 @@ impl Devices {
     fn refuse_revoked(&self, agent: &Address) -> Answer<()> {
         self.authority_of(agent)
             .map_err(|closed| match closed.code {
-                caxton_remote::protocol::CloseCode::Revoked => RefusalKind::Revoked.because(closed),
+                caxton_remote::protocol::CloseCode::Revoked => {
+                    RefusalKind::Revoked.because("the agent was revoked")
+                }
                 _ => RefusalKind::Invalid.because(closed),
             })
     }
@@ -312,8 +328,25 @@ impl Devices {
             return Err(name_taken(&agent));
         }
         if existing.is_some() && row.is_none() {
-            self.at_home::<()>(self.home_of(&agent), Call::IsRemote(agent.clone()))
-                .await?;
+            self.at_home::<Option<AgentSettings>>(
+                self.home_of(&agent),
+                Call::Settings(agent.clone()),
+            )
+            .await?;
+        }
+        // SECURITY: the creator of the token was authorized only for the groups of that time, and must not undo a later change.
+        let groups = self
+            .parts
+            .access
+            .in_force()
+            .access
+            .groups
+            .get(&agent)
+            .cloned()
+            .unwrap_or_default();
+        if existing.is_some() && groups != token.terms.former_groups && groups != token.terms.groups
+        {
+            return Err(RefusalKind::TokenRevoked.because(format!("the groups of `{agent}` have changed since the enrolment token was created: ask for a new token")));
         }
         let kept = row
             .map(|row| row.tunnel_address)
@@ -377,88 +410,6 @@ impl Devices {
             .ok_or_else(|| RefusalKind::Invalid.because(format!("the cluster has {ENROLMENTS_MAX} remote agents, or no address left in remote.tunnel_network")))
     }
 
-    async fn at_home<T: serde::de::DeserializeOwned>(
-        &self,
-        home: Option<Name>,
-        call: Call,
-    ) -> Answer<T> {
-        let home = home.ok_or_else(|| unavailable("no node runs the agent's partition now"))?;
-        self.call(&home, &call, LEADER_TIMEOUT)
-            .await
-            .map_err(unavailable)?
-    }
-
-    /// Gives the agent the token's groups, and creates or updates it.
-    async fn create(&self, agent: &Address, terms: &TokenTerms) -> Answer<AgentId> {
-        let (_, partitions) = self
-            .placement
-            .get()
-            .ok_or_else(|| unavailable("the node is starting"))?;
-        let exists = self.agent_id(agent).is_some();
-        let partition = if !exists && partitions.is_default().await {
-            Some(
-                Box::pin(partitions.place(agent, &Placement::default()))
-                    .await
-                    .map_err(unavailable)?,
-            )
-        } else {
-            None
-        };
-        let home = || match partition {
-            Some(partition) => self.parts.messages.running_leader_of(partition),
-            None if exists => self.home_of(agent),
-            None => Some(self.parts.own.clone()),
-        };
-        let created = patiently(|| {
-            self.at_home(
-                home(),
-                Call::Create {
-                    agent: agent.clone(),
-                    terms: Box::new(terms.clone()),
-                    partition,
-                },
-            )
-        })
-        .await;
-        if matches!(
-            created,
-            Err(EnrollAnswer::Refused {
-                kind: RefusalKind::NameTaken,
-                ..
-            })
-        ) {
-            self.forget_key(agent).await.map_err(unavailable)?;
-        }
-        let (id, author) = (
-            created?,
-            Author {
-                operator: &terms.created_by,
-                force: false,
-            },
-        );
-        if self
-            .parts
-            .access
-            .in_force()
-            .access
-            .groups
-            .get(agent)
-            .cloned()
-            .unwrap_or_default()
-            != terms.groups
-        {
-            let changed = self
-                .parts
-                .access
-                .change(author, |access| {
-                    access.set_groups(agent, terms.groups.clone())
-                })
-                .await;
-            changed.map_err(unavailable)?;
-        }
-        Ok(id)
-    }
-
     /// Issues a certificate, audits it, and notes it in the row, if that still has this key.
     async fn certify(
         &self,
@@ -509,80 +460,5 @@ impl Devices {
             trust: update.trust.unwrap_or_default(),
             gateways: update.gateways,
         })
-    }
-
-    /// The record of an agent on this node; an error unless it is remote.
-    pub(crate) async fn remote_record(&self, agent: &Address) -> Answer<Option<AgentRecord>> {
-        let (registry, _) = self
-            .placement
-            .get()
-            .ok_or_else(|| unavailable("the node is starting"))?;
-        match registry.get(agent.clone()).await {
-            Ok(record) if record.current_version().is_some_and(Version::is_remote) => {
-                Ok(Some(record))
-            }
-            Ok(_) => Err(RefusalKind::NameTaken.because(format!(
-                "agent `{agent}` exists, and runs a program in the cluster: choose another name"
-            ))),
-            Err(RegistryError::Unknown(_)) => Ok(None),
-            Err(error) => Err(unavailable(error)),
-        }
-    }
-
-    /// Creates or updates a remote agent, on its home.
-    pub(crate) async fn create_here(
-        &self,
-        agent: Address,
-        terms: TokenTerms,
-        partition: Option<PartitionId>,
-    ) -> Answer<AgentId> {
-        let record = self.remote_record(&agent).await?;
-        let partition = record.as_ref().map_or_else(
-            || partition.or_else(|| self.parts.messages.partition_of(&agent)),
-            |record| record.partition,
-        );
-        let deployment = Deployment {
-            address: agent,
-            by: Principal::Operator(terms.created_by),
-            program: REMOTE_PROGRAM,
-            source: "remote".to_owned(),
-            limits: BTreeMap::new(),
-            protocols: Vec::new(),
-            services: terms.services,
-            rights: terms.rights,
-            accepts: Accepts::default(),
-            environment: BTreeMap::new(),
-            manifest: Vec::new(),
-            // SECURITY: a program that was deployed since the check is not replaced.
-            if_version: Some(record.map_or(0, |record| record.current)),
-            triggers: Triggers {
-                topics: terms.topics,
-                ..Triggers::default()
-            },
-            canary: None,
-            force: false,
-        };
-        let (registry, _) = self
-            .placement
-            .get()
-            .ok_or_else(|| unavailable("the node is starting"))?;
-        match registry.deploy_in(partition, deployment, false).await {
-            Ok(plan) => Ok(plan.record.id),
-            Err(
-                error @ (RegistryError::OverQuota(_)
-                | RegistryError::Stopped(_)
-                | RegistryError::NotIssued(_)),
-            ) => Err(RefusalKind::Invalid.because(error)),
-            Err(error) => Err(unavailable(error)),
-        }
-    }
-
-    pub(crate) async fn remove_here(&self, agent: Address) -> Answer<()> {
-        self.remote_record(&agent).await?;
-        let (registry, _) = self
-            .placement
-            .get()
-            .ok_or_else(|| unavailable("the node is starting"))?;
-        registry.remove(agent).await.map(drop).map_err(unavailable)
     }
 }

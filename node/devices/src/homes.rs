@@ -76,6 +76,8 @@ struct State {
     cause: Option<Arc<Envelope>>,
     queue: VecDeque<Work>,
     is_working: bool,
+    /// The last message that the device has not ended in time.
+    timed_out: Option<caxton_capabilities::MessageId>,
 }
 
 impl State {

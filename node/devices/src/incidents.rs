@@ -88,6 +88,7 @@ pub struct Counts {
     pub suspended: u64,
     pub opened: u64,
     pub heartbeats: u64,
+    pub retries: u64,
     pub packets: u64,
     pub refused: Vec<(&'static str, u64)>,
 }
@@ -308,6 +309,7 @@ impl Devices {
             suspended,
             opened: self.counts.opened.load(Ordering::Relaxed),
             heartbeats: self.counts.heartbeats.load(Ordering::Relaxed),
+            retries: self.counts.retries.load(Ordering::Relaxed),
             packets: self.counts.packets.load(Ordering::Relaxed),
             refused: self.counts.refused(),
         }

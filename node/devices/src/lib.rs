@@ -40,7 +40,7 @@ mod upkeep;
 pub use caxton_remote::{gateway::Outbox, protocol::Posture};
 pub use homes::WithDevices;
 pub use incidents::{Confirmation, Counts, SessionState, SessionView, Sessions};
-pub use rows::{Enrolment, Scope, TokenRow, TokenTerms};
+pub use rows::{AgentSettings, Enrolment, Scope, TokenRow, TokenTerms};
 pub use service::{Devices, DevicesError, DevicesParts};
 
 fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
+use caxton_actors::envelope::Protocol;
 use caxton_capabilities::{Address, AgentId, Name, SessionId, TenantId, Topic};
 use caxton_control::replicated::ControlState;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -48,6 +49,15 @@ pub(crate) fn list<T: DeserializeOwned>(control: &ControlState, prefix: &str) ->
     .collect()
 }
 
+/// What an enrolment gives an agent in place of a deployment.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct AgentSettings {
+    pub rights: Vec<String>,
+    pub services: Vec<Name>,
+    pub topics: BTreeSet<Topic>,
+    pub protocols: Vec<Protocol>,
+}
+
 /// What an enrolment token permits.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TokenTerms {
@@ -57,9 +67,9 @@ pub struct TokenTerms {
     /// The only name that it enrols, whose key it may replace. Without one: any unused name.
     pub agent: Option<Name>,
     pub groups: BTreeSet<Name>,
-    pub rights: Vec<String>,
-    pub services: Vec<Name>,
-    pub topics: BTreeSet<Topic>,
+    /// Those that its `agent` had when the token was created.
+    pub former_groups: BTreeSet<Name>,
+    pub settings: AgentSettings,
     pub uses_max: u32,
     pub expires_ms: u64,
     pub created_ms: u64,

@@ -1,5 +1,6 @@
 //! Enrolment tokens: create, list, revoke, and check one that a device presents.
 
+use caxton_capabilities::Address;
 use caxton_control::replicated::Change;
 use caxton_mesh::root_hash;
 use caxton_remote::protocol::{EnrollAnswer, EnrollToken, RefusalKind};
@@ -7,7 +8,8 @@ use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 use crate::{
-    Devices, DevicesError, TokenRow, TokenTerms,
+    AgentSettings, Devices, DevicesError, TokenRow, TokenTerms,
+    calls::Call,
     rows::{self, LAST_ADDRESS, TOKENS},
 };
 
@@ -98,6 +100,26 @@ impl Devices {
         Ok((token.id(), token.expose()))
     }
 
+    /// The settings of a remote agent; `None` if the name is free.
+    pub async fn settings_of(
+        &self,
+        agent: &Address,
+    ) -> Result<Option<AgentSettings>, DevicesError> {
+        if self.agent_id(agent).is_none() {
+            return Ok(None);
+        }
+        let settings = self
+            .at_home(self.home_of(agent), Call::Settings(agent.clone()))
+            .await;
+        settings.map_err(|refusal| match refusal {
+            EnrollAnswer::Refused {
+                kind: RefusalKind::NameTaken,
+                reason,
+            } => DevicesError::Conflict(reason),
+            _ => DevicesError::Unavailable(format!("the node that runs `{agent}` does not answer")),
+        })
+    }
+
     /// All tokens, by id.
     #[must_use]
     pub fn tokens(&self) -> Vec<(String, TokenRow)> {
@@ -123,5 +145,41 @@ impl Devices {
             })
             .await?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_expires_at_its_time() {
+        let name: caxton_capabilities::Name = "alice".parse().unwrap();
+        let terms = TokenTerms {
+            name: name.clone(),
+            tenant: "acme".parse().unwrap(),
+            agent: None,
+            groups: [].into(),
+            former_groups: [].into(),
+            settings: AgentSettings::default(),
+            uses_max: 1,
+            expires_ms: 5_000,
+            created_ms: 0,
+            created_by: name,
+        };
+        let row = TokenRow {
+            terms,
+            uses: 0,
+            is_revoked: false,
+            hash: [0; 32],
+        };
+        assert!(row.check_use(4_999).is_ok());
+        assert!(matches!(
+            row.check_use(5_000),
+            Err(EnrollAnswer::Refused {
+                kind: RefusalKind::TokenExpired,
+                ..
+            })
+        ));
     }
 }

@@ -270,7 +270,7 @@ fn source(text: &str) -> Answer<String> {
     Ok(text.to_owned())
 }
 
-fn protocols(words: &[String]) -> Answer<Vec<Protocol>> {
+pub(crate) fn protocols(words: &[String]) -> Answer<Vec<Protocol>> {
     let mut protocols = words
         .iter()
         .map(|word| {

@@ -92,7 +92,15 @@ pub(super) async fn list_load(
     let (mut busiest, mut latencies, mut messages_per_s) = (Vec::new(), BTreeMap::new(), 0.0);
     for port in &ports {
         let work = port.status.recent.read(now);
-        let load = agent(port, &work, &own, is_frozen);
+        let mut load = agent(port, &work, &own, is_frozen);
+        let is_online = || {
+            node.devices
+                .as_ref()
+                .is_some_and(|devices| devices.is_online(&port.address))
+        };
+        if load.state == "running" && port.version().is_remote() && !is_online() {
+            "offline".clone_into(&mut load.state);
+        }
         messages_per_s += load.messages_per_s;
         busiest.extend(is_wanted(port).then_some(load));
         for (up_to_us, messages) in work.latencies {

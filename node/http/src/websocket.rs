@@ -179,7 +179,7 @@ async fn exchange(devices: &Devices, outbox: &Outbox, socket: &mut Socket) -> St
     };
     tokio::select! {
         biased;
-        closed = outbox.session.closed() => format!("{}: {closed}", closed.code.as_str()),
+        closed = outbox.session.closed() => format!("{}: {}", closed.code.as_str(), closed.told()),
         Some(()) = outward => String::new(),
         Some(()) = inward => "the frame is invalid or too large".to_owned(),
     }

@@ -33,7 +33,7 @@ pub(super) async fn run(app: &App, args: Connect) -> Result<Exit, CliError> {
     if interface.is_none() && !(routes.is_empty() && accepted_routes.is_empty()) {
         return Err(
             CliError::new(&explain::USAGE, Exit::Usage, "routes need a tunnel")
-                .repeat_with("--tun caxton0"),
+                .repeat_with("--tun=caxton0"),
         );
     }
     let socket = settings.socket.display().to_string();

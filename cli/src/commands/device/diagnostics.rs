@@ -117,46 +117,86 @@ async fn gateways(identity: &Identity, settings: &Settings) -> Vec<Check> {
                 format!("{gateway}: node {node}, post-quantum handshake in {took}"),
             )
         }
-        Err(error) => problem(
-            result,
-            "gateway",
-            CliError::from(error).why.join("; "),
-            "the node must run, and firewalls must pass UDP to this port",
-        ),
+        Err(error) => {
+            let found = CliError::from(error).why.join("; ");
+            let advice = if found.contains("no answer") {
+                "the node must run, and firewalls must pass UDP to this port"
+            } else {
+                ""
+            };
+            problem(result, "gateway", found, advice)
+        }
     };
     gateways.iter().zip(probes).map(check).collect()
+}
+
+const ASK_OPERATOR: &str = "an operator finds the cause of a refusal in `caxton audit list`";
+
+/// Without the service, a session on trial shows whether the cluster accepts the device.
+async fn stopped(settings: &Settings, error: &CliError) -> Vec<Check> {
+    let service = problem(
+        "fail",
+        "session",
+        error.why.join(": "),
+        &format!("caxton agent connect{}", settings.flag),
+    );
+    let found = match PostureSource::examine(&settings.folder.0, settings.posture_file.clone())
+        .await
+        .read()
+    {
+        Ok(found) => found,
+        Err(error) => {
+            return vec![
+                problem("fail", "posture", error, "correct the file"),
+                service,
+            ];
+        }
+    };
+    let mut checks = vec![posture(&serde_json::json!(found))];
+    let tried = device::try_session(
+        &settings.folder,
+        &settings.gateways,
+        settings.passphrase_file.as_deref(),
+        found,
+    )
+    .await;
+    checks.extend(match tried {
+        Ok(()) => Some(ok("access", "the cluster accepts this device".to_owned())),
+        Err(DeviceError::Closed(closed)) if closed.code.ends_session() => {
+            Some(problem("fail", "access", closed, ASK_OPERATOR))
+        }
+        // Another check reports it.
+        Err(_) => None,
+    });
+    checks.push(service);
+    checks
 }
 
 async fn session(settings: &Settings) -> Vec<Check> {
     let status = match local::status(settings).await {
         Ok(status) => status,
-        Err(error) => {
-            let source =
-                PostureSource::examine(&settings.folder.0, settings.posture_file.clone()).await;
-            let posture = source
-                .read()
-                .map(|found| posture(&serde_json::json!(found)));
-            let posture = posture
-                .unwrap_or_else(|error| problem("fail", "posture", error, "correct the file"));
-            return vec![
-                posture,
-                problem(
-                    "fail",
-                    "session",
-                    error.why.join(": "),
-                    &format!("caxton agent connect{}", settings.flag),
-                ),
-            ];
-        }
+        Err(error) => return stopped(settings, &error).await,
     };
     let text = |name: &str| status.get(name).and_then(Value::as_str).unwrap_or_default();
     let mut checks = vec![posture(status.get("posture").unwrap_or(&Value::Null))];
+    if !text("posture_problem").is_empty() {
+        checks.push(problem(
+            "fail",
+            "posture",
+            text("posture_problem"),
+            "correct the file",
+        ));
+    }
     if text("state") != "connected" {
         checks.push(problem(
             "fail",
             "session",
             text("reason"),
-            "an operator finds a denial in `caxton audit list`",
+            if text("reason").starts_with("no gateway") {
+                ""
+            } else {
+                ASK_OPERATOR
+            },
         ));
         return checks;
     }

@@ -63,7 +63,7 @@ fn key_store(args: &Enroll, settings: &Settings) -> Result<KeyStore, CliError> {
         }
         _ if args.pkcs11_module.is_some() || args.pkcs11_label.is_some() => {
             Err(usage("the key would not be in the PKCS#11 token")
-                .repeat_with("--key-store pkcs11"))
+                .repeat_with("--key-store=pkcs11"))
         }
         (KeyStoreFlag::Keyring, _) if file.is_some() => {
             Err(usage("the keyring needs no passphrase").fix("omit --passphrase-file"))

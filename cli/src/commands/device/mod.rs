@@ -15,7 +15,7 @@ mod settings;
 
 use caxton_remote::{
     device::DeviceError,
-    protocol::{CloseCode, RefusalKind},
+    protocol::{CloseCode, OTHER_CLUSTER, RefusalKind},
 };
 use serde_json::Value;
 
@@ -75,6 +75,7 @@ impl From<DeviceError> for CliError {
             DeviceError::NotEnrolled(_) => of(&explain::DEVICE, Exit::NotFound, "this device is not enrolled").fix("enrol it, or name its folder with --dir").command(ENROLL),
             DeviceError::InUse(_) => of(&explain::DEVICE, Exit::Conflict, "this device is in use").fix("stop `caxton agent connect` first, or choose another folder with --dir"),
             DeviceError::Invalid(_) => of(&explain::INPUT, Exit::Usage, "invalid settings of the device"),
+            DeviceError::Unreachable(reasons) if reasons.iter().all(|reason| reason.contains(OTHER_CLUSTER)) => Self { why: reasons.clone(), ..Self::new(&explain::DEVICE_REFUSED, Exit::Denied, "the gateway is not trusted") }.fix("check --gateway, or ask an operator for a new enrolment token"),
             DeviceError::Unreachable(reasons) => Self {
                 why: reasons.clone(),
                 ..Self::new(&explain::NO_GATEWAY, Exit::Unreachable, "no gateway can be reached")
@@ -83,11 +84,13 @@ impl From<DeviceError> for CliError {
             DeviceError::Refused { kind: RefusalKind::NameTaken, .. } => refused(Exit::Conflict).fix("choose another --name"),
             DeviceError::Refused { .. } => refused(Exit::Denied),
             DeviceError::Closed(closed) => match closed.code {
-                CloseCode::Revoked | CloseCode::NotEnrolled => refused(Exit::Denied),
+                CloseCode::Revoked => refused(Exit::Denied).fix("an operator must reinstate the agent, and create a new enrolment token"),
+                CloseCode::NotEnrolled => refused(Exit::Denied),
                 CloseCode::Replaced => refused(Exit::Conflict).fix("stop the other process; if you know of none, have the agent revoked: its key was copied"),
                 _ => of(&explain::NO_GATEWAY, Exit::Unreachable, "the connection to the gateway was lost").fix("repeat the command"),
             },
-            DeviceError::File(_) | DeviceError::Damaged { .. } | DeviceError::Key(_) | DeviceError::System { .. } => {
+            DeviceError::Damaged { .. } => of(&explain::DEVICE, Exit::Failed, "this device cannot be used").fix("enrol again; an operator creates the token with `caxton enroll-token create --agent NAME`").command(ENROLL),
+            DeviceError::File(_) | DeviceError::Key(_) | DeviceError::System { .. } => {
                 of(&explain::DEVICE, Exit::Failed, "this device cannot be used")
             }
         }

@@ -125,7 +125,7 @@ pub struct AgentLoad {
     pub agent: String,
     /// The node on which the agent runs.
     pub node: String,
-    /// `running`, `stopped`, `frozen`, or `down` if it should run and does not.
+    /// `running`, `stopped`, `frozen`, `offline` for a remote agent whose device does not listen, or `down` if it should run and does not.
     pub state: String,
     /// Messages in the mailbox.
     pub mailbox: u64,

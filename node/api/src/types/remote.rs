@@ -14,7 +14,8 @@ pub struct NewEnrollmentToken {
     /// Tenant of the agents that enrol; absent: `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
-    /// The only name that may enrol. If that is a remote agent already, its key is replaced. Absent: any unused name.
+    /// The only name that may enrol. If that is a remote agent already, its key is replaced; it keeps its groups, and the settings
+    /// that are not given here. Absent: any unused name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
     /// Groups of the agents, for use in policies; at most 16.
@@ -34,6 +35,9 @@ pub struct NewEnrollmentToken {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 64)]
     pub topics: Vec<String>,
+    /// Interaction protocols that the node enforces for the agents: `request`, `query`, `contract-net`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub protocols: Vec<String>,
     /// Number of devices that can enrol; absent: 1.
     #[serde(
         default,
@@ -74,6 +78,9 @@ pub struct EnrollmentToken {
     pub services: Vec<String>,
     /// Topics to which the agents are subscribed.
     pub topics: Vec<String>,
+    /// Interaction protocols that the node enforces for the agents.
+    #[serde(default)]
+    pub protocols: Vec<String>,
     /// Number of devices that have enrolled.
     pub uses: u64,
     /// Number of devices that can enrol in total.
@@ -100,6 +107,8 @@ pub struct EnrollmentToken {
 pub struct RemoteAgent {
     /// Whether a program on the device listens for messages.
     pub online: bool,
+    /// Whether the agent is revoked.
+    pub revoked: bool,
     /// When the device enrolled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrolled_at: Option<String>,

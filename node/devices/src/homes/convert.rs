@@ -156,7 +156,7 @@ pub(super) fn keyed_id(agent: AgentId, key: &str) -> Result<MessageId, Invalid> 
     )
     .0;
     Ok(MessageId::from_uuid(
-        uuid::Builder::from_random_bytes(hash.first_chunk().copied().unwrap_or_default())
+        uuid::Builder::from_custom_bytes(hash.first_chunk().copied().unwrap_or_default())
             .into_uuid(),
     ))
 }

@@ -98,6 +98,20 @@ impl Devices {
         id: MessageId,
         outcome: impl FnOnce(&Envelope) -> Result<Outcome, Invalid>,
     ) -> Option<Event> {
+        {
+            let state = locked(&presence.state);
+            if state.timed_out == Some(id)
+                && state
+                    .delivery
+                    .as_ref()
+                    .is_none_or(|again| again.envelope.id != id)
+            {
+                let reason = format!(
+                    "message {id} was ended too late (remote.handling_timeout), and has failed"
+                );
+                return Some(Event::error(None, "out-of-time", reason));
+            }
+        }
         let is_open =
             |delivery: &Delivery| delivery.envelope.id == id && delivery.outcome.is_none();
         let handled = Arc::clone(
@@ -212,6 +226,7 @@ impl Devices {
                     )));
                 }
                 None if now >= delivery.deadline => {
+                    state.timed_out = Some(envelope.id);
                     let reason = format!(
                         "the remote agent has not ended the message within {:?} (remote.handling_timeout)",
                         self.parts.settings.handling_timeout

@@ -266,9 +266,20 @@ impl Devices {
         &self,
         presence: &Presence,
         r#ref: u64,
-        message: Outgoing,
+        mut message: Outgoing,
         key: Option<String>,
     ) -> Result<Event, Invalid> {
+        if key.is_some()
+            && message
+                .delivery
+                .get_or_insert_with(|| "at-least-once".to_owned())
+                == "at-most-once"
+        {
+            return Err(Invalid::new(
+                "invalid",
+                "a message with a `key` is durable: omit `delivery`",
+            ));
+        }
         let (mut message, cause) = self.outside(presence, message, Performative::Inform)?;
         // Its reply can be faster than the program's `listen`.
         locked(&presence.state).expect_listener();
@@ -313,6 +324,9 @@ impl Devices {
             ));
         }
         let (request, cause) = self.outside(presence, message, Performative::Request)?;
+        let timeout_ms = request.reply_by.map_or(timeout_ms, |due| {
+            timeout_ms.min(due.saturating_sub(self.now_ms()))
+        });
         let place = locked(&presence.state).link.as_mut().and_then(|link| {
             let (places, end) = link.calls.get_or_insert_with(|| {
                 (

@@ -45,6 +45,11 @@ pub(super) fn register(app: &App, registry: &mut Registry) {
     };
     counter("caxton_sessions_opened", "Sessions opened", counts.opened);
     counter(
+        "caxton_gateway_retries",
+        "First packets that were answered by a QUIC Retry",
+        counts.retries,
+    );
+    counter(
         "caxton_session_heartbeats",
         "Valid heartbeats of devices",
         counts.heartbeats,

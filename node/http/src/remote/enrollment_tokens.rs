@@ -5,21 +5,23 @@ use std::{collections::BTreeSet, ops::RangeInclusive};
 use axum::{Json, extract::State, http::StatusCode};
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
-    paths,
+    codes, paths,
     types::{EnrollmentToken, NewEnrollmentToken, Page, Problem, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{
-    Action, Address, Grant, Name, PolicyAction, ResourceId, TenantId, triggers::TOPICS_MAX,
+    Action, Address, Grant, Name, PolicyAction, PrincipalId, ResourceId, TenantId,
+    triggers::TOPICS_MAX,
 };
-use caxton_devices::{TokenRow, TokenTerms};
+use caxton_control::access::service::InForce;
+use caxton_devices::{AgentSettings, TokenRow, TokenTerms};
 use serde::Deserialize;
 
 use super::facts::{devices, refuse_earlier_member};
 use crate::{
     access::operator,
     convert::{rfc3339_ms, words},
-    deploy_checks::services,
+    deploy_checks::{protocols, services},
     dry_run::{DryRunQuery, Outcome, planned, unchanged},
     extract::{Caller, JsonBody, PathParam, QueryParams, name, shown},
     page::{limit, page},
@@ -43,7 +45,7 @@ const GROUPS_MAX: usize = 16;
 /// on the tenant, and `group-admin` on each group.
 #[utoipa::path(post, path = paths::ENROLLMENT_TOKENS, tag = "remote agents", request_body = NewEnrollmentToken, params(DryRunQuery),
     responses((status = 201, description = "The token with its secret", body = EnrollmentToken),
-        (status = 409, description = "This node is in no cluster, or a member runs an earlier release", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "This node is in no cluster, a member runs an earlier release, or `agent` is revoked or runs a program", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "A value is invalid or out of bounds", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn create_enrollment_token(
     State(plane): Shared,
@@ -60,7 +62,38 @@ pub(crate) async fn create_enrollment_token(
         .await?;
     let label: Name = name("name", &new.name)?;
     let (lifetime_s, uses_max) = bounds(&new)?;
-    let groups: BTreeSet<Name> = set_of("group", &new.groups, GROUPS_MAX)?;
+    let mut groups: BTreeSet<Name> = set_of("group", &new.groups, GROUPS_MAX)?;
+    let devices = devices(&node)?;
+    // SECURITY: a new key changes no other setting by itself, and the caller must be allowed to give all that the agent has.
+    let (mut kept, mut former_groups) = (None, BTreeSet::new());
+    if let Some(address) = agent
+        .clone()
+        .map(|agent| Address::new(tenant.clone(), agent))
+    {
+        let access = plane.access();
+        if access.agents.contains_key(&address) {
+            let detail = format!("agent `{address}` is revoked");
+            return Err(Failure::new(codes::CONFLICT, detail)
+                .remedy("reinstate it first")
+                .command(format!("caxton agent reinstate {address}")));
+        }
+        kept = devices.settings_of(&address).await?;
+        former_groups.extend(
+            access
+                .groups
+                .get(&address)
+                .filter(|_| kept.is_some())
+                .into_iter()
+                .flatten()
+                .cloned(),
+        );
+    }
+    groups.extend(former_groups.iter().cloned());
+    if groups.len() > GROUPS_MAX {
+        return Err(Failure::invalid(format!(
+            "the agent would have more than {GROUPS_MAX} groups"
+        )));
+    }
     for group in &groups {
         let group = ResourceId::Group(group.clone());
         plane
@@ -69,20 +102,26 @@ pub(crate) async fn create_enrollment_token(
     }
     refuse_other_rights(new.rights.as_deref().unwrap_or_default())?;
     let created_ms = unix_ms(plane.now());
+    let wanted = new.rights.or_else(|| Some(kept.as_ref()?.rights.clone()));
+    let kept = kept.unwrap_or_default();
+    let settings = AgentSettings {
+        rights: rights(&plane, &caller, &tenant, wanted).await?,
+        services: given_or(services(&new.services)?, kept.services),
+        topics: given_or(set_of("topic", &new.topics, TOPICS_MAX)?, kept.topics),
+        protocols: given_or(protocols(&new.protocols)?, kept.protocols),
+    };
     let terms = TokenTerms {
         name: label,
-        rights: rights(&plane, &caller, &tenant, new.rights).await?,
         tenant,
         agent,
         groups,
-        services: services(&new.services)?,
-        topics: set_of("topic", &new.topics, TOPICS_MAX)?,
+        former_groups,
+        settings,
         uses_max,
         expires_ms: created_ms.saturating_add(lifetime_s * 1_000),
         created_ms,
         created_by: operator(&node)?,
     };
-    let devices = devices(&node)?;
     if !terms.groups.is_empty() {
         refuse_earlier_member(&node)?;
     }
@@ -94,7 +133,10 @@ pub(crate) async fn create_enrollment_token(
     }
     let described = shape(&terms);
     let (id, secret) = devices.create_token(terms).await?;
-    let words = format!("token {id} for {purpose}, valid for {lifetime_s} s");
+    let words = format!(
+        "token {id} for {purpose}, valid for {lifetime_s} s; rights: {}",
+        described.rights.join(", ")
+    );
     node.record_event(&caller, EventType::EnrollmentTokenCreated, &words)
         .await;
     let token = EnrollmentToken {
@@ -105,6 +147,10 @@ pub(crate) async fn create_enrollment_token(
         ..described
     };
     Ok(Outcome::Done((StatusCode::CREATED, Json(token))))
+}
+
+fn given_or<T: Default + PartialEq>(given: T, kept: T) -> T {
+    if given == T::default() { kept } else { given }
 }
 
 /// What a token deploys.
@@ -200,13 +246,13 @@ pub(crate) async fn list_enrollment_tokens(
         tenant.as_ref().is_none_or(|only| *only == terms.tenant)
             && plane.may_on(&caller, PolicyAction::Deploy, deployed)
     };
-    let tokens = devices(&node)?.tokens().into_iter();
+    let (tokens, access) = (devices(&node)?.tokens().into_iter(), node.access.in_force());
     let tokens = tokens
         .filter(|(id, row)| *id > after && is_listed(&row.terms))
         .take(limit + 1)
         .map(|(id, row)| EnrollmentToken {
             id,
-            state: state(&row, now_ms).to_owned(),
+            state: state(&row, now_ms, &access).to_owned(),
             uses: row.uses.into(),
             ..shape(&row.terms)
         });
@@ -256,8 +302,9 @@ pub(crate) async fn revoke_enrollment_token(
     Ok(Outcome::Done(StatusCode::NO_CONTENT))
 }
 
-fn state(row: &TokenRow, now_ms: u64) -> &'static str {
-    if row.is_revoked {
+fn state(row: &TokenRow, now_ms: u64, in_force: &InForce) -> &'static str {
+    let creator = PrincipalId::Operator(row.terms.created_by.clone());
+    if row.is_revoked || in_force.trust().standing().refuses(&creator).is_some() {
         "revoked"
     } else if row.uses >= row.terms.uses_max {
         "used"
@@ -277,9 +324,10 @@ fn shape(terms: &TokenTerms) -> EnrollmentToken {
         tenant: terms.tenant.to_string(),
         agent: terms.agent.as_ref().map(ToString::to_string),
         groups: words(&terms.groups),
-        rights: terms.rights.clone(),
-        services: words(&terms.services),
-        topics: words(&terms.topics),
+        rights: terms.settings.rights.clone(),
+        services: words(&terms.settings.services),
+        topics: words(&terms.settings.topics),
+        protocols: words(&terms.settings.protocols),
         uses: 0,
         max_uses: terms.uses_max.into(),
         created_at: rfc3339_ms(terms.created_ms),

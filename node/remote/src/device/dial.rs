@@ -114,7 +114,11 @@ pub(super) async fn dial(gateways: &[String], caller: Caller<'_>) -> Result<Dial
         .iter()
         .map(|gateway| dial_name(gateway, caller))
         .collect();
-    first_of(attempts).await.map_err(DeviceError::Unreachable)
+    first_of(attempts).await.map_err(|mut reasons| {
+        // The same failure is logged once, in whichever order the gateways were tried.
+        reasons.sort();
+        DeviceError::Unreachable(reasons)
+    })
 }
 
 async fn dial_name(gateway: &str, caller: Caller<'_>) -> Result<Dialled, Vec<String>> {
@@ -154,7 +158,7 @@ async fn dial_address(
     match timeout(HANDSHAKE_TIMEOUT, connecting).await {
         Ok(Ok(connection)) => Ok(Dialled { gateway: gateway.to_owned(), endpoint, connection }),
         Ok(Err(quinn::ConnectionError::ConnectionClosed(close))) => Err(failed(&match u64::from(close.error_code) {
-            0x2 => "the gateway has too many new connections from this address (remote.connections_per_s)".to_owned(),
+            0x2 => "the gateway refuses new connections: its node stops, or this address has too many (remote.connections_per_s)".to_owned(),
             0x178 => "this port is not that of a gateway for remote agents".to_owned(),
             _ => crate::protocol::printable(&close.to_string()),
         })),

@@ -29,4 +29,4 @@ pub use folder::{Folder, Identity, Record};
 pub use key::{KeyPlace, KeyStore};
 pub use link::{Credentials, Link};
 pub use posture::PostureSource;
-pub use service::{ConnectOptions, Notice, Status, TunnelOptions, connect};
+pub use service::{ConnectOptions, Notice, Status, TunnelOptions, connect, try_session};

@@ -79,12 +79,18 @@ impl PostureSource {
     }
 
     /// SECURITY: a file that cannot be read may have said that the device is not compliant.
-    pub(super) fn or_weakest(&self) -> Posture {
-        self.read().unwrap_or_else(|_unreadable| Posture {
-            disk_encrypted: false,
-            screen_lock: false,
-            ..self.found.clone()
-        })
+    pub(super) fn or_weakest(&self) -> (Posture, Option<String>) {
+        match self.read() {
+            Ok(posture) => (posture, None),
+            Err(error) => (
+                Posture {
+                    disk_encrypted: false,
+                    screen_lock: false,
+                    ..self.found.clone()
+                },
+                Some(DeviceError::chain(&error)),
+            ),
+        }
     }
 }
 
@@ -240,8 +246,8 @@ mod tests {
         fs::write(file.path(), "\u{feff}{\"screen_lock\": true}\r\n").unwrap();
         assert_eq!(
             (
-                &*source.or_weakest().device().posture,
-                &*source.or_weakest().version
+                &*source.or_weakest().0.device().posture,
+                &*source.or_weakest().0.version
             ),
             ("compliant", "debian 12")
         );
@@ -253,6 +259,6 @@ mod tests {
                 .to_string()
                 .contains("screenlock")
         );
-        assert!(!source.or_weakest().disk_encrypted);
+        assert!(!source.or_weakest().0.disk_encrypted);
     }
 }

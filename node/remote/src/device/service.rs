@@ -10,7 +10,7 @@ pub(super) use watchdog::PROBE_AFTER;
 
 use std::{
     net::Ipv4Addr,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Mutex, MutexGuard},
     time::SystemTime,
 };
@@ -20,7 +20,8 @@ use caxton_pki::{SharedSigner, Signer as _};
 use ipnet::Ipv4Net;
 use serde::Serialize;
 
-use super::{DeviceError, Folder, Identity, PostureSource, programs::Socket};
+use super::{Credentials, DeviceError, Folder, Identity, PostureSource, programs::Socket};
+use crate::protocol::Hello;
 use crate::{
     protocol::{Posture, locked},
     tunnel::interface::Interface,
@@ -77,6 +78,8 @@ pub struct Status {
     pub connections: u64,
     pub heartbeats: u64,
     pub posture: Posture,
+    /// Why the posture file is invalid.
+    pub posture_problem: Option<String>,
     pub tunnel_address: Option<Ipv4Addr>,
     pub tunnel_mtu: Option<usize>,
 }
@@ -148,7 +151,7 @@ pub async fn connect(
     let posture = PostureSource::examine(&options.folder.0, options.posture_file.clone()).await;
     let open = |tunnel: &TunnelOptions| {
         let what = format!(
-            "cannot create the interface `{}`, which needs /dev/net/tun and root or CAP_NET_ADMIN",
+            "cannot create the interface `{}`, which needs an unused name, /dev/net/tun, and root or CAP_NET_ADMIN",
             tunnel.interface
         );
         Interface::open(&tunnel.interface, tunnel.accepted_routes.clone())
@@ -179,4 +182,29 @@ pub async fn connect(
         result = Box::pin(service.keep_link(&ended)) => result,
         () = serve => Ok(()),
     }
+}
+
+/// Opens a session and ends it, to learn whether the cluster accepts the device. No service may run.
+pub async fn try_session(
+    folder: &Folder,
+    gateways: &[String],
+    secret_file: Option<&Path>,
+    posture: Posture,
+) -> Result<(), DeviceError> {
+    let (_lock, identity) = (folder.lock()?, folder.identity()?);
+    let (key, gateways) = (
+        identity.record.key.open(&folder.0, secret_file)?,
+        identity.gateways(gateways),
+    );
+    let link = Credentials::new(identity.chain, key, identity.bundle)
+        .connect(
+            &gateways,
+            Hello {
+                posture,
+                ..Hello::default()
+            },
+        )
+        .await?;
+    link.close().await;
+    Ok(())
 }

@@ -55,6 +55,8 @@ pub(super) struct Switchboard {
     /// The last one receives the messages.
     listeners: Vec<ProgramId>,
     handled: VecDeque<(MessageId, Handling)>,
+    /// The program that has last ended a message.
+    last_ender: Option<ProgramId>,
     pub(super) effects: Vec<Effect>,
 }
 
@@ -87,7 +89,7 @@ impl Switchboard {
     pub(super) fn request(&mut self, program: ProgramId, mut request: Request, now: Duration) {
         let mut is_repeatable = matches!(request, Request::Find { .. });
         if let Request::Send { message, key, .. } = &mut request
-            && message.delivery.as_deref() == Some("at-least-once")
+            && (key.is_some() || message.delivery.as_deref() == Some("at-least-once"))
         {
             key.get_or_insert_with(|| hex(&random::<16>()));
             is_repeatable = true;
@@ -147,6 +149,7 @@ impl Switchboard {
                 ),
             );
         }
+        self.last_ender = Some(program);
         let ending = line(request);
         if self.line_bytes_max.is_some_and(|most| ending.len() > most) {
             let reason = "the messages in `done` are too large";
@@ -201,9 +204,8 @@ impl Switchboard {
                 self.handled
                     .retain(|(_, handling)| matches!(handling, Handling::By(_)));
                 self.effects.extend(
-                    self.listeners
-                        .last()
-                        .map(|program| Effect::ToProgram(*program, received)),
+                    self.last_ender
+                        .map(|program| Effect::ToProgram(program, received)),
                 );
             }
             mut answer => {

@@ -14,6 +14,8 @@ use crate::protocol::locked;
 pub struct Counts {
     pub opened: AtomicU64,
     pub heartbeats: AtomicU64,
+    /// First packets, each of which is answered by a Retry.
+    pub retries: AtomicU64,
     /// Packets of tunnels that were forwarded.
     pub packets: AtomicU64,
     refused: Mutex<BTreeMap<&'static str, u64>>,

@@ -171,7 +171,7 @@ impl Gateway {
             tokio::task::coop::consume_budget().await;
             // SECURITY: neither state nor public-key work for an address that may be spoofed (RFC 9000, section 8.1.2).
             if !incoming.remote_address_validated() {
-                self.counts.refuse("retry");
+                Counts::add(&self.counts.retries);
                 let _answered_before = incoming.retry();
                 continue;
             }
@@ -248,6 +248,10 @@ impl Gateway {
             ))
         };
         let Ok(Some((mut send, request))) = timeout_at(opening.deadline, read).await else {
+            // `caxton agent diagnostics` closes without a request.
+            if connection.close_reason().is_some() {
+                return;
+            }
             return self.refuse(
                 connection,
                 &CloseCode::Protocol.because("no request has arrived"),

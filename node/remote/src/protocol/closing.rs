@@ -81,7 +81,17 @@ pub struct Closed {
 
 impl Closed {
     pub(crate) fn send(&self, connection: &Connection) {
-        connection.close((self.code as u32).into(), self.reason.as_bytes());
+        connection.close((self.code as u32).into(), self.told().as_bytes());
+    }
+
+    /// The reason for the device. SECURITY: an operator's name and reason are for the audit log, and the device may be a thief's.
+    #[must_use]
+    pub fn told(&self) -> &str {
+        match self.code {
+            CloseCode::Revoked => "the agent was revoked",
+            CloseCode::Terminated => "an operator has terminated the session",
+            _ => &self.reason,
+        }
     }
 
     /// Why a stream of `connection` has ended. Its end can arrive just before that of the connection.

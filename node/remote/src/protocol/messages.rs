@@ -2,7 +2,8 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_capabilities::{Address, ConversationId, MessageId, Performative, Principal, TraceId};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::value::MapDeserializer};
+use serde_json::Value;
 
 /// Requests that a client may have without an answer.
 pub const OPEN_REQUESTS_MAX: usize = 64;
@@ -151,7 +152,13 @@ impl Request {
     pub fn parse(line: &[u8]) -> Result<Self, Box<Event>> {
         let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
         serde_json::from_slice(line).map_err(|error| {
-            let reason = format!("invalid request: {}", super::printable(&error.to_string()));
+            let field = invalid_field(line)
+                .map(|field| format!("`{field}`: "))
+                .unwrap_or_default();
+            let reason = format!(
+                "invalid request: {}",
+                super::printable(&format!("{field}{error}"))
+            );
             Box::new(Event::error(Self::ref_in(line), "invalid", reason))
         })
     }
@@ -183,6 +190,34 @@ impl Request {
             .ok()
             .map(|line| line.r#ref)
     }
+}
+
+/// The field whose value makes a request invalid. Serde does not name it in a tagged enum.
+fn invalid_field(line: &[u8]) -> Option<String> {
+    let request: Value = serde_json::from_slice(line).ok()?;
+    let sent = request
+        .get("send")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let of_messages = sent
+        .chain(request.get("message"))
+        .filter_map(Value::as_object)
+        .flatten()
+        .find(|(name, value)| {
+            Outgoing::deserialize(MapDeserializer::new([(name.as_str(), *value)].into_iter()))
+                .is_err()
+        });
+    let is_invalid = |(name, value): &(&String, &Value)| match name.as_str() {
+        "ref" | "timeout_ms" => !value.is_u64(),
+        "id" => MessageId::deserialize(*value).is_err(),
+        "key" | "service" | "reason" => !value.is_string(),
+        "retry" => !value.is_boolean(),
+        _ => false,
+    };
+    of_messages
+        .or_else(|| request.as_object()?.iter().find(is_invalid))
+        .map(|(name, _)| name.clone())
 }
 
 /// A line to an agent.
@@ -265,6 +300,24 @@ mod tests {
             let encoded = serde_json::to_vec(&Content::of(&bytes)).unwrap();
             prop_assert!(encoded.len() <= 2 * bytes.len() + 32);
             prop_assert_eq!(serde_json::from_slice::<Content>(&encoded).unwrap().into_bytes(), Ok(bytes));
+        }
+    }
+
+    #[test]
+    fn error_names_the_invalid_field() {
+        for (line, field) in [
+            (
+                r#"{"type": "ask", "message": {"to": "echo", "content": {}}}"#,
+                "`content`: ",
+            ),
+            (
+                r#"{"type": "ask", "message": {"to": "echo"}, "timeout_ms": 1.5}"#,
+                "`timeout_ms`: ",
+            ),
+            (r#"{"type": "done", "id": "7"}"#, "`id`: "),
+        ] {
+            let answer = format!("{:?}", Request::parse(line.as_bytes()).unwrap_err());
+            assert!(answer.contains(field), "{answer}");
         }
     }
 }

@@ -239,10 +239,7 @@ impl DeviceTls {
             }
         }
         let contact = result.map_err(|error| match error {
-            VerifyChainError::UnknownIssuer => {
-                "the gateway belongs to another cluster, or the cluster has a new root certificate"
-                    .to_owned()
-            }
+            VerifyChainError::UnknownIssuer => super::OTHER_CLUSTER.to_owned(),
             VerifyChainError::Expired { .. } | VerifyChainError::NotYetValid { .. } => {
                 format!("the gateway is not trusted: {error}; check the clock of this device")
             }

@@ -1,6 +1,12 @@
 //! The TUN interface of a device. It outlives connections, so that TCP connections through it do too.
 
-use std::{convert::Infallible, io, net::Ipv4Addr, os::fd::AsFd as _, sync::Mutex};
+use std::{
+    convert::Infallible,
+    io,
+    net::{IpAddr, Ipv4Addr},
+    os::fd::AsFd as _,
+    sync::Mutex,
+};
 
 use ipnet::Ipv4Net;
 use quinn::Connection;
@@ -31,6 +37,21 @@ pub(crate) struct Interface {
     settings: Mutex<Settings>,
 }
 
+/// The parts of a network that contain no gateway: the tunnel cannot carry its own packets.
+fn without(network: Ipv4Net, gateways: &[IpAddr]) -> Vec<Ipv4Net> {
+    if !gateways
+        .iter()
+        .any(|gateway| matches!(gateway, IpAddr::V4(gateway) if network.contains(gateway)))
+    {
+        return vec![network];
+    }
+    let halves = network
+        .subnets(network.prefix_len() + 1)
+        .into_iter()
+        .flatten();
+    halves.flat_map(|half| without(half, gateways)).collect()
+}
+
 impl Interface {
     /// Creates the interface, which will have routes to the `accepted` networks. It is removed when it is dropped.
     pub(crate) fn open(name: &str, accepted: Vec<Ipv4Net>) -> io::Result<Self> {
@@ -47,7 +68,12 @@ impl Interface {
         })
     }
 
-    pub(crate) fn configure(&self, grant: &TunnelGrant, connection: &Connection) -> io::Result<()> {
+    pub(crate) fn configure(
+        &self,
+        grant: &TunnelGrant,
+        connection: &Connection,
+        gateways: &[IpAddr],
+    ) -> io::Result<()> {
         self.follow_mtu(connection)?;
         let network: Ipv4Net = grant.network.parse().map_err(io::Error::other)?;
         let wanted = (grant.address, network.prefix_len());
@@ -61,7 +87,8 @@ impl Interface {
         netlink::set_address(self.index, wanted.0, wanted.1, true)?;
         self.accepted
             .iter()
-            .try_for_each(|network| netlink::add_route(self.index, *network))
+            .flat_map(|network| without(*network, gateways))
+            .try_for_each(|network| netlink::add_route(self.index, network))
     }
 
     /// Gives the interface the MTU that QUIC has discovered, and returns it.

@@ -70,6 +70,7 @@ impl Exchange {
             connections: 0,
             heartbeats: 0,
             posture,
+            posture_problem: None,
             tunnel_address: None,
             tunnel_mtu: None,
         };

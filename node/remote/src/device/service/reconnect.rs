@@ -2,6 +2,7 @@
 
 use std::{
     convert::Infallible,
+    net::{IpAddr, SocketAddr},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -18,7 +19,9 @@ use super::{
 };
 use crate::{
     device::{Applicant, Credentials, DeviceError, Link, dial::Dialled, link::News},
-    protocol::{CloseCode, Closed, Hello, RefusalKind, TunnelRequest, Update, locked, random},
+    protocol::{
+        CloseCode, Closed, Hello, Posture, RefusalKind, TunnelRequest, Update, locked, random,
+    },
     tunnel::datagram,
 };
 
@@ -204,16 +207,30 @@ impl Service<'_> {
         };
         failed.retain(|other| *other != dialled.gateway && gateways.contains(other));
         failed.push(dialled.gateway.clone());
+        let posture = self.current_posture();
         let hello = Hello {
-            posture: locked(&self.posture).or_weakest(),
+            posture,
             resume: self.status().session,
             trust: Some(self.identity().bundle.fingerprint().to_string()),
             tunnel: self.options.tunnel.as_ref().map(|tunnel| TunnelRequest {
                 routes: tunnel.routes.iter().map(ToString::to_string).collect(),
             }),
         };
-        self.status().posture = hello.posture.clone();
         Ok(credentials.greet(dialled, hello).await?)
+    }
+
+    fn current_posture(&self) -> Posture {
+        let ((posture, problem), mut status) = (locked(&self.posture).or_weakest(), self.status());
+        if let Some(problem) = problem
+            .as_ref()
+            .filter(|_| problem != status.posture_problem)
+        {
+            (self.notify)(Notice::Warning(format!(
+                "the device is noncompliant: {problem}"
+            )));
+        }
+        (status.posture, status.posture_problem) = (posture.clone(), problem);
+        posture
     }
 
     fn learn(&self, update: Update) {
@@ -235,8 +252,17 @@ impl Service<'_> {
             welcome.agent, welcome.node, welcome.session
         );
         if let Some((interface, grant)) = self.interface.as_ref().zip(welcome.tunnel.as_ref()) {
+            let known = self
+                .gateways(&[])
+                .into_iter()
+                .chain(welcome.update.gateways.clone());
+            let gateways: Vec<IpAddr> = known
+                .filter_map(|gateway| gateway.parse().ok())
+                .chain([link.dialled.connection.remote_address()])
+                .map(|gateway: SocketAddr| gateway.ip())
+                .collect();
             interface
-                .configure(grant, &link.dialled.connection)
+                .configure(grant, &link.dialled.connection, &gateways)
                 .map_err(DeviceError::system(
                     "cannot configure the tunnel's interface",
                 ))?;
@@ -285,11 +311,6 @@ impl Service<'_> {
             }
             News::Update(update) => self.learn(update),
         };
-        let posture = || {
-            let posture = locked(&self.posture).or_weakest();
-            self.status().posture = posture.clone();
-            posture
-        };
         let outward = async {
             while let Some(line) = stop.run_until_cancelled(self.exchange.next_line()).await {
                 link.requests.write(line).await?;
@@ -320,7 +341,7 @@ impl Service<'_> {
             ended = inward => closed(ended),
             written = outward => written.map_or_else(End::Closed, |()| End::Stopped),
             ended = tunnel => closed(ended),
-            ended = link.heart.beat(posture, tell) => closed(ended),
+            ended = link.heart.beat(|| self.current_posture(), tell) => closed(ended),
             dialled = self.overtake(&connection, heartbeat, failed) => End::Overtaken(dialled),
             renewed = self.keep_certificate() => renewed.map(|()| End::Renewed)?,
             () = late => End::Stopped,

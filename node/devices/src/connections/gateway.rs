@@ -1,0 +1,115 @@
+//! What the gateway of `caxton-remote` asks of its cluster.
+
+use std::{sync::Arc, time::SystemTime};
+
+use bytes::Bytes;
+use caxton_audit::{Ending, EventType};
+use caxton_capabilities::SessionId;
+use caxton_mesh::Credentials;
+use caxton_remote::{
+    gateway::{ClientId, Cluster, EnrollRequest, Opened, Published, Session},
+    protocol::{CloseCode, Closed, EnrollAnswer},
+};
+use futures_util::future::BoxFuture;
+use ipnet::Ipv4Net;
+
+use crate::{Devices, locked, relay::ToHome};
+
+impl Cluster for Devices {
+    fn now(&self) -> SystemTime {
+        self.parts.environment.now()
+    }
+
+    fn credentials(&self) -> Arc<Credentials> {
+        self.parts.cluster.mesh.credentials()
+    }
+
+    fn published(&self) -> Arc<Published> {
+        self.publish(false)
+    }
+
+    fn enroll(&self, request: EnrollRequest) -> BoxFuture<'_, EnrollAnswer> {
+        Box::pin(self.request_enrolment(request))
+    }
+
+    fn open<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
+        resume: Option<SessionId>,
+        routes: Option<Vec<Ipv4Net>>,
+    ) -> BoxFuture<'a, Result<Opened, Closed>> {
+        Box::pin(self.open_session(session, resume, routes))
+    }
+
+    fn heartbeat(&self, session: &Session) -> Result<(), Closed> {
+        let Some(connection) = self.connections.get(session.connection_id) else {
+            return Ok(());
+        };
+        self.review(&connection, true)?;
+        self.tell_home(&connection, ToHome::Heartbeat(session.connection_id));
+        self.review_tunnel(&connection, true);
+        if session.is_suspended() {
+            self.audit(
+                self.session_event(EventType::SessionRenewed, session)
+                    .ended(Ending::Success, "a heartbeat has ended the suspension"),
+            );
+        }
+        Ok(())
+    }
+
+    fn suspended(&self, session: &Session) {
+        self.audit(
+            self.session_event(EventType::SessionSuspended, session)
+                .ended(Ending::Success, "a heartbeat was missed"),
+        );
+        if let Some(connection) = self.connections.get(session.connection_id) {
+            self.tell_home(&connection, ToHome::Suspend(session.connection_id));
+        }
+    }
+
+    fn forward<'a>(
+        &'a self,
+        session: &'a Session,
+        client: ClientId,
+        line: Bytes,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(self.pass(session, client, line))
+    }
+
+    fn packet(&self, session: &Session, packet: Bytes) {
+        if let Err(reason) = self.route_packet(session, packet) {
+            self.counts.refuse(reason);
+        }
+    }
+
+    fn closed(&self, session: &Session, closed: &Closed) {
+        let Some(connection) = self.connections.set(session.connection_id, None) else {
+            if matches!(closed.code, CloseCode::Revoked | CloseCode::NotEnrolled) {
+                self.parts.audit.append(
+                    self.session_event(EventType::AuthenticationFailure, session)
+                        .ended(Ending::Denied, &closed.reason),
+                );
+            }
+            return;
+        };
+        self.close_tunnel(&connection);
+        let ends_session = closed.code.ends_session();
+        self.tell_home(
+            &connection,
+            ToHome::Detach {
+                connection: session.connection_id,
+                ends_session,
+            },
+        );
+        if ends_session
+            && session.id().is_some()
+            && !locked(&connection.attachment).is_closed_by_home
+        {
+            let words = format!("{}: {}", closed.code.as_str(), closed.reason);
+            self.audit(
+                self.session_event(EventType::SessionEnded, session)
+                    .ended(Ending::Success, &words),
+            );
+        }
+    }
+}
