@@ -80,8 +80,6 @@ pub(crate) struct AgentState {
     pub(super) has_journal: bool,
     /// Whether the agent has interrupted a reaction with calls, because it stops.
     pub(super) has_left_call: bool,
-    /// Whether a durable message has found the device of a remote agent offline.
-    pub(super) is_offline: bool,
     pub(super) clockwork: Clockwork,
     /// The delays of retries.
     pub(super) timers: JoinSet<()>,
@@ -190,7 +188,6 @@ impl AgentState {
             canary_instance: None,
             has_journal: !Journal(port.own_keys()).is_empty()?,
             has_left_call: false,
-            is_offline: false,
             clockwork: Clockwork::new(port, unix_ms(arguments.gateway.now()))?,
             timers: JoinSet::new(),
             left: HashMap::new(),

@@ -163,6 +163,8 @@ pub(crate) struct Core {
     /// The highest sequence that was seen. Messages below it may have been overtaken, because senders run concurrently
     /// after the ledger accepted their messages.
     seen: u64,
+    /// Whether a durable message has found the device of a remote agent offline. Later ones arrive again, and are judged then.
+    pub(crate) is_offline: bool,
 }
 
 impl Core {
@@ -176,6 +178,7 @@ impl Core {
             conversations: Conversations::new(declared, conversations_max),
             parked: HashMap::new(),
             seen: 0,
+            is_offline: false,
         }
     }
 
@@ -250,6 +253,9 @@ impl Core {
         if envelope.reply_by.is_some_and(|by| by < now_ms) {
             return ArrivalDecision::TooLate(job);
         }
+        if self.is_offline {
+            return ArrivalDecision::Run(job);
+        }
         if matches!(envelope.sender, Principal::Node) {
             if let Some(label) = &envelope.in_reply_to {
                 if self
@@ -281,7 +287,7 @@ impl Core {
     }
 
     /// Whether protocols apply to a message. In one to itself an agent has both roles.
-    fn is_watched(&self, envelope: &Envelope) -> bool {
+    pub(crate) fn is_watched(&self, envelope: &Envelope) -> bool {
         self.conversations.are_watched() && envelope.sender != envelope.receiver
     }
 

@@ -486,7 +486,7 @@ impl AgentState {
         Ok(())
     }
 
-    async fn settle(
+    pub(super) async fn settle(
         &mut self,
         mark: Mark,
         writes: BTreeMap<String, Option<Vec<u8>>>,

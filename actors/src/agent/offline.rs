@@ -1,6 +1,8 @@
 //! A remote agent whose device does not receive messages. Durable ones stay in the ledger, and take neither memory nor attempts: the
 //! agent reads them in their order when the device is back. Others are refused.
 
+use std::collections::BTreeMap;
+
 use ractor::ActorProcessingErr;
 
 use super::{
@@ -10,18 +12,28 @@ use super::{
 };
 use crate::{
     envelope::{Performative, Step},
-    ports::ProgramFailure,
+    ports::{Mark, ProgramFailure},
 };
 
 impl AgentState {
     /// Leaves a durable message in the ledger, and with it all later ones; refuses any other.
-    pub(super) fn pass_over(&mut self, job: &Job) {
+    pub(super) async fn pass_over(&mut self, job: &Job) -> Result<(), ActorProcessingErr> {
+        if job.sequence.is_some() {
+            let is_judged = !std::mem::replace(&mut self.core.is_offline, true);
+            if is_judged && job.attempts == 0 && self.core.is_watched(&job.envelope) {
+                // Its conversation has it already, so it must arrive again as a retry.
+                let mark = Mark::Retry {
+                    message: job.envelope.id,
+                    attempts: 1,
+                };
+                self.settle(mark, BTreeMap::new(), Vec::new(), Vec::new())
+                    .await?;
+            }
+            return Ok(());
+        }
+        self.core.answered_by_node(&job.envelope);
         let AgentArguments { gateway, port, .. } = &self.arguments;
         let kind = ProgramFailure::OFFLINE;
-        if job.sequence.is_some() {
-            self.is_offline = true;
-            return;
-        }
         let reason = format!(
             "remote agent `{}` is offline, or no program on its device listens: send the message at-least-once",
             port.address
@@ -35,11 +47,12 @@ impl AgentState {
         );
         gateway.answer_for(&job.envelope, Performative::Refuse, kind, &reason);
         gateway.report_to_sender(&job.envelope, kind, &reason);
+        Ok(())
     }
 
     /// Makes the next message read the ledger from its beginning.
     pub(super) fn come_online(&mut self) -> Result<(), ActorProcessingErr> {
-        if std::mem::take(&mut self.is_offline) {
+        if std::mem::take(&mut self.core.is_offline) {
             self.reading = Reading::new(self.arguments.port.miss_all()?);
         }
         Ok(())

@@ -70,7 +70,7 @@ impl AgentState {
         if !self.reading.has_begun && self.has_journal {
             self.resume_calls().await?;
         }
-        while self.reading.arrived < last && !self.leaves_all() && !self.is_offline {
+        while self.reading.arrived < last && !self.leaves_all() && !self.core.is_offline {
             let port = &self.arguments.port;
             let ledger = port.home.ledger();
             let mut page = ledger.pending(port.id, self.reading.arrived, PAGE)?;
@@ -155,7 +155,7 @@ impl AgentState {
         sequence: u64,
     ) -> Result<(), ActorProcessingErr> {
         let (mut read, mut arrived) = (self.reading.arrived, sequence);
-        while read + 1 < sequence && !self.is_draining() && !self.is_offline {
+        while read + 1 < sequence && !self.is_draining() && !self.core.is_offline {
             let port = &self.arguments.port;
             let next = port.home.ledger().pending(port.id, read, 1)?.pop();
             let Some(pending) = next.filter(|pending| pending.sequence < sequence) else {

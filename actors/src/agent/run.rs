@@ -60,9 +60,8 @@ impl AgentState {
     }
 
     pub(super) async fn run(&mut self, mut job: Job) -> Result<(), ActorProcessingErr> {
-        if self.is_offline {
-            self.pass_over(&job);
-            return Ok(());
+        if self.core.is_offline {
+            return Box::pin(self.pass_over(&job)).await;
         }
         let mut kept_lock = None;
         let (delivered, _lock) = loop {
@@ -98,8 +97,7 @@ impl AgentState {
                     _,
                 ) if fault.kind == ProgramFailure::OFFLINE => {
                     *self.instance_of(role) = instance;
-                    self.pass_over(&job);
-                    return Ok(());
+                    return Box::pin(self.pass_over(&job)).await;
                 }
                 Attempt::Ended(mut delivered, calls) => {
                     if delivered.result.is_ok() && job.sequence.is_some() && self.has_journal {

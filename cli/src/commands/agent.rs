@@ -113,6 +113,8 @@ fn show_device(agent: &mut Agent) {
     let Some(device) = &agent.remote else { return };
     if device.revoked {
         "revoked".clone_into(&mut agent.state);
+    } else if device.enrolled_at.is_none() {
+        "unenrolled".clone_into(&mut agent.state);
     } else if agent.state == "running" && !device.online {
         "offline".clone_into(&mut agent.state);
     }

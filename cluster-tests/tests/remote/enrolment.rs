@@ -263,3 +263,35 @@ async fn key_is_encrypted_in_its_file_or_kept_by_the_kernel() -> Result<()> {
         .expect(0)
         .map(drop)
 }
+
+#[tokio::test]
+async fn device_that_was_away_follows_a_new_root_after_the_old_one_is_retired() -> Result<()> {
+    let first = Single::start(&[])?;
+    let (mut away, connected) = (
+        first.enrolled("away", "")?,
+        first.connected("connected").await?,
+    );
+    first.token("")?;
+    first.run("security rotate-root --yes")?;
+    until("the node's renewal", async || {
+        Ok(first.run("security retire --yes").ok())
+    })
+    .await?;
+    let revoked = async || {
+        Ok(first
+            .run("enroll-token list")?
+            .text()
+            .contains("revoked")
+            .then_some(()))
+    };
+    until("the end of the open token", revoked).await?;
+    connected.until_logged("certificate renewed").await?;
+
+    let Single { node, home } = first;
+    node.kill()?;
+    let node = Single {
+        node: home.start_node(&["--remote-listen", "127.0.0.1:0"])?,
+        home,
+    };
+    away.connect(&["--gateway", node.gateway()]).await.map(drop)
+}

@@ -98,7 +98,7 @@ async fn termination_ends_connected_and_disconnected_sessions_for_good() -> Resu
         [&of_robot["session"]]
     );
     laptop
-        .until_logged("terminated by operator:admin: lost")
+        .until_logged("an operator has terminated the session")
         .await?;
 
     let body = json!({"reason": "compromised", "immediate": true}).to_string();
@@ -165,12 +165,6 @@ async fn deleted_agent_loses_its_session_and_its_groups() -> Result<()> {
     node.run("agent delete laptop --yes")?;
     assert_eq!(device.exit().await?, Some(4));
     node.run("agent deploy demo:echo --name laptop")?;
-    until("no group", async || {
-        Ok(node
-            .run("group list -o name")?
-            .text()
-            .is_empty()
-            .then_some(()))
-    })
-    .await
+    assert_eq!(node.run("group list -o name")?.text(), "");
+    Ok(())
 }

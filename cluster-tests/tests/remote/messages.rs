@@ -74,7 +74,7 @@ async fn messages_go_both_ways_in_one_trace_under_the_token() -> Result<()> {
         large
     );
     assert_eq!(
-        program.ask("echo", &large.repeat(15)).await?["kind"],
+        program.ask("echo", &large.repeat(45)).await?["kind"],
         "too-large"
     );
     assert_eq!(
@@ -206,10 +206,11 @@ async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Resu
 
     sender.request(send("never")).await?;
     let letters = async || {
-        Ok(node.json("message dead-letters list")?["items"]
-            .as_array()
-            .cloned()
-            .filter(|items| !items.is_empty()))
+        Ok(node
+            .run("message dead-letters list -o json")?
+            .text()
+            .contains("still no paper")
+            .then_some(()))
     };
     let fail = async {
         loop {
@@ -219,15 +220,10 @@ async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Resu
                 .await?;
         }
     };
-    let letters = tokio::select! {
-        letters = until("a dead letter", letters) => letters?,
-        failed = fail => return failed,
-    };
-    assert!(
-        letters[0].to_string().contains("still no paper"),
-        "{letters:?}"
-    );
-    Ok(())
+    tokio::select! {
+        buried = until("a dead letter", letters) => buried,
+        failed = fail => failed,
+    }
 }
 
 #[tokio::test]

@@ -61,6 +61,7 @@ async fn invalid_and_replayed_packets_are_counted_and_never_amplified() -> Resul
         UdpSocket::bind("127.0.0.1:0").await?,
         UdpSocket::bind("127.0.0.1:0").await?,
     ];
+    let mut unanswered = 0_u32;
     for round in 0..2_000 {
         let random: Vec<u8> = (0..seed.below(3_000))
             .map(|_| u8::try_from(seed.below(256)).unwrap_or(0))
@@ -80,12 +81,14 @@ async fn invalid_and_replayed_packets_are_counted_and_never_amplified() -> Resul
             "{length} bytes, beginning with {:#x}",
             answer[0]
         );
+        // Only a packet of the full size may be answered, once.
+        unanswered += u32::from(packet.len() >= 1_200 && round % 4 >= 2);
         while let Ok(length) = invalid.try_recv(&mut answer) {
             assert!(
-                length < 200 && packet.len() >= 1_200,
-                "{length} bytes for {}",
-                packet.len()
+                length < 200 && unanswered > 0,
+                "{length} bytes in round {round}"
             );
+            unanswered -= 1;
         }
     }
     for reason in [

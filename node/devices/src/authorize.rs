@@ -175,7 +175,7 @@ impl Devices {
             self.audit_denied_session(session, &refusal);
             let posture: Arc<str> = posture.device().posture;
             CloseCode::Denied.because(format!(
-                "the session is {refusal} (posture `{posture}`, address {})",
+                "the session is {refusal}; policies can depend on time, groups, posture (now `{posture}`) and address (now {})",
                 session.address().ip()
             ))
         })

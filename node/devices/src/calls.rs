@@ -24,6 +24,8 @@ pub(crate) enum Call {
         request: Vec<u8>,
         address: SocketAddr,
     },
+    /// To the leader: a remote agent was deleted.
+    Release(Address),
     /// From the leader to an agent's home.
     Create {
         agent: Address,
@@ -88,6 +90,7 @@ impl Devices {
                     terms,
                     partition,
                 } => json(&self.create_here(agent, *terms, partition).await),
+                Call::Release(agent) => json(&self.release_here(agent).await),
                 Call::Remove(agent) => json(&self.remove_here(agent).await),
                 Call::Settings(agent) => json(&self.settings_here(&agent).await),
                 Call::Sessions { agent, after } => json(&self.session_page(agent.as_ref(), after)),

@@ -333,7 +333,9 @@ impl Devices {
             .audit
             .record(event.ended(Ending::Success, &words))
             .await;
-        recorded.map_err(|error| CloseCode::Unavailable.because(error.to_string()))?;
+        recorded.map_err(|error| {
+            CloseCode::Unavailable.because(format!("the gateway cannot audit the session: {error}"))
+        })?;
         let tunnel =
             routes.map(|routes| self.open_tunnel(&connection, enrolment.tunnel_address, routes));
         Ok(Opened {

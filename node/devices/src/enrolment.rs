@@ -253,6 +253,7 @@ impl Devices {
                 patiently(|| self.at_home::<()>(self.home_of(&agent), Call::Remove(agent.clone())))
                     .await?;
                 self.forget_key(&agent).await.map_err(unavailable)?;
+                self.release_here(agent).await;
                 Ok(EnrollAnswer::Unenrolled)
             }
         }

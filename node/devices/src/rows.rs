@@ -14,6 +14,8 @@ const FORMAT: u8 = 1;
 pub(crate) const TOKENS: &str = "remote/tokens/";
 pub(crate) const ENROLMENTS: &str = "remote/agents/";
 pub(crate) const TERMINATED: &str = "remote/terminated/";
+/// All certificates of the intermediate that came with the newest root, also those by earlier roots. Nodes drop these with the roots.
+pub(crate) const CROSS_SIGNED: &str = "remote/cross-signed";
 /// The last tunnel address that was assigned. It exists once the cluster has had an enrolment token.
 pub(crate) const LAST_ADDRESS: &str = "remote/last-address";
 
@@ -82,6 +84,7 @@ pub struct TokenRow {
     pub uses: u32,
     pub is_revoked: bool,
     pub(crate) hash: [u8; 32],
+    pub(crate) root: [u8; 32],
 }
 
 /// The key of a remote agent.

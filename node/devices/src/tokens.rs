@@ -86,6 +86,7 @@ impl Devices {
             uses: 0,
             is_revoked: false,
             hash: token.hash(),
+            root: token.root,
         };
         let mut change = Change {
             conditions: Vec::new(),
@@ -120,10 +121,21 @@ impl Devices {
         })
     }
 
-    /// All tokens, by id.
+    /// All tokens, by id. Those of a retired root count as revoked.
     #[must_use]
     pub fn tokens(&self) -> Vec<(String, TokenRow)> {
-        rows::list(self.control(), TOKENS)
+        let roots: Vec<_> = self
+            .publish(false)
+            .bundle
+            .mesh_roots()
+            .iter()
+            .map(root_hash)
+            .collect();
+        let mut tokens = rows::list::<TokenRow>(self.control(), TOKENS);
+        for (_, row) in &mut tokens {
+            row.is_revoked |= !roots.contains(&row.root);
+        }
+        tokens
     }
 
     /// Revokes a token, on the leader. Its devices stay enrolled.
@@ -172,6 +184,7 @@ mod tests {
             uses: 0,
             is_revoked: false,
             hash: [0; 32],
+            root: [0; 32],
         };
         assert!(row.check_use(4_999).is_ok());
         assert!(matches!(

@@ -15,8 +15,9 @@ use tokio::{
 
 use crate::{
     Devices, Enrolment,
+    calls::Call,
     connections::ATTEMPT_PAUSE,
-    rows::{self, ENROLMENTS, TERMINATED, TOKENS, Termination},
+    rows::{self, CROSS_SIGNED, ENROLMENTS, TERMINATED, TOKENS, Termination},
 };
 
 const TICK: Duration = Duration::from_millis(500);
@@ -118,6 +119,7 @@ impl Devices {
         let mut collected = Instant::now();
         loop {
             self.publish(true);
+            self.keep_cross_signed().await;
             let name = format!("{GATEWAYS}{}", self.parts.own);
             let wanted = self.parts.address.as_ref().and_then(rows::encode);
             let mut is_complete = self.control().get(&name).map(|row| row.bytes.to_vec()) == wanted;
@@ -151,6 +153,59 @@ impl Devices {
             )
             .await;
         }
+    }
+
+    /// Stores the certificates with which a device that was away during a rotation of the root can still verify a gateway.
+    async fn keep_cross_signed(&self) {
+        let credentials = self.parts.cluster.mesh.credentials();
+        let issuers: Vec<&[u8]> = credentials
+            .chain()
+            .iter()
+            .skip(1)
+            .map(|issuer| &**issuer)
+            .collect();
+        if issuers.len() < 2 || self.parts.cluster.ca().is_none() {
+            return;
+        }
+        let wanted = rows::encode(&issuers);
+        if self
+            .control()
+            .get(CROSS_SIGNED)
+            .map(|row| row.bytes.to_vec())
+            != wanted
+        {
+            let writes = vec![(CROSS_SIGNED.to_owned(), wanted)];
+            let _again_later = self
+                .control()
+                .commit(Change {
+                    conditions: Vec::new(),
+                    writes,
+                })
+                .await;
+        }
+    }
+
+    /// Has the leader delete the key and the groups of a deleted agent now, before its name is used again. If that fails, it does so later.
+    pub async fn release_name(&self, agent: &Address) {
+        if let Some(leader) = self
+            .parts
+            .cluster
+            .leader()
+            .and_then(|leader| leader.parse().ok())
+        {
+            let _later = self
+                .call::<()>(&leader, &Call::Release(agent.clone()), COLLECT_PAUSE)
+                .await;
+        }
+    }
+
+    pub(crate) async fn release_here(&self, agent: Address) {
+        // The directory can follow the deletion a moment later.
+        let deadline = Instant::now() + STALE_GRACE;
+        while self.agent_id(&agent).is_some() && Instant::now() < deadline {
+            sleep(ATTEMPT_PAUSE).await;
+        }
+        self.collect(&[agent].into()).await;
     }
 
     /// Deletes expired rows, and the keys and groups of the agents that were `missing` before and still are. Returns those that are

@@ -279,6 +279,9 @@ pub(super) async fn remove_agent(
     }
     let removed = node.tree.registry.remove(address).await;
     let record = removed.map_err(|error| unknown(&node, error))?;
+    if let Some(devices) = node.devices.as_ref().filter(|_| before.remote.is_some()) {
+        devices.release_name(&record.address).await;
+    }
     node.logs.forget(record.id);
     node.freed.notify_one();
     let words = format!("was version {}", record.current);

@@ -4,6 +4,8 @@
 //! `api.header_timeout`; writes that stall for that time fail (`write_timeout`); responses must be read within
 //! `api.request_timeout`, and idle connections end after `api.keep_alive` (`connection`).
 
+mod browsers;
+
 use std::{convert::Infallible, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use axum::{
@@ -19,7 +21,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
     time::{Instant, sleep, timeout},
 };
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, rustls::server::Acceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::ServiceExt as _;
 
@@ -144,9 +146,14 @@ impl Server {
     async fn connection(&self, socket: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
         let api = &self.app.config.api;
         let _slower_without = socket.set_nodelay(true);
-        let acceptor = TlsAcceptor::from(self.app.identity.server_config());
         let socket = WriteTimeout::new(socket, api.header_timeout);
-        match timeout(api.header_timeout, acceptor.accept(socket)).await {
+        let accept = async {
+            let begun = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
+            let config =
+                browsers::config_for(&begun.client_hello(), self.app.identity.server_config());
+            begun.into_stream(config).await
+        };
+        match timeout(api.header_timeout, accept).await {
             Ok(Ok(stream)) => self.requests(stream, peer, slot).await,
             Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
             Err(_elapsed) => tracing::debug!(%peer, "TLS handshake took too long"),

@@ -94,6 +94,7 @@ pub async fn serve(
             own: Arc::clone(own.certified()),
             bundle: Arc::clone(&bundle),
             now,
+            cross_signed: Vec::new(),
             is_enrolment: OnceLock::new(),
             device: OnceLock::new(),
         });

@@ -187,6 +187,9 @@ async fn session(settings: &Settings) -> Vec<Check> {
             "correct the file",
         ));
     }
+    if !text("renewal_problem").is_empty() {
+        checks.push(problem("warn", "certificate", text("renewal_problem"), ""));
+    }
     if text("state") != "connected" {
         checks.push(problem(
             "fail",

@@ -22,6 +22,7 @@ const INSTRUCTIONS: &str = "These tools send and receive messages as one agent o
     and soon: by default it fails after 60 s.";
 const WAIT_MS: u64 = 10_000;
 const WAIT_MS_MAX: u64 = 600_000;
+const CONTENT_BYTES_MAX: usize = 256 << 10;
 
 /// Name, JSON type and description; a name that ends with `!` is required.
 type Parameter = (&'static str, &'static str, &'static str);
@@ -127,6 +128,22 @@ pub(super) async fn serve(app: &App, settings: &Settings) -> Result<Exit, CliErr
         Err(ServerInitializeError::ConnectionClosed(_)) => Ok(Exit::Ok),
         Err(error) => Err(failed(&error)),
     }
+}
+
+/// Cuts the content of a message, which any sender chooses: clients disconnect at a result of some megabytes.
+fn shortened(mut answer: Value) -> Value {
+    for field in ["/message/content", "/message/content_base64"] {
+        if let Some(Value::String(text)) = answer.pointer_mut(field)
+            && text.len() > CONTENT_BYTES_MAX
+        {
+            let bytes = text.len();
+            text.truncate(text.floor_char_boundary(CONTENT_BYTES_MAX));
+            answer
+                .as_object_mut()
+                .map(|fields| fields.insert("truncated_from_bytes".to_owned(), bytes.into()));
+        }
+    }
+    answer
 }
 
 fn refused(reason: &str) -> Value {
@@ -281,6 +298,7 @@ impl ServerHandler for Server {
             .ct
             .run_until_cancelled(self.call(&request.name, request.arguments.unwrap_or_default()))
             .await;
+        let called = called.map(|called| called.map(shortened));
         let problem = |text: String| CallToolResult::error(vec![ContentBlock::text(text)]);
         Ok(match called {
             Some(Ok(answer)) => match answer

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use caxton_audit::{Ending, EventType};
 use caxton_capabilities::SessionId;
 use caxton_mesh::Credentials;
+use caxton_pki::CertificateDer;
 use caxton_remote::{
     gateway::{ClientId, Cluster, EnrollRequest, Opened, Published, Session},
     protocol::{CloseCode, Closed, EnrollAnswer},
@@ -13,7 +14,7 @@ use caxton_remote::{
 use futures_util::future::BoxFuture;
 use ipnet::Ipv4Net;
 
-use crate::{Devices, locked, relay::ToHome};
+use crate::{Devices, locked, relay::ToHome, rows};
 
 impl Cluster for Devices {
     fn now(&self) -> SystemTime {
@@ -22,6 +23,15 @@ impl Cluster for Devices {
 
     fn credentials(&self) -> Arc<Credentials> {
         self.parts.cluster.mesh.credentials()
+    }
+
+    fn cross_signed(&self) -> Vec<CertificateDer<'static>> {
+        let (stored, _) = rows::read::<Vec<Vec<u8>>>(self.control(), rows::CROSS_SIGNED.to_owned());
+        stored
+            .into_iter()
+            .flatten()
+            .map(CertificateDer::from)
+            .collect()
     }
 
     fn published(&self) -> Arc<Published> {
@@ -93,7 +103,9 @@ impl Cluster for Devices {
             return;
         };
         self.close_tunnel(&connection);
-        let ends_session = closed.code.ends_session();
+        // A new session whose id the device has never learned cannot be continued.
+        let ends_session =
+            closed.code.ends_session() || (session.id().is_none() && connection.resume.is_none());
         self.tell_home(
             &connection,
             ToHome::Detach {

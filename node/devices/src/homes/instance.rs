@@ -177,8 +177,9 @@ impl Devices {
         // The commit of a reaction makes no dead letter of a message that is refused; a program learns of that when it sends.
         for message in sent
             .iter()
-            .filter(|message| message.receiver != handled.sender)
+            .filter(|message| message.receiver != Principal::Node)
         {
+            let is_reply = message.receiver == handled.sender;
             let passage = Passage {
                 sender: &message.sender,
                 receiver: &message.receiver,
@@ -188,7 +189,7 @@ impl Devices {
                 conversation: message.conversation.or(Some(handled.conversation)),
                 token: None,
                 is_signed: false,
-                answers_call: false,
+                answers_call: is_reply && !handled.callers.is_empty(),
             };
             match self.parts.messages.may_send(&passage) {
                 Ok(()) => {}
@@ -197,6 +198,8 @@ impl Devices {
                         refusal.to_string(),
                     ))));
                 }
+                // A sender that has stopped or left is no failure of this agent.
+                Err(refusal) if is_reply && refusal.kind() != "denied" => {}
                 Err(refusal) => return Err(refusal.into()),
             }
         }

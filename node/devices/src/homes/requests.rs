@@ -14,7 +14,7 @@ use caxton_capabilities::{Name, Performative};
 use caxton_remote::{
     gateway::ClientId,
     lease::ConnectionId,
-    protocol::{Event, OPEN_REQUESTS_MAX, Outgoing, Request},
+    protocol::{CALL_TIMEOUT_MS, Event, OPEN_REQUESTS_MAX, Outgoing, Request},
 };
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -34,7 +34,6 @@ const QUEUE_MAX: usize = 16 * OPEN_REQUESTS_MAX;
 /// The bytes of all that wait on this node, above which each agent may have only one.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 const CALLS_MAX: usize = 4 * OPEN_REQUESTS_MAX;
-const CALL_TIMEOUT_MS: u64 = 30_000;
 const CALL_TIMEOUT_MS_MAX: u64 = 600_000;
 
 /// A frame that waits. It counts towards the node's limit until it is dropped.

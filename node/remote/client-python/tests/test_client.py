@@ -159,14 +159,20 @@ def test_an_invalid_reply_is_reported_by_the_loop(alice: Device, bob: Device) ->
     assert receive(bob.agent).text == "second"
 
 
-def test_an_oversized_reply_is_refused_by_the_node(alice: Device, bob: Device) -> None:
-    alice.agent.send(bob.name, durable=True)
-    for message in bob.agent.messages(timeout=30):
-        if message.sender == "node":
-            assert (message.performative, message.json()["error"]) == ("refuse", "too-large")
-            return
-        message.reply(bytes(9 * 2**20))
-    pytest.fail("no refusal has arrived")
+def test_serve_continues_after_an_oversized_reply(alice: Device, bob: Device) -> None:
+    handled = []
+
+    def handler(message: caxton_remote.Incoming) -> bytes:
+        handled.append(message.text)
+        if message.text == "last":
+            message.done()
+            bob.agent.close()
+        return bytes(9 * 2**20)
+
+    for content in ("first", "last"):
+        alice.agent.send(bob.name, content, durable=True)
+    bob.agent.serve(handler)
+    assert handled == ["first", "last"]
 
 
 def test_a_loop_outlives_its_session(alice: Device, bob: Device) -> None:

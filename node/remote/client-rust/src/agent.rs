@@ -156,6 +156,19 @@ impl Agent {
         &self,
         mut handler: impl FnMut(&Incoming<'_>) -> Result<(), E>,
     ) -> Result<(), Error> {
+        loop {
+            match self.serve_until_error(&mut handler) {
+                // The end of a message was refused, and its sender has received a failure.
+                Err(error @ Error::Request { .. }) => eprintln!("caxton-remote: {error}"),
+                ended => return ended,
+            }
+        }
+    }
+
+    fn serve_until_error<E: Display>(
+        &self,
+        handler: &mut impl FnMut(&Incoming<'_>) -> Result<(), E>,
+    ) -> Result<(), Error> {
         for message in self.messages() {
             let message = message?;
             let reason = match panic::catch_unwind(AssertUnwindSafe(|| handler(&message))) {

@@ -83,7 +83,8 @@ impl Applicant<'_> {
         anchor: &Anchor,
         intent: EnrollIntent,
     ) -> Result<Option<Granted>, DeviceError> {
-        let mut gateways = self.gateways.to_vec();
+        // The answer of a gateway says more than the silence of the others.
+        let (mut gateways, mut refusal) = (self.gateways.to_vec(), None);
         loop {
             let dialled = dial(
                 &gateways,
@@ -93,7 +94,8 @@ impl Applicant<'_> {
                     socket: None,
                 },
             )
-            .await?;
+            .await
+            .map_err(|error| refusal.take().unwrap_or(error))?;
             gateways.retain(|other| *other != dialled.gateway);
             let answer = timeout(
                 ANSWER_TIMEOUT,
@@ -106,11 +108,15 @@ impl Applicant<'_> {
                     .into())
             }) {
                 Ok(EnrollAnswer::Refused {
-                    kind: RefusalKind::Unavailable,
-                    ..
-                })
-                | Err(DeviceError::Closed(_))
-                    if !gateways.is_empty() => {}
+                    kind: kind @ RefusalKind::Unavailable,
+                    reason,
+                }) if !gateways.is_empty() => {
+                    refusal = Some(DeviceError::Refused {
+                        kind,
+                        reason: printable(&reason),
+                    });
+                }
+                Err(DeviceError::Closed(_)) if !gateways.is_empty() => {}
                 Ok(EnrollAnswer::Certificate {
                     agent,
                     chain,

@@ -80,6 +80,8 @@ pub struct Status {
     pub posture: Posture,
     /// Why the posture file is invalid.
     pub posture_problem: Option<String>,
+    /// Why the last renewal has failed.
+    pub renewal_problem: Option<String>,
     pub tunnel_address: Option<Ipv4Addr>,
     pub tunnel_mtu: Option<usize>,
 }

@@ -11,12 +11,15 @@ use std::{
 use bytes::Bytes;
 use caxton_capabilities::{MessageId, hex::hex};
 
-use crate::protocol::{Event, OPEN_REQUESTS_MAX, Request, line, random};
+use crate::protocol::{CALL_TIMEOUT_MS, Event, OPEN_REQUESTS_MAX, Request, line, random};
 
 pub(super) type ProgramId = u64;
 
 /// How long a request waits for a connection.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request other than `ask` waits for its answer, and how much longer than its timeout an `ask` does.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+const CALL_MARGIN: Duration = Duration::from_millis(500);
 /// Requests that wait for a connection or a place. Then programs are no longer read.
 const WAITING_MAX: usize = 64;
 /// Messages that are remembered. There are several only after timeouts.
@@ -37,6 +40,8 @@ struct Open {
     is_repeatable: bool,
     is_repeated: bool,
     since: Duration,
+    /// For an `ask`, when its timeout has passed.
+    deadline: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -49,6 +54,8 @@ enum Handling {
 pub(super) struct Switchboard {
     /// The limit of a line; `None` without a connection.
     line_bytes_max: Option<usize>,
+    /// The time of the last tick.
+    now: Duration,
     last_ref: u64,
     open: BTreeMap<u64, Open>,
     waiting: BTreeMap<u64, Open>,
@@ -94,6 +101,13 @@ impl Switchboard {
             key.get_or_insert_with(|| hex(&random::<16>()));
             is_repeatable = true;
         }
+        let deadline = match request {
+            Request::Ask { timeout_ms, .. } => Some(
+                now.saturating_add(Duration::from_millis(timeout_ms.unwrap_or(CALL_TIMEOUT_MS)))
+                    .saturating_add(CALL_MARGIN),
+            ),
+            _ => None,
+        };
         match &mut request {
             Request::Send { r#ref, .. }
             | Request::Ask { r#ref, .. }
@@ -110,6 +124,7 @@ impl Switchboard {
                         is_repeatable,
                         is_repeated: false,
                         since: now,
+                        deadline,
                     },
                 );
                 self.flush();
@@ -189,7 +204,13 @@ impl Switchboard {
                 );
             } else {
                 self.send(open.line.clone());
-                self.open.insert(number, open);
+                self.open.insert(
+                    number,
+                    Open {
+                        since: self.now.max(open.since),
+                        ..open
+                    },
+                );
             }
         }
     }
@@ -269,29 +290,59 @@ impl Switchboard {
         self.flush();
     }
 
-    /// Answers the requests that have waited too long for a connection, which is missing for `reason`.
+    /// Answers the requests that have waited too long: for their answer, or for a connection, which is missing for `reason`.
     pub(super) fn tick(&mut self, now: Duration, reason: &str) {
-        let is_late =
-            |open: &Open| self.line_bytes_max.is_none() && now >= open.since + CONNECTION_TIMEOUT;
-        let late: Vec<_> = self
-            .waiting
-            .extract_if(.., |_, open| is_late(open))
-            .collect();
-        for (_, open) in late {
-            let kind = if open.is_repeated {
-                "interrupted"
+        self.now = now;
+        let is_overdue = |open: &Open| now >= open.deadline.unwrap_or(open.since + ANSWER_TIMEOUT);
+        for (_, open) in self
+            .open
+            .extract_if(.., |_, open| is_overdue(open))
+            .collect::<Vec<_>>()
+        {
+            let kind = if open.deadline.is_some() {
+                "no-reply"
             } else {
-                "unreachable"
+                "interrupted"
             };
             self.tell(
                 open.program,
                 &Event::error(
                     Some(open.r#ref),
                     kind,
-                    format!("the device is not connected: {reason}"),
+                    "the cluster has not answered in time; the message may have been sent",
                 ),
             );
         }
+        let is_connected = self.line_bytes_max.is_some();
+        let is_late = |open: &Open| {
+            open.deadline.is_some_and(|deadline| now >= deadline)
+                || (!is_connected && now >= open.since + CONNECTION_TIMEOUT)
+        };
+        for (_, open) in self
+            .waiting
+            .extract_if(.., |_, open| is_late(open))
+            .collect::<Vec<_>>()
+        {
+            let (kind, reason) = if is_connected {
+                (
+                    "busy",
+                    format!(
+                        "the programs of this device have {OPEN_REQUESTS_MAX} other requests open"
+                    ),
+                )
+            } else {
+                (
+                    if open.is_repeated {
+                        "interrupted"
+                    } else {
+                        "unreachable"
+                    },
+                    format!("the device is not connected: {reason}"),
+                )
+            };
+            self.tell(open.program, &Event::error(Some(open.r#ref), kind, reason));
+        }
+        self.flush();
     }
 
     /// A program has closed its socket. Its requests are still sent.
@@ -434,6 +485,37 @@ mod tests {
                 .map(|(_, line)| line["kind"].clone())
                 .collect::<Vec<_>>(),
             ["interrupted", "unreachable"]
+        );
+    }
+
+    #[test]
+    fn timeout_of_an_ask_holds_without_an_answer_and_without_a_place() {
+        let mut board = Switchboard::default();
+        board.reset(Some(1_000), Duration::ZERO);
+        for number in 0..=OPEN_REQUESTS_MAX {
+            let timeout_ms = Some(if number % OPEN_REQUESTS_MAX == 0 {
+                2_000
+            } else {
+                60_000
+            });
+            board.request(
+                1,
+                Request::Ask {
+                    r#ref: 0,
+                    message: Box::default(),
+                    timeout_ms,
+                },
+                Duration::ZERO,
+            );
+        }
+        board.effects.clear();
+        board.tick(Duration::from_secs(2), "");
+        assert!(board.effects.is_empty());
+        board.tick(Duration::from_secs(3), "");
+        let answers = format!("{:?}", board.effects);
+        assert!(
+            board.effects.len() == 2 && answers.contains("no-reply") && answers.contains("busy"),
+            "{answers}"
         );
     }
 }

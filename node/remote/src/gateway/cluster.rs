@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use caxton_capabilities::SessionId;
 use caxton_mesh::Credentials;
-use caxton_pki::TrustBundle;
+use caxton_pki::{CertificateDer, TrustBundle};
 use futures_util::future::BoxFuture;
 use ipnet::Ipv4Net;
 
@@ -83,6 +83,9 @@ pub trait Cluster: Send + Sync + 'static {
     fn now(&self) -> SystemTime;
 
     fn credentials(&self) -> Arc<Credentials>;
+
+    /// Certificates of an intermediate, also by roots that are retired.
+    fn cross_signed(&self) -> Vec<CertificateDer<'static>>;
 
     /// The same value for as long as nothing changes.
     fn published(&self) -> Arc<Published>;

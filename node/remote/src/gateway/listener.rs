@@ -94,6 +94,7 @@ fn tls_of(cluster: &dyn Cluster) -> Arc<GatewayTls> {
         own: Arc::clone(cluster.credentials().certified()),
         bundle: Arc::clone(&cluster.published().bundle),
         now: cluster.now(),
+        cross_signed: cluster.cross_signed(),
         is_enrolment: OnceLock::new(),
         device: OnceLock::new(),
     })

@@ -7,6 +7,8 @@ use serde_json::Value;
 
 /// Requests that a client may have without an answer.
 pub const OPEN_REQUESTS_MAX: usize = 64;
+/// The default timeout of an `ask`.
+pub const CALL_TIMEOUT_MS: u64 = 30_000;
 
 /// The content of a message, as text or in base64.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -15,7 +15,9 @@ pub use enrolment::{EnrollAnswer, EnrollIntent, EnrollToken, ParseTokenError, Re
 pub(crate) use enrolment::{EnrollLine, proof_bytes};
 pub use lines::line;
 pub(crate) use lines::{Lines, base64_bytes, write_line};
-pub use messages::{Content, Event, Incoming, OPEN_REQUESTS_MAX, Outgoing, Request};
+pub use messages::{
+    CALL_TIMEOUT_MS, Content, Event, Incoming, OPEN_REQUESTS_MAX, Outgoing, Request,
+};
 
 /// The UDP port of gateways.
 pub const PORT: u16 = 4600;

@@ -102,6 +102,7 @@ macro_rules! signatures_of_the_profile {
 pub(crate) struct GatewayTls {
     pub(crate) own: Arc<CertifiedKey>,
     pub(crate) bundle: Arc<TrustBundle>,
+    pub(crate) cross_signed: Vec<CertificateDer<'static>>,
     pub(crate) now: SystemTime,
     /// Whether the client's hello selects an enrolment.
     pub(crate) is_enrolment: OnceLock<bool>,
@@ -137,7 +138,21 @@ impl ResolvesServerCert for GatewayTls {
         if !self.is_enrolment.get_or_init(|| is_enrolment) {
             return Some(Arc::clone(&self.own));
         }
-        let chain = [&self.own.cert, self.bundle.mesh_roots()].concat();
+        let mut chain = self.own.cert.clone();
+        // They are useless once the intermediate was replaced.
+        if self
+            .cross_signed
+            .iter()
+            .any(|issuer| chain.contains(issuer))
+        {
+            chain.extend(
+                self.cross_signed
+                    .iter()
+                    .filter(|issuer| !self.own.cert.contains(issuer))
+                    .cloned(),
+            );
+        }
+        chain.extend_from_slice(self.bundle.mesh_roots());
         Some(Arc::new(CertifiedKey::new(
             chain,
             Arc::clone(&self.own.key),

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .connection import Connection
-from .errors import Disconnected
+from .errors import Disconnected, Error
 from .incoming import Incoming, Messages
 from .message import Content, Fields, Message, Sent, encode
 
@@ -87,16 +87,28 @@ class Agent:
     def serve(self, handler: Callable[[Incoming], Content | None]) -> None:
         """Calls the handler for each message until `close`, and replies with its result unless that is `None`.
 
-        An exception is logged, and fails the message with retry. The sender learns only its type.
+        An exception is logged, and fails the message with retry. The sender learns only its type or kind.
         """
-        for message in self.messages():
+        while True:
             try:
-                content = handler(message)
-                if content is not None:
-                    message.reply(content)
-            except Exception as error:
-                log.exception("the handler of message %s has failed", message.id)
-                # If the connection is lost, the loop reports that.
-                if not message.is_ended:
-                    with contextlib.suppress(Disconnected):
-                        message.fail(f"the handler raised {type(error).__name__}", retry=True)
+                for message in self.messages():
+                    _handle(message, handler)
+                return
+            except Error as error:
+                if isinstance(error, Disconnected) or error.kind == "receiving":
+                    raise
+                log.error("the end of a message was refused: %s", error)
+
+
+def _handle(message: Incoming, handler: Callable[[Incoming], Content | None]) -> None:
+    try:
+        content = handler(message)
+        if content is not None:
+            message.reply(content)
+    except Exception as error:
+        log.exception("the handler of message %s has failed", message.id)
+        # If the connection is lost, the loop reports that.
+        if not message.is_ended:
+            with contextlib.suppress(Disconnected):
+                cause = error.kind if isinstance(error, Error) else type(error).__name__
+                message.fail(f"the handler raised {cause}", retry=True)

@@ -37,6 +37,8 @@ def encode(to: str | None, content: Content, fields: Fields) -> Line:
         line["delivery"] = "at-least-once" if line.pop("durable") else "at-most-once"
     if isinstance(content, str):
         return {"content": content, **line}
+    if not isinstance(content, (bytes, bytearray, memoryview)):
+        raise TypeError(f"a content is `str` or `bytes`, not `{type(content).__name__}`: use `json.dumps`")
     return {"content_base64": base64.b64encode(content).decode(), "content_type": "application/octet-stream", **line}
 
 

@@ -215,6 +215,7 @@ fn serve_continues_after_failures_and_panics() -> Outcome {
             "panic" => panic!("requested by the test"),
             "error" => message.ask("nobody", "", TIMEOUT).map(drop),
             "fail" => message.fail("out of paper"),
+            "refused" => message.send("absent", ""),
             text => message.reply(text),
         },
         |agent, server| {
@@ -222,6 +223,7 @@ fn serve_continues_after_failures_and_panics() -> Outcome {
                 ("panic", "panicked"),
                 ("error", "unknown-receiver"),
                 ("fail", "out of paper"),
+                ("refused", "was refused"),
             ] {
                 let error = agent.ask(server, text, TIMEOUT).unwrap_err().to_string();
                 assert!(error.contains(reason), "{error}");

@@ -39,7 +39,7 @@ struct StatusLine {
 #[derive(Default)]
 struct State {
     board: Switchboard,
-    programs: HashMap<ProgramId, mpsc::Sender<Bytes>>,
+    programs: HashMap<ProgramId, programs::Outlet>,
     /// Programs that only wait for answers.
     ending: Vec<ProgramId>,
     /// Bounded by the switchboard's open requests.
@@ -71,6 +71,7 @@ impl Exchange {
             heartbeats: 0,
             posture,
             posture_problem: None,
+            renewal_problem: None,
             tunnel_address: None,
             tunnel_mtu: None,
         };
@@ -99,7 +100,7 @@ impl Exchange {
                         if state
                             .programs
                             .get(&program)
-                            .is_some_and(|lines| lines.try_send(line).is_err())
+                            .is_some_and(|lines| lines.send(line).is_none())
                         {
                             state.programs.remove(&program);
                             state.board.leave(program);
@@ -146,7 +147,7 @@ impl Exchange {
 
     /// Returns when the cluster has received all lines so far.
     pub(super) async fn settled(&self, requests: &mut Requests) -> Result<(), Closed> {
-        let (sender, mut answers) = mpsc::channel(1);
+        let (sender, mut answers) = programs::Outlet::new();
         self.change(|state, now| {
             state.programs.insert(ProgramId::MAX, sender);
             state.board.request(
@@ -209,7 +210,7 @@ impl Exchange {
             tokio::io::stdout(),
             inputs.clone(),
         );
-        let (mut stdio, mut ticks) = (Box::pin(stdio), interval(Duration::from_secs(1)));
+        let (mut stdio, mut ticks) = (Box::pin(stdio), interval(Duration::from_millis(250)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let has_room = locked(&self.state).board.has_room();

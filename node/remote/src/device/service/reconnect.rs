@@ -20,7 +20,8 @@ use super::{
 use crate::{
     device::{Applicant, Credentials, DeviceError, Link, dial::Dialled, link::News},
     protocol::{
-        CloseCode, Closed, Hello, Posture, RefusalKind, TunnelRequest, Update, locked, random,
+        CloseCode, Closed, Hello, OTHER_CLUSTER, Posture, RefusalKind, TunnelRequest, Update,
+        locked, random,
     },
     tunnel::datagram,
 };
@@ -38,6 +39,8 @@ const REPLACED_WINDOW: Duration = Duration::from_secs(600);
 /// Between two renewals, and two looks at the screen lock.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(2);
 const POSTURE_PAUSE: Duration = Duration::from_secs(60);
+/// A link that is silent for this long no longer counts as connected, although it may recover.
+const SILENCE_SHOWN: Duration = Duration::from_secs(4);
 
 /// Why a link is no longer used.
 enum End {
@@ -126,10 +129,15 @@ impl Service<'_> {
         error: DeviceError,
         replaced: &mut Vec<Instant>,
     ) -> Result<Duration, DeviceError> {
-        let code = if let DeviceError::Closed(closed) = &error {
-            closed.code
-        } else {
-            CloseCode::Unavailable
+        let code = match &error {
+            DeviceError::Closed(closed) => closed.code,
+            // For a renewal the gateway also sends its certificates by earlier roots.
+            DeviceError::Unreachable(reasons)
+                if reasons.iter().any(|reason| reason.contains(OTHER_CLUSTER)) =>
+            {
+                CloseCode::Certificate
+            }
+            _ => CloseCode::Unavailable,
         };
         replaced.retain(|at| at.elapsed() < REPLACED_WINDOW);
         replaced.extend((code == CloseCode::Replaced).then(Instant::now));
@@ -176,6 +184,7 @@ impl Service<'_> {
         {
             Ok(renewed) => {
                 self.adopt(renewed);
+                self.status().renewal_problem = None;
                 (self.notify)(Notice::Info("certificate renewed".to_owned()));
                 Ok(true)
             }
@@ -186,9 +195,16 @@ impl Service<'_> {
                 },
             ) => Err(error),
             Err(error) => {
-                (self.notify)(Notice::Warning(format!(
-                    "the certificate was not renewed: {error}"
-                )));
+                let problem = format!("the certificate was not renewed: {error}");
+                if self
+                    .status()
+                    .renewal_problem
+                    .replace(problem.clone())
+                    .as_ref()
+                    != Some(&problem)
+                {
+                    (self.notify)(Notice::Warning(problem));
+                }
                 Ok(false)
             }
         }
@@ -363,6 +379,7 @@ impl Service<'_> {
         let (is_silent, mut silence) = watch::channel(false);
         let watch = async {
             let (begun, mut watchdog) = (Instant::now(), Watchdog::default());
+            let mut silent_since = None;
             loop {
                 let stats = connection.stats();
                 let finding = watchdog.look(
@@ -375,12 +392,20 @@ impl Service<'_> {
                     let _closed = connection.send_datagram(datagram::PROBE);
                 }
                 is_silent.send_replace(finding == Finding::Silent);
+                silent_since =
+                    (finding == Finding::Silent).then(|| silent_since.unwrap_or_else(Instant::now));
+                let is_lost = silent_since.is_some_and(|since| since.elapsed() >= SILENCE_SHOWN);
                 let mtu = self
                     .interface
                     .as_ref()
                     .and_then(|interface| interface.follow_mtu(connection).ok());
                 {
                     let mut status = self.status();
+                    (status.state, status.reason) = if is_lost {
+                        ("connecting", Some("no gateway answers".to_owned()))
+                    } else {
+                        ("connected", None)
+                    };
                     (status.rtt_us, status.tunnel_mtu) =
                         (u64::try_from(stats.path.rtt.as_micros()).ok(), mtu);
                 }
