@@ -58,7 +58,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "encryption: durable messages",
         "encryption: a tenant's first agent",
         "  memory of a session",
-        "connection, until its session is stored",
+        "connection, until the gateway's first answer",
         "a device asks an agent",
         "revocation to closed connection",
     ] {

@@ -295,3 +295,15 @@ async fn device_that_was_away_follows_a_new_root_after_the_old_one_is_retired() 
     };
     away.connect(&["--gateway", node.gateway()]).await.map(drop)
 }
+
+#[test]
+fn enrolment_beyond_a_quota_does_not_use_the_token() -> Result<()> {
+    let node = Single::start(&[])?;
+    node.run("tenant create tiny --agents 1")?;
+    let token = node.token("--tenant tiny --max-uses 3")?;
+    let enroll = |name| Device::new(Vec::new())?.enroll(node.gateway(), &token, name, &[]);
+    enroll("first")?.expect(0)?;
+    refused(enroll("second")?, 4, "quota")?;
+    assert_eq!(node.json("enroll-token list")?["items"][0]["uses"], 1);
+    Ok(())
+}

@@ -67,9 +67,7 @@ async fn policies_decide_by_group_posture_and_address_at_once_and_at_each_heartb
         .connect(&["--posture-file", &file.to_string_lossy()])
         .await?;
     fs::write(&file, r#"{"disk_encrypted": true, "screen_lock": false}"#)?;
-    staff
-        .until_logged("denied by policy (posture `noncompliant`")
-        .await?;
+    staff.until_logged("posture (now `noncompliant`)").await?;
     node.until_audited("authorization.deny", "devices/compliant")
         .await?;
     assert!(!staff.log().contains("devices/compliant"));

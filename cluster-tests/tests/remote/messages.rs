@@ -101,7 +101,7 @@ async fn messages_go_both_ways_in_one_trace_under_the_token() -> Result<()> {
     let mut robot = other.program().await?;
     robot.until_echoed().await?;
     assert_eq!(robot.ask("laptop", "").await?["kind"], "denied");
-    node.run("agent freeze --yes")?;
+    node.run("agent freeze --all --yes")?;
     assert_eq!(robot.ask("echo", "").await?["kind"], "denied");
     Ok(())
 }
@@ -303,6 +303,28 @@ async fn standard_streams_and_mcp_are_programs_too() -> Result<()> {
             .expect(0)?
             .text(),
         "answer"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn message_that_is_being_handled_outlasts_renewals() -> Result<()> {
+    let node = Single::start(&[("certificate_lifetime", "10s")])?;
+    let device = node.connected("laptop").await?;
+    let mut program = device.program().await?;
+    program.listen().await?;
+    let waiting = request(&node, "--to laptop --content slow --timeout 60s")?;
+    let message = program.receive().await?;
+    // Longer than a lost connection is waited for.
+    for _ in 0..2 {
+        device.reconnected(&device.status().await?).await?;
+    }
+    program.reply(&message, "late").await?;
+    assert_eq!(
+        CommandOutput::from(waiting.wait_with_output()?)
+            .expect(0)?
+            .text(),
+        "late"
     );
     Ok(())
 }

@@ -117,16 +117,18 @@ impl Connections {
             .is_empty()
     }
 
-    fn set(
-        &self,
-        id: ConnectionId,
-        connection: Option<Arc<Connection>>,
-    ) -> Option<Arc<Connection>> {
+    /// Returns the number of connections.
+    fn insert(&self, connection: Arc<Connection>) -> usize {
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        match connection {
-            Some(connection) => all.insert(id, connection),
-            None => all.remove(&id),
-        }
+        all.insert(connection.session.connection_id, connection);
+        all.len()
+    }
+
+    fn remove(&self, id: ConnectionId) -> Option<Arc<Connection>> {
+        self.0
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&id)
     }
 }
 
@@ -277,6 +279,10 @@ impl Devices {
         let enrolment = self
             .caught_up(|| self.check_standing(session, None), is_final)
             .await?;
+        if routes.is_some() && !self.tunnel_network().contains(&enrolment.tunnel_address) {
+            return Err(CloseCode::Certificate
+                .because("remote.tunnel_network has changed: a renewal assigns a new address"));
+        }
         let (rule, now) = (self.check_policies(session)?, Instant::now());
         let attachment = Attachment {
             home: None,
@@ -293,9 +299,9 @@ impl Devices {
             changed: Notify::new(),
             tunnel: OnceLock::new(),
         });
-        self.connections
-            .set(session.connection_id, Some(Arc::clone(&connection)));
-        self.has_work.notify_one();
+        if self.connections.insert(Arc::clone(&connection)) == 1 {
+            self.has_work.notify_one();
+        }
         let record = loop {
             let changed = connection.changed.notified();
             session.active().await?;

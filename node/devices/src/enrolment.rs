@@ -3,13 +3,10 @@
 //! An enrolment has three steps: it claims the name and uses the token in one transaction, creates the agent, and completes its row
 //! with a certificate. After an interruption the same key continues it without using the token again.
 
+mod addresses;
 mod agents;
 
-use std::{
-    collections::HashSet,
-    net::{Ipv4Addr, SocketAddr},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use caxton_actors::ports::unix_ms;
 use caxton_audit::{Ending, EventType};
@@ -20,13 +17,12 @@ use caxton_remote::{
     gateway::EnrollRequest,
     protocol::{EnrollAnswer, EnrollIntent, EnrollToken, RefusalKind},
 };
-use ipnet::Ipv4Net;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     AgentSettings, Devices, DevicesError, Enrolment, TokenRow, TokenTerms,
     calls::Call,
-    rows::{self, ENROLMENTS, LAST_ADDRESS, TOKENS, enrolment_name},
+    rows::{self, LAST_ADDRESS, TOKENS, enrolment_name},
 };
 
 /// How long a gateway waits for a row that the leader may just have written.
@@ -35,8 +31,6 @@ const ROW_DELAY: Duration = Duration::from_millis(300);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 const RETRY: Duration = Duration::from_millis(100);
-/// About 200 bytes each, on every node.
-const ENROLMENTS_MAX: usize = 100_000;
 
 type Answer<T> = Result<T, EnrollAnswer>;
 
@@ -225,7 +219,11 @@ impl Devices {
                 if row.agent.is_some() {
                     return self.renew(agent, request, from).await;
                 }
-                let id = self.create(&agent, &terms).await?;
+                let created = self.create(&agent, &terms).await;
+                if created.is_err() && !is_unavailable(&created) {
+                    self.return_claim(&agent, &row.token).await?;
+                }
+                let id = created?;
                 self.certify(
                     agent,
                     request,
@@ -265,7 +263,7 @@ impl Devices {
         request: CertificateRequest,
         from: SocketAddr,
     ) -> Answer<EnrollAnswer> {
-        let row = self.holder(&agent, request.public_key().fingerprint().as_bytes())?;
+        let mut row = self.holder(&agent, request.public_key().fingerprint().as_bytes())?;
         let absent = Duration::from_millis(
             self.parts
                 .environment
@@ -277,6 +275,21 @@ impl Devices {
                 "the certificate has expired longer ago than remote.absence_max: enrol again, with a token with `--agent {}`",
                 agent.agent
             )));
+        }
+        if !self.tunnel_network().contains(&row.tunnel_address) {
+            let (_one, (address, assigned)) = (self.changing.lock().await, self.free_address()?);
+            let writes = vec![(
+                LAST_ADDRESS.to_owned(),
+                rows::encode(&(address.to_bits(), assigned)),
+            )];
+            self.control()
+                .commit(Change {
+                    conditions: Vec::new(),
+                    writes,
+                })
+                .await
+                .map_err(unavailable)?;
+            row.tunnel_address = address;
         }
         self.certify(agent, request, row, EventType::CertificateRenewed, from)
             .await
@@ -352,7 +365,8 @@ impl Devices {
         let kept = row
             .map(|row| row.tunnel_address)
             .filter(|address| self.tunnel_network().contains(address));
-        let tunnel_address = kept.map_or_else(|| self.free_address(), Ok)?;
+        let (tunnel_address, assigned) =
+            kept.map_or_else(|| self.free_address(), |kept| Ok((kept, 0)))?;
         let row = Enrolment {
             key,
             token: id,
@@ -369,7 +383,7 @@ impl Devices {
         writes.extend(kept.is_none().then(|| {
             (
                 LAST_ADDRESS.to_owned(),
-                rows::encode(&tunnel_address.to_bits()),
+                rows::encode(&(tunnel_address.to_bits(), assigned)),
             )
         }));
         self.control()
@@ -382,33 +396,29 @@ impl Devices {
         Ok((agent, token.terms, row))
     }
 
-    pub(crate) fn tunnel_network(&self) -> Ipv4Net {
-        let (address, prefix) = self.parts.settings.tunnel_network;
-        Ipv4Net::new(address, prefix).unwrap_or_else(|_checked| address.into())
-    }
-
-    /// The next address after the last assigned one, so that policies which name an address do not soon apply to another device.
-    fn free_address(&self) -> Answer<Ipv4Addr> {
-        let enrolments = rows::list::<Enrolment>(self.control(), ENROLMENTS);
-        let used: HashSet<Ipv4Addr> = enrolments
-            .iter()
-            .map(|(_, row)| row.tunnel_address)
-            .collect();
-        let last = rows::read::<u32>(self.control(), LAST_ADDRESS.to_owned())
-            .0
-            .unwrap_or_default();
-        let network = self.tunnel_network();
-        let (first, end) = (
-            network.network().to_bits() + 1,
-            network.broadcast().to_bits(),
-        );
-        let next = last.saturating_add(1).clamp(first, end);
-        let free = (next..end)
-            .chain(first..next)
-            .map(Ipv4Addr::from_bits)
-            .find(|address| !used.contains(address));
-        free.filter(|_| enrolments.len() < ENROLMENTS_MAX)
-            .ok_or_else(|| RefusalKind::Invalid.because(format!("the cluster has {ENROLMENTS_MAX} remote agents, or no address left in remote.tunnel_network")))
+    /// Frees the name, and returns the use to the token: the agent cannot be created.
+    async fn return_claim(&self, agent: &Address, token: &str) -> Answer<()> {
+        let _one = self.changing.lock().await;
+        let (row, claim) = rows::read::<Enrolment>(self.control(), enrolment_name(agent));
+        let (used, unchanged) = rows::read::<TokenRow>(self.control(), format!("{TOKENS}{token}"));
+        let Some(used) =
+            used.filter(|_| row.is_some_and(|row| row.agent.is_none() && row.token == token))
+        else {
+            return Ok(());
+        };
+        let returned = rows::encode(&TokenRow {
+            uses: used.uses.saturating_sub(1),
+            ..used
+        });
+        let writes = vec![(claim.0.clone(), None), (unchanged.0.clone(), returned)];
+        self.control()
+            .commit(Change {
+                conditions: vec![claim, unchanged],
+                writes,
+            })
+            .await
+            .map(drop)
+            .map_err(unavailable)
     }
 
     /// Issues a certificate, audits it, and notes it in the row, if that still has this key.

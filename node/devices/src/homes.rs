@@ -192,9 +192,11 @@ impl Devices {
             changed: Notify::new(),
         });
         let former = present.insert(port.address.clone(), Arc::clone(&presence));
+        if present.len() == 1 {
+            self.has_work.notify_one();
+        }
         drop(present);
         former.inspect(|former| self.abandon(former));
-        self.has_work.notify_one();
         Some(presence)
     }
 

@@ -16,7 +16,7 @@ pub(crate) const ENROLMENTS: &str = "remote/agents/";
 pub(crate) const TERMINATED: &str = "remote/terminated/";
 /// All certificates of the intermediate that came with the newest root, also those by earlier roots. Nodes drop these with the roots.
 pub(crate) const CROSS_SIGNED: &str = "remote/cross-signed";
-/// The last tunnel address that was assigned. It exists once the cluster has had an enrolment token.
+/// The last tunnel address that was assigned, and how many were. It exists once the cluster has had an enrolment token.
 pub(crate) const LAST_ADDRESS: &str = "remote/last-address";
 
 pub(crate) fn encode(value: &impl Serialize) -> Option<Vec<u8>> {

@@ -95,7 +95,7 @@ impl Devices {
         if self.control().get(LAST_ADDRESS).is_none() {
             change
                 .writes
-                .push((LAST_ADDRESS.to_owned(), rows::encode(&0_u32)));
+                .push((LAST_ADDRESS.to_owned(), rows::encode(&(0_u32, 0_u32))));
         }
         self.control().commit(change).await?;
         Ok((token.id(), token.expose()))

@@ -20,7 +20,9 @@ use crate::{
     rows::{self, CROSS_SIGNED, ENROLMENTS, TERMINATED, TOKENS, Termination},
 };
 
+/// The pause between two looks at all sessions grows with their number, so that these take a hundredth of a core.
 const TICK: Duration = Duration::from_millis(500);
+const TICK_MAX: Duration = Duration::from_secs(2);
 /// After a step of its clock a node can count as isolated for a second.
 const STALE_GRACE: Duration = Duration::from_secs(2);
 /// Between two looks for rows that are no longer needed.
@@ -70,6 +72,8 @@ impl Devices {
             };
             match all.clone().or_else(expired) {
                 Some(closed) => drop(session.close(closed)),
+                // One that opens its session attaches itself.
+                None if session.id().is_none() => {}
                 None => are_attached &= self.keep_attached(&connection),
             }
         }
@@ -82,8 +86,8 @@ impl Devices {
             self.control().revision(),
             self.parts.cluster.state(),
         );
-        let (mut leaders, mut stale_since, mut are_attached) =
-            (self.parts.messages.leader_changes(), None, true);
+        let (mut leaders, mut stale_since, mut pause) =
+            (self.parts.messages.leader_changes(), None, TICK);
         loop {
             while self.connections.is_empty()
                 && self.homes.is_empty()
@@ -99,13 +103,17 @@ impl Devices {
                 Ok(()) = rows.changed() => Some(false),
                 Ok(()) = leaders.changed() => None,
                 () = self.has_work.notified() => None,
-                () = sleep(if are_attached { TICK } else { ATTEMPT_PAUSE }) => None,
+                () = sleep(pause) => None,
             };
             let begun = Instant::now();
             if let Some(policies) = sweep {
                 self.sweep(policies).await;
             }
-            are_attached = self.tick(&mut stale_since);
+            pause = if self.tick(&mut stale_since) {
+                (100 * begun.elapsed()).clamp(TICK, TICK_MAX)
+            } else {
+                ATTEMPT_PAUSE
+            };
             // Constant changes take a tenth of a core at most. Revocations do not wait for this: their nodes ask for a sweep.
             sleep((9 * begun.elapsed()).min(TICK)).await;
         }

@@ -2,7 +2,7 @@
 
 use std::{
     error::Error,
-    net::{Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, SocketAddr, UdpSocket},
     sync::{Arc, OnceLock},
     time::{Duration, SystemTime},
 };
@@ -17,8 +17,9 @@ use tokio::task::JoinSet;
 
 use crate::{
     device::{Credentials, DeviceError, Dialled},
+    gateway::Ids,
     protocol::{
-        Closed,
+        CloseCode, Closed,
         tls::{self, GatewayTls},
     },
 };
@@ -103,7 +104,12 @@ pub async fn serve(
         config
     };
     let (endpoint, mut tasks) = (
-        Endpoint::server(config(), (Ipv4Addr::LOCALHOST, 0).into())?,
+        Endpoint::new(
+            Ids::new().endpoint(),
+            Some(config()),
+            UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?,
+            Arc::new(quinn::TokioRuntime),
+        )?,
         JoinSet::new(),
     );
     ready(endpoint.local_addr()?);
@@ -146,6 +152,20 @@ impl Client {
             receive,
         };
         client.echo(Bytes::from_static(b".")).await.map(|()| client)
+    }
+
+    /// The same with a gateway, whose first answer refuses the line: the handshake without a session.
+    pub async fn greet_gateway(
+        credentials: &Credentials,
+        gateway: &[String],
+    ) -> Result<(), DeviceError> {
+        let dialled = credentials.dial(gateway).await?;
+        let (mut send, _receive) = dialled.connection.open_bi().await.map_err(Closed::from)?;
+        crate::protocol::write_line(&dialled.connection, &mut send, Bytes::from_static(b"\n"))
+            .await?;
+        Some(Closed::from(dialled.connection.closed().await))
+            .filter(|closed| closed.code != CloseCode::Protocol)
+            .map_or(Ok(()), |closed| Err(closed.into()))
     }
 
     pub async fn echo(&mut self, bytes: Bytes) -> Result<(), DeviceError> {

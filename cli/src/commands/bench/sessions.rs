@@ -295,17 +295,26 @@ async fn one(
     bare: &Bare,
     device: &Credentials,
     time: Duration,
-) -> Result<[Figure; 2], CliError> {
+) -> Result<[Figure; 3], CliError> {
     deploy_and_ask(&node.client()?, "echo").await?;
     let socket = Some(SharedSocket::bind().map_err(failed)?);
     let (device, stranger, mut trust) =
         (device.on(socket.clone()), bare.credentials.on(socket), None);
-    let [mut sessions, mut connections, mut asks, mut echoes] = [(); 4].map(|()| Vec::new());
+    let [
+        mut handshakes,
+        mut sessions,
+        mut connections,
+        mut asks,
+        mut echoes,
+    ] = [(); 5].map(|()| Vec::new());
     let until = Instant::now() + time;
     let (mut link, mut client) = loop {
         let begun = Instant::now();
         let client = bare::Client::connect(&stranger, &bare.address).await?;
         connections.push(millis(begun));
+        let begun = Instant::now();
+        bare::Client::greet_gateway(&device, &node.gateways()).await?;
+        handshakes.push(millis(begun));
         let begun = Instant::now();
         let link = connect(&device, node, trust).await?;
         sessions.push(millis(begun));
@@ -337,12 +346,21 @@ async fn one(
     Ok([
         within(
             figure(
-                "connection, until its session is stored",
+                "connection, until the gateway's first answer",
                 "ms",
-                &mut sessions,
+                &mut handshakes,
             ),
             1.1,
-            "bare QUIC, until its first answer",
+            "the same with bare QUIC",
+            quantile(&mut connections, 0.5),
+        ),
+        figure(
+            "  until its session is stored and audited",
+            "ms",
+            &mut sessions,
+        )
+        .beside(
+            "bare QUIC, which stores nothing",
             quantile(&mut connections, 0.5),
         ),
         within(

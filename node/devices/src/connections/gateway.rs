@@ -93,7 +93,7 @@ impl Cluster for Devices {
     }
 
     fn closed(&self, session: &Session, closed: &Closed) {
-        let Some(connection) = self.connections.set(session.connection_id, None) else {
+        let Some(connection) = self.connections.remove(session.connection_id) else {
             if matches!(closed.code, CloseCode::Revoked | CloseCode::NotEnrolled) {
                 self.parts.audit.append(
                     self.session_event(EventType::AuthenticationFailure, session)

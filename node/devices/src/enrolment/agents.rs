@@ -9,7 +9,7 @@ use caxton_actors::{
 use caxton_capabilities::{Address, AgentId, Name, Principal, Triggers};
 use caxton_control::access::service::Author;
 use caxton_partitions::Placement;
-use caxton_remote::protocol::{EnrollAnswer, RefusalKind};
+use caxton_remote::protocol::RefusalKind;
 
 use super::{Answer, LEADER_TIMEOUT, patiently, unavailable};
 use crate::{AgentSettings, Devices, TokenTerms, calls::Call};
@@ -58,15 +58,6 @@ impl Devices {
             )
         })
         .await;
-        if matches!(
-            created,
-            Err(EnrollAnswer::Refused {
-                kind: RefusalKind::NameTaken,
-                ..
-            })
-        ) {
-            self.forget_key(agent).await.map_err(unavailable)?;
-        }
         let (id, author) = (
             created?,
             Author {

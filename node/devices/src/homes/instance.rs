@@ -63,10 +63,22 @@ pub(super) struct Delivery {
     deadline: Instant,
     /// Whether its connection was lost. The next one can still end it.
     is_interrupted: bool,
+    /// The session and the deadline with which it began.
+    begun: (Option<caxton_capabilities::SessionId>, Instant),
     outcome: Option<Outcome>,
 }
 
 impl Delivery {
+    /// A device that continues its session still has the message. A durable one is delivered again instead.
+    pub(super) fn resume(&mut self, session: caxton_capabilities::SessionId) {
+        if self.begun.0 == Some(session)
+            && self.client == 0
+            && self.envelope.delivery == envelope::Delivery::AtMostOnce
+        {
+            (self.is_interrupted, self.deadline) = (false, self.begun.1);
+        }
+    }
+
     pub(super) fn interrupt(&mut self) {
         self.is_interrupted = true;
         self.deadline = self.deadline.min(Instant::now() + RECONNECT_GRACE);
@@ -267,6 +279,10 @@ impl Devices {
             client,
             deadline,
             is_interrupted: false,
+            begun: (
+                state.session.as_ref().map(|open| open.record.session),
+                deadline,
+            ),
             outcome: None,
         });
         Next::Wait(deadline)

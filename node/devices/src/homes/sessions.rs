@@ -119,6 +119,10 @@ impl Devices {
                 ToGateway::Close(lease::replaced()),
             );
         }
+        state
+            .delivery
+            .iter_mut()
+            .for_each(|delivery| delivery.resume(record.session));
         state.link = Some(Link {
             node: origin.node.clone(),
             connection: origin.connection,

@@ -81,6 +81,7 @@ pub(crate) fn device_of(app: &App, record: &AgentRecord) -> Option<RemoteAgent> 
         online: devices.is_some_and(|devices| devices.is_online(agent)),
         revoked: app.access.in_force().access.agents.contains_key(agent),
         enrolled_at: enrolment.map(|row| rfc3339_ms(row.enrolled_ms)),
+        enrollment_token: enrolment.map(|row| row.token.clone()),
         certificate_expires_at: enrolment.map(|row| rfc3339_ms(row.expires_ms)),
         key_fingerprint: enrolment.map(|row| hex(&row.key)),
         tunnel_address: enrolment.map(|row| row.tunnel_address.to_string()),

@@ -4,6 +4,7 @@
 
 use std::{
     fs, io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -63,13 +64,21 @@ fn renew_at(expires: SystemTime, now: SystemTime) -> u64 {
 }
 
 impl Identity {
-    fn decode(record: Record) -> Result<Self, String> {
+    fn decode(mut record: Record) -> Result<Self, String> {
         if record.format != FORMAT {
             return Err(format!("format {} is unknown", record.format));
         }
         let chain = pem::decode_certificates(&record.chain).map_err(|error| error.to_string())?;
         let certificate = CertificateSummary::parse(chain.first().ok_or("the chain is empty")?)
             .map_err(|error| error.to_string())?;
+        // The name is signed only in the certificate.
+        if let Some(agent) = certificate
+            .spiffe
+            .as_ref()
+            .and_then(|id| id.name().parse().ok())
+        {
+            record.agent = agent;
+        }
         let bundle =
             Arc::new(TrustBundle::from_pem(&record.trust).map_err(|error| error.to_string())?);
         Ok(Self {
@@ -155,6 +164,15 @@ impl Folder {
     }
 
     pub(super) fn lock(&self) -> Result<FolderLock, DeviceError> {
+        // Root would replace its files by ones that their owner cannot read.
+        if fs::metadata(&self.0).is_ok_and(|folder| {
+            folder.uid() != 0 && folder.uid() != rustix::process::geteuid().as_raw()
+        }) {
+            return Err(DeviceError::Invalid(format!(
+                "`{}` belongs to another user: run the command as that user, for a tunnel with CAP_NET_ADMIN",
+                self.0.display()
+            )));
+        }
         durable::lock_folder(&self.0)?.ok_or_else(|| DeviceError::InUse(self.0.clone()))
     }
 

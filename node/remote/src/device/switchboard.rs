@@ -64,6 +64,8 @@ pub(super) struct Switchboard {
     handled: VecDeque<(MessageId, Handling)>,
     /// The program that has last ended a message.
     last_ender: Option<ProgramId>,
+    /// Whether a message was returned because no listener was free: one may still have a message that has timed out.
+    is_held_back: bool,
     pub(super) effects: Vec<Effect>,
 }
 
@@ -141,7 +143,7 @@ impl Switchboard {
         let was_listening = self.is_listening();
         self.listeners.retain(|other| *other != program);
         self.listeners.extend(is_listening.then_some(program));
-        if was_listening != self.is_listening() {
+        if was_listening != self.is_listening() || (is_listening && self.is_held_back) {
             self.send(line(if is_listening {
                 &Request::Listen
             } else {
@@ -165,6 +167,9 @@ impl Switchboard {
             );
         }
         self.last_ender = Some(program);
+        if std::mem::take(&mut self.is_held_back) && self.is_listening() {
+            self.send(line(&Request::Listen));
+        }
         let ending = line(request);
         if self.line_bytes_max.is_some_and(|most| ending.len() > most) {
             let reason = "the messages in `done` are too large";
@@ -244,13 +249,22 @@ impl Switchboard {
     }
 
     fn deliver(&mut self, id: MessageId, received: Bytes) {
+        let is_free = |program: &&ProgramId| {
+            !self
+                .handled
+                .iter()
+                .any(|(_, handling)| matches!(handling, Handling::By(by) if by == *program))
+        };
         match (
             self.handled.iter().find(|(known, _)| *known == id),
-            self.listeners.last(),
+            self.listeners.iter().rfind(is_free),
         ) {
             (Some((_, Handling::By(_))), _) => {}
             (Some((_, Handling::Done(done))), _) => self.send(done.clone()),
-            (None, None) => self.send(line(&Request::Return { id })),
+            (None, None) => {
+                self.is_held_back = true;
+                self.send(line(&Request::Return { id }));
+            }
             (None, Some(&program)) => {
                 self.handled.truncate(REMEMBERED_MAX - 1);
                 self.handled.push_front((id, Handling::By(program)));
@@ -374,148 +388,4 @@ impl Switchboard {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    const ID: &str = "msg_00000000000000000000000001";
-
-    /// The lines since the last call, each with its program; 0 is the gateway.
-    fn sent(board: &mut Switchboard) -> Vec<(ProgramId, Value)> {
-        let read = |effect| match effect {
-            Effect::ToGateway(line) => (0, serde_json::from_slice(&line).unwrap()),
-            Effect::ToProgram(program, line) => (program, serde_json::from_slice(&line).unwrap()),
-        };
-        board.effects.drain(..).map(read).collect()
-    }
-
-    fn types(board: &mut Switchboard) -> Vec<String> {
-        sent(board)
-            .iter()
-            .map(|(to, line)| format!("{to} {}", line["type"].as_str().unwrap()))
-            .collect()
-    }
-
-    fn request(board: &mut Switchboard, program: ProgramId, request: Value) {
-        board.request(
-            program,
-            serde_json::from_value(request).unwrap(),
-            Duration::ZERO,
-        );
-    }
-
-    fn deliver(board: &mut Switchboard) {
-        let message = json!({"id": ID, "performative": "request", "sender": "acme/other", "receiver": "acme/laptop", "content_type": "text/plain",
-            "conversation": "cnv_00000000000000000000000001", "trace": "1".repeat(32), "delivery": "at-least-once"});
-        board.event(
-            line(&json!({"type": "message", "message": message})),
-            Duration::ZERO,
-        );
-    }
-
-    #[test]
-    fn program_receives_a_message_once_across_reconnects() {
-        let mut board = Switchboard::default();
-        request(&mut board, 1, json!({"type": "listen"}));
-        for expected in [&["0 listen", "1 message"][..], &["0 listen"]] {
-            board.reset(Some(1_000), Duration::ZERO);
-            deliver(&mut board);
-            assert_eq!(types(&mut board), expected);
-        }
-        board.reset(None, Duration::ZERO);
-        request(&mut board, 2, json!({"type": "done", "id": ID}));
-        request(&mut board, 1, json!({"type": "done", "id": ID}));
-        board.reset(Some(1_000), Duration::ZERO);
-        deliver(&mut board);
-        assert_eq!(
-            types(&mut board),
-            ["2 error", "0 done", "0 listen", "0 done"]
-        );
-    }
-
-    #[test]
-    fn only_a_program_that_has_not_paused_fails_its_message() {
-        let mut board = Switchboard::default();
-        board.reset(Some(1_000), Duration::ZERO);
-        for (has_paused, ending) in [(true, "0 return"), (false, "0 fail")] {
-            request(&mut board, 1, json!({"type": "listen"}));
-            deliver(&mut board);
-            if has_paused {
-                request(&mut board, 1, json!({"type": "pause"}));
-            }
-            board.leave(1);
-            assert_eq!(
-                types(&mut board),
-                ["0 listen", "1 message", "0 pause", ending]
-            );
-        }
-    }
-
-    #[test]
-    fn durable_send_is_repeated_with_its_key_and_others_are_interrupted() {
-        let mut board = Switchboard::default();
-        board.reset(Some(1_000), Duration::ZERO);
-        request(
-            &mut board,
-            1,
-            json!({"type": "send", "ref": 7, "message": {"to": "echo", "delivery": "at-least-once"}}),
-        );
-        request(
-            &mut board,
-            2,
-            json!({"type": "send", "ref": 7, "message": {"to": "echo"}}),
-        );
-        let first = sent(&mut board).remove(0);
-        assert!(first.1["key"].is_string());
-        board.reset(Some(1_000), Duration::ZERO);
-        let [(2, interrupted), repeated] = &sent(&mut board)[..] else {
-            panic!("expected an error and a repetition")
-        };
-        assert_eq!(
-            (&interrupted["ref"], &interrupted["kind"], repeated),
-            (&json!(7), &json!("interrupted"), &first)
-        );
-        board.reset(None, Duration::ZERO);
-        request(&mut board, 2, json!({"type": "find", "service": "echo"}));
-        board.tick(CONNECTION_TIMEOUT, "no answer");
-        assert_eq!(
-            sent(&mut board)
-                .iter()
-                .map(|(_, line)| line["kind"].clone())
-                .collect::<Vec<_>>(),
-            ["interrupted", "unreachable"]
-        );
-    }
-
-    #[test]
-    fn timeout_of_an_ask_holds_without_an_answer_and_without_a_place() {
-        let mut board = Switchboard::default();
-        board.reset(Some(1_000), Duration::ZERO);
-        for number in 0..=OPEN_REQUESTS_MAX {
-            let timeout_ms = Some(if number % OPEN_REQUESTS_MAX == 0 {
-                2_000
-            } else {
-                60_000
-            });
-            board.request(
-                1,
-                Request::Ask {
-                    r#ref: 0,
-                    message: Box::default(),
-                    timeout_ms,
-                },
-                Duration::ZERO,
-            );
-        }
-        board.effects.clear();
-        board.tick(Duration::from_secs(2), "");
-        assert!(board.effects.is_empty());
-        board.tick(Duration::from_secs(3), "");
-        let answers = format!("{:?}", board.effects);
-        assert!(
-            board.effects.len() == 2 && answers.contains("no-reply") && answers.contains("busy"),
-            "{answers}"
-        );
-    }
-}
+mod tests;

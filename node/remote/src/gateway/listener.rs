@@ -13,7 +13,7 @@ use caxton_pki::{
     VerifyChainError, fingerprint,
 };
 use quinn::{
-    Connection, Endpoint, EndpointConfig, Incoming, Runtime as _, ServerConfig, TokioRuntime,
+    Connection, Endpoint, Incoming, Runtime as _, ServerConfig, TokioRuntime,
     ValidationTokenConfig, crypto::rustls::HandshakeData,
 };
 use tokio::{
@@ -122,10 +122,7 @@ impl Gateway {
             .max_incoming(4_096)
             .incoming_buffer_size(16 << 10)
             .incoming_buffer_size_total(4 << 20);
-        let (ids, mut config) = (Ids::new(), EndpointConfig::default());
-        config
-            .cid_generator(move || Box::new(ids))
-            .supported_versions(vec![1]);
+        let ids = Ids::new();
         let socket = Filter {
             socket: TokioRuntime.wrap_udp_socket(socket)?,
             ids,
@@ -133,7 +130,7 @@ impl Gateway {
         };
         let gateway = Arc::new(Self {
             endpoint: Endpoint::new_with_abstract_socket(
-                config,
+                ids.endpoint(),
                 Some(server.clone()),
                 Arc::new(socket),
                 caxton_mesh::runtime(),

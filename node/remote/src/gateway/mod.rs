@@ -24,3 +24,4 @@ pub use cluster::{Cluster, EnrollRequest, Opened, Published, TunnelTerms};
 pub use counts::Counts;
 pub use listener::{Gateway, GatewaySettings};
 pub use session::{ClientId, Outbox, Session};
+pub(crate) use socket::Ids;

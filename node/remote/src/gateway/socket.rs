@@ -22,29 +22,42 @@ use crate::protocol::random;
 const INITIAL_BYTES_MIN: usize = 1_200;
 /// A header with our connection id, and the sample of header protection.
 const PACKET_BYTES_MIN: usize = 1 + ID_BYTES + 20;
-const ID_BYTES: usize = 8;
+/// Eight of them are random. quinn does not check that the id in a Retry is unused, and a connection with a used one gets no answer.
+const ID_BYTES: usize = 12;
 
-/// Connection ids whose second half depends on the first, so that random packets are recognized without a table. The mask is no
+/// Connection ids whose end depends on their beginning, so that random packets are recognized without a table. The mask is no
 /// secret: QUIC authenticates every packet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ids {
+pub(crate) struct Ids {
     mask: u32,
 }
 
 impl Ids {
-    pub(super) fn new() -> Self {
+    /// Settings of an endpoint that has these ids.
+    pub(crate) fn endpoint(self) -> quinn::EndpointConfig {
+        let mut config = quinn::EndpointConfig::default();
+        config
+            .cid_generator(move || Box::new(self))
+            .supported_versions(vec![1]);
+        config
+    }
+
+    pub(crate) fn new() -> Self {
         Self {
             mask: u32::from_be_bytes(random()),
         }
     }
 
-    const fn with_check(self, first: u32) -> [u8; ID_BYTES] {
-        ((first as u64) << 32 | (first ^ self.mask) as u64).to_be_bytes()
+    fn with_check(self, first: [u8; 8]) -> [u8; ID_BYTES] {
+        let check =
+            u32::from_be_bytes(first.first_chunk().copied().unwrap_or_default()) ^ self.mask;
+        let mut bytes = first.into_iter().chain(check.to_be_bytes());
+        std::array::from_fn(|_| bytes.next().unwrap_or_default())
     }
 
     fn is_own(self, id: &[u8]) -> bool {
         id.first_chunk()
-            .is_some_and(|first| id.starts_with(&self.with_check(u32::from_be_bytes(*first))))
+            .is_some_and(|first| id.starts_with(&self.with_check(*first)))
     }
 
     /// Why a datagram is dropped.
@@ -72,7 +85,7 @@ impl Ids {
 
 impl ConnectionIdGenerator for Ids {
     fn generate_cid(&mut self) -> ConnectionId {
-        ConnectionId::new(&self.with_check(u32::from_be_bytes(random())))
+        ConnectionId::new(&self.with_check(random()))
     }
 
     fn cid_len(&self) -> usize {
@@ -164,7 +177,7 @@ mod tests {
                 padded(&[&[0xc0, 0, 0, 0, 2]], 1_200),
                 Some("packet-version"),
             ),
-            (padded(&[&[0xe0, 0, 0, 0, 1, 8], &id], 60), None),
+            (padded(&[&[0xe0, 0, 0, 0, 1, 12], &id], 60), None),
             (
                 padded(&[&[0xe0, 0, 0, 0, 1, 8], &[1; 8]], 60),
                 Some("packet-unknown-connection"),

@@ -13,8 +13,8 @@ use caxton_pki::{
 use quinn::{Connection, IdleTimeout, TransportConfig, congestion::CubicConfig};
 use rcgen::SigningKey as _;
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureAlgorithm,
-    SignatureScheme,
+    CertificateError, CipherSuite, DigitallySignedStruct, DistinguishedName, Error,
+    SignatureAlgorithm, SignatureScheme,
     client::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -130,10 +130,12 @@ impl GatewayTls {
 impl ResolvesServerCert for GatewayTls {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         // The provider has AES-128 only by name, so its handshake would fail without an alert.
-        hello
-            .cipher_suites()
-            .contains(&rustls::CipherSuite::TLS13_AES_256_GCM_SHA384)
-            .then_some(())?;
+        let offers = |suite| hello.cipher_suites().contains(&suite);
+        if offers(CipherSuite::TLS13_AES_128_GCM_SHA256)
+            && !offers(CipherSuite::TLS13_AES_256_GCM_SHA384)
+        {
+            return None;
+        }
         let is_enrolment = !hello.alpn()?.any(|protocol| protocol == ALPN_AGENT);
         if !self.is_enrolment.get_or_init(|| is_enrolment) {
             return Some(Arc::clone(&self.own));

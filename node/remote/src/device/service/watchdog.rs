@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// How often a link is looked at.
 pub(super) const TICK: Duration = Duration::from_millis(250);
-/// The silence before a probe. 10,000 idle devices cost their gateway 2,000 packets a second.
-pub(in crate::device) const PROBE_AFTER: Duration = Duration::from_secs(4);
+/// The silence before a probe. 10,000 idle devices cost their gateway 1,000 packets a second.
+pub(in crate::device) const PROBE_AFTER: Duration = Duration::from_millis(5_500);
 /// The same if data was sent since.
 const UNANSWERED: Duration = Duration::from_millis(500);
 /// From the first probe until another connection is tried.
@@ -45,7 +45,7 @@ impl Watchdog {
             };
         }
         let limit = if sent == self.counts.1 {
-            PROBE_AFTER.min(heartbeat / 2)
+            PROBE_AFTER.min(heartbeat * 3 / 5)
         } else {
             UNANSWERED
         };
@@ -69,12 +69,12 @@ mod tests {
         let mut watchdog = Watchdog::default();
         for (ms, received, sent, expected) in [
             (0, 1, 0, Finding::Alive),
-            (3_999, 1, 0, Finding::Alive),
-            (4_000, 1, 0, Finding::Probe),
-            (5_000, 2, 1, Finding::Alive),
-            (5_500, 2, 2, Finding::Probe),
-            (7_000, 2, 3, Finding::Silent),
-            (7_250, 3, 4, Finding::Alive),
+            (5_499, 1, 0, Finding::Alive),
+            (5_500, 1, 0, Finding::Probe),
+            (6_500, 2, 1, Finding::Alive),
+            (7_000, 2, 2, Finding::Probe),
+            (8_500, 2, 3, Finding::Silent),
+            (8_750, 3, 4, Finding::Alive),
         ] {
             assert_eq!(
                 watchdog.look(

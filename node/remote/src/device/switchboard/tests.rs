@@ -1,0 +1,162 @@
+
+use serde_json::{Value, json};
+
+use super::*;
+
+const ID: &str = "msg_00000000000000000000000001";
+
+/// The lines since the last call, each with its program; 0 is the gateway.
+fn sent(board: &mut Switchboard) -> Vec<(ProgramId, Value)> {
+    let read = |effect| match effect {
+        Effect::ToGateway(line) => (0, serde_json::from_slice(&line).unwrap()),
+        Effect::ToProgram(program, line) => (program, serde_json::from_slice(&line).unwrap()),
+    };
+    board.effects.drain(..).map(read).collect()
+}
+
+fn types(board: &mut Switchboard) -> Vec<String> {
+    sent(board)
+        .iter()
+        .map(|(to, line)| format!("{to} {}", line["type"].as_str().unwrap()))
+        .collect()
+}
+
+fn request(board: &mut Switchboard, program: ProgramId, request: Value) {
+    board.request(
+        program,
+        serde_json::from_value(request).unwrap(),
+        Duration::ZERO,
+    );
+}
+
+fn deliver(board: &mut Switchboard) {
+    deliver_with(board, ID);
+}
+
+fn deliver_with(board: &mut Switchboard, id: &str) {
+    let message = json!({"id": id, "performative": "request", "sender": "acme/other", "receiver": "acme/laptop", "content_type": "text/plain",
+            "conversation": "cnv_00000000000000000000000001", "trace": "1".repeat(32), "delivery": "at-least-once"});
+    board.event(
+        line(&json!({"type": "message", "message": message})),
+        Duration::ZERO,
+    );
+}
+
+#[test]
+fn program_receives_a_message_once_across_reconnects() {
+    let mut board = Switchboard::default();
+    request(&mut board, 1, json!({"type": "listen"}));
+    for expected in [&["0 listen", "1 message"][..], &["0 listen"]] {
+        board.reset(Some(1_000), Duration::ZERO);
+        deliver(&mut board);
+        assert_eq!(types(&mut board), expected);
+    }
+    board.reset(None, Duration::ZERO);
+    request(&mut board, 2, json!({"type": "done", "id": ID}));
+    request(&mut board, 1, json!({"type": "done", "id": ID}));
+    board.reset(Some(1_000), Duration::ZERO);
+    deliver(&mut board);
+    assert_eq!(
+        types(&mut board),
+        ["2 error", "0 done", "0 listen", "0 done"]
+    );
+}
+
+#[test]
+fn only_a_program_that_has_not_paused_fails_its_message() {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    for (has_paused, ending) in [(true, "0 return"), (false, "0 fail")] {
+        request(&mut board, 1, json!({"type": "listen"}));
+        deliver(&mut board);
+        if has_paused {
+            request(&mut board, 1, json!({"type": "pause"}));
+        }
+        board.leave(1);
+        assert_eq!(
+            types(&mut board),
+            ["0 listen", "1 message", "0 pause", ending]
+        );
+    }
+}
+
+#[test]
+fn durable_send_is_repeated_with_its_key_and_others_are_interrupted() {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    request(
+        &mut board,
+        1,
+        json!({"type": "send", "ref": 7, "message": {"to": "echo", "delivery": "at-least-once"}}),
+    );
+    request(
+        &mut board,
+        2,
+        json!({"type": "send", "ref": 7, "message": {"to": "echo"}}),
+    );
+    let first = sent(&mut board).remove(0);
+    assert!(first.1["key"].is_string());
+    board.reset(Some(1_000), Duration::ZERO);
+    let [(2, interrupted), repeated] = &sent(&mut board)[..] else {
+        panic!("expected an error and a repetition")
+    };
+    assert_eq!(
+        (&interrupted["ref"], &interrupted["kind"], repeated),
+        (&json!(7), &json!("interrupted"), &first)
+    );
+    board.reset(None, Duration::ZERO);
+    request(&mut board, 2, json!({"type": "find", "service": "echo"}));
+    board.tick(CONNECTION_TIMEOUT, "no answer");
+    assert_eq!(
+        sent(&mut board)
+            .iter()
+            .map(|(_, line)| line["kind"].clone())
+            .collect::<Vec<_>>(),
+        ["interrupted", "unreachable"]
+    );
+}
+
+#[test]
+fn timeout_of_an_ask_holds_without_an_answer_and_without_a_place() {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    for number in 0..=OPEN_REQUESTS_MAX {
+        let timeout_ms = Some(if number % OPEN_REQUESTS_MAX == 0 {
+            2_000
+        } else {
+            60_000
+        });
+        board.request(
+            1,
+            Request::Ask {
+                r#ref: 0,
+                message: Box::default(),
+                timeout_ms,
+            },
+            Duration::ZERO,
+        );
+    }
+    board.effects.clear();
+    board.tick(Duration::from_secs(2), "");
+    assert!(board.effects.is_empty());
+    board.tick(Duration::from_secs(3), "");
+    let answers = format!("{:?}", board.effects);
+    assert!(
+        board.effects.len() == 2 && answers.contains("no-reply") && answers.contains("busy"),
+        "{answers}"
+    );
+}
+
+#[test]
+fn program_that_has_a_timed_out_message_receives_no_other() {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    request(&mut board, 1, json!({"type": "listen"}));
+    deliver(&mut board);
+    deliver_with(&mut board, "msg_00000000000000000000000002");
+    request(&mut board, 1, json!({"type": "done", "id": ID}));
+    assert_eq!(
+        types(&mut board),
+        ["0 listen", "1 message", "0 return", "0 listen", "0 done"]
+    );
+}
