@@ -369,8 +369,8 @@ mod tests {
                     .iter()
                     .any(|w| name.contains(w));
                 let is_switch = !argument.get_action().takes_values();
-                // A number of a model's tokens, or the name of a secret.
-                let is_other = name.ends_with("-tokens") || name == "secret";
+                // A number of a model's tokens, or the name of a secret or of a key's store.
+                let is_other = name.ends_with("-tokens") || ["secret", "key-store"].contains(&name);
                 let harmless =
                     is_switch || is_other || name.ends_with("-file") || name == "idempotency-key";
                 assert!(!secret || harmless, "--{name}");

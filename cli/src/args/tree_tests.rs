@@ -165,6 +165,13 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "man",
         "api",
         "mcp serve",
+        // They run on a device, without the REST API.
+        "agent enroll",
+        "agent unenroll",
+        "agent connect",
+        "agent diagnostics",
+        "agent mcp",
+        "agent cert info",
     ];
     for (path, command) in commands() {
         let is_exempt = command.has_subcommands()
@@ -187,6 +194,7 @@ fn every_list_and_state_of_the_cluster_can_be_watched() {
         "config show",
         "token show",
         "message dead-letters show",
+        "agent status",
     ];
     for (path, command) in commands() {
         let is_state = ["list", "show", "members", "status"].contains(&command.get_name());

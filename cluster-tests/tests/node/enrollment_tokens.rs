@@ -99,6 +99,13 @@ fn runbooks_revoke_by_name_id_or_address_and_audit_the_reason() -> Result<()> {
     let all = post("admin/revoke-all-sessions");
     assert_eq!(succeed(&home, &format!("{all} --jq .sessions"))?, "0");
     let events = succeed(&home, "caxton audit list --tail 100 -o ndjson")?;
-    assert_eq!(events.matches("reason: compromised").count(), 4, "{events}");
+    assert_eq!(
+        events
+            .lines()
+            .filter(|line| line.contains("reason: compromised"))
+            .count(),
+        4,
+        "{events}"
+    );
     Ok(())
 }

@@ -19,6 +19,7 @@ use caxton_control::{
 };
 use caxton_partitions::Partitions;
 use caxton_remote::gateway::{Counts, Gateway, GatewaySettings, Published};
+use futures_util::FutureExt as _;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -156,6 +157,18 @@ impl Devices {
                     .clone()
                     .run_until_cancelled_owned(task(this)),
             );
+        }
+    }
+
+    /// The same, but the task begins at once on this thread: waking another takes longer than most of them. The caller MUST NOT hold a lock.
+    pub(crate) fn run_now<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        task: impl FnOnce(Arc<Self>) -> F,
+    ) {
+        if let Some(mut task) = self.this.upgrade().map(|this| Box::pin(task(this)))
+            && task.as_mut().now_or_never().is_none()
+        {
+            self.spawn(|_| task);
         }
     }
 

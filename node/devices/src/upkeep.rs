@@ -49,11 +49,11 @@ impl Devices {
                 consume_budget().await;
             }
         }
-        self.sweep_homes(true);
+        self.sweep_homes(true).await;
     }
 
     /// Does what is due by time, or by a change of leaders. Returns whether all connections have a home.
-    fn tick(&self, stale_since: &mut Option<Instant>) -> bool {
+    async fn tick(&self, stale_since: &mut Option<Instant>) -> bool {
         let stale = self.is_stale();
         *stale_since = stale.map(|_| stale_since.unwrap_or_else(Instant::now));
         let stale =
@@ -61,10 +61,11 @@ impl Devices {
         let all = stale
             .map(|reason| CloseCode::Unavailable.because(reason))
             .or_else(|| self.sheds());
-        self.sweep_homes(false);
+        self.sweep_homes(false).await;
         self.tunnels.peers_mut().expire(self.uptime());
         let mut are_attached = true;
         for connection in self.connections.all() {
+            consume_budget().await;
             let session = &connection.session;
             let expired = || {
                 (session.clock() > session.chain.not_after())
@@ -109,7 +110,7 @@ impl Devices {
             if let Some(policies) = sweep {
                 self.sweep(policies).await;
             }
-            pause = if self.tick(&mut stale_since) {
+            pause = if self.tick(&mut stale_since).await {
                 (100 * begun.elapsed()).clamp(TICK, TICK_MAX)
             } else {
                 ATTEMPT_PAUSE

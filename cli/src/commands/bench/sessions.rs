@@ -179,20 +179,24 @@ pub(super) async fn measure(
 
 /// The time of each session's last heartbeat, from the challenge until it was verified.
 async fn heartbeats(client: &Client, count: usize) -> Result<Vec<f64>, CliError> {
-    let sessions: Vec<Session> = client.list(Request::get(paths::SESSIONS), count).await?;
-    let times: Vec<f64> = sessions
-        .iter()
-        .filter(|session| session.state == "active")
-        .filter_map(|session| session.heartbeat_us)
-        .map(|us| us as f64 / 1e3)
-        .collect();
-    if times.len() < count {
+    let begun = Instant::now();
+    let mut sessions: Vec<Session> = client.list(Request::get(paths::SESSIONS), count).await?;
+    sessions.retain(|session| session.state == "active" && session.heartbeat_us.is_some());
+    if sessions.len() < count {
         return Err(failed(format!(
             "only {} of {count} sessions are active",
-            times.len()
+            sessions.len()
         )));
     }
-    Ok(times)
+    // The list delays the heartbeats that are due meanwhile.
+    let took = begun.elapsed().as_micros();
+    let is_earlier = |session: &&Session| u128::from(session.heartbeat_age_us) > took;
+    let is_any = sessions.iter().any(|session| is_earlier(&session));
+    Ok(sessions
+        .iter()
+        .filter(|session| !is_any || is_earlier(session))
+        .filter_map(|session| Some(session.heartbeat_us? as f64 / 1e3))
+        .collect())
 }
 
 async fn many(

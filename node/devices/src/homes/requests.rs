@@ -93,7 +93,8 @@ impl Devices {
         }
         state.queue.push_back(work);
         if !std::mem::replace(&mut state.is_working, true) {
-            self.spawn(|this| this.work(Arc::clone(presence)));
+            drop(state);
+            self.run_now(|this| this.work(Arc::clone(presence)));
         }
     }
 
@@ -350,7 +351,7 @@ impl Devices {
             .messages
             .call_for(&presence.port, cause.as_deref(), request)
             .await?;
-        self.spawn(|this| async move {
+        self.run_now(|this| async move {
             let reply = timeout(Duration::from_millis(timeout_ms), call.reply(&this.parts.messages));
             let Some(reply) = end.run_until_cancelled(reply).await else { return };
             drop(place);

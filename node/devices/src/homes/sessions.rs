@@ -270,9 +270,10 @@ impl Devices {
     }
 
     /// Ends sessions that are due, and forgets agents that have moved. With `rows`, terminations and revocations may have changed.
-    pub(crate) fn sweep_homes(&self, rows: bool) {
+    pub(crate) async fn sweep_homes(&self, rows: bool) {
         let now = self.uptime();
         for presence in self.homes.all() {
+            tokio::task::coop::consume_budget().await;
             let port = &presence.port;
             let is_here = self
                 .parts
