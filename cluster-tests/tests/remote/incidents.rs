@@ -3,11 +3,11 @@
 use std::fs;
 
 use anyhow::Result;
-use caxton_cluster_tests::operator::until;
+use caxton_cluster_tests::{Home, operator::until};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::{Cluster, Single};
+use crate::{BINARY, Cluster, Single};
 
 async fn until_state(cluster: &impl Cluster, state: Option<&str>) -> Result<()> {
     let has_state = async || {
@@ -165,4 +165,30 @@ async fn deleted_agent_loses_its_session_and_its_groups() -> Result<()> {
     node.run("agent deploy demo:echo --name laptop")?;
     assert_eq!(node.run("group list -o name")?.text(), "");
     Ok(())
+}
+
+/// An agent in a partition loses its gateway with the partition's majority. This one is pinned to its gateway.
+#[tokio::test]
+async fn isolated_node_closes_the_session_of_its_own_agent() -> Result<()> {
+    let mut home = Home::new(BINARY)?;
+    home.set("CAXTON_SECURITY_ISOLATION_MAX", "20s");
+    home.set("CAXTON_API_LIMITS_OPERATOR_PER_MINUTE", "none");
+    let first = Single {
+        node: home.start_node(&["--remote-listen", "127.0.0.1:0"])?,
+        home,
+    };
+    let device = first.connected("laptop").await?;
+    let join = [
+        "--join",
+        &first.node.mesh_address()?,
+        "--remote-listen",
+        "off",
+    ];
+    let others = [first.home.start_node(&join)?, first.home.start_node(&join)?];
+    let voters = async || Ok((first.json("cluster status")?["control_nodes"] == 3).then_some(()));
+    until("three control nodes", voters).await?;
+    for node in others {
+        node.kill()?;
+    }
+    device.until_logged("isolated from its cluster").await
 }

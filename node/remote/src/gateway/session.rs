@@ -33,6 +33,21 @@ const UNREAD_BYTES_MAX: usize = 16 << 20;
 const LINE_OVERHEAD_BYTES: usize = 64;
 const WEBSOCKETS_MAX: usize = 8;
 
+/// The steps of all sessions are taken together at these distances, so that a thread does not wake for each.
+const GRID: Duration = Duration::from_millis(10);
+
+/// The first point of the grid after `time`.
+fn on_grid(time: Instant) -> Instant {
+    static ORIGIN: OnceLock<Instant> = OnceLock::new();
+    let past = time
+        .saturating_duration_since(*ORIGIN.get_or_init(Instant::now))
+        .as_nanos()
+        % GRID.as_nanos();
+    time + GRID.saturating_sub(Duration::from_nanos(
+        u64::try_from(past).unwrap_or_default(),
+    ))
+}
+
 #[derive(Default)]
 struct Unread {
     lines: VecDeque<Bytes>,
@@ -279,12 +294,12 @@ impl Session {
     }
 
     pub(super) fn due(&self) -> Instant {
-        self.begun.0 + locked(&self.state).pulse.due()
+        on_grid(self.begun.0 + locked(&self.state).pulse.due())
     }
 
     pub(super) fn tick(&self) -> Option<Step> {
         let mut state = locked(&self.state);
-        let due = self.begun.0 + state.pulse.due();
+        let due = on_grid(self.begun.0 + state.pulse.due());
         let step = state.pulse.tick(self.begun.0.elapsed(), random);
         if matches!(step, Some(Step::Challenge { .. })) {
             state.challenged = due;
