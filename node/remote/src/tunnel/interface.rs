@@ -4,14 +4,12 @@ use std::{
     convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr},
-    os::fd::AsFd as _,
     sync::Mutex,
 };
 
 use ipnet::Ipv4Net;
 use quinn::Connection;
-use tappers::Tun;
-use tokio::net::unix::pipe::Receiver;
+use tokio_tun::Tun;
 
 use super::{
     datagram::{self, Assembler},
@@ -21,6 +19,8 @@ use crate::protocol::{CloseCode, Closed, TunnelGrant, locked};
 
 /// A packet of any path fits, and two halves of it fit into any other.
 const MTU_MAX: usize = 1_500;
+/// The kernel's limit.
+const NAME_MAX: usize = 15;
 
 #[derive(Default)]
 struct Settings {
@@ -30,8 +30,6 @@ struct Settings {
 
 pub(crate) struct Interface {
     tun: Tun,
-    /// The same file: without `unsafe`, tokio waits for one only as a pipe.
-    reader: Receiver,
     index: u32,
     accepted: Vec<Ipv4Net>,
     settings: Mutex<Settings>,
@@ -52,16 +50,36 @@ fn without(network: Ipv4Net, gateways: &[IpAddr]) -> Vec<Ipv4Net> {
     halves.flat_map(|half| without(half, gateways)).collect()
 }
 
+fn cause(error: tokio_tun::Error) -> io::Error {
+    match error {
+        tokio_tun::Error::NixError(number) => number.into(),
+        tokio_tun::Error::IoError(error) => error,
+    }
+}
+
 impl Interface {
     /// Creates the interface, which will have routes to the `accepted` networks. It is removed when it is dropped.
     pub(crate) fn open(name: &str, accepted: Vec<Ipv4Net>) -> io::Result<Self> {
-        let mut tun = Tun::new_named(tappers::Interface::new(name)?)?;
-        tun.set_nonblocking(true)?;
-        let index = tun.name()?.index()?;
-        let reader = Receiver::from_owned_fd_unchecked(tun.as_fd().try_clone_to_owned()?)?;
+        // The library would shorten a longer name.
+        if !(1..=NAME_MAX).contains(&name.len())
+            || !name.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                format!(
+                    "the name of an interface has 1 to {NAME_MAX} ASCII characters and no spaces"
+                ),
+            ));
+        }
+        let tun = Tun::builder()
+            .name(name)
+            .build()
+            .map_err(cause)?
+            .pop()
+            .ok_or(io::ErrorKind::NotFound)?;
+        let index = tun.index().map_err(cause)?;
         Ok(Self {
             tun,
-            reader,
             index,
             accepted,
             settings: Mutex::default(),
@@ -107,15 +125,7 @@ impl Interface {
         let outward = async {
             let mut buffer = vec![0; MTU_MAX];
             loop {
-                let read = match self
-                    .reader
-                    .readable()
-                    .await
-                    .and_then(|()| self.reader.try_read(&mut buffer))
-                {
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
-                    read => read,
-                };
+                let read = self.tun.recv(&mut buffer).await;
                 tokio::task::coop::consume_budget().await;
                 let length = read.map_err(|error| {
                     CloseCode::Moving
@@ -134,7 +144,7 @@ impl Interface {
             let mut assembler = Assembler::default();
             loop {
                 if let Some(packet) = assembler.take(connection.read_datagram().await?) {
-                    let _dropped = self.tun.send(&packet);
+                    let _dropped = self.tun.try_send(&packet);
                 }
                 tokio::task::coop::consume_budget().await;
             }
@@ -142,6 +152,21 @@ impl Interface {
         tokio::select! {
             ended = outward => ended,
             ended = inward => ended,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_that_the_kernel_would_change_are_refused() {
+        for name in ["", "sixteen-letters!", "vierzehn-zeichü", "two words"] {
+            let refused = Interface::open(name, Vec::new())
+                .err()
+                .map(|error| error.kind());
+            assert_eq!(refused, Some(io::ErrorKind::InvalidInput), "{name}");
         }
     }
 }
