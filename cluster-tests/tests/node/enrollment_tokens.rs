@@ -24,9 +24,7 @@ fn token_is_printed_once_listed_without_its_secret_and_revoked() -> Result<()> {
     succeed(&home, &format!("caxton enroll-token revoke {}", &id[..6]))?;
     assert!(succeed(&home, terms)?.starts_with("revoked"));
     let events = succeed(&home, "caxton audit list -o ndjson")?;
-    assert!(
-        events.contains("enrollment_token_created") && events.contains("enrollment_token_revoked")
-    );
+    assert!(events.contains("enroll_token_created") && events.contains("enroll_token_revoked"));
     assert!(!events.contains(token.rsplit('.').next().unwrap()));
     Ok(())
 }

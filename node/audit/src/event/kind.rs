@@ -133,6 +133,8 @@ kinds! {
     CertificateRenewed = "certificate.renewed" in Certificate, "A certificate was renewed.";
     CertificateRotated = "certificate.rotated" in Certificate, "An authority was rotated.";
     CertificateRevoked = "certificate.revoked" in Certificate, "A certificate or an authority was revoked.";
+    EnrollmentTokenCreated = "certificate.enroll_token_created" in Certificate, "An enrolment token was created.";
+    EnrollmentTokenRevoked = "certificate.enroll_token_revoked" in Certificate, "An enrolment token was revoked.";
     PolicyUpdated = "policy.updated" in Policy, "A policy was added or changed.";
     PolicyRemoved = "policy.removed" in Policy, "A policy was removed.";
     ConfigurationChanged = "configuration.changed" in Configuration, "A setting was changed.";
@@ -144,9 +146,7 @@ kinds! {
     OperatorRestored = "administration.operator_restored" in Administration, "An operator's authority was restored.";
     KeyCreated = "administration.key_created" in Administration, "An operator's API or deployment key was created or added.";
     KeyRevoked = "administration.key_revoked" in Administration, "An operator's key was revoked.";
-    EnrollmentTokenCreated = "administration.enrollment_token_created" in Administration, "An enrolment token was created.";
-    EnrollmentTokenRevoked = "administration.enrollment_token_revoked" in Administration, "An enrolment token was revoked.";
-    SessionsTerminated = "administration.sessions_terminated" in Administration, "An operator ended sessions of remote agents.";
+    SessionsTerminated = "administration.sessions_ended" in Administration, "An operator ended sessions of remote agents.";
     GroupUpdated = "administration.group_updated" in Administration, "A remote agent was added to a group, or removed from it.";
     TokenRevoked = "administration.token_revoked" in Administration, "A capability token was revoked.";
     TenantUpdated = "administration.tenant_updated" in Administration, "A tenant was created, or has another quota.";
