@@ -13,8 +13,8 @@ use caxton_pki::{
     VerifyChainError, fingerprint,
 };
 use quinn::{
-    Connection, Endpoint, Incoming, Runtime as _, ServerConfig, TokioRuntime,
-    ValidationTokenConfig, crypto::rustls::HandshakeData,
+    Connection, Endpoint, Incoming, Runtime, ServerConfig, TokioRuntime, ValidationTokenConfig,
+    crypto::rustls::HandshakeData,
 };
 use tokio::{
     sync::Semaphore,
@@ -66,6 +66,8 @@ pub struct Gateway {
     admission: Mutex<Admission>,
     begun: Instant,
     tasks: TaskTracker,
+    /// Runs a session on the thread that has received its packet.
+    runtime: Arc<dyn Runtime>,
 }
 
 impl fmt::Debug for Gateway {
@@ -122,7 +124,7 @@ impl Gateway {
             .max_incoming(4_096)
             .incoming_buffer_size(16 << 10)
             .incoming_buffer_size_total(4 << 20);
-        let ids = Ids::new();
+        let (ids, runtime) = (Ids::new(), caxton_mesh::runtime());
         let socket = Filter {
             socket: TokioRuntime.wrap_udp_socket(socket)?,
             ids,
@@ -133,7 +135,7 @@ impl Gateway {
                 ids.endpoint(),
                 Some(server.clone()),
                 Arc::new(socket),
-                caxton_mesh::runtime(),
+                Arc::clone(&runtime),
             )?,
             server,
             sessions: Semaphore::new(settings.sessions_max),
@@ -141,6 +143,7 @@ impl Gateway {
             tokens: Arc::new(TokenKey::generate()),
             begun: Instant::now(),
             tasks: TaskTracker::new(),
+            runtime,
             settings,
             cluster,
             counts,
@@ -185,8 +188,9 @@ impl Gateway {
                 address,
                 deadline: Instant::now() + OPENING_TIMEOUT,
             };
-            self.tasks
-                .spawn(Arc::clone(&self).receive(Box::new(incoming), opening));
+            let connection = Arc::clone(&self).receive(Box::new(incoming), opening);
+            self.runtime
+                .spawn(Box::pin(self.tasks.track_future(connection)));
         }
     }
 
