@@ -8,7 +8,7 @@ use ractor::ActorProcessingErr;
 use super::{
     actor::{AgentArguments, AgentState},
     core::Job,
-    order::Reading,
+    order::{PAGE, Reading},
 };
 use crate::{
     envelope::{Performative, Step},
@@ -29,7 +29,7 @@ impl AgentState {
                 self.settle(mark, BTreeMap::new(), Vec::new(), Vec::new())
                     .await?;
             }
-            return Ok(());
+            return self.count_waiting().await;
         }
         self.core.answered_by_node(&job.envelope);
         let AgentArguments { gateway, port, .. } = &self.arguments;
@@ -50,9 +50,24 @@ impl AgentState {
         Ok(())
     }
 
+    /// Counts the messages that the ledger has gained, so that senders are refused before they fill the disk.
+    async fn count_waiting(&mut self) -> Result<(), ActorProcessingErr> {
+        let (port, tally) = (&self.arguments.port, &mut self.reading.offline);
+        loop {
+            let page = port.home.ledger().pending(port.id, tally.last, PAGE)?;
+            page.iter().for_each(|pending| tally.add(pending));
+            if page.len() < PAGE {
+                port.offline.set(*tally);
+                return Ok(());
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Makes the next message read the ledger from its beginning.
     pub(super) fn come_online(&mut self) -> Result<(), ActorProcessingErr> {
         if std::mem::take(&mut self.core.is_offline) {
+            self.arguments.port.offline.release();
             self.reading = Reading::new(self.arguments.port.miss_all()?);
         }
         Ok(())

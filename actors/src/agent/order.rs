@@ -10,10 +10,10 @@ use ractor::ActorProcessingErr;
 use tokio::time::Instant;
 
 use super::{actor::AgentState, core::Job, message::AgentMessage};
-use crate::ports::Pending;
+use crate::{gateway::backlog::Tally, ports::Pending};
 
 /// Durable messages read from the ledger at a time.
-const PAGE: usize = 64;
+pub(super) const PAGE: usize = 64;
 
 /// How far an actor has read the ledger.
 #[derive(Debug)]
@@ -27,16 +27,18 @@ pub(super) struct Reading {
     reminded: u64,
     /// The message that ran before older ones, because it had made calls.
     resumed: u64,
+    pub(super) offline: Tally,
 }
 
 impl Reading {
-    pub(super) const fn new(at_start: u64) -> Self {
+    pub(super) fn new(at_start: u64) -> Self {
         Self {
             at_start,
             has_begun: false,
             arrived: 0,
             reminded: 0,
             resumed: 0,
+            offline: Tally::default(),
         }
     }
 
@@ -136,8 +138,9 @@ impl AgentState {
         let (port, reading) = (&self.arguments.port, &mut self.reading);
         let missed = port.missed.last();
         if missed <= reading.arrived {
-            if !self.core.has_parked() {
+            if !self.core.has_parked() && !self.core.is_offline {
                 port.backlog.clear();
+                port.offline.clear();
             }
         } else if reading.reminded <= reading.arrived {
             reading.reminded = missed;

@@ -1,17 +1,22 @@
-//! Durable messages of agents that wait only in the ledger, because their receiver's mailbox is full.
+//! Durable messages that wait only in the ledger, because their receiver's mailbox is full or its device is offline.
 //!
 //! An operator repeats a message that was refused, and another node does so too. The reaction of an agent is committed by
 //! then, so its message must wait. The limit keeps agents that answer each message with two from filling the disk, and the
 //! memory: messages behind one that is retried wait there.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use crate::envelope::Envelope;
+use crate::{envelope::Envelope, ports::Pending};
 
 /// Bytes that may wait for one agent.
 const BYTES_MAX: usize = 32 << 20;
 /// What a message counts besides its content, which limits their number to 8,192.
 const MESSAGE_BYTES: usize = 4_096;
+
+fn size(envelope: &Envelope) -> usize {
+    let handed_on = envelope.handed_on.as_ref().map_or(0, |bytes| bytes.len());
+    MESSAGE_BYTES + envelope.content.len() + handed_on
+}
 
 /// The size of the messages that were stored for an agent without a place in its mailbox, since it has last caught up.
 #[derive(Debug, Default)]
@@ -24,9 +29,7 @@ impl Backlog {
     }
 
     pub(super) fn add(&self, envelope: &Envelope) {
-        let handed_on = envelope.handed_on.as_ref().map_or(0, |bytes| bytes.len());
-        let bytes = MESSAGE_BYTES + envelope.content.len() + handed_on;
-        self.0.fetch_add(bytes, Relaxed);
+        self.0.fetch_add(size(envelope), Relaxed);
     }
 
     /// The agent has handled all of them.
@@ -34,6 +37,58 @@ impl Backlog {
         // Called after each message. A write would take the line from the caches of the senders.
         if self.0.load(Relaxed) > 0 {
             self.0.store(0, Relaxed);
+        }
+    }
+}
+
+/// The durable messages that an actor has found in the ledger since its device went offline.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tally {
+    /// The sequence of the last one.
+    pub(crate) last: u64,
+    messages: usize,
+    bytes: usize,
+}
+
+impl Tally {
+    pub(crate) fn add(&mut self, pending: &Pending) {
+        self.last = pending.sequence;
+        self.messages += 1;
+        self.bytes += size(&pending.envelope);
+    }
+}
+
+/// What waits for the device of a remote agent. Only its actor writes this.
+#[derive(Debug, Default)]
+pub(crate) struct OfflineBacklog {
+    messages: AtomicUsize,
+    /// It stays set until the agent has caught up. Otherwise each short connection would admit another mailbox of messages.
+    is_full: AtomicBool,
+}
+
+impl OfflineBacklog {
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full.load(Relaxed)
+    }
+
+    pub(super) fn messages(&self) -> usize {
+        self.messages.load(Relaxed)
+    }
+
+    pub(crate) fn set(&self, tally: Tally) {
+        self.is_full.store(tally.bytes >= BYTES_MAX, Relaxed);
+        self.messages.store(tally.messages, Relaxed);
+    }
+
+    /// The device receives them now.
+    pub(crate) fn release(&self) {
+        self.messages.store(0, Relaxed);
+    }
+
+    /// The agent has handled all of them.
+    pub(crate) fn clear(&self) {
+        if self.is_full() || self.messages() > 0 {
+            self.set(Tally::default());
         }
     }
 }

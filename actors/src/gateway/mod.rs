@@ -11,7 +11,7 @@ mod actor;
 mod admission;
 mod answer;
 mod authority;
-mod backlog;
+pub(crate) mod backlog;
 mod calls;
 mod cancel;
 mod core;

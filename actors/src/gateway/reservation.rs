@@ -67,6 +67,9 @@ impl Gateway {
             receiver: envelope.receiver.clone(),
             with,
         };
+        if envelope.delivery == Delivery::AtLeastOnce && port.offline.is_full() {
+            return Err(busy(BusyWith::Mailbox));
+        }
         let handed_on = envelope.handed_on.as_ref().map_or(0, |bytes| bytes.len());
         let moved = envelope.content.len().saturating_add(handed_on);
         let quota = self

@@ -18,8 +18,13 @@ use caxton_capabilities::{
 use tokio::sync::Notify;
 
 use super::{
-    Home, Pause, accepts::Terms, admission::TenantBudget, backlog::Backlog, calls::Awaiting,
-    missed::Missed, recent::RecentMessages,
+    Home, Pause,
+    accepts::Terms,
+    admission::TenantBudget,
+    backlog::{Backlog, OfflineBacklog},
+    calls::Awaiting,
+    missed::Missed,
+    recent::RecentMessages,
 };
 use crate::{
     agent::{AgentMessage, Job, SharedState, Turn},
@@ -138,6 +143,7 @@ pub struct AgentPort {
     pub(crate) missed: Missed,
     /// Those of them that had no place in the mailbox.
     pub(crate) backlog: Backlog,
+    pub(crate) offline: OfflineBacklog,
     /// Notified if a new version is deployed or the agent is to stop.
     pub(crate) changed: Notify,
     /// The call whose reply its reaction waits for.
@@ -199,6 +205,7 @@ impl AgentPort {
             budget,
             missed: Missed::default(),
             backlog: Backlog::default(),
+            offline: OfflineBacklog::default(),
             changed: Notify::new(),
             carried: Mutex::default(),
             desired: AtomicBool::new(false),

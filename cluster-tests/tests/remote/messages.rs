@@ -148,6 +148,34 @@ async fn durable_messages_wait_in_their_order_across_a_restart_and_others_are_re
 }
 
 #[tokio::test]
+async fn messages_for_an_offline_device_are_counted_and_bounded() -> Result<()> {
+    // Each counts 256 KiB, so 128 reach the limit.
+    const ROOM: u64 = 128;
+    let send = json!({"type": "send", "message": {"to": "laptop", "content": "x".repeat(252 << 10), "delivery": "at-least-once"}});
+    let node = Single::start(&[])?;
+    let (mut laptop, robot) = (node.enrolled("laptop", "")?, node.connected("robot").await?);
+    let mut sender = robot.program().await?;
+    for _ in 0..ROOM {
+        assert_eq!(sender.request(send.clone()).await?["type"], "sent");
+    }
+    // The actor refuses this after it has counted the others.
+    assert_eq!(sender.ask("laptop", "there?").await?["kind"], "offline");
+    assert_eq!(sender.request(send.clone()).await?["kind"], "busy");
+    let is_shown = async || Ok((node.json("agent show laptop")?["mailbox"] == ROOM).then_some(()));
+    until("the count of waiting messages", is_shown).await?;
+
+    laptop.connect(&[]).await?;
+    let mut receiver = laptop.program().await?;
+    receiver.write(json!({"type": "listen"})).await?;
+    for _ in 0..ROOM {
+        assert_eq!(receiver.take().await?.len(), 252 << 10);
+    }
+    let has_room =
+        async || Ok((sender.request(send.clone()).await?["type"] == "sent").then_some(()));
+    until("room for another message", has_room).await
+}
+
+#[tokio::test]
 async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Result<()> {
     let node = Single::start(&[("handling_timeout", "3s")])?;
     let (laptop, robot) = (

@@ -89,6 +89,7 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
     let state = agent_state(app, record, port.as_deref());
     let read = |counter: fn(&AgentPort) -> u64| port.as_deref().map_or(0, counter);
     let (mailbox, mailbox_max) = port.as_ref().map_or((0, 0), |port| port.queued());
+    let mailbox = mailbox + port.as_deref().map_or(0, AgentPort::waiting_for_device);
     let version = record.current_version();
     let nothing = BTreeMap::new();
     let trust = app.tree.trust.now();
