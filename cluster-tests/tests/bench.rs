@@ -59,6 +59,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "encryption: a tenant's first agent",
         "  memory of a session",
         "connection, until the gateway's first answer",
+        "a device's message",
         "a device asks an agent",
         "revocation to closed connection",
     ] {

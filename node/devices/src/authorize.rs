@@ -119,11 +119,7 @@ impl Devices {
             || self.authority_of(agent),
             |record| self.check_record(agent, record),
         )?;
-        match self
-            .publish(false)
-            .bundle
-            .check_chain(&session.chain, session.clock())
-        {
+        match session.check_certificate(&self.publish(false).bundle) {
             // A node with outdated lists refuses everything by itself.
             Ok(()) | Err(VerifyChainError::RevocationStale { .. }) => Ok(enrolment),
             Err(error) => Err(CloseCode::Certificate.because(error.to_string())),

@@ -10,10 +10,11 @@ use std::{
 use bytes::Bytes;
 use caxton_pki::{
     AuthorityLifetimes, CertificateRequest, ClusterAuthority, ListTerms, MlDsa87Key, P384Key, Role,
-    SharedSigner, SpiffeId, TrustBundle, TrustDomain, loopback_hosts, pem,
+    SharedSigner, Signer as _, SpiffeId, TrustBundle, TrustDomain, loopback_hosts, pem,
 };
 use quinn::{Endpoint, RecvStream, SendStream, ServerConfig};
-use tokio::task::JoinSet;
+use rcgen::SigningKey as _;
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
     device::{Credentials, DeviceError, Dialled},
@@ -77,6 +78,20 @@ pub fn generate(now: SystemTime) -> Result<(Credentials, String), Failure> {
         Credentials::new(of_client, SharedSigner::new(client), Arc::new(bundle)),
         line,
     ))
+}
+
+/// The median time to verify one signature of a device, which each heartbeat needs.
+pub fn verification() -> Result<Duration, Failure> {
+    let (key, message, mut times) = (MlDsa87Key::generate()?, [0; 200], [Duration::ZERO; 201]);
+    let (public, signature) = (key.public_key(), key.sign(&message)?);
+    for time in &mut times {
+        let begun = Instant::now();
+        if !public.verifies(&message, &signature) {
+            return Err("the signature is not valid".into());
+        }
+        *time = begun.elapsed();
+    }
+    Ok(*times.select_nth_unstable(100).1)
 }
 
 /// Returns the bytes of each client's first stream to it, on loopback, until it is dropped.

@@ -241,6 +241,8 @@ async fn many(
         );
     }
     let bare_memory = (bare.process.memory_kib() - before).max(1.0) / count as f64;
+    let verification = bare::verification().map_err(failed)?;
+    let verifying = 100.0 * count as f64 * verification.div_duration_f64(heartbeat);
     let idle_p99 = quantile(&mut idle, 0.99);
     let flooded = Figure::new(
         "  p99 of a heartbeat, 20,000 invalid packets/s",
@@ -253,6 +255,7 @@ async fn many(
             "% of a core",
             cpu,
         )
+        .beside("verifying their signatures", verifying)
         .held_to(Target::AtMost(30.0)),
         within(
             Figure::new("  memory of a session", "KiB", memory),
@@ -299,7 +302,7 @@ async fn one(
     bare: &Bare,
     device: &Credentials,
     time: Duration,
-) -> Result<[Figure; 3], CliError> {
+) -> Result<[Figure; 4], CliError> {
     deploy_and_ask(&node.client()?, "echo").await?;
     let socket = Some(SharedSocket::bind().map_err(failed)?);
     let (device, stranger, mut trust) =
@@ -308,9 +311,10 @@ async fn one(
         mut handshakes,
         mut sessions,
         mut connections,
+        mut sends,
         mut asks,
         mut echoes,
-    ] = [(); 5].map(|()| Vec::new());
+    ] = [(); 6].map(|()| Vec::new());
     let until = Instant::now() + time;
     let (mut link, mut client) = loop {
         let begun = Instant::now();
@@ -327,17 +331,26 @@ async fn one(
             break (link, client);
         }
     };
-    let (ask, until) = (
-        line(&json!({ "type": "ask", "message": { "to": "echo", "content": "x".repeat(200) } })),
-        Instant::now() + time,
-    );
+    let request = |kind: &str, performative: &str| {
+        let message =
+            json!({ "to": "echo", "performative": performative, "content": "x".repeat(200) });
+        line(&json!({ "type": kind, "message": message }))
+    };
+    // The agent does not answer a failure.
+    let (send, ask) = (request("send", "failure"), request("ask", "request"));
+    let until = Instant::now() + time;
     while asks.is_empty() || Instant::now() < until {
-        for _ in 0..TURN {
-            let begun = Instant::now();
-            let answer = link.exchange(ask.clone()).await.map_err(failed)?;
-            asks.push(1e3 * millis(begun));
-            if !answer.starts_with(br#"{"type":"reply""#) {
-                return Err(failed(String::from_utf8_lossy(&answer)));
+        for (request, expected, times) in [
+            (&send, r#"{"type":"sent""#, &mut sends),
+            (&ask, r#"{"type":"reply""#, &mut asks),
+        ] {
+            for _ in 0..TURN {
+                let begun = Instant::now();
+                let answer = link.exchange(request.clone()).await.map_err(failed)?;
+                times.push(1e3 * millis(begun));
+                if !answer.starts_with(expected.as_bytes()) {
+                    return Err(failed(String::from_utf8_lossy(&answer)));
+                }
             }
         }
         for _ in 0..TURN {
@@ -366,6 +379,12 @@ async fn one(
         .beside(
             "bare QUIC, which stores nothing",
             quantile(&mut connections, 0.5),
+        ),
+        within(
+            figure("a device's message, until it is accepted", "µs", &mut sends),
+            1.5,
+            "a round trip of bare QUIC",
+            quantile(&mut echoes, 0.5),
         ),
         within(
             figure("a device asks an agent, 200 B", "µs", &mut asks),

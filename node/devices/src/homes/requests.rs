@@ -1,6 +1,7 @@
 //! Performs the lines of a device, one after the other. A task exists only while lines wait.
 
 use std::{
+    collections::VecDeque,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -102,6 +103,10 @@ impl Devices {
         let next = || {
             let mut state = locked(&presence.state);
             state.is_working = !state.queue.is_empty();
+            if !state.is_working {
+                // Most devices are idle.
+                state.queue = VecDeque::new();
+            }
             state.queue.pop_front()
         };
         while let Some(mut work) = next() {

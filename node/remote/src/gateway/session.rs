@@ -4,13 +4,13 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fmt,
     net::SocketAddr,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, Weak},
     time::{Duration, SystemTime},
 };
 
 use bytes::Bytes;
 use caxton_capabilities::{Address, SessionId};
-use caxton_pki::{Fingerprint, PublicKey, VerifiedChain};
+use caxton_pki::{Fingerprint, PublicKey, TrustBundle, VerifiedChain, VerifyChainError};
 use quinn::Connection;
 use tokio::{sync::Notify, time::Instant};
 
@@ -82,6 +82,8 @@ pub struct Session {
     /// The fingerprint of the device's key.
     pub key: [u8; 32],
     public_key: PublicKey,
+    /// The last bundle that had the root of `chain`.
+    trusted_by: Mutex<Weak<TrustBundle>>,
     pub(super) id: OnceLock<SessionId>,
     connection: Connection,
     exporter: [u8; 32],
@@ -129,6 +131,7 @@ impl Session {
             certificate: identity.certificate,
             key: *identity.key.fingerprint().as_bytes(),
             public_key: identity.key,
+            trusted_by: Mutex::default(),
             id: OnceLock::new(),
             exporter: tls::exporter(&connection),
             connection,
@@ -147,6 +150,18 @@ impl Session {
     /// The time by which its certificate expires. A step of the wall clock does not change it.
     pub fn clock(&self) -> SystemTime {
         self.begun.1 + self.begun.0.elapsed()
+    }
+
+    /// Checks that its certificate is still valid. The root is looked up once for each bundle, because that parses and hashes it.
+    pub fn check_certificate(&self, bundle: &Arc<TrustBundle>) -> Result<(), VerifyChainError> {
+        let mut trusted_by = locked(&self.trusted_by);
+        if trusted_by.as_ptr() == Arc::as_ptr(bundle) {
+            // The chain expires with its root at the latest.
+            return bundle.revocations().check_chain(&self.chain, self.clock());
+        }
+        bundle.check_chain(&self.chain, self.clock())?;
+        *trusted_by = Arc::downgrade(bundle);
+        Ok(())
     }
 
     pub fn address(&self) -> SocketAddr {

@@ -24,6 +24,8 @@ const INITIAL_BYTES_MIN: usize = 1_200;
 const PACKET_BYTES_MIN: usize = 1 + ID_BYTES + 20;
 /// Eight of them are random. quinn does not check that the id in a Retry is unused, and a connection with a used one gets no answer.
 const ID_BYTES: usize = 12;
+/// Datagrams in one system call. Each connection keeps a buffer for them, which has 14 KiB with quinn's ten.
+const SEGMENTS_MAX: usize = 5;
 
 /// Connection ids whose end depends on their beginning, so that random packets are recognized without a table. The mask is no
 /// secret: QUIC authenticates every packet.
@@ -136,7 +138,7 @@ impl AsyncUdpSocket for Filter {
     }
 
     fn max_transmit_segments(&self) -> usize {
-        self.socket.max_transmit_segments()
+        self.socket.max_transmit_segments().min(SEGMENTS_MAX)
     }
 
     fn max_receive_segments(&self) -> usize {
