@@ -201,6 +201,7 @@ async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Resu
         .await?;
     assert_eq!(receiver.take().await?, "once");
 
+    let mut last = Value::Null;
     for (ending, kind) in [
         (
             Some(json!({"type": "fail", "reason": "no paper"})),
@@ -213,12 +214,16 @@ async fn failures_are_answered_retried_and_buried_and_keys_deduplicate() -> Resu
             .await?;
         let message = receiver.receive().await?;
         assert_eq!(message["content"], kind);
+        last = message["id"].clone();
         if let Some(mut ending) = ending {
-            ending["id"] = message["id"].clone();
+            ending["id"] = last.clone();
             receiver.write(ending).await?;
         }
         assert_eq!(sender.read().await?["kind"], kind);
     }
+    // The program receives no other message until it has ended that one.
+    let late = json!({"type": "done", "id": last});
+    assert_eq!(receiver.request(late).await?["kind"], "out-of-time");
     // An invalid `done` fails its message, and the next one arrives.
     sender
         .write(json!({"type": "ask", "message": {"to": "robot"}}))
