@@ -134,6 +134,40 @@ auth:
     # Unset: the identities of operators (`caxton operator set`) are used, or else `sub` must be an operator's name.
     #operators:
 
+  # Sign-in to the console with OpenID Connect (docs/console.md). Give all nodes the same settings.
+  oidc:
+    # The provider's https URL, exactly as in `iss`. Its certificate leads to a CA of the system or of `egress.ca_file`.
+    #issuer:
+
+    # The id of the console at the provider.
+    #client_id:
+
+    # File with the client's secret. Unset: a public client, protected by PKCE.
+    #client_secret_file:
+
+    # Requested scopes, separated by commas. Some providers need `groups` to report them.
+    #scopes: openid
+
+    # The URL of /console/sign-in/callback, for a node behind a proxy that changes the Host header.
+    #redirect_url:
+
+# The web console at the address of the API (docs/console.md).
+console:
+  # Whether the node serves the console.
+  #enabled: true
+
+  # A session ends after this time without a request of its operator, 1s to 1d. Live updates are not requests.
+  #idle_timeout: 30m
+
+  # A session ends this long after its start, 1m to 1d.
+  #session_max: 12h
+
+  # Failed attempts in a row that lock a password, 1 to 100. The setting of the node that leads applies.
+  #lockout_attempts: 5
+
+  # How long the password is then locked, 1s to 1d.
+  #lockout_duration: 30m
+
 # The mesh: QUIC connections between the nodes of a cluster, on one UDP port.
 mesh:
   # IP address and port. If it is not set, a development node uses the next free port.
@@ -491,3 +525,20 @@ audit:
 metrics:
   # Whether /metrics is served.
   #enabled: true
+
+# Rules that raise alerts from the events of this node's audit log (docs/observability.md).
+alerts:
+  # Whether the rules are applied.
+  #enabled: true
+
+  # Denials of one actor within `window` that raise an alert, 2 to 1000000.
+  #denials: 10
+
+  # The time in which denials are counted, and in which an alert about them is not repeated, 2m to 1d.
+  #window: 5m
+
+  # The http or https URL that receives each alert as a CloudEvent.
+  #webhook_url:
+
+  # File with the secret that signs these requests, as Standard Webhooks defines it.
+  #webhook_secret_file:

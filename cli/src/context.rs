@@ -65,7 +65,15 @@ impl Environment {
             name.starts_with("CAXTON_")
                 || matches!(
                     name,
-                    "HOME" | "XDG_CONFIG_HOME" | "XDG_DATA_HOME" | "SHELL" | "PAGER" | "TERM"
+                    "HOME"
+                        | "XDG_CONFIG_HOME"
+                        | "XDG_DATA_HOME"
+                        | "SHELL"
+                        | "PAGER"
+                        | "TERM"
+                        | "BROWSER"
+                        | "DISPLAY"
+                        | "WAYLAND_DISPLAY"
                 )
         };
         let variables = std::env::vars_os()

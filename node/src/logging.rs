@@ -21,7 +21,9 @@ pub(crate) fn start(config: &Log) {
         LogFormat::Auto => stderr().is_terminal(),
     };
     let (filter, handle) = reload::Layer::new(filter(config.level));
-    let registry = tracing_subscriber::registry().with(filter);
+    let registry = tracing_subscriber::registry()
+        .with(filter)
+        .with(caxton_telemetry::NodeLog);
     let started = if pretty {
         registry
             .with(

@@ -38,6 +38,7 @@ use caxton_devices::{Devices, DevicesParts, WithDevices};
 use caxton_http::{
     self,
     app::{About, App, ReloadRequest},
+    outbound::Outbound,
     report,
 };
 use caxton_partitions::{Partitions, PartitionsParts};
@@ -136,6 +137,7 @@ impl Node {
         ));
         wasm.check_limits(&BTreeMap::new())?;
         let external_parts = ExternalParts::open(&config, &folder)?;
+        let outbound = Outbound::open(&config).map_err(StartNodeError::Outbound)?;
         config
             .audit_export
             .iter()
@@ -368,6 +370,7 @@ impl Node {
             access,
             manifests,
             external,
+            outbound,
             environment,
             phase: phase_now,
             identity,

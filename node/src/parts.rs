@@ -65,6 +65,9 @@ pub enum StartNodeError {
     /// The data folder cannot be unlocked.
     #[error(transparent)]
     Encryption(#[from] EncryptionError),
+    /// The settings of the identity provider or of the receiver of alerts cannot be used.
+    #[error(transparent)]
+    Outbound(io::Error),
     /// The settings of secrets or external calls cannot be used.
     #[error(transparent)]
     External(#[from] caxton_runtime::external::OpenExternalError),

@@ -38,6 +38,8 @@ pub struct Ready {
     pub mesh_address: Option<String>,
     /// The address at which remote agents reach it.
     pub gateway: Option<String>,
+    /// Whether it serves the console.
+    pub has_console: bool,
     /// Whether it joined a cluster of another node.
     pub joined: bool,
     /// The first operator.
@@ -104,6 +106,7 @@ pub(crate) fn ready(
             .devices
             .as_ref()
             .and_then(|devices| devices.address().map(str::to_owned)),
+        has_console: app.config.console.enabled,
         joined: app.cluster.is_some() && has_joined(Path::new(&app.about.data)),
         operator: operator.to_string(),
         api_key,

@@ -139,7 +139,7 @@ impl AgentState {
         gateway.record_at(now, &job.envelope, handled);
         let status = &self.arguments.port.status;
         status.handled.fetch_add(1, Ordering::Relaxed);
-        status.recent.add(now, job.since.elapsed(), usage.cpu);
+        status.recent.add(now, job.since.elapsed());
         let cause = job.envelope.id;
         drop(job); // Frees its capacity before the messages it caused are delivered.
         let mut acceptances = acceptances.into_iter();

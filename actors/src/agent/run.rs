@@ -192,6 +192,9 @@ impl AgentState {
         let status = &self.arguments.port.status;
         status.add_cpu(usage.cpu);
         status
+            .recent
+            .add_cpu(self.arguments.gateway.now(), usage.cpu);
+        status
             .memory_bytes
             .store(usage.memory_peak, Ordering::Relaxed);
         self.used(usage.cpu);

@@ -57,7 +57,7 @@ pub struct RecentWork {
 impl RecentMessages {
     /// Counts a message whose reaction failed.
     pub(crate) fn add_failure(&self, now: SystemTime, latency: Duration) {
-        self.add(now, latency, Duration::ZERO);
+        self.add(now, latency);
         self.window(now).failures.fetch_add(1, Relaxed);
     }
 
@@ -77,11 +77,16 @@ impl RecentMessages {
         window
     }
 
-    /// Counts a handled message.
-    pub(crate) fn add(&self, now: SystemTime, latency: Duration, cpu: Duration) {
+    /// Counts the processor time of a reaction, however it has ended.
+    pub(crate) fn add_cpu(&self, now: SystemTime, cpu: Duration) {
         let window = self.window(now);
         let cpu_us = window.cpu_us.load(Relaxed).saturating_add(micros(cpu));
         window.cpu_us.store(cpu_us, Relaxed);
+    }
+
+    /// Counts a handled message.
+    pub(crate) fn add(&self, now: SystemTime, latency: Duration) {
+        let window = self.window(now);
         let count = window.counts.get(bucket(micros(latency)));
         if let Some(count) = count.or(window.counts.last()) {
             count.store(count.load(Relaxed).saturating_add(1), Relaxed);
@@ -156,15 +161,19 @@ mod tests {
     fn work_is_forgotten_after_two_windows() {
         let recent = RecentMessages::default();
         let (latency, cpu) = (Duration::from_micros(7), Duration::from_millis(1));
-        recent.add(at(1), latency, cpu);
-        recent.add(at(6), latency, cpu);
-        recent.add(at(6), Duration::MAX, cpu);
+        let add = |now, latency| {
+            recent.add(now, latency);
+            recent.add_cpu(now, cpu);
+        };
+        add(at(1), latency);
+        add(at(6), latency);
+        add(at(6), Duration::MAX);
         let work = recent.read(at(8));
         assert_eq!((work.period, work.cpu), (Duration::from_secs(8), cpu * 3));
         assert_eq!(work.latencies, [(7, 2), ((1 << 27) - 1, 1)].into());
         assert_eq!(recent.read(at(10)).cpu, cpu * 2);
         assert!(recent.read(at(15)).latencies.is_empty());
-        recent.add(at(21), latency, cpu);
+        add(at(21), latency);
         assert_eq!(recent.read(at(22)).latencies, [(7, 1)].into());
     }
 
@@ -174,7 +183,7 @@ mod tests {
         recent.add_failure(at(1), Duration::from_micros(7));
         let work = recent.read(at(8));
         assert_eq!((work.failures, work.latencies), (1, [(7, 1)].into()));
-        recent.add(at(11), Duration::ZERO, Duration::ZERO);
+        recent.add(at(11), Duration::ZERO);
         assert_eq!(recent.read(at(12)).failures, 0);
     }
 }

@@ -35,6 +35,8 @@ pub enum OperatorCommand {
     /// Create an operator, or change roles and groups
     #[command(alias = "add")]
     Set(SetOperator),
+    /// Set the password and the one-time codes with which an operator signs in to the console
+    Password(super::SetPassword),
     /// Add or delete a key with which an operator signs deployments
     Key {
         /// Name of the operator

@@ -4,7 +4,10 @@ use std::{num::NonZeroUsize, path::PathBuf};
 
 use clap::{Args, Subcommand, ValueHint};
 
+use jiff::Timestamp;
+
 use super::Watching;
+use crate::values::parse_time;
 
 /// `caxton audit …`.
 #[derive(Subcommand, Debug)]
@@ -17,6 +20,9 @@ pub enum AuditCommand {
         /// List all events
         #[arg(long, conflicts_with = "tail")]
         all: bool,
+        /// The events to list.
+        #[command(flatten)]
+        filter: Box<EventFilter>,
         /// The flag `--watch`.
         #[command(flatten)]
         watching: Watching,
@@ -26,6 +32,17 @@ pub enum AuditCommand {
         after_help = "Keep both on another machine: with a saved head, the verification detects a truncated log."
     )]
     Head,
+    /// Show an event, and verify that the signed head includes it; exit 8 if it does not
+    Proof {
+        /// Number of the event in the log of its node
+        sequence: u64,
+        /// The node whose log has the event [default: the one that is asked]
+        #[arg(long, value_name = "NAME")]
+        node: Option<String>,
+        /// File with the public key of that log, instead of the key that the node reports
+        #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+        key_file: Option<PathBuf>,
+    },
     /// Export the audit log as NDJSON, each line with its sequence number and leaf hash
     Export {
         /// Write the signed head of the exported lines to this file
@@ -37,6 +54,35 @@ pub enum AuditCommand {
         after_help = "Needs the public key of the log, as shown by `caxton audit head`, and either its folder (DATA/audit) or an export with its head."
     )]
     Verify(VerifyAudit),
+}
+
+/// Selects audit events.
+#[derive(Args, Debug)]
+pub struct EventFilter {
+    /// Only events whose type starts with this, such as agent. or authorization.deny
+    #[arg(long = "type", value_name = "TYPE")]
+    pub kind: Option<String>,
+    /// Only events whose actor contains this text
+    #[arg(long, value_name = "TEXT")]
+    pub actor: Option<String>,
+    /// Only events whose resource contains this text
+    #[arg(long, value_name = "TEXT")]
+    pub resource: Option<String>,
+    /// Only events with this result
+    #[arg(long, value_parser = ["success", "denied", "failure"])]
+    pub result: Option<String>,
+    /// Only events that contain this text in any field
+    #[arg(long, value_name = "TEXT")]
+    pub text: Option<String>,
+    /// Only events since this time: 30m, 2d or 2026-11-21T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub since: Option<Timestamp>,
+    /// Only events until this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub until: Option<Timestamp>,
+    /// Omit permitted messages, and permitted requests that only look at something
+    #[arg(long)]
+    pub no_routine: bool,
 }
 
 /// `caxton audit verify`.

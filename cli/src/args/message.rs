@@ -145,6 +145,9 @@ pub struct Purge {
 pub enum TraceCommand {
     /// List recent traces
     List {
+        /// The traces to list.
+        #[command(flatten)]
+        filter: Box<TraceFilter>,
         /// The flag `--limit`.
         #[command(flatten)]
         paging: Paging,
@@ -154,6 +157,32 @@ pub enum TraceCommand {
     },
     /// Show a trace; same as `caxton message trace`
     Show(TraceRef),
+}
+
+/// Selects traces.
+#[derive(Args, Debug)]
+pub struct TraceFilter {
+    /// Only traces with a message from or to this agent
+    #[arg(long, value_name = "AGENT")]
+    pub agent: Option<String>,
+    /// Only traces of this conversation
+    #[arg(long, value_name = "ID")]
+    pub conversation: Option<String>,
+    /// Only traces with a message in this state
+    #[arg(long, value_parser = ["handled", "answered", "refused", "failed", "dead-lettered"])]
+    pub state: Option<String>,
+    /// Only traces with a message that this rule has permitted
+    #[arg(long, value_name = "TEXT")]
+    pub rule: Option<String>,
+    /// Only traces that took longer on a node, such as 100ms
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub slower_than: Option<Duration>,
+    /// Only traces since this time: 30m, 2d or 2026-11-21T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub since: Option<Timestamp>,
+    /// Only traces until this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub until: Option<Timestamp>,
 }
 
 /// The trace to show.

@@ -5,6 +5,7 @@ mod agent;
 mod audit;
 mod backup;
 mod cluster;
+mod console;
 mod deploy;
 mod device;
 pub mod examples;
@@ -34,9 +35,10 @@ pub use agent::{
     AgentCommand, AgentRef, Delete, Freeze, KvCommand, Lang, ListAgents, Logs, NewAgent, Rollback,
     SetKey, SubscriptionCommand, TimerCommand,
 };
-pub use audit::{AuditCommand, VerifyAudit};
+pub use audit::{AuditCommand, EventFilter, VerifyAudit};
 pub use backup::{Backup, Restore};
 pub use cluster::{ClusterCommand, DevCommand, InitCluster, Wait};
+pub use console::{ConsoleCommand, OpenConsole, SetPassword};
 pub use deploy::{Deploy, Develop, PlacementFlags, SettingFlags, TypedVariable};
 pub use device::{
     CertCommand, Connect, DeviceCommand, DeviceFlags, Enroll, KeyStoreFlag, Unenroll, network,
@@ -51,10 +53,10 @@ pub use machine::{
 };
 pub use message::{
     DeadLetterCommand, LetterBatch, LetterFilter, MessageCommand, PublishArgs, Purge, Replay,
-    SendArgs, Stream, TraceCommand, TraceRef,
+    SendArgs, Stream, TraceCommand, TraceFilter, TraceRef,
 };
 pub use node::{ActorCommand, NodeCommand, NodeFlags, Start};
-pub use policy::{ApplyPolicy, ExplainRequest, PolicyCommand, PolicyFiles};
+pub use policy::{ApplyPolicy, CheckAccess, ExplainRequest, PolicyCommand, PolicyFiles};
 pub use remote::{
     CreateEnrollToken, EnrollTokenCommand, GroupCommand, GroupMember, IncidentOptions,
     ListSessions, SessionCommand, SessionRef,
@@ -255,6 +257,9 @@ pub enum Command {
     Doctor(Doctor),
     /// Show the cluster live: problems, messages per second, latency, the busiest agents
     Top(Top),
+    /// Open the web console in a browser
+    #[command(subcommand)]
+    Console(ConsoleCommand),
     /// Collect facts for a report of a problem
     #[command(subcommand)]
     Debug(DebugCommand),

@@ -28,6 +28,17 @@ pub enum PolicyCommand {
     },
     /// Evaluate a request, and show which rules applied and which one decided
     Explain(ExplainRequest),
+    /// Ask whether an operator or agent of the cluster may do an action, and why; exit 8 if not
+    Check(CheckAccess),
+    /// Show which recorded decisions a draft would change, without applying it
+    #[command(
+        after_help = "The draft is evaluated on the last 1,000 decisions in the audit log, on the last 1,000 that are no permitted read or message, and on the pairs of agents in recent traces."
+    )]
+    Try {
+        /// Policy document, or a Cedar file named NAME.cedar
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: PathBuf,
+    },
     /// Apply policies to the cluster of the node
     Apply(ApplyPolicy),
     /// List the policy documents in force
@@ -109,6 +120,20 @@ pub struct ExplainRequest {
     /// The policies.
     #[command(flatten)]
     pub force: PolicyFiles,
+}
+
+/// `caxton policy check`.
+#[derive(Args, Debug)]
+pub struct CheckAccess {
+    /// operator:NAME or TENANT/AGENT
+    pub principal: String,
+    /// Action of policies, such as send or deploy
+    pub action: String,
+    /// TENANT/AGENT, TENANT/*, cluster, node, audit-log, or KIND:NAME as in secret:acme/github
+    pub resource: String,
+    /// IP address from which the principal acts
+    #[arg(long, value_name = "IP")]
+    pub address: Option<std::net::IpAddr>,
 }
 
 /// Policies in addition to the built-in ones.

@@ -58,6 +58,7 @@ const CHANGING: &[&str] = &[
     "node actors restart",
     "operator certificate",
     "operator key",
+    "operator password",
     "operator reinstate",
     "operator set",
     "policy delete",

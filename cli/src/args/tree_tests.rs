@@ -138,6 +138,8 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "validate",
         "example",
         "doctor",
+        "proof",
+        "try",
         "top",
         "whoami",
         "completion",
@@ -165,6 +167,8 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "man",
         "api",
         "mcp serve",
+        "console open",
+        "console certificate",
         // They run on a device, without the REST API.
         "agent enroll",
         "agent unenroll",

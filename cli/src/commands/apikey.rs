@@ -118,6 +118,7 @@ mod tests {
 
     fn made() -> ApiKey {
         ApiKey {
+            is_session: false,
             name: "laptop".to_owned(),
             credential: "key:laptop".to_owned(),
             operator: "ada".to_owned(),

@@ -4,10 +4,11 @@ use std::{fs, io::BufReader, path::Path};
 
 use caxton_api::{
     paths,
-    types::{AuditCosignature, AuditHead, AuditLine},
+    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, Whoami},
 };
 use caxton_audit::{
-    Integrity, KeyKind, Report, Terms, VerifierKey, VerifyExportError, verify, verify_export,
+    Integrity, KeyKind, Report, SignedCheckpoint, Terms, VerifierKey, VerifyExportError,
+    is_included, leaf_hash, verify, verify_export,
 };
 use serde_json::{Value, json};
 
@@ -23,6 +24,7 @@ use crate::{
     exit::Exit,
     explain,
     render::shapes,
+    values::sanitize,
 };
 
 pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliError> {
@@ -30,9 +32,18 @@ pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliErr
         AuditCommand::List {
             tail,
             all,
+            filter,
             watching,
         } => {
-            let request = Request::get(paths::AUDIT_EVENTS);
+            let request = Request::get(paths::AUDIT_EVENTS)
+                .query_if("type", filter.kind)
+                .query_if("actor", filter.actor)
+                .query_if("resource", filter.resource)
+                .query_if("result", filter.result)
+                .query_if("text", filter.text)
+                .query_if("since", filter.since)
+                .query_if("until", filter.until)
+                .query_if("routine", filter.no_routine.then_some(false));
             let (request, most) = if all {
                 (request, usize::MAX)
             } else {
@@ -66,9 +77,87 @@ pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliErr
             }
             Ok(Exit::Ok)
         }
+        AuditCommand::Proof {
+            sequence,
+            node,
+            key_file,
+        } => prove(app, sequence, node, key_file.as_deref()).await,
         AuditCommand::Export { head } => export(app, head.as_deref()).await,
         AuditCommand::Verify(args) => check(app, &args),
     }
+}
+
+async fn prove(
+    app: &App,
+    sequence: u64,
+    node: Option<String>,
+    key_file: Option<&Path>,
+) -> Result<Exit, CliError> {
+    let kept = key_file.map(|path| keys(path, KeyKind::Log)).transpose()?;
+    let client = app.client()?;
+    let node = match node {
+        Some(node) => node,
+        None => {
+            client
+                .call::<Whoami>(Request::get(paths::WHOAMI))
+                .await?
+                .node
+        }
+    };
+    let proof: AuditProof = client
+        .call(Request::get(paths::fill(
+            paths::AUDIT_PROOF,
+            &[&node, &sequence.to_string()],
+        )))
+        .await?;
+    let trusted = kept.unwrap_or_else(|| proof.key.parse().into_iter().collect());
+    let size = trusted
+        .iter()
+        .find_map(|key| included_in(&proof, sequence, key));
+    let whose = if key_file.is_some() {
+        "the kept key"
+    } else {
+        "the key that the node reports"
+    };
+    let verdict = match size {
+        Some(size) => format!(
+            "✓ {whose} has signed a log of {size} events that includes event {sequence} of {node}"
+        ),
+        None => format!("✗ the proof of event {sequence} of {node} is not valid with {whose}"),
+    };
+    let mut shown = json!(proof);
+    shown
+        .as_object_mut()
+        .and_then(|fields| fields.insert("verified".to_owned(), size.is_some().into()));
+    let line = proof
+        .event
+        .line
+        .as_deref()
+        .unwrap_or("the text of the event was erased");
+    app.terminal.item_as(&shapes::AUDIT_PROOF, &shown, |_| {
+        sanitize(&format!("{line}\n{verdict}\n"), true)
+    })?;
+    Ok(if size.is_some() {
+        Exit::Ok
+    } else {
+        Exit::Findings
+    })
+}
+
+/// The size of the log in the proof, if `key` has signed it and it includes the event at `sequence`.
+fn included_in(proof: &AuditProof, sequence: u64, key: &VerifierKey) -> Option<u64> {
+    let signed = SignedCheckpoint::open(proof.note.as_bytes(), key).ok()?;
+    let leaf = match &proof.event.line {
+        Some(line) => leaf_hash(line.as_bytes()),
+        None => proof.event.leaf.parse().ok()?,
+    };
+    let hashes: Vec<_> = proof
+        .hashes
+        .iter()
+        .map(|hash| hash.parse().ok())
+        .collect::<Option<_>>()?;
+    let head = signed.checkpoint();
+    is_included(&leaf, sequence, head.size, &head.root, &hashes).then_some(head.size)
 }
 
 /// Exports the log, always as NDJSON, because `audit verify` reads that. With a file for the head, the export has exactly

@@ -13,6 +13,7 @@ mod child;
 mod cluster;
 mod config;
 mod confirm;
+mod console;
 mod context;
 mod deadletter;
 mod demo;
@@ -36,6 +37,7 @@ mod mcp;
 mod message;
 mod node;
 mod operator;
+mod password;
 mod policy;
 mod project;
 mod revoke;
@@ -66,7 +68,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::{
-    args::{Command, DebugCommand, Global, McpCommand, Paging, Watching},
+    args::{Command, ConsoleCommand, DebugCommand, Global, McpCommand, Paging, Watching},
     client::{Client, Request},
     context::{Contexts, DEFAULT_TENANT, Environment, Target},
     error::CliError,
@@ -182,6 +184,8 @@ pub async fn run(app: &App, command: Option<Command>) -> Result<Exit, CliError> 
         Command::Demo(args) => demo::run(app, args).await,
         Command::Bench(args) => bench::run(app, args).await,
         Command::Doctor(args) => doctor::run(app, args).await,
+        Command::Console(ConsoleCommand::Open(args)) => console::open(app, args).await,
+        Command::Console(ConsoleCommand::Certificate) => console::certificate(app).await,
         Command::Top(args) => top::run(app, &args).await,
         Command::Debug(DebugCommand::Bundle(args)) => bundle::run(app, &args).await,
         Command::Mcp(McpCommand::Serve(args)) => mcp::serve(app, &args).await,

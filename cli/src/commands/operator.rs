@@ -41,6 +41,7 @@ pub(super) async fn run(app: &App, command: OperatorCommand) -> Result<Exit, Cli
         }
         OperatorCommand::Key { name, add, remove } => key(app, &name, add, remove).await?,
         OperatorCommand::Certificate(args) => certificate::make(app, &args).await?,
+        OperatorCommand::Password(args) => super::password::run(app, &args).await?,
         OperatorCommand::Set(args) => set(app, &args).await?,
         OperatorCommand::Reinstate { name } => {
             let client = app.client()?;

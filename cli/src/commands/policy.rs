@@ -2,6 +2,7 @@
 
 mod excerpt;
 mod force;
+mod questions;
 
 use std::{
     path::{Path, PathBuf},
@@ -61,6 +62,8 @@ pub(super) async fn run(app: &App, command: PolicyCommand) -> Result<Exit, CliEr
         PolicyCommand::Test { cases, force } => test(app, &cases, &force),
         PolicyCommand::Explain(args) if args.node => force::explain(app, &args).await,
         PolicyCommand::Explain(args) => explained(app, &args.request, &args.force),
+        PolicyCommand::Check(args) => questions::check(app, args).await,
+        PolicyCommand::Try { file } => questions::try_draft(app, &file).await,
         PolicyCommand::Apply(args) => force::apply(app, &args).await,
         PolicyCommand::List { paging, watching } => {
             listed::<Policy>(app, paths::POLICIES, &shapes::POLICY, paging, watching).await

@@ -23,12 +23,30 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(app: &App, command: TraceCommand) -> Result<Exit, CliError> {
     match command {
-        TraceCommand::List { paging, watching } => {
+        TraceCommand::List {
+            filter,
+            paging,
+            watching,
+        } => {
             let client = app.client()?;
+            let agent = filter
+                .agent
+                .map(|name| super::address(&client.target().tenant, &name))
+                .transpose()?;
+            let search = Request::get(paths::TRACES)
+                .query_if("agent", agent)
+                .query_if("conversation", filter.conversation)
+                .query_if("state", filter.state)
+                .query_if("rule", filter.rule)
+                .query_if(
+                    "slower_than_us",
+                    filter.slower_than.map(|time| time.as_micros()),
+                )
+                .query_if("since", filter.since)
+                .query_if("until", filter.until);
             watched(app, watching, async |app| {
-                let traces: Vec<TraceSummary> = client
-                    .list_limited(Request::get(paths::TRACES), paging.limit)
-                    .await?;
+                let traces: Vec<TraceSummary> =
+                    client.list_limited(search.clone(), paging.limit).await?;
                 app.terminal.list(&shapes::TRACE_SUMMARY, &traces)
             })
             .await

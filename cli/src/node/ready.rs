@@ -123,6 +123,7 @@ fn facts(ready: &Ready, context: Option<(String, String)>) -> Facts {
     let (context, context_file) = context.unzip();
     Facts {
         name: ready.name.clone(),
+        console_url: ready.has_console.then(|| ready.local_url()),
         api_url: ready.api_url.trim_end_matches('/').to_owned(),
         spiffe_id: ready.spiffe_id.clone(),
         ca_fingerprint: ready.ca_fingerprint.clone(),

@@ -22,6 +22,9 @@ pub struct Facts {
     pub name: String,
     /// `https://…`
     pub api_url: String,
+    /// The address of the console, unless it is disabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console_url: Option<String>,
     /// Its SPIFFE id.
     pub spiffe_id: String,
     /// SHA-256 of the root certificate.
@@ -152,6 +155,16 @@ fn rows(facts: &Facts, home: Option<&str>, now: Timestamp) -> Vec<(&'static str,
             facts.agents_max_reason.clone(),
         ),
     ];
+    if let Some(url) = &facts.console_url {
+        rows.insert(
+            1,
+            (
+                "console",
+                url.clone(),
+                "sign in: caxton console open".to_owned(),
+            ),
+        );
+    }
     if facts.ca_file.is_empty() {
         rows.retain(|(name, ..)| *name != "ca file");
     }
@@ -186,6 +199,7 @@ mod tests {
     fn facts() -> Facts {
         Facts {
             name: "node-1".into(),
+            console_url: Some("https://127.0.0.1:8443".into()),
             api_url: "https://127.0.0.1:8443".into(),
             spiffe_id: "spiffe://dev.caxton/node/node-1".into(),
             ca_fingerprint: "9f2c71aa".repeat(8),
@@ -218,6 +232,7 @@ mod tests {
             format!(
                 "✓ caxton {version} development node ready in 0.42 s\n\
                  \x20 api       https://127.0.0.1:8443/api/v1    openapi 3.1: /api/v1/openapi.json\n\
+                 \x20 console   https://127.0.0.1:8443           sign in: caxton console open\n\
                  \x20 node      node-1                           spiffe://dev.caxton/node/node-1\n\
                  \x20 trust     development CA sha256:9f2c71aa…  expires in 30d\n\
                  \x20 ca file   ~/ca.pem                         for curl --cacert\n\

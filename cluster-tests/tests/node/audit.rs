@@ -268,7 +268,10 @@ fn audit_log_records_changes_but_not_operations_without_effect() -> Result<()> {
         home.run(words)?.expect(0)?;
     }
     let found = events(&home)?;
-    let done = |event: &&Value| !field(event, "event_type").starts_with("authorization.");
+    let done = |event: &&Value| {
+        let kind = field(event, "event_type");
+        !kind.starts_with("authorization.") && kind != "administration.alert_raised"
+    };
     let done: Vec<&Value> = found.iter().filter(done).collect();
     let kinds: Vec<&str> = done
         .iter()
@@ -304,7 +307,7 @@ fn audit_log_records_changes_but_not_operations_without_effect() -> Result<()> {
     ensure!(deployed["outcome"]["reason"] == "version 1", "{deployed}");
     let credential = field(&frozen["context"], "credential_id");
     ensure!(credential.starts_with("key_"), "{frozen}");
-    let epoch = field(&frozen["outcome"], "reason").strip_prefix("epoch ");
+    let epoch = field(&frozen["outcome"], "reason").strip_prefix("all nodes, epoch ");
     ensure!(
         epoch.is_some_and(|epoch| epoch.parse::<u64>().is_ok()),
         "{frozen}"

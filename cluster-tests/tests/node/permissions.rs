@@ -5,6 +5,7 @@
 //! the test, so that a new one cannot be added without saying who may call it.
 
 pub(crate) mod callers;
+mod console;
 mod external;
 mod remote;
 mod table;

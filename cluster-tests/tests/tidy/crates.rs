@@ -109,8 +109,28 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node/console",
+        &["caxton-api", "caxton-egress", "caxton-jwt"],
+    ),
+    (
+        "node/telemetry",
+        &[
+            "caxton-actors",
+            "caxton-api",
+            "caxton-audit",
+            "caxton-capabilities",
+            "caxton-config",
+            "caxton-control",
+            "caxton-egress",
+            "caxton-files",
+            "caxton-store",
+        ],
+    ),
+    (
         "node/http",
         &[
+            "caxton-console",
+            "caxton-telemetry",
             "caxton-actors",
             "caxton-api",
             "caxton-audit",
@@ -133,6 +153,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "caxton-telemetry",
             "caxton-actors",
             "caxton-api",
             "caxton-audit",

@@ -45,7 +45,8 @@ fn specification_names_only_existing_tests() {
             }
         }
     }
-    let text = fs::read_to_string(Path::new(ROOT).join("SPECIFICATION.md")).unwrap();
+    let read = |page| fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
+    let text = read("SPECIFICATION.md") + &read("docs/compliance.md");
     let mut checked = 0;
     for line in text.lines().filter(|line| line.starts_with("| ")) {
         for test in line
@@ -55,7 +56,7 @@ fn specification_names_only_existing_tests() {
         {
             assert!(
                 names.contains(test),
-                "SPECIFICATION.md names a test that does not exist: {test}"
+                "SPECIFICATION.md or docs/compliance.md names a test that does not exist: {test}"
             );
             checked += 1;
         }

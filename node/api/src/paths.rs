@@ -214,6 +214,30 @@ pub const GROUPS: &str = "/api/v1/groups";
 pub const GROUP: &str = "/api/v1/groups/{group}";
 /// `PUT`: adds a remote agent to a group. `DELETE`: removes it.
 pub const GROUP_AGENT: &str = "/api/v1/groups/{group}/agents/{tenant}/{agent}";
+/// New events of the audit logs of all nodes.
+pub const AUDIT_STREAM: &str = "/api/v1/audit/stream";
+/// The signed head of a node's audit log.
+pub const NODE_AUDIT_HEAD: &str = "/api/v1/nodes/{node}/audit/head";
+/// An event of a node's audit log, with the proof of its inclusion.
+pub const AUDIT_PROOF: &str = "/api/v1/nodes/{node}/audit/proofs/{sequence}";
+/// The supervision tree of a node.
+pub const NODE_ACTORS: &str = "/api/v1/nodes/{node}/actors";
+/// Changes of agents.
+pub const AGENTS_STREAM: &str = "/api/v1/agents/stream";
+/// The figures of all nodes over time.
+pub const HISTORY: &str = "/api/v1/history";
+/// Numbers of messages between senders and receivers.
+pub const TRAFFIC: &str = "/api/v1/traffic";
+/// Recent security alerts.
+pub const ALERTS: &str = "/api/v1/alerts";
+/// Decisions for principals of the cluster.
+pub const ACCESS_CHECK: &str = "/api/v1/access/check";
+/// Links that sign in to the console.
+pub const CONSOLE_LINKS: &str = "/api/v1/console/links";
+/// The password of an operator.
+pub const OPERATOR_PASSWORD: &str = "/api/v1/operators/{operator}/password";
+/// The lock of that password after failed attempts.
+pub const OPERATOR_PASSWORD_LOCK: &str = "/api/v1/operators/{operator}/password/lock";
 
 /// Fills the `{…}` parts of a path in order. All but unreserved characters (RFC 3986, section 2.3) are percent-encoded.
 #[must_use]

@@ -11,10 +11,13 @@ mod agents;
 mod audit;
 mod authority;
 mod cluster;
+mod console;
 mod external;
 mod keys;
 mod messages;
+mod observation;
 mod operations;
+mod questions;
 mod remote;
 mod triggers;
 
@@ -28,7 +31,7 @@ pub use agents::{
     Accepts, Agent, AgentSettings, AgentVersion, Canary, CanarySample, CanaryShare, Change,
     Deployed, Deployment, Program, Rollback, Unpin,
 };
-pub use audit::{AuditCosignature, AuditHead, AuditLine};
+pub use audit::{AuditCosignature, AuditHead, AuditLine, AuditProof};
 pub use authority::{
     Authority, AuthorityCertificate, NewRevocation, NewRotation, RevocationList,
     RevocationListTerms, RevocationReason, RevokedCertificate, RotationKind, TrustedRoots,
@@ -36,6 +39,7 @@ pub use authority::{
 pub use cluster::{
     ClusterStatus, JoinToken, Member, NewJoinToken, Partition, PartitionCopy, Recovery,
 };
+pub use console::{ConsoleLink, NewConsoleLink, NewPassword, SecondFactor};
 pub use external::{
     Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,
     Secret, SecretRotation, SecretText, Tool, ToolApproval, ToolServer, TracedCall,
@@ -45,10 +49,12 @@ pub use messages::{
     DeadLetter, DeadLetterBatch, DeadLetterSelection, Message, MessageStatus, Passing, ReplyEvent,
     SendMessage, Sent, Trace, TraceSummary, TracedContent, TracedMessage,
 };
+pub use observation::{AgentChange, Alert, Flow, NodeAlerts, NodeHistory, NodeTraffic, Sample};
 pub use operations::{
     AgentLoad, DryRun, LatencyBucket, LoadOrder, NodeChecks, NodeLoad, PlannedHop, Reloaded,
     counted,
 };
+pub use questions::{AccessAnswer, AccessAnswers, AccessQuestion, AccessQuestions, Recording};
 pub use remote::{
     EnrollmentToken, Group, Incident, NewEnrollmentToken, Posture, Reinstated, RemoteAgent,
     Session, TerminateAll, Terminated,

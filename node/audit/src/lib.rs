@@ -63,7 +63,7 @@ pub use merkle::{
 pub use note::{
     KEY_NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, NoteError, NoteSignature, SIGNATURES_MAX, is_key_name,
 };
-pub use reader::{ReadLogError, Reader, Record, consistency};
+pub use reader::{ReadLogError, Reader, Record, consistency, inclusion};
 pub use recorder::{Reason, RecordError, Recorder, Reopen, may_erase};
 pub use segment::{Line, Lines, SegmentError};
 pub use verify::{

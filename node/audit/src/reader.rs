@@ -36,13 +36,25 @@ pub struct Reader {
 /// # Errors
 /// When a node of the tree cannot be read.
 pub fn consistency(folder: &Path, old: u64, new: u64) -> io::Result<Vec<Hash>> {
+    prover(folder)?.consistency(old, new)
+}
+
+/// The proof that the log in `folder` with `size` lines includes line `sequence`.
+///
+/// # Errors
+/// When a node of the tree cannot be read.
+pub fn inclusion(folder: &Path, sequence: u64, size: u64) -> io::Result<Vec<Hash>> {
+    prover(folder)?.inclusion(sequence, size)
+}
+
+fn prover(folder: &Path) -> io::Result<Prover<impl FnMut(u64) -> io::Result<Hash>>> {
     let tree = File::open(folder.join(TREE))?;
-    let read = |at: u64| {
+    let read = move |at: u64| {
         let mut node = [0; HASH_BYTES];
         tree.read_exact_at(&mut node, at.saturating_mul(as_u64(HASH_BYTES)))?;
         Ok(Hash(node))
     };
-    Prover(read).consistency(old, new)
+    Ok(Prover(read))
 }
 
 /// Lines cannot be read. The verifier gives a detailed report.

@@ -11,6 +11,7 @@ use caxton_capabilities::Name;
 
 use super::{
     api_access::{ApiLimits, Jwt, Networks, jwt_of, limits_of},
+    console::{self, OtelVariables},
     contradictions::{check_compile, check_encryption, check_messages, check_security},
     documented,
     external::{self, ToolCommand},
@@ -19,10 +20,10 @@ use super::{
     remote::RemoteListen,
     resolve::{Origin, Resolver, Summary},
     sections::{
-        Agents, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Egress, Encryption,
-        ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings, MessageAudit,
-        Messages, Metrics, Mode, NodeSettings, Remote, SecretSettings, Security, Store,
-        TlsSettings, TokenSettings, Top, Trace, Workers,
+        Agents, Alerts, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Console, Egress,
+        Encryption, ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings,
+        MessageAudit, Messages, Metrics, Mode, NodeSettings, Oidc, Remote, SecretSettings,
+        Security, Store, TlsSettings, TokenSettings, Top, Trace, Workers,
     },
 };
 
@@ -38,6 +39,14 @@ pub struct Config {
     pub api: Api,
     /// The trusted issuer of JSON Web Tokens; without it no token is valid.
     pub jwt: Option<Jwt>,
+    /// The console's identity provider.
+    pub oidc: Oidc,
+    /// The web console.
+    pub console: Console,
+    /// Security alerts.
+    pub alerts: Alerts,
+    /// The export by OTLP.
+    pub otel: OtelVariables,
     /// Connections to the other nodes.
     pub mesh: Mesh,
     /// The gateway for remote agents.
@@ -198,6 +207,8 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let tls = TlsSettings::read(from);
     let rates = LimitSettings::read(from);
     let jwt = JwtSettings::read(from);
+    let oidc = Oidc::read(from);
+    let console = Console::read(from);
     let mesh = MeshSettings::read(from);
     let remote = Remote::read(from);
     let cluster = Cluster::read(from);
@@ -219,10 +230,17 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let audit = AuditSettings::read(from);
     let audit_export = AuditExport::read(from);
     let metrics = Metrics::read(from);
+    let alerts = Alerts::read(from);
 
     // Everything was read before the first `?`, so that one run reports all problems.
     if let Some(messages) = &messages {
         check_messages(from, messages);
+    }
+    if let Some(oidc) = &oidc {
+        console::check_oidc(from, oidc);
+    }
+    if let Some(alerts) = &alerts {
+        console::check_alerts(from, alerts);
     }
     if let Some(compile) = &compile {
         check_compile(from, compile);
@@ -254,6 +272,10 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         node: node?,
         api: api_of(from, api?, tls?, rates?),
         jwt: jwt?,
+        oidc: oidc?,
+        console: console?,
+        alerts: alerts?,
+        otel: OtelVariables::read(from.environment),
         mesh: mesh_of(from, mesh?),
         remote: remote?,
         cluster: cluster?,

@@ -15,6 +15,7 @@
 //! | [`api_access`] | access to the management API: rate limits, proxies, JSON Web Tokens |
 //! | [`external`] | keys of secrets, private addresses, and commands of tools |
 //! | [`remote`] | addresses and networks of the gateway for remote agents |
+//! | [`console`] | the console's identity provider, alerts, and the variables of OpenTelemetry |
 //! | [`limits`] | default limits of programs |
 //! | [`documented`] | names of settings in the published security architecture |
 //! | [`resolve`] | precedence of the sources, and the origin of each value |
@@ -37,6 +38,7 @@
 mod api_access;
 mod certificates;
 mod check;
+mod console;
 mod contradictions;
 mod documented;
 mod external;
@@ -67,6 +69,7 @@ mod tests;
 pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, Networks, RateMax};
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
+pub use console::OtelVariables;
 pub use external::{AllowedAddresses, ToolCommand};
 pub use identities::{Identities, ParseIdentitiesError};
 pub use lists::{Labels, ParseLabelsError, ParseSeedsError, Seeds};
@@ -78,9 +81,9 @@ pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Cluster, Compile, Egress, Encryption, ExportForm, Isolation, Log, LogFormat,
-    LogLevel, MessageAudit, Messages, Metrics, Mode, Remote, SecretSettings, Security, Store,
-    TokenSettings, Trace, Workers,
+    Agents, AgentsMax, Alerts, Cluster, Compile, Console, Egress, Encryption, ExportForm,
+    Isolation, Log, LogFormat, LogLevel, MessageAudit, Messages, Metrics, Mode, Oidc, Remote,
+    SecretSettings, Security, Store, TokenSettings, Trace, Workers,
 };
 
 pub use units::show_bytes;

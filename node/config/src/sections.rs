@@ -12,6 +12,7 @@ use caxton_capabilities::Name;
 
 use super::{
     api_access::{Algorithms, Names, Networks, RateMax, rate},
+    console,
     external::{AllowedAddresses, label, list},
     lists::{Labels, Seeds},
     remote::{self, RemoteListen},
@@ -290,6 +291,54 @@ section! {
 }
 
 section! {
+    /// The provider of OpenID Connect with which operators sign in to the console.
+    pub struct Oidc in "auth.oidc." {
+        /// The provider's URL, exactly as in `iss`. `None`: no provider.
+        issuer: Option<String> = "", console::https_url;
+        /// The id of the console at the provider.
+        client_id: String = "", visible;
+        /// The file with the client's secret. `None`: a public client.
+        client_secret_file: Option<PathBuf> = "", path;
+        /// The requested scopes.
+        scopes: Names = "openid", parsed;
+        /// Where the provider sends the browser. `None`: the address by which the browser has reached the node.
+        redirect_url: Option<String> = "", console::https_url;
+    }
+}
+
+section! {
+    /// The web console.
+    pub struct Console in "console." {
+        /// Whether the node serves it.
+        enabled: bool = "true", word;
+        /// A session ends after this time without a request of its operator.
+        idle_timeout: Duration = "30m", duration(secs(1), hours(24));
+        /// A session ends this long after its start.
+        session_max: Duration = "12h", duration(mins(1), hours(24));
+        /// Failed attempts in a row that lock a password.
+        lockout_attempts: u32 = "5", count(1, 100);
+        /// How long it is locked.
+        lockout_duration: Duration = "30m", duration(secs(1), hours(24));
+    }
+}
+
+section! {
+    /// Security alerts.
+    pub struct Alerts in "alerts." {
+        /// Whether rules raise alerts from audit events.
+        enabled: bool = "true", word;
+        /// Denials of one actor within `window` that raise an alert.
+        denials: u64 = "10", count(2, 1_000_000);
+        /// The time in which denials are counted, and an alert is not repeated.
+        window: Duration = "5m", duration(mins(2), hours(24));
+        /// The receiver of alerts.
+        webhook_url: Option<String> = "", console::webhook_url;
+        /// The file with the secret that signs them.
+        webhook_secret_file: Option<PathBuf> = "", path;
+    }
+}
+
+section! {
     /// The section `api.tls`, before it is checked.
     pub(super) struct TlsSettings in "api.tls." {
         certificate: Option<PathBuf> = "", path;
@@ -537,6 +586,7 @@ pub(super) const LISTS: &[&str] = &[
     "api.trusted_proxies",
     "auth.jwt.audiences",
     "auth.jwt.algorithms",
+    "auth.oidc.scopes",
     "egress.allow_private",
     "egress.name_servers",
     "mesh.join",
@@ -555,6 +605,8 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         TlsSettings::KEYS,
         LimitSettings::KEYS,
         JwtSettings::KEYS,
+        Oidc::KEYS,
+        Console::KEYS,
         MeshSettings::KEYS,
         Remote::KEYS,
         Cluster::KEYS,
@@ -574,6 +626,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         AuditSettings::KEYS,
         AuditExport::KEYS,
         Metrics::KEYS,
+        Alerts::KEYS,
     ];
     all.into_iter().flatten().copied()
 }

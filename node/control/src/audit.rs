@@ -2,11 +2,12 @@
 //! them. An action that must be audited waits for the acknowledgement and is refused without it; only permitted messages
 //! may be accepted before (`messages`).
 //!
-//! `export` forwards the log to a receiver. The crate `caxton_audit` defines events, their format on disk and their
+//! `export` forwards the log to a receiver, and `follower` reads new events. The crate `caxton_audit` defines events, their format on disk and their
 //! verification.
 
 pub mod export;
 pub(crate) mod files;
+pub mod follower;
 mod messages;
 pub mod observer;
 mod queue;
@@ -328,6 +329,11 @@ impl Audit {
     /// The latest signed checkpoint.
     pub fn checkpoint(&self) -> Arc<SignedCheckpoint> {
         Arc::clone(&self.checkpoint.borrow())
+    }
+
+    /// Notifies of new checkpoints.
+    pub fn checkpoints(&self) -> watch::Receiver<Arc<SignedCheckpoint>> {
+        self.checkpoint.clone()
     }
 
     /// The key that verifies this log's checkpoints.

@@ -259,6 +259,31 @@ impl Client {
         found.await.map(drop)
     }
 
+    /// Sends a request of the node itself to a server of its configuration, and follows no redirect.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or the body of its response has more than `bytes_max` bytes.
+    pub async fn exchange(
+        &self,
+        method: Method,
+        to: &Destination,
+        headers: HeaderMap,
+        body: Vec<u8>,
+        bytes_max: usize,
+    ) -> Result<(StatusCode, Vec<u8>), CallFailure> {
+        let request = Request {
+            method,
+            to,
+            headers,
+            body: body.into(),
+            masker: Masker::default(),
+            bytes_max,
+            traffic: Arc::default(),
+        };
+        let response = self.send(request).await?;
+        Ok((response.status, response.body.collect().await?))
+    }
+
     /// Sends one request, and follows no redirect.
     pub(crate) async fn send(&self, request: Request<'_>) -> Result<Response, CallFailure> {
         let Request {

@@ -61,6 +61,27 @@ pub struct NetworkSettings {
     pub tenant_connections_max: usize,
 }
 
+impl NetworkSettings {
+    /// For the servers that the node's own configuration names: they may have any address but that of a metadata service.
+    #[must_use]
+    pub fn of_operator(name_servers: Vec<SocketAddr>, roots: Vec<CertificateDer<'static>>) -> Self {
+        let everything = [IpAddr::from([0_u8; 4]), IpAddr::from([0_u8; 16])];
+        Self {
+            allowed: everything
+                .map(|address| PrivateNetwork {
+                    address,
+                    prefix: 0,
+                    port: None,
+                })
+                .into(),
+            name_servers,
+            roots,
+            connections_max: 32,
+            tenant_connections_max: 32,
+        }
+    }
+}
+
 /// What the clients of all tenants share. It reads no file until the first call.
 #[derive(Debug)]
 pub struct Network {

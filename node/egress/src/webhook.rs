@@ -1,4 +1,4 @@
-//! Verifies the signatures of webhooks. Pure.
+//! Verifies and creates the signatures of webhooks. Pure.
 
 use std::time::{Duration, SystemTime};
 
@@ -59,6 +59,31 @@ impl Scheme {
             Self::Hub => hub(headers, body, secrets),
         }
     }
+}
+
+/// The headers that sign a request by Standard Webhooks 1.0. A secret that starts with `whsec_` is Base64.
+#[must_use]
+pub fn signature_headers(
+    secret: &[u8],
+    id: &str,
+    body: &[u8],
+    now: SystemTime,
+) -> [(&'static str, String); 3] {
+    let time = now
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs()
+        .to_string();
+    let decoded = secret
+        .strip_prefix(b"whsec_")
+        .and_then(|text| STANDARD.decode(text).ok());
+    let key = Zeroizing::new(decoded.unwrap_or_else(|| secret.to_vec()));
+    let tag = sign(&key, &[id.as_bytes(), b".", time.as_bytes(), b".", body]);
+    [
+        ("webhook-id", id.to_owned()),
+        ("webhook-timestamp", time),
+        ("webhook-signature", format!("v1,{}", STANDARD.encode(tag))),
+    ]
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<&'a str, SignatureError> {

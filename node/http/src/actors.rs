@@ -8,12 +8,13 @@ use caxton_api::{
     codes, paths,
     types::{Actor, Page, Problem, counted},
 };
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::{
     convert::{count, rfc3339},
     extract::{Caller, PathParam, QueryParams, shown},
-    nodes::PageQuery,
+    nodes::{PageQuery, require_own},
     page::{limit, page},
     permit::Shared,
     problem::{Answer, Failure},
@@ -36,12 +37,47 @@ pub(super) async fn list_actors(
 ) -> Answer<Json<Page<Actor>>> {
     let limit = limit(query.limit)?;
     let node = plane.operate(&caller).await?;
+    Ok(Json(page_of(tree(&node), query.cursor.as_deref(), limit)))
+}
+
+/// The part of the tree to show.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct TreeQuery {
+    /// Only actors up to this depth; with 1, no agents.
+    #[param(maximum = 255)]
+    depth: Option<u8>,
+    /// Maximum number of items on the page, 1 to 1,000; absent: 100.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+    /// `next` of the previous page.
+    cursor: Option<String>,
+}
+
+/// Lists the actors of a node's supervision tree.
+#[utoipa::path(get, path = paths::NODE_ACTORS, tag = "actors",
+    params(("node" = String, Path, description = "Name of the node"), TreeQuery),
+    responses((status = 200, description = "A page of actors", body = Page<Actor>)))]
+pub(super) async fn list_node_actors(
+    State(plane): Shared,
+    caller: Caller,
+    PathParam(name): PathParam,
+    QueryParams(query): QueryParams<TreeQuery>,
+) -> Answer<Json<Page<Actor>>> {
+    let limit = limit(query.limit)?;
+    let node = plane.operate(&caller).await?;
+    require_own(&node, &name)?;
     let mut actors = tree(&node);
-    if let Some(after) = &query.cursor {
-        actors.retain(|actor| by_tree(&actor.name, after) == Ordering::Greater);
-    }
+    actors.retain(|actor| query.depth.is_none_or(|depth| actor.depth <= depth.into()));
+    Ok(Json(page_of(actors, query.cursor.as_deref(), limit)))
+}
+
+fn page_of(mut actors: Vec<Actor>, after: Option<&str>, limit: usize) -> Page<Actor> {
+    actors
+        .retain(|actor| after.is_none_or(|after| by_tree(&actor.name, after) == Ordering::Greater));
     actors.truncate(limit + 1);
-    Ok(Json(page(actors, limit, |actor| actor.name.clone())))
+    page(actors, limit, |actor| actor.name.clone())
 }
 
 /// All actors, in the order of the tree.

@@ -72,6 +72,8 @@ pub struct App {
     pub manifests: Arc<Manifests>,
     /// Secrets, and calls of servers outside the cluster.
     pub external: Arc<caxton_runtime::external::External>,
+    /// The servers that the configuration names.
+    pub outbound: crate::outbound::Outbound,
     pub environment: Arc<Environment>,
     pub phase: watch::Receiver<Phase>,
     pub identity: Arc<Identity>,

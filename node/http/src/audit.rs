@@ -1,21 +1,25 @@
-//! The audit log: its events and its signed head.
+//! The audit log: its events, its signed head, and proofs of inclusion.
+
+mod filter;
+pub(super) mod stream;
 
 use std::sync::Arc;
 
 use axum::{Json, extract::State};
 use caxton_api::{
     paths,
-    types::{AuditCosignature, AuditHead, AuditLine, Page},
+    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, Page},
 };
-use caxton_audit::{Cosigned, Event, Line, ReadLogError, Reader, Record};
+use caxton_audit::{Cosigned, Event, Line, Reader, Record, Text, inclusion};
 use caxton_capabilities::{PolicyAction, ResourceId};
-use caxton_control::audit::Audit;
 use serde::Deserialize;
 
+use self::filter::{Conditions, Filter, Search};
 use super::{
-    extract::{Caller, NoQuery, QueryParams},
+    extract::{Caller, NoQuery, PathParam, PathParams, QueryParams, shown},
+    nodes::require_own,
     page::{limit, number, page},
-    permit::Shared,
+    permit::{Permitted, Shared},
     problem::{Answer, Failure},
 };
 
@@ -24,7 +28,7 @@ use super::{
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct AuditQuery {
-    /// Start with this many of the last events; absent: with the first event.
+    /// Start with this many of the last events that match; absent: with the first event.
     tail: Option<u32>,
     /// Maximum number of items on the page, 1 to 1,000; absent: 100.
     #[param(minimum = 1, maximum = 1000)]
@@ -34,6 +38,23 @@ pub(super) struct AuditQuery {
     /// Whether to list the events of all nodes, by time. Absent: only those of this node's log, as verification needs them.
     #[expect(dead_code, reason = "`forward` reads it before this handler runs")]
     cluster: Option<bool>,
+    /// Only events whose type starts with this text, such as `agent.` or `authorization.deny`.
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    /// Only events whose actor contains this text.
+    actor: Option<String>,
+    /// Only events whose resource contains this text.
+    resource: Option<String>,
+    /// Only events with this result: `success`, `denied` or `failure`.
+    result: Option<String>,
+    /// Only events that contain this text in any field, in any letter case.
+    text: Option<String>,
+    /// Whether to include permitted messages, and permitted requests that only look at something; absent: `true`.
+    routine: Option<bool>,
+    /// Only events at or after this time.
+    since: Option<String>,
+    /// Only events at or before this time.
+    until: Option<String>,
 }
 
 /// Lists the events of this node's audit log, or of all nodes', oldest first.
@@ -48,13 +69,41 @@ pub(super) async fn list_audit(
 ) -> Answer<Json<Page<AuditLine>>> {
     let limit = limit(query.limit)?;
     let after = query.cursor.as_deref().map(number).transpose()?;
+    let AuditQuery {
+        kind,
+        actor,
+        resource,
+        result,
+        text,
+        routine,
+        since,
+        until,
+        ..
+    } = query;
+    let filter = Filter::parse(Conditions {
+        kind,
+        actor,
+        resource,
+        result,
+        text,
+        routine,
+        since,
+        until,
+    })?;
     let node = plane
         .permit(&caller, PolicyAction::AuditRead, ResourceId::AuditLog)
         .await?;
-    let audit = Arc::clone(&node.audit);
+    // A client that is gone ends the search.
+    let cancelled = node.stop.child_token();
+    let _cancel = cancelled.clone().drop_guard();
+    let search = Search {
+        audit: Arc::clone(&node.audit),
+        filter,
+        cancelled,
+    };
     let tail = query.tail.map(u64::from);
     // Segments are read from disk, which blocks.
-    let read = tokio::task::spawn_blocking(move || lines(&audit, after, tail, limit + 1));
+    let read = tokio::task::spawn_blocking(move || search.lines(after, tail, limit + 1));
     let lines = read
         .await
         .map_err(|error| Failure::internal("reading the audit log was interrupted", &error))?
@@ -62,30 +111,8 @@ pub(super) async fn list_audit(
     Ok(Json(page(lines, limit, |line| line.sequence.to_string())))
 }
 
-fn lines(
-    audit: &Audit,
-    after: Option<u64>,
-    tail: Option<u64>,
-    most: usize,
-) -> Result<Vec<AuditLine>, ReadLogError> {
-    let size = audit.checkpoint().checkpoint().size;
-    let first = match (after, tail) {
-        (Some(after), _) => after.saturating_add(1),
-        (None, Some(tail)) => size.saturating_sub(tail),
-        (None, None) => 0,
-    };
-    let mut found = Vec::new();
-    if first >= size {
-        return Ok(found);
-    }
-    let mut reader = Reader::open(audit.folder(), first)?;
-    while found.len() < most {
-        let Some(record) = reader.next(size)? else {
-            break;
-        };
-        found.push(shape(&record));
-    }
-    Ok(found)
+fn owned<const MAX: usize>(text: &Text<MAX>) -> String {
+    text.as_str().to_owned()
 }
 
 fn shape(record: &Record) -> AuditLine {
@@ -96,6 +123,7 @@ fn shape(record: &Record) -> AuditLine {
     let event = line
         .as_ref()
         .and_then(|line| Event::from_line(line.as_bytes()).ok());
+    let context = event.as_ref().map(|event| &event.context);
     let text = |text: &dyn std::fmt::Display| text.to_string();
     AuditLine {
         sequence: record.sequence,
@@ -117,6 +145,16 @@ fn shape(record: &Record) -> AuditLine {
             .as_ref()
             .and_then(|event| event.outcome.reason.as_ref())
             .map(|reason| reason.as_str().to_owned()),
+        rule: context.and_then(|context| context.rule.as_ref()).map(owned),
+        credential: context
+            .and_then(|context| context.credential_id.as_ref())
+            .map(owned),
+        address: context
+            .and_then(|context| context.address.as_ref())
+            .map(owned),
+        trace: context
+            .and_then(|context| context.trace_id.as_ref())
+            .map(owned),
         line,
         erased_by,
     }
@@ -133,6 +171,76 @@ pub(super) async fn get_audit_head(
     let node = plane
         .permit(&caller, PolicyAction::AuditRead, ResourceId::AuditLog)
         .await?;
+    head(&node).await
+}
+
+/// Shows the signed head of a node's audit log.
+#[utoipa::path(get, path = paths::NODE_AUDIT_HEAD, tag = "audit",
+    params(("node" = String, Path, description = "Name of the node")),
+    responses((status = 200, description = "The head", body = AuditHead)))]
+pub(super) async fn get_node_audit_head(
+    State(plane): Shared,
+    caller: Caller,
+    PathParam(name): PathParam,
+    _: NoQuery,
+) -> Answer<Json<AuditHead>> {
+    let node = plane
+        .permit(&caller, PolicyAction::AuditRead, ResourceId::AuditLog)
+        .await?;
+    require_own(&node, &name)?;
+    head(&node).await
+}
+
+/// Shows an event of a node's audit log, with the proof that the current head includes it.
+#[utoipa::path(get, path = paths::AUDIT_PROOF, tag = "audit",
+    params(("node" = String, Path, description = "Name of the node"), ("sequence" = String, Path, description = "Position of the event in the log")),
+    responses((status = 200, description = "The proof", body = AuditProof)))]
+pub(super) async fn get_audit_proof(
+    State(plane): Shared,
+    caller: Caller,
+    PathParams(name, position): PathParams,
+    _: NoQuery,
+) -> Answer<Json<AuditProof>> {
+    let node = plane
+        .permit(&caller, PolicyAction::AuditRead, ResourceId::AuditLog)
+        .await?;
+    require_own(&node, &name)?;
+    let (audit, signed) = (Arc::clone(&node.audit), node.audit.checkpoint());
+    let size = signed.checkpoint().size;
+    let unknown = || {
+        Failure::not_found(format!(
+            "unknown event `{}`: the log of this node has {size} events, from 0",
+            shown(&position)
+        ))
+    };
+    let sequence = number(&position)
+        .ok()
+        .filter(|sequence| *sequence < size)
+        .ok_or_else(unknown)?;
+    let read = move || {
+        let record =
+            Reader::open(audit.folder(), sequence).and_then(|mut reader| reader.next(size));
+        Ok::<_, std::io::Error>((
+            record.map_err(std::io::Error::other)?,
+            inclusion(audit.folder(), sequence, size)?,
+        ))
+    };
+    let (record, hashes) = tokio::task::spawn_blocking(read)
+        .await
+        .map_err(|error| Failure::internal("reading the audit log was interrupted", &error))?
+        .map_err(|error| Failure::internal("the audit log cannot be read", &error))?;
+    Ok(Json(AuditProof {
+        event: AuditLine {
+            node: Some(name),
+            ..shape(&record.ok_or_else(unknown)?)
+        },
+        hashes: hashes.iter().map(ToString::to_string).collect(),
+        note: signed.note(),
+        key: node.audit.verifier().to_string(),
+    }))
+}
+
+async fn head(node: &Permitted<'_>) -> Answer<Json<AuditHead>> {
     let audit = Arc::clone(&node.audit);
     let read = move || Cosigned::open(audit.folder(), audit.verifier());
     let cosigned = tokio::task::spawn_blocking(read).await;

@@ -16,12 +16,14 @@ use axum::{
 use caxton_api::{codes, paths};
 use caxton_control::access::service_tokens;
 use caxton_jwt::TOKEN_BYTES_MAX;
+use sha2::{Digest as _, Sha256};
 
 use super::{
-    credentials::Presented,
+    console::FromConsole,
+    credentials::{Presented, identifier},
     dry_run,
     extract::{Caller, Peer, RequestTrace, UnauthenticatedRequest},
-    forward::{ForwardedBy, Forwarding, Responder, pass},
+    forward::{CONSOLE, ForwardedBy, Forwarding, Responder, pass},
     forwarded::client,
     limits::{Budget, Kind, LimitStatus, set_headers},
     permit::HandlerContext,
@@ -95,12 +97,37 @@ pub(super) async fn authenticate(
     }
     let presented = request.extensions().get::<Arc<Presented>>();
     let presented = presented.map(Arc::as_ref);
-    let known = shown.map_err(AuthenticationFailure::from);
+    // SECURITY: a browser presents its certificate for the requests of every page.
+    let is_forged = presented.is_some()
+        && shown == Ok(None)
+        && caxton_console::is_cross_origin(request.uri(), request.headers());
+    let known = if is_forged {
+        Err("a client certificate does not authenticate the request of another site's page")
+    } else {
+        shown
+    };
+    let known = known.map_err(AuthenticationFailure::from);
     let known = known.and_then(|shown| (plane.credentials).authenticate(shown, presented, &origin));
     let (mut answer, limits) = match known {
         Ok(caller) => known_caller(&plane, caller, request, next).await,
         Err(AuthenticationFailure { public, reason }) => {
-            plane.unknown(&origin, &reason).await;
+            // A certificate is verified first. SECURITY: a made-up key beside a revoked one must not become an actor.
+            let key = shown
+                .ok()
+                .flatten()
+                .filter(|_| !reason.contains("client certificate"));
+            let revoked = reason
+                .contains("revoked")
+                .then(|| identifier(key, presented))
+                .flatten();
+            let holder = revoked
+                .as_ref()
+                .and(key)
+                .and_then(|key| holder(&plane, key));
+            let reason = format!("{reason}{}", holder.unwrap_or_default());
+            plane
+                .unknown_credential(&origin, &reason, revoked.as_deref())
+                .await;
             match plane
                 .limits()
                 .unauthenticated(origin.address, plane.now_ns())
@@ -119,14 +146,19 @@ pub(super) async fn authenticate(
 
 pub(super) fn origin(plane: &HandlerContext, request: &Request) -> UnauthenticatedRequest {
     let mark = dry_run::mark(request.uri().query());
-    let operation = format!("{} {}{mark}", request.method(), request.uri().path());
+    let forwarded_by = request.extensions().get::<Arc<ForwardedBy>>();
+    let is_console = request.extensions().get::<FromConsole>().is_some()
+        || (forwarded_by.is_some() && request.headers().contains_key(CONSOLE));
+    let via = if is_console { " via console" } else { "" };
+    let operation = format!("{} {}{mark}{via}", request.method(), request.uri().path());
     let trace = request.extensions().get().map(|RequestTrace(trace)| *trace);
-    if let Some(by) = request.extensions().get::<Arc<ForwardedBy>>() {
+    if let Some(by) = forwarded_by {
         return UnauthenticatedRequest {
             operation: format!("{operation} via {}", by.node),
             address: by.address,
             trace,
             forwarded_by: Some(Arc::clone(by)),
+            is_console,
         };
     }
     let peer = request.extensions().get();
@@ -136,6 +168,7 @@ pub(super) fn origin(plane: &HandlerContext, request: &Request) -> Unauthenticat
         address: peer.and_then(|Peer(peer)| client(peer.ip(), request.headers(), trusted)),
         trace,
         forwarded_by: None,
+        is_console,
     }
 }
 
@@ -148,7 +181,12 @@ async fn known_caller(
 ) -> (Response, Vec<LimitStatus>) {
     let budget = Budget::of(&caller);
     let route = request.extensions().get().map(MatchedPath::as_str);
-    let kind = Kind::of(request.method(), route);
+    let is_page = caller.origin.is_console && request.method() == http::Method::GET;
+    let kind = if is_page {
+        Kind::Page
+    } else {
+        Kind::of(request.method(), route)
+    };
     if let Err(soon) = plane.limits().request(&budget, kind, plane.now_ns()) {
         return (Failure::from(soon).into_response(), vec![soon.standing()]);
     }
@@ -191,6 +229,13 @@ pub(super) fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, &'static str> {
     } else {
         Err("the Authorization header is not `Bearer cxk1_…`")
     }
+}
+
+/// The name and the operator of an API key, to follow the reason in an audit event.
+fn holder(plane: &HandlerContext, key: &[u8]) -> Option<String> {
+    let (access, hash) = (plane.access(), <[u8; 32]>::from(Sha256::digest(key)));
+    let (name, row) = access.keys.iter().find(|(_, row)| row.hash == hash)?;
+    Some(format!(", key:{name} of operator:{}", row.operator))
 }
 
 #[cfg(test)]

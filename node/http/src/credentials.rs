@@ -50,6 +50,18 @@ pub(super) struct Presented {
     is_post_quantum: bool,
 }
 
+/// The identifier of the credential that a request has presented. JSON Web Tokens are many, so they share one.
+pub(super) fn identifier(shown: Option<&[u8]>, presented: Option<&Presented>) -> Option<String> {
+    match shown {
+        Some(token) if token.starts_with(JWT_PREFIX) => Some("jwt".to_owned()),
+        Some(key) if key.starts_with(service_tokens::PREFIX.as_bytes()) => {
+            Some(short("svc", &Sha256::digest(key).into()))
+        }
+        Some(key) => Some(short("key", &Sha256::digest(key).into())),
+        None => presented.map(|presented| presented.credential.clone()),
+    }
+}
+
 fn refused(error: &VerifyChainError) -> AuthenticationFailure {
     format!("invalid client certificate: {error}").into()
 }
@@ -238,12 +250,12 @@ impl Credentials {
         }
         Ok(Caller {
             principal: Principal::Operator(key_owner.operator.clone()),
+            groups: key_owner.login.clone().unwrap_or_default(),
             key_owner,
             credential,
             basis,
             method,
             chain: Arc::default(),
-            groups: Arc::default(),
             origin: origin.clone(),
         })
     }
@@ -271,7 +283,12 @@ impl Credentials {
             ));
         }
         if !self.is_operator(&login.operator) {
-            let why = "the token identifies no operator of this cluster, or one who was revoked";
+            let is_known = in_force.access.operators.contains_key(&login.operator);
+            let why = if is_known {
+                "the token identifies an operator who was revoked"
+            } else {
+                "the token identifies no operator of this cluster"
+            };
             return Err(AuthenticationFailure::token(why));
         }
         Ok(Caller {

@@ -51,6 +51,13 @@ pub(super) struct Caller {
 }
 
 impl Caller {
+    /// Whether the credential has all rights of its operator, and is not a short-lived one that stands for another.
+    pub(super) fn may_create_credentials(&self) -> bool {
+        self.key_owner.scopes.is_everything()
+            && self.method != Method::ServiceToken
+            && self.key_owner.login.is_none()
+    }
+
     /// The principal with its roles and groups, for a policy decision.
     pub(super) fn principal_in(&self, standing: &Standing) -> PolicyPrincipal {
         let mut asking = standing.principal(&self.principal);
@@ -98,6 +105,8 @@ pub(super) struct UnauthenticatedRequest {
     pub(super) trace: Option<TraceId>,
     /// The member that forwarded the request.
     pub(super) forwarded_by: Option<Arc<ForwardedBy>>,
+    /// Whether the console of this node or of that member has made the request.
+    pub(super) is_console: bool,
 }
 
 impl UnauthenticatedRequest {

@@ -31,6 +31,9 @@
 //!   kv ......... keys that agents store
 //!   cluster, drain, authority, join_tokens ... members and certificates
 //!   actors, audit, health, load, metrics, nodes, programs ... the node
+//!   agent_changes, history, traffic ... agents, figures and messages over time
+//!   console ............... serves the console, and signs operators in
+//!   telemetry, outbound ... alerts and the export by OTLP, and their connections
 //! Used by routes
 //!   new_message ........... parses a message to send
 //!   dry_run, message_path . what a request would do
@@ -67,6 +70,7 @@ mod access;
 mod action_events;
 mod activity;
 mod actors;
+mod agent_changes;
 mod agents;
 pub mod app;
 mod audit;
@@ -76,6 +80,7 @@ mod backup;
 mod cluster;
 mod connection;
 mod connection_limit;
+mod console;
 mod convert;
 mod credentials;
 mod dead_letter_batches;
@@ -93,6 +98,7 @@ mod forwarded;
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
 mod health;
+mod history;
 mod join_tokens;
 mod kv;
 mod ledgers;
@@ -108,6 +114,7 @@ mod new_message;
 mod nodes;
 mod observe;
 mod openapi;
+pub mod outbound;
 mod own_wakes;
 mod owners;
 mod page;
@@ -127,11 +134,13 @@ mod server;
 pub mod signatures;
 pub mod streams;
 pub mod subscriptions;
+mod telemetry;
 mod timers;
 mod token_rights;
 mod topics;
 mod trace_view;
 mod traces;
+mod traffic;
 mod websocket;
 mod write_timeout;
 

@@ -204,6 +204,7 @@ impl<K: Eq + std::hash::Hash> Limit<K> {
 pub(super) struct Limits {
     config: ApiLimits,
     operators: Option<Limit<Arc<str>>>,
+    pages: Option<Limit<Arc<str>>>,
     emergencies: Option<Limit<Arc<str>>>,
     new_agents: Option<Limit<Arc<str>>>,
     messages: Option<Limit<Arc<str>>>,
@@ -221,6 +222,16 @@ impl Limits {
                 "too many requests with this credential",
                 "operator_per_minute",
                 config.operator_per_minute,
+                MINUTE_S,
+                CREDENTIALS_MAX,
+            ),
+            pages: Limit::new(
+                "console",
+                "too many pages of the console with this credential, which may read ten times as often as other clients",
+                "operator_per_minute",
+                config
+                    .operator_per_minute
+                    .map(|count| count.saturating_mul(10)),
                 MINUTE_S,
                 CREDENTIALS_MAX,
             ),
@@ -282,6 +293,9 @@ impl Limits {
         if kind == Kind::Message {
             return known(&self.messages, &budget.ordinary);
         }
+        if kind == Kind::Page {
+            return known(&self.pages, &budget.ordinary);
+        }
         let ordinary = known(&self.operators, &budget.ordinary);
         match (ordinary, kind) {
             (Err(_exhausted), Kind::Emergency) => known(&self.emergencies, &budget.emergency),
@@ -307,6 +321,7 @@ impl Limits {
                 self.emergencies.as_ref(),
                 &budget.emergency,
             ),
+            Kind::Page => (&self.pages, None, &budget.ordinary),
             Kind::Message => (&self.messages, None, &budget.ordinary),
         };
         let first = first.as_ref();

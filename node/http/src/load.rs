@@ -148,6 +148,7 @@ fn agent(port: &AgentPort, work: &RecentWork, node: &str, is_frozen: bool) -> Ag
         agent: port.address.to_string(),
         node: node.to_owned(),
         state: state.to_owned(),
+        version: port.version().number,
         mailbox: count(mailbox),
         mailbox_max: count(mailbox_max),
         messages_per_s: f64::from(messages) / seconds,

@@ -226,6 +226,7 @@ async fn as_owner(
         chain: Arc::default(),
         groups: Arc::default(),
         origin: UnauthenticatedRequest {
+            is_console: false,
             operation: format!(
                 "{} {}{}",
                 request.method(),

@@ -5,6 +5,7 @@ mod agents;
 mod health;
 mod mesh;
 mod sessions;
+mod telemetry;
 
 use std::{
     fmt,
@@ -107,7 +108,7 @@ pub(super) async fn get_metrics(
     Ok(([(header::CONTENT_TYPE, OPENMETRICS)], text))
 }
 
-fn encode(app: &App, plane: &HandlerContext) -> Result<String, fmt::Error> {
+pub(super) fn encode(app: &App, plane: &HandlerContext) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     agents::register(app, &mut registry);
     mesh::register(app, &mut registry);
@@ -137,6 +138,7 @@ fn encode(app: &App, plane: &HandlerContext) -> Result<String, fmt::Error> {
         app.external.calls_in_progress() as u64,
     );
     health::register(&plane.facts(), &mut registry);
+    telemetry::register(plane, &mut registry);
     requests(plane, &mut registry);
     let mut text = String::new();
     text::encode(&mut text, &registry)?;

@@ -95,6 +95,20 @@ pub(super) async fn get_node(
     Ok(Json(shape(&plane, &node)?))
 }
 
+/// The page with this node's item of a list that has one for each node, by name.
+pub(super) fn own_page<T>(
+    node: &Permitted<'_>,
+    most: Option<usize>,
+    cursor: Option<&str>,
+    item: impl FnOnce(String) -> T,
+) -> Answer<Json<Page<T>>> {
+    limit(most)?;
+    let is_behind = cursor.is_none_or(|after| node.about.name.as_str() > after);
+    Ok(Json(whole(Vec::from_iter(
+        is_behind.then(|| item(node.about.name.to_string())),
+    ))))
+}
+
 /// Refuses the name of another node: the request would have been forwarded to a known one.
 pub(super) fn require_own(node: &Permitted<'_>, name: &str) -> Answer<()> {
     let (name, own) = (shown(name), &node.about.name);

@@ -73,12 +73,15 @@ struct Line {
     trace: TraceId,
     /// Whether another node forwarded the request.
     is_forwarded: bool,
+    /// Whether a page of the console only reads.
+    is_page: bool,
     status: Option<StatusCode>,
 }
 
 impl Line {
     fn begin(plane: &Arc<HandlerContext>, request: &Request, trace: TraceId) -> Self {
         let route = request.extensions().get::<MatchedPath>();
+        let is_forwarded = request.extensions().get::<Arc<ForwardedBy>>().is_some();
         Self {
             plane: Arc::clone(plane),
             begun: Instant::now(),
@@ -86,7 +89,14 @@ impl Line {
             route: route.map_or(UNMATCHED, MatchedPath::as_str).to_owned(),
             peer: request.extensions().get::<Peer>().map(|peer| peer.0),
             trace,
-            is_forwarded: request.extensions().get::<Arc<ForwardedBy>>().is_some(),
+            is_forwarded,
+            is_page: request.method() == Method::GET
+                && (route.is_some_and(|route| route.as_str() == crate::console::PAGES)
+                    || request
+                        .extensions()
+                        .get::<crate::console::FromConsole>()
+                        .is_some()
+                    || (is_forwarded && request.headers().contains_key(crate::forward::CONSOLE))),
             status: None,
         }
     }
@@ -143,7 +153,7 @@ impl Drop for Line {
         let is_probe = matches!(&**route, paths::LIVE | paths::READY | paths::METRICS);
         // Thousands a second, and each is in the traces.
         let is_message = &**route == paths::MESSAGES && status < 400;
-        if is_probe || is_message {
+        if is_probe || is_message || (self.is_page && status < 400) {
             tracing::debug!(method, route = &**route, status, ms, peer, %trace, "request");
         } else {
             tracing::info!(method, route = &**route, status, ms, peer, %trace, "request");

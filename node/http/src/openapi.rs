@@ -25,8 +25,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
     access::{
-        agent_revocation, api_keys, certificates, freeze, operators, policies, revocations,
-        tenants, tokens,
+        agent_revocation, api_keys, certificates, freeze, operators, passwords, policies,
+        questions, revocations, tenants, tokens,
     },
     actors, agents, audit, authority, cluster, dead_letter_batches, dead_letters, deploy,
     external::{deliveries, grants, hooks, models, secrets, tools},
@@ -46,7 +46,8 @@ const NO_SCOPES: [&str; 0] = [];
 /// Name of the error response that every path can give.
 const PROBLEM: &str = "Problem";
 /// Paths whose requests may have no body.
-const OPTIONAL_BODIES: [&str; 8] = [
+const OPTIONAL_BODIES: [&str; 9] = [
+    paths::CONSOLE_LINKS,
     paths::AGENT_ROLLBACK,
     paths::AGENT_UNPIN,
     paths::AGENT_REVOKE,
@@ -80,7 +81,13 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(nodes::reload_node))
         .routes(routes!(health::list_checks))
         .routes(routes!(load::list_load))
+        .routes(routes!(crate::history::list_history))
+        .routes(routes!(crate::traffic::list_traffic))
+        .routes(routes!(crate::telemetry::list_alerts))
+        .routes(routes!(crate::agent_changes::stream_agents))
+        .routes(routes!(crate::console::links::create_console_link))
         .routes(routes!(nodes::list_limits))
+        .routes(routes!(actors::list_node_actors))
         .routes(routes!(actors::list_actors))
         .routes(routes!(actors::restart_actor))
         .routes(routes!(programs::list_programs, programs::upload_program))
@@ -126,6 +133,9 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(operators::reinstate_operator))
         .routes(routes!(certificates::make_operator_certificate))
         .routes(routes!(operators::make_service_token))
+        .routes(routes!(passwords::set_password, passwords::delete_password))
+        .routes(routes!(passwords::unlock_password))
+        .routes(routes!(questions::check_access))
         .routes(routes!(api_keys::list_api_keys, api_keys::make_api_key))
         .routes(routes!(tenants::list_tenants))
         .routes(routes!(tenants::get_tenant, tenants::set_tenant))
@@ -203,7 +213,10 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
             crate::drain::undrain_named_node
         ))
         .routes(routes!(audit::list_audit))
+        .routes(routes!(audit::stream::stream_audit))
         .routes(routes!(audit::get_audit_head))
+        .routes(routes!(audit::get_node_audit_head))
+        .routes(routes!(audit::get_audit_proof))
         .routes(routes!(authority::get_authority))
         .routes(routes!(authority::get_trust))
         .routes(routes!(authority::rotate_authority))

@@ -75,6 +75,7 @@ mod tests {
 
     fn check(roles: &[&str], groups: &[&str], tenant: Option<&str>) {
         let row = OperatorRow {
+            password: None,
             roles: roles.iter().map(|role| role.parse().unwrap()).collect(),
             groups: groups.iter().map(|group| (*group).to_owned()).collect(),
             deployers: BTreeMap::new(),

@@ -4,7 +4,10 @@
 
 mod facts;
 
-use std::{ops::Deref, sync::Arc};
+use std::{
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
 
 use arc_swap::ArcSwap;
 use axum::{body::Bytes, extract::State};
@@ -23,16 +26,19 @@ use caxton_control::access::{
 use caxton_egress::SecretValue;
 use caxton_files::full_disk::SpaceCheck;
 use caxton_runtime::external::ValueError;
+use caxton_telemetry::{Alerts, Export};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::Instant,
 };
 
 use super::{
+    console::ConsoleService,
     credentials::Credentials,
     error_codes,
     extract::{Caller, Method, UnauthenticatedRequest},
     forward::Forwarding,
+    history::History,
     limits::Limits,
     metrics::Measures,
     problem::{Answer, Failure},
@@ -65,6 +71,12 @@ pub(super) struct HandlerContext {
     pub(super) forwarding: Option<Forwarding>,
     /// Signatures of messages that were used.
     pub(super) signatures: Signatures,
+    pub(super) console: ConsoleService,
+    /// The figures of the last hours.
+    pub(super) history: History,
+    pub(super) alerts: Arc<Alerts>,
+    /// The export by OTLP, once it has started.
+    pub(super) export: OnceLock<Export>,
     space: SpaceCheck,
     begun: Instant,
 }
@@ -123,6 +135,10 @@ impl HandlerContext {
             limits: ArcSwap::from_pointee(Limits::new(&app.config.api.limits)),
             forwarding: Forwarding::new(&app),
             signatures: Signatures::default(),
+            console: ConsoleService::new(&app),
+            history: History::default(),
+            alerts: crate::telemetry::start_alerts(&app),
+            export: OnceLock::new(),
             space: SpaceCheck::default(),
             begun: Instant::now(),
             app,
@@ -349,7 +365,22 @@ impl HandlerContext {
 
     /// Records a failed authentication in the audit log. A flood of them is only counted.
     pub(super) async fn unknown(&self, origin: &UnauthenticatedRequest, why: &str) {
-        let event = request_events::unknown(origin, why, &self.app.about.name, self.now());
+        self.unknown_credential(origin, why, None).await;
+    }
+
+    /// The same for a revoked credential. SECURITY: it is the actor, so that the event is not merely counted with other
+    /// failures from its network.
+    pub(super) async fn unknown_credential(
+        &self,
+        origin: &UnauthenticatedRequest,
+        why: &str,
+        credential: Option<&str>,
+    ) {
+        let mut event = request_events::unknown(origin, why, &self.app.about.name, self.now());
+        if let Some(credential) = credential {
+            event.actor = caxton_audit::Text::escape(credential);
+            event.context.credential_id = Some(caxton_audit::Text::escape(credential));
+        }
         // The request is refused in any case.
         let _unaudited = self.app.audit.record(event).await;
     }

@@ -88,9 +88,12 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
 }
 
 /// Runs and logs the checks until the node stops.
-pub(crate) async fn report(app: Arc<App>, logins: Option<Arc<Logins>>) {
+pub(crate) async fn report(app: Arc<App>, plane: Arc<crate::permit::HandlerContext>) {
+    let logins = plane.credentials.logins();
     let mut reported = Reported::default();
     let check = || {
+        plane.history.note(&app);
+        plane.console.expire();
         let facts = observe(&app, logins.as_deref());
         let checks = judge(&facts);
         if let Some(cluster) = &app.cluster {

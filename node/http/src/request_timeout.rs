@@ -21,7 +21,8 @@ pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str
         paths::MESSAGES | paths::REPLY_STREAM | paths::TOPIC_MESSAGES | paths::HOOK_DELIVERY => {
             WAIT_MAX
         }
-        paths::TOOL | paths::TOOL_APPROVE => WORK_MAX,
+        // A page waits for requests of the API, which have their own timeouts.
+        paths::TOOL | paths::TOOL_APPROVE | crate::console::PAGES => WORK_MAX,
         paths::PROGRAMS
         | paths::AGENT
         | paths::AGENT_ROLLBACK

@@ -47,6 +47,8 @@ const STORED_KEY: &str = r"^[^\u0001][\s\S]{0,1023}$";
 const STORED_PREFIX: &str = r"^([^\u0001][\s\S]*)?$";
 const IF_DIGEST: &str = "^(none|sha256:[0-9a-f]{64})$";
 const STATE: &str = "^(running|starting|restarting|stopped|failed)$";
+const RESULT: &str = "^(success|denied|failure)$";
+const MESSAGE_STATE: &str = "^(handled|answered|refused|failed|dead-lettered)$";
 const SESSION_STATE: &str = "^(active|suspended|disconnected)$";
 
 /// Cursors are opaque to clients, but a value that no list can have written is refused.
@@ -70,6 +72,14 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("follow_logs", "trace", TRACE_START),
     ("follow_logs", "level", LEVEL),
     ("follow_logs", "since", TIME),
+    ("list_audit", "since", TIME),
+    ("list_audit", "until", TIME),
+    ("list_audit", "result", RESULT),
+    ("stream_audit", "result", RESULT),
+    ("get_audit_proof", "sequence", NUMBER_CURSOR),
+    ("list_traces", "since", TIME),
+    ("list_traces", "until", TIME),
+    ("list_traces", "state", MESSAGE_STATE),
     ("list_sessions", "agent", ADDRESS),
     ("list_sessions", "state", SESSION_STATE),
     ("list_sessions", "cursor", SESSION_CURSOR),

@@ -13,7 +13,9 @@ use axum::{
     body::Body,
     http::{HeaderValue, Request, Response, header},
     middleware::from_fn_with_state,
+    routing::{get, post},
 };
+use caxton_console::{LOGIN_PATH, PREFIX};
 use caxton_control::access::jwks;
 use futures_util::future::BoxFuture;
 use hyper::{body::Incoming, rt::Executor as _};
@@ -30,6 +32,7 @@ use super::{
     authenticate::authenticate,
     connection::{Connection, Ended, Tasks},
     connection_limit::{ConnectionSlot, ConnectionSlots},
+    console::{self, login},
     credentials::Presented,
     extract::Peer,
     forward::ApiService,
@@ -75,13 +78,15 @@ async fn serve_until_stopped(
         app.tasks.spawn(stop.run_until_cancelled_owned(follow));
     }
     app.tasks
-        .spawn(report(Arc::clone(&app), plane.credentials.logins()));
+        .spawn(report(Arc::clone(&app), Arc::clone(&plane)));
+    crate::telemetry::start_export(&app, &plane);
     if let Some(socket) = local {
         let serving = local_socket::serve(socket, Arc::clone(&app), Arc::clone(&plane));
         app.tasks.spawn(serving);
     }
     // Serves requests that other nodes forward, until this function returns.
-    let _api = ApiService::start(&app, &plane, router(&plane));
+    let (outer, inner) = routers(&plane);
+    let _api = ApiService::start(&app, &plane, inner);
     drop(held_calls);
     let connections = TaskTracker::new();
     let end = CancellationToken::new();
@@ -91,7 +96,7 @@ async fn serve_until_stopped(
         end,
     };
     let server = Arc::new(Server {
-        router: router(&plane),
+        router: outer,
         plane,
         app: Arc::clone(&app),
         tasks,
@@ -125,14 +130,30 @@ async fn serve_until_stopped(
     connections.wait().await;
 }
 
-/// All routes with their middleware.
-pub(super) fn router(plane: &Arc<HandlerContext>) -> Router {
-    openapi::routes()
+/// All routes with their middleware: for clients, with the console; and for the console and other members, with the login.
+fn routers(plane: &Arc<HandlerContext>) -> (Router, Router) {
+    let api = openapi::routes()
         .split_for_parts()
         .0
-        .layer(from_fn_with_state(Arc::clone(plane), authenticate))
-        .layer(from_fn_with_state(Arc::clone(plane), observe))
-        .with_state(Arc::clone(plane))
+        .layer(from_fn_with_state(Arc::clone(plane), authenticate));
+    let finish = |routes: Router<Arc<HandlerContext>>| {
+        routes
+            .layer(from_fn_with_state(Arc::clone(plane), observe))
+            .with_state(Arc::clone(plane))
+    };
+    let log_in =
+        post(login::log_in).route_layer(from_fn_with_state(Arc::clone(plane), login::at_leader));
+    let inner = finish(api.clone().route(LOGIN_PATH, log_in));
+    let paths = ["/", "/console", PREFIX, console::PAGES]
+        .into_iter()
+        .filter(|_| plane.config().console.enabled);
+    let pages = get(console::serve)
+        .post(console::serve)
+        .with_state((Arc::clone(plane), inner.clone()));
+    (
+        finish(paths.fold(api, |routes, path| routes.route(path, pages.clone()))),
+        inner,
+    )
 }
 
 struct Server {

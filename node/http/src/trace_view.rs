@@ -45,6 +45,10 @@ pub(super) fn summary(trace: TraceId, hops: &[Hop]) -> Option<TraceSummary> {
         _ => None,
     });
     let (sender, receiver, performative) = accepted.next()?;
+    let failed = hops
+        .iter()
+        .filter(|hop| matches!(hop.step.as_str(), "refused" | "failed" | "dead-lettered"));
+    let failed: HashSet<MessageId> = failed.map(|hop| hop.message).collect();
     Some(TraceSummary {
         trace: trace.to_string(),
         started_at: rfc3339_us(first.at_us),
@@ -52,6 +56,7 @@ pub(super) fn summary(trace: TraceId, hops: &[Hop]) -> Option<TraceSummary> {
         receiver: receiver.to_string(),
         performative: performative.to_string(),
         messages: 1 + count(accepted.count()),
+        failed: count(failed.len()),
         took_us: last.at_us.saturating_sub(first.at_us),
     })
 }

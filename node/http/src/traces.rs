@@ -6,7 +6,7 @@ use std::{
 };
 
 use axum::{Json, extract::State};
-use caxton_actors::envelope::Hop;
+use caxton_actors::envelope::{Hop, Step};
 use caxton_api::{
     paths,
     types::{Page, Problem, Trace, TraceSummary},
@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::{
     agents::agent_record,
     extract::{Caller, QueryParams, TraceParam, shown},
-    new_message::receiver,
+    new_message::{receiver, utc_time},
     page::{bad_cursor, limit, number, page},
     permit::{HandlerContext, Permitted, RequestedAction, Shared},
     problem::{Answer, Failure},
@@ -35,11 +35,92 @@ const CONTENT_AGENTS_MAX: usize = 64;
 pub(super) struct TracesQuery {
     /// Only traces with a message from or to this agent.
     agent: Option<String>,
+    /// Only traces with a message of a conversation whose id begins with this text.
+    conversation: Option<String>,
+    /// Only traces with a message that was `handled`, `answered`, `refused` or `dead-lettered`, or with an attempt that `failed`.
+    state: Option<String>,
+    /// Only traces with a message that a rule has permitted whose name contains this text.
+    rule: Option<String>,
+    /// Only traces whose part on a node took longer.
+    #[param(maximum = 9007199254740991_u64)]
+    slower_than_us: Option<u64>,
+    /// Only traces that started at or after this time.
+    since: Option<String>,
+    /// Only traces that started at or before this time.
+    until: Option<String>,
     /// Maximum number of items on the page, 1 to 1,000; absent: 100.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
     /// `next` of the previous page.
     cursor: Option<String>,
+}
+
+/// What a trace of a search must have.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Conditions {
+    conversation: Option<String>,
+    state: Option<String>,
+    rule: Option<String>,
+    slower_than_us: Option<u64>,
+    since_us: Option<u64>,
+    until_us: Option<u64>,
+}
+
+impl Conditions {
+    fn parse(query: &TracesQuery) -> Answer<Self> {
+        const STATES: [&str; 5] = ["handled", "answered", "refused", "failed", "dead-lettered"];
+        if let Some(other) = query
+            .state
+            .as_deref()
+            .filter(|state| !STATES.contains(state))
+        {
+            return Err(Failure::invalid(format!(
+                "unknown state `{}`; expected one of {}",
+                shown(other),
+                STATES.join(", ")
+            )));
+        }
+        if query
+            .slower_than_us
+            .is_some_and(|us| us > caxton_api::whole::MAX)
+        {
+            return Err(Failure::invalid("`slower_than_us` is too large"));
+        }
+        let time = |name, text: Option<&str>| {
+            let parse = |text| {
+                utc_time(name, text).map(|time| u64::try_from(time.as_microsecond()).unwrap_or(0))
+            };
+            text.map(parse).transpose()
+        };
+        Ok(Self {
+            conversation: query.conversation.clone(),
+            state: query.state.clone(),
+            rule: query.rule.clone(),
+            slower_than_us: query.slower_than_us,
+            since_us: time("since", query.since.as_deref())?,
+            until_us: time("until", query.until.as_deref())?,
+        })
+    }
+
+    fn hold(&self, hops: &[Hop]) -> bool {
+        let [start, end] = [hops.first(), hops.last()].map(|hop| hop.map_or(0, |hop| hop.at_us));
+        let has_rule = |part: &String| {
+            hops.iter().any(|hop| matches!(&hop.step, Step::Accepted { rule, .. } if rule.contains(part.as_str())))
+        };
+        let has_conversation = |start: &String| {
+            hops.iter().any(|hop| matches!(&hop.step, Step::Accepted { conversation, .. } if conversation.to_string().starts_with(start)))
+        };
+        (self.since_us.unwrap_or(0)..=self.until_us.unwrap_or(u64::MAX)).contains(&start)
+            && self
+                .slower_than_us
+                .is_none_or(|least| end.saturating_sub(start) > least)
+            && self
+                .state
+                .as_ref()
+                .is_none_or(|state| hops.iter().any(|hop| hop.step.as_str() == state))
+            && self.rule.as_ref().is_none_or(has_rule)
+            && self.conversation.as_ref().is_none_or(has_conversation)
+    }
 }
 
 /// What to show of a trace.
@@ -68,12 +149,13 @@ pub(super) async fn list_traces(
         .as_deref()
         .map(TraceCursor::parse)
         .transpose()?;
+    let conditions = Conditions::parse(&query)?;
     let node = match &agent {
         Some(agent) => plane.agent(&caller, PolicyAction::Trace, agent).await?,
         None => plane.read_node(&caller).await?,
     };
     let known = match (&agent, &after) {
-        (None, None) => limit + 1,
+        (None, None) if conditions == Conditions::default() => limit + 1,
         _ => usize::MAX,
     };
     let read = move |traces: &TraceRing| {
@@ -89,7 +171,9 @@ pub(super) async fn list_traces(
             if after.as_ref().is_some_and(|after| position >= *after) {
                 continue;
             }
-            if agent.as_ref().is_some_and(|agent| !concerns(&hops, agent)) {
+            if agent.as_ref().is_some_and(|agent| !concerns(&hops, agent))
+                || !conditions.hold(&hops)
+            {
                 continue;
             }
             found.extend(summary(trace, &hops).map(|summary| (position, summary)));

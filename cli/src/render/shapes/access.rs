@@ -130,3 +130,19 @@ pub const FREEZE: Shape = Shape {
         column("REASON", "reason", Text),
     ],
 };
+
+/// A link that signs in to the console.
+pub const CONSOLE_LINK: Shape = Shape {
+    kind: "ConsoleLink",
+    plural: "links",
+    name: |value| text(value, "url"),
+    columns: &[],
+};
+
+/// The secret of an operator's one-time codes.
+pub const SECOND_FACTOR: Shape = Shape {
+    kind: "SecondFactor",
+    plural: "second factors",
+    name: |value| text(value, "operator"),
+    columns: &[],
+};

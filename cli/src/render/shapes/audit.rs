@@ -53,3 +53,16 @@ pub const AUDIT_REPORT: Shape = Shape {
     name: |value| text(value, "verdict"),
     columns: &[],
 };
+
+/// An event with the proof of its inclusion.
+pub const AUDIT_PROOF: Shape = Shape {
+    kind: "AuditProof",
+    plural: "proofs",
+    name: |value| {
+        value
+            .pointer("/event/sequence")
+            .map(ToString::to_string)
+            .unwrap_or_default()
+    },
+    columns: &[],
+};

@@ -80,6 +80,7 @@ pub const TRACE_SUMMARY: Shape = Shape {
         column("ACT", "performative", Id).dropped(1),
         column("MESSAGES", "messages", Count).dropped(2),
         column("TOOK", "took_us", Micros),
+        column("FAILED", "failed", Count).dropped(1),
     ],
 };
 

@@ -76,3 +76,19 @@ pub const APPLIED: Shape = Shape {
     name: |value| value.get("policy").map(own_name).unwrap_or_default(),
     columns: &[],
 };
+
+/// A recorded decision that a draft would change.
+pub const CHANGED_DECISION: Shape = Shape {
+    kind: "ChangedDecision",
+    plural: "changed decisions",
+    name: |value| text(value, "principal"),
+    columns: &[
+        column("PRINCIPAL", "principal", Id),
+        column("ACTION", "action", Id),
+        column("RESOURCE", "resource", Id),
+        column("RECORDED", "recorded", Count).dropped(1),
+        column("NOW", "in_force", Id),
+        column("DRAFT", "drafted", Id),
+        column("WHY", "ruling", Text),
+    ],
+};

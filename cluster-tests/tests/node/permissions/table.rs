@@ -90,7 +90,8 @@ pub(super) const fn row(
 impl Row {
     pub(super) fn makes_keys(&self) -> bool {
         let makes = [paths::API_KEYS, paths::OPERATOR_CERTIFICATES];
-        self.method == "POST" && makes.contains(&self.path)
+        (self.method == "POST" && makes.contains(&self.path))
+            || (self.method, self.path) == ("PUT", paths::OPERATOR_PASSWORD)
     }
 
     pub(super) const fn parts(self, parts: &'static [&'static str]) -> Self {
@@ -145,6 +146,7 @@ pub(super) fn table() -> Vec<Row> {
         messages(),
         super::external::rows(),
         super::remote::rows(),
+        super::console::rows(),
         access(),
         revocations(),
         cluster(),

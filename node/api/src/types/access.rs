@@ -22,6 +22,9 @@ pub struct Operator {
     /// Ids of the keys that the operator signs deployments with.
     #[serde(default)]
     pub deployer_keys: Vec<String>,
+    /// The operator's password for the console: `set`, or `locked` after failed attempts; absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
     /// `active`, or `revoked`: all credentials and sessions of the operator are refused.
     pub state: String,
     /// Whether this is the owner, for whom the node was founded and who may do everything.
@@ -116,6 +119,9 @@ pub struct ApiKey {
     /// The secret key, only in the response that creates it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// Whether the key stands for a session of the console, which a password or the identity provider has opened.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_session: bool,
 }
 
 /// An API key to create.

@@ -185,6 +185,25 @@ pub struct Accepts {
     pub signed: bool,
 }
 
+impl std::fmt::Display for Accepts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.performatives.as_slice() {
+            [] => f.write_str("messages")?,
+            some => f.write_str(&some.join(", "))?,
+        }
+        if !self.senders.is_empty() {
+            write!(f, " from {}", self.senders.join(", "))?;
+        }
+        if let Some(rate) = &self.rate {
+            write!(f, " at a rate of {rate} s")?;
+        }
+        if self.signed {
+            f.write_str(" that are signed if an operator sends them")?;
+        }
+        Ok(())
+    }
+}
+
 /// The result of a deployment, or of a dry run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Deployed {

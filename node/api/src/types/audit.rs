@@ -32,6 +32,18 @@ pub struct AuditLine {
     /// Why it ended like that, or details of what was done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// The rule that permitted the action.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
+    /// Identifier of the actor's credential.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credential: Option<String>,
+    /// IP address of the actor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
+    /// Trace id, which all events of one request share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<String>,
     /// Hash of the record's leaf in the Merkle tree.
     pub leaf: String,
     /// The record as it was signed; absent if its text was erased.
@@ -73,4 +85,17 @@ pub struct AuditCosignature {
     pub size: u64,
     /// The signed note with the cosignature of the witness (C2SP tlog-cosignature). Keep a copy, as of the head.
     pub note: String,
+}
+
+/// An event, and the proof that a signed head includes it (RFC 6962, section 2.1.1).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditProof {
+    /// The event.
+    pub event: AuditLine,
+    /// The hashes from the event's leaf to the root, in hexadecimal digits.
+    pub hashes: Vec<String>,
+    /// The head as a signed note (C2SP tlog-checkpoint), with the size and the root of the tree.
+    pub note: String,
+    /// Public key that verifies the note. Compare it with a copy that you have kept.
+    pub key: String,
 }

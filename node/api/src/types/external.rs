@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use crate::whole;
 
 /// The value of a secret in a request.
-#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 pub struct SecretText(pub String);
 

@@ -290,6 +290,9 @@ pub struct TraceSummary {
     pub performative: String,
     /// Number of messages, as the node knows it that has the most.
     pub messages: u64,
+    /// Messages that were refused or had a failed attempt, counted in the same way.
+    #[serde(default)]
+    pub failed: u64,
     /// Time from the first to the last hop.
     pub took_us: u64,
 }

@@ -127,6 +127,9 @@ pub struct AgentLoad {
     pub node: String,
     /// `running`, `stopped`, `frozen`, `offline` for a remote agent whose device does not listen, or `down` if it should run and does not.
     pub state: String,
+    /// The number of its current version.
+    #[serde(default)]
+    pub version: u64,
     /// Messages in the mailbox.
     pub mailbox: u64,
     /// Capacity of the mailbox.

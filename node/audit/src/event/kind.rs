@@ -167,6 +167,8 @@ kinds! {
     AuditRetention = "administration.audit_retention" in Administration, "Text past its retention period was erased from this log.";
     AuditRepaired = "administration.audit_repaired" in Administration, "A batch that was never acknowledged was removed.";
     AuditSuppressed = "administration.audit_suppressed" in Administration, "Repeated events of one type were counted, not written.";
+    AlertRaised = "administration.alert_raised" in Administration, "A security rule has matched events of this log.";
+    PasswordChanged = "administration.password_changed" in Administration, "An operator's password was set, deleted or unlocked.";
     AuditGap = "administration.audit_gap" in Administration, "The node crashed, and events of permitted messages may be missing.";
 }
 

@@ -1,6 +1,10 @@
 //! API keys of operators: authentication, scopes and permitted networks.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use caxton_capabilities::{Name, Scopes};
 use caxton_config::Network;
@@ -13,6 +17,8 @@ pub struct KeyOwner {
     pub operator: Name,
     /// Empty: all of the operator's authority.
     pub scopes: Arc<Scopes>,
+    /// Set for the key of a session of the console: the groups that the identity provider has reported.
+    pub login: Option<Arc<BTreeSet<Arc<str>>>>,
     networks: Vec<Network>,
     /// Unix milliseconds from which on the key has expired.
     expires_ms: u64,
@@ -25,6 +31,7 @@ impl KeyOwner {
         Self {
             operator,
             scopes: Arc::default(),
+            login: None,
             networks: Vec::new(),
             expires_ms: u64::MAX,
             revoked: false,
@@ -43,6 +50,8 @@ impl KeyOwner {
             operator: row.operator.clone(),
             scopes: Arc::new(Scopes::parse(row.scopes.iter().map(String::as_str)).ok()?),
             networks: networks.collect::<Result<_, _>>().ok()?,
+            login: (row.login.as_ref())
+                .map(|groups| Arc::new(groups.iter().map(|group| group.as_str().into()).collect())),
             expires_ms: row.expires_ms,
             revoked: row.revoked.is_some(),
         })
@@ -105,6 +114,7 @@ mod tests {
     fn row(scopes: &[&str], networks: &[&str]) -> KeyRow {
         let texts = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect();
         KeyRow {
+            login: None,
             hash: [1; 32],
             operator: "ann".parse().unwrap(),
             scopes: texts(scopes),

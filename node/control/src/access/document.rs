@@ -2,6 +2,7 @@
 //! makes a change durable before it takes effect.
 //!
 //! - `operators`: operators, their deployment keys and API keys
+//! - `logins`: passwords, and the keys of sessions of the console
 //! - `tenants`: tenants and quotas
 //! - `groups`: the groups of agents
 //! - `policies`: policy documents
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 mod external;
 mod groups;
+mod logins;
 mod operators;
 mod policies;
 mod revocations;

@@ -236,6 +236,7 @@ mod tests {
                 .set_operator(&name, roles, groups, made.clone())
                 .unwrap();
             let row = KeyRow {
+                login: None,
                 hash: [u8::try_from(number).unwrap(); 32],
                 operator: name.clone(),
                 scopes: Vec::new(),

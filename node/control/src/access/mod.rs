@@ -12,6 +12,7 @@
 //! - `lockout`: which operators new policies would lock out
 //! - `manifests`: whether a deployment is what its deployer signed
 //! - `merge`: merges two versions of the document after a restore from a backup (pure)
+//! - `password`: passwords with one-time codes, and their lockout (pure)
 //! - `service_tokens`: credentials that are valid for 15 minutes
 //!
 //! There is one writer: the node with the ca role, or a node without a cluster. The document travels inside the cluster
@@ -27,6 +28,7 @@ pub mod local_freeze;
 pub mod lockout;
 pub mod manifests;
 pub mod merge;
+pub mod password;
 pub mod service;
 pub mod service_tokens;
 

@@ -152,7 +152,10 @@ pub fn of_state(held: &SignedState) -> Vec<Validity> {
 
 /// The validity of API keys that were not revoked.
 pub fn of_keys(access: &Access) -> impl Iterator<Item = Validity> {
-    let keys = access.keys.iter().filter(|(_, row)| row.revoked.is_none());
+    let keys = access
+        .keys
+        .iter()
+        .filter(|(_, row)| row.revoked.is_none() && row.login.is_none());
     keys.filter_map(|(name, row)| {
         let at = |ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms));
         let key = Validity::new(Kind::ApiKey, at(row.expires_ms)?).named(name.to_string());

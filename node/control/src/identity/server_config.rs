@@ -58,7 +58,12 @@ impl ResolvesServerCert for ChainResolver {
         let offers = hello
             .signature_schemes()
             .contains(&SignatureScheme::ML_DSA_87);
-        let post_quantum = self.post_quantum.as_ref().filter(|_| offers);
+        // Chromium offers ML-DSA, but its trust store cannot import such a root. Browsers offer a reserved suite (RFC 8701).
+        let is_browser = hello
+            .cipher_suites()
+            .iter()
+            .any(|suite| u16::from(*suite) & 0x0f0f == 0x0a0a);
+        let post_quantum = self.post_quantum.as_ref().filter(|_| offers && !is_browser);
         Some(Arc::clone(post_quantum.unwrap_or(&self.classical)))
     }
 }

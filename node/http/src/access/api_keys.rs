@@ -17,7 +17,7 @@ use crate::{
     action_events::ActionEvent,
     convert::rfc3339_ms,
     credentials::short,
-    extract::{Caller, JsonBody, Method, QueryParams, name, shown},
+    extract::{Caller, JsonBody, QueryParams, name, shown},
     nodes::PageQuery,
     page::{limit, page},
     permit::{RequestedAction, Shared},
@@ -83,7 +83,7 @@ pub(crate) async fn make_api_key(
     }
     // SECURITY: a restricted key could otherwise create one with all rights of its operator, and a service token, which is
     // valid for 15 minutes, one that is valid for years.
-    if !caller.key_owner.scopes.is_everything() || caller.method == Method::ServiceToken {
+    if !caller.may_create_credentials() {
         let requested = RequestedAction::new(PolicyAction::TokenCreate, ResourceId::ApiKey(wanted));
         return Err(plane.refuse(&caller, &requested, Refusal::Scope).await);
     }
@@ -108,6 +108,7 @@ pub(crate) async fn make_api_key(
     let owner = owner.unwrap_or_else(|| by.clone());
     let key = node.environment.credential("cxk1_");
     let row = KeyRow {
+        login: None,
         hash: Sha256::digest(key.as_bytes()).into(),
         operator: owner.clone(),
         scopes,
@@ -179,5 +180,6 @@ fn shape(name: &Name, row: &KeyRow, now_ms: u64) -> ApiKey {
         created_by: row.made.by.clone(),
         expires_at: Some(rfc3339_ms(row.expires_ms)),
         key: None,
+        is_session: row.login.is_some(),
     }
 }

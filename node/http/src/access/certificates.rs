@@ -18,7 +18,7 @@ use crate::dry_run::{DryRunQuery, Outcome, planned};
 use crate::{
     authority::failed,
     convert::rfc3339_ms,
-    extract::{Caller, JsonBody, Method, PathParam, QueryParams, name},
+    extract::{Caller, JsonBody, PathParam, QueryParams, name},
     join_tokens::ca,
     permit::{Permitted, RequestedAction, Shared},
     problem::{Answer, Failure},
@@ -67,7 +67,7 @@ pub(crate) async fn make_operator_certificate(
     requested.resource.owner = is_own.then(|| wanted.clone());
     // SECURITY: a restricted key could otherwise get a certificate with all rights of its operator, and a service token,
     // which is valid for 15 minutes, one that is valid for months.
-    if !caller.key_owner.scopes.is_everything() || caller.method == Method::ServiceToken {
+    if !caller.may_create_credentials() {
         return Err(plane.refuse(&caller, &requested, Refusal::Scope).await);
     }
     let node = plane.permit_action(&caller, requested).await?;
@@ -100,7 +100,7 @@ pub(crate) async fn make_operator_certificate(
 }
 
 /// Refuses unknown and revoked operators.
-fn require_active(node: &Permitted<'_>, wanted: &Name) -> Answer<()> {
+pub(super) fn require_active(node: &Permitted<'_>, wanted: &Name) -> Answer<()> {
     match node.access.in_force().access.operators.get(wanted) {
         Some(row) if row.revoked.is_some() => {
             let detail = format!("operator `{wanted}` was revoked");

@@ -15,8 +15,9 @@ use caxton_control::{
     cluster::ca::Propagation,
 };
 
-use super::change_record;
+use super::{change_record, with_reason};
 use crate::{
+    action_events::ActionEvent,
     app::App,
     convert::rfc3339_ms,
     dry_run::{self, DryRunQuery, Outcome, planned},
@@ -55,6 +56,11 @@ pub(crate) async fn freeze(
         .permit(&caller, PolicyAction::Freeze, ResourceId::Cluster)
         .await?;
     let record = change_record(&node, new.reason)?;
+    let words = with_reason("all nodes".to_owned(), &record);
+    let event = ActionEvent {
+        words: &words,
+        ..EventType::Frozen.into()
+    };
     let change = |access: &mut Access| {
         access.frozen.get_or_insert(record);
         Ok(())
@@ -64,7 +70,7 @@ pub(crate) async fn freeze(
         let effect = format!("stops the programs of all tenants: {agents}");
         return node.plan_change(effect, false, change).await;
     }
-    let ((), reached) = node.change(&caller, EventType::Frozen, change).await?;
+    let ((), reached) = node.change(&caller, event, change).await?;
     tracing::warn!("programs of all tenants frozen");
     Ok(Outcome::Done(Json(changed(&node, reached))))
 }
@@ -141,8 +147,9 @@ pub(crate) async fn here(
         is_frozen,
         "freeze of this node changed through the local socket"
     );
+    let words = record.iter().fold("this node".to_owned(), with_reason);
     let changed = node.access.freeze_here(record).await;
-    node.record_event(caller, kind, "this node").await;
+    node.record_event(caller, kind, &words).await;
     changed.map_err(|error| not_durable(error, is_frozen))?;
     Ok(Outcome::Done(Json(shape(&node))))
 }

@@ -79,7 +79,7 @@ pub(crate) async fn get_operator(
     find_operator(&node, &wanted).map(Json)
 }
 
-fn find_operator(node: &Permitted<'_>, wanted: &Name) -> Answer<Operator> {
+pub(super) fn find_operator(node: &Permitted<'_>, wanted: &Name) -> Answer<Operator> {
     let in_force = node.access.in_force();
     match in_force.access.operators.get(wanted) {
         Some(row) => Ok(shape(wanted, Some(row), node)),
@@ -119,28 +119,34 @@ pub(crate) async fn set_operator(
         }
         Ok(is_new)
     };
-    if dry_run {
-        let listed = |all: &[String]| {
-            if all.is_empty() {
-                "none".to_owned()
-            } else {
-                all.join(", ")
-            }
-        };
-        let (roles, groups) = (listed(&body.roles), listed(&body.groups));
-        let effect = match find_operator(&node, &wanted) {
-            Ok(before) => format!(
-                "changes operator {wanted}: roles {} → {roles}; groups {} → {groups}",
+    let listed = |all: &[String]| {
+        if all.is_empty() {
+            "none".to_owned()
+        } else {
+            all.join(", ")
+        }
+    };
+    let (roles, groups) = (listed(&body.roles), listed(&body.groups));
+    let (verb, words) = match find_operator(&node, &wanted) {
+        Ok(before) => (
+            "changes",
+            format!(
+                "roles {} → {roles}; groups {} → {groups}",
                 listed(&before.roles),
                 listed(&before.groups)
             ),
-            Err(_unknown) => format!("creates operator {wanted}: roles {roles}; groups {groups}"),
-        };
+        ),
+        Err(_unknown) => ("creates", format!("roles {roles}; groups {groups}")),
+    };
+    if dry_run {
+        let effect = format!("{verb} operator {wanted}: {words}");
         return node.plan_change(effect, false, change).await;
     }
-    let changed = node
-        .change(&caller, EventType::OperatorUpdated, change)
-        .await?;
+    let event = ActionEvent {
+        words: &words.replace('→', "to"),
+        ..EventType::OperatorUpdated.into()
+    };
+    let changed = node.change(&caller, event, change).await?;
     let status = if changed.0 {
         StatusCode::CREATED
     } else {
@@ -332,6 +338,7 @@ fn shape(name: &Name, row: Option<&OperatorRow>, node: &Permitted<'_>) -> Operat
             groups: Vec::new(),
             identities: Vec::new(),
             deployer_keys: Vec::new(),
+            password: None,
             state: "active".to_owned(),
             owner,
             created_at: rfc3339_ms(0),
@@ -344,6 +351,14 @@ fn shape(name: &Name, row: Option<&OperatorRow>, node: &Permitted<'_>) -> Operat
         groups: row.groups.iter().cloned().collect(),
         identities: row.identities.iter().cloned().collect(),
         deployer_keys: row.deployers.keys().cloned().collect(),
+        password: row.password.as_ref().map(|password| {
+            if password.is_locked(node.environment.expiry_ms()) {
+                "locked"
+            } else {
+                "set"
+            }
+            .to_owned()
+        }),
         state: match row.revoked {
             Some(_) => "revoked".to_owned(),
             None => "active".to_owned(),

@@ -12,7 +12,9 @@ use caxton_api::{
     },
 };
 use caxton_audit::EventType;
-use caxton_capabilities::{Name, Policies as _, PolicyAction, PrincipalId, ResourceId, hex::hex};
+use caxton_capabilities::{
+    Name, Policies as _, PolicyAction, PolicyRequest, PrincipalId, ResourceId, hex::hex,
+};
 use caxton_control::access::{
     document::{Access, PolicyRow},
     lockout::Lockouts,
@@ -249,7 +251,12 @@ pub(crate) async fn evaluate_policies(
         .classification
         .take()
         .or_else(|| plane.classification(&resource.id));
-    let explanation = engine.explain(&question.request);
+    Ok(Json(explain(&engine, &question.request)))
+}
+
+/// The decision of the policies on a request, with the result of each rule.
+pub(super) fn explain(engine: &Engine, request: &PolicyRequest) -> Evaluated {
+    let explanation = engine.explain(request);
     let considered = explanation.considered.iter().map(|one| ConsideredRule {
         rule: one.rule.to_string(),
         effect: if one.permits { "permit" } else { "forbid" }.to_owned(),
@@ -260,17 +267,17 @@ pub(crate) async fn evaluate_policies(
         },
         decided: one.is_determining,
     });
-    Ok(Json(Evaluated {
+    Evaluated {
         permitted: explanation.ruling.is_permit(),
         ruling: explanation.ruling.public_text(),
         epoch: engine.epoch(),
         considered: considered.collect(),
         passed_over: count(explanation.passed_over),
-    }))
+    }
 }
 
 /// The policy engine as it would be with the draft in force.
-async fn drafted(node: &Permitted<'_>, draft: PolicyDraft) -> Answer<Arc<Engine>> {
+pub(super) async fn drafted(node: &Permitted<'_>, draft: PolicyDraft) -> Answer<Arc<Engine>> {
     let wanted: Name = name("policy", &draft.name)?;
     let put = (operator(node)?, 0);
     let change = move |access: &mut Access| {

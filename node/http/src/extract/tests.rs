@@ -120,3 +120,29 @@ async fn a_stalled_body_times_out() {
         .unwrap_err();
     assert_eq!(failure.code(), codes::BAD_REQUEST);
 }
+
+#[test]
+fn key_of_a_session_creates_no_credentials() {
+    let caller = |login| {
+        let mut owner = KeyOwner::unrestricted("ann".parse().unwrap());
+        owner.login = login;
+        Caller {
+            principal: Principal::Operator(owner.operator.clone()),
+            key_owner: Arc::new(owner),
+            credential: "key_1".into(),
+            basis: CredentialBasis::default(),
+            method: Method::ApiKey,
+            chain: Arc::default(),
+            groups: Arc::default(),
+            origin: UnauthenticatedRequest {
+                operation: "POST /api/v1/keys".into(),
+                address: None,
+                trace: None,
+                forwarded_by: None,
+                is_console: true,
+            },
+        }
+    };
+    assert!(caller(None).may_create_credentials());
+    assert!(!caller(Some(Arc::default())).may_create_credentials());
+}

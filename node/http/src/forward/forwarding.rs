@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     app::App,
-    extract::{Caller, Method},
+    extract::{Caller, Method, UnauthenticatedRequest},
     observe::traceparent,
     problem::{Answer, Failure},
 };
@@ -41,6 +41,9 @@ pub(super) const FIRST_PART: Duration = Duration::from_secs(2);
 const NO_KEY: &str = "another node must answer this, and a service token is valid there only if it was obtained with an API key: use an API key";
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+/// Marks a forwarded request that the console has made. That of a client is not forwarded.
+pub(crate) const CONSOLE: HeaderName = HeaderName::from_static("caxton-console");
 
 /// Whether handlers use a header of a request.
 fn matters(name: &HeaderName) -> bool {
@@ -194,15 +197,36 @@ impl Forwarding {
         Ok(sent.await?)
     }
 
+    /// As [`Self::to_leader`], for a request whose proof is in its body.
+    pub(crate) async fn anonymous_to_leader(
+        &self,
+        origin: &UnauthenticatedRequest,
+        request: Request,
+        next: Next,
+    ) -> Answer<Response> {
+        let outgoing = head(
+            origin,
+            request.method().as_str(),
+            request.uri().path().to_owned(),
+            Proof::Header,
+        );
+        self.to_leader(Ok(outgoing), request, next).await
+    }
+
     /// Sends a request to the node that leads; runs it here if that is this node. Waits for the end of an election.
-    async fn to_leader(&self, request: Request, next: Next) -> Answer<Response> {
+    async fn to_leader(
+        &self,
+        outgoing: Answer<Outgoing>,
+        request: Request,
+        next: Next,
+    ) -> Answer<Response> {
         // Without a control group, the handler names the node with the CA.
         if self.locations.leads() || !self.locations.has_group() {
             return Ok(next.run(request).await);
         }
         let outgoing = Outgoing {
             is_for_leader: true,
-            ..self.outgoing_of(&request)?
+            ..outgoing?
         };
         self.until_trusted(&outgoing).await;
         let deadline = Instant::now() + ELECTION;
@@ -273,21 +297,7 @@ impl Forwarding {
 
     /// The head of a request with the trace, address and credential of its client.
     fn outgoing(&self, caller: &Caller, method: &str, path: String) -> Answer<Outgoing> {
-        let mut headers = Headers::default();
-        if let Some(trace) = caller.origin.trace {
-            let (name, value) = traceparent(trace);
-            headers.add(&name, &value);
-        }
-        let route = path.split('?').next().unwrap_or_default();
-        Ok(Outgoing {
-            is_for_leader: false,
-            is_stream: route.ends_with("/stream"),
-            method: method.to_owned(),
-            headers,
-            address: caller.origin.address,
-            proof: self.proof(caller)?,
-            path,
-        })
+        Ok(head(&caller.origin, method, path, self.proof(caller)?))
     }
 
     /// What identifies the caller on another node.
@@ -314,6 +324,27 @@ impl Forwarding {
             in_force.keys.authenticate(key, now_ms, from).map(drop)
         };
         proof_of_key(key, is_token, is_listed, is_valid)
+    }
+}
+
+fn head(origin: &UnauthenticatedRequest, method: &str, path: String, proof: Proof) -> Outgoing {
+    let mut headers = Headers::default();
+    if let Some(trace) = origin.trace {
+        let (name, value) = traceparent(trace);
+        headers.add(&name, &value);
+    }
+    if origin.is_console {
+        headers.add(&CONSOLE, "1");
+    }
+    let route = path.split('?').next().unwrap_or_default();
+    Outgoing {
+        is_for_leader: false,
+        is_stream: route.ends_with("/stream"),
+        method: method.to_owned(),
+        headers,
+        address: origin.address,
+        proof,
+        path,
     }
 }
 
@@ -365,7 +396,11 @@ pub(crate) async fn pass(
                 }
             }
         }
-        Responder::Leader => forwarding.to_leader(request, next).await,
+        Responder::Leader => {
+            forwarding
+                .to_leader(forwarding.outgoing_of(&request), request, next)
+                .await
+        }
         Responder::Node => {
             let node = routes::node(request.uri().path());
             let node = node.and_then(|node| forwarding.member(&node));

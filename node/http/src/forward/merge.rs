@@ -42,7 +42,7 @@ pub(crate) enum Merge {
     Status,
     /// The response of the only node that has the resource.
     Only,
-    /// Events with the lines of all logs.
+    /// Events that only one node has, such as the lines of its logs.
     LogStream,
     /// Events with the messages of all gateways.
     MessageStream,
@@ -182,10 +182,12 @@ fn joined(mut earlier: Value, later: &Value) -> Value {
     let took_us = end(&earlier)
         .max(end(later))
         .saturating_sub(start(&earlier));
-    let messages = number(&earlier, "messages").max(number(later, "messages"));
+    let [messages, failed] =
+        ["messages", "failed"].map(|name| number(&earlier, name).max(number(later, name)));
     if let Some(fields) = earlier.as_object_mut() {
         fields.insert("took_us".to_owned(), took_us.into());
         fields.insert("messages".to_owned(), messages.into());
+        fields.insert("failed".to_owned(), failed.into());
     }
     earlier
 }
@@ -365,7 +367,7 @@ mod tests {
     fn trace_of_several_nodes_is_listed_once_with_its_first_message() {
         let part = |second: u64, receiver: &str, messages: u64| {
             json!({"trace": "a1", "started_at": format!("1970-01-01T00:00:0{second}.000000Z"),
-                "receiver": receiver, "messages": messages, "took_us": 2_000_000})
+                "receiver": receiver, "messages": messages, "failed": second, "took_us": 2_000_000})
         };
         let parts = vec![
             page(vec![part(2, "acme/two", 1)], None),
@@ -373,7 +375,7 @@ mod tests {
             page(vec![part(3, "acme/three", 3)], None),
         ];
         let mut whole = part(1, "acme/one", 5);
-        whole["took_us"] = json!(4_000_000);
+        (whole["took_us"], whole["failed"]) = (json!(4_000_000), json!(3));
         assert_eq!(pages(List::Traces, parts, 9).items, [whole]);
     }
 

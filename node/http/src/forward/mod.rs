@@ -35,7 +35,7 @@ mod streams;
 mod trace_parts;
 mod wire;
 
-pub(super) use forwarding::{Forwarding, Resend, pass};
+pub(super) use forwarding::{CONSOLE, Forwarding, Resend, pass};
 pub(super) use leaders::at_leader;
 pub(super) use merge::agent_key;
 pub(super) use peers::AnsweredElsewhere;

@@ -14,6 +14,8 @@ pub(crate) enum Kind {
     Emergency,
     /// Sends a message. Messages have a limit of their own, because applications send many.
     Message,
+    /// Reads for a page of the console, which needs many and must not exhaust the limit of the command line.
+    Page,
 }
 
 /// Stops something, or revokes authority.

@@ -308,3 +308,13 @@ fn the_default_limit_permits_a_restore_but_not_a_flood_of_agents() {
     let flood = (0..100_000).filter(|_| limits.new_agent(&key, 0).is_ok());
     assert_eq!(flood.count(), 800);
 }
+
+#[test]
+fn pages_of_the_console_have_a_limit_of_their_own() {
+    let (limits, ann) = (production(), key("a"));
+    for _ in 0..1_000 {
+        limits.request(&ann, Kind::Page, 0).unwrap();
+    }
+    assert!(limits.request(&ann, Kind::Page, 0).is_err());
+    limits.ordinary(&ann, 0).unwrap();
+}

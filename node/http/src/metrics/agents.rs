@@ -1,8 +1,13 @@
 //! Metrics of agents, their messages, and restarts of actors.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use caxton_actors::{ports::Desired, supervision::ChildStatus};
+use caxton_api::types::LatencyBucket;
 use caxton_store::StoredLedger;
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -21,6 +26,7 @@ struct ActorLabel {
 pub(super) fn register(app: &App, registry: &mut Registry) {
     agents(app, registry);
     messages(app, registry);
+    latency(app, registry);
     calls(app, registry);
     restarts(app, registry);
 }
@@ -150,6 +156,21 @@ fn messages(app: &App, registry: &mut Registry) {
         "Lines of agents' logs that were not saved to disk",
         counter_of(lines),
     );
+}
+
+/// From the figures that agents keep for `caxton top`: a histogram of the node would be shared by all threads.
+fn latency(app: &App, registry: &mut Registry) {
+    let (ports, now) = (app.tree.gateway.routes().all(), app.environment.now());
+    let buckets = ports
+        .iter()
+        .flat_map(|port| port.status.recent.read(now).latencies);
+    let p99_us = LatencyBucket::p99_us(
+        buckets.map(|(up_to_us, messages)| LatencyBucket { up_to_us, messages }),
+    );
+    let gauge = Gauge::<f64, AtomicU64>::default();
+    gauge.set(Duration::from_micros(p99_us.unwrap_or(0)).as_secs_f64());
+    let help = "Time within which 99 % of the messages of the last 5 to 10 seconds were handled; 0 without messages";
+    registry.register("caxton_message_latency_p99_seconds", help, gauge);
 }
 
 /// Calls, timers and canaries.

@@ -101,6 +101,8 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
         &config.encryption.previous_key_file,
         &config.security.ca_passphrase_file,
         &config.mesh.token_file,
+        &config.oidc.client_secret_file,
+        &config.alerts.webhook_secret_file,
         &config.node.certificate.as_ref().map(|tls| tls.key.clone()),
         &config.api.tls.as_ref().map(|tls| tls.key.clone()),
     ];

@@ -83,7 +83,7 @@ impl Counts {
 
 /// The position of a reader.
 #[derive(Debug, Default)]
-pub(crate) struct Cursor([u64; SHARDS]);
+pub struct Cursor([u64; SHARDS]);
 
 /// A ring of hops.
 #[derive(Debug)]
@@ -173,6 +173,13 @@ impl TraceRing {
             .collect()
     }
 
+    /// Copies of all hops, one part of the ring after the other. All hops of a trace are in one part, in order.
+    pub fn parts(&self) -> impl Iterator<Item = Vec<Hop>> {
+        self.shards
+            .iter()
+            .map(|shard| locked(shard).hops.iter().cloned().collect())
+    }
+
     /// Finds a trace by its id, by the id of a message or conversation in it, or by a unique prefix of these.
     pub fn find(&self, text: &str) -> Find {
         let mut found: BTreeMap<String, TraceId> = BTreeMap::new();
@@ -194,7 +201,7 @@ impl TraceRing {
 
     /// Copies hops recorded since `cursor`, with those of a trace in order: at most the newest `part_max` of each part
     /// of the ring. Also returns how many were skipped.
-    pub(crate) fn since(&self, cursor: &mut Cursor, part_max: usize) -> (Vec<Hop>, u64) {
+    pub fn since(&self, cursor: &mut Cursor, part_max: usize) -> (Vec<Hop>, u64) {
         let (mut copied, mut passed) = (Vec::new(), 0);
         for (shard, read) in self.shards.iter().zip(&mut cursor.0) {
             let shard = locked(shard);

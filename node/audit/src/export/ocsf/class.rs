@@ -92,6 +92,8 @@ impl Class {
             | E::MemberDown
             | E::MemberReturned
             | E::AuditSuppressed
+            | E::AlertRaised
+            | E::PasswordChanged
             | E::AuditGap => class(ENTITY, OTHER),
             E::RoleGranted => class(ACCESS, 3),
             E::RoleRemoved => class(ACCESS, 4),

@@ -77,6 +77,8 @@ pub struct OperatorRow {
     /// Identities of the operator at the issuer of JSON Web Tokens: `tid=…,oid=…`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub identities: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<crate::access::password::PasswordRow>,
     pub made: ChangeRecord,
     /// Set while the operator's authority is revoked.
     pub revoked: Option<ChangeRecord>,
@@ -93,6 +95,9 @@ pub struct KeyRow {
     pub networks: Vec<String>,
     pub made: ChangeRecord,
     pub expires_ms: u64,
+    /// Set for the key of a session of the console: the groups that the identity provider has reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<BTreeSet<String>>,
     pub revoked: Option<ChangeRecord>,
 }
 
@@ -121,6 +126,7 @@ impl Access {
             groups,
             deployers: BTreeMap::new(),
             identities: BTreeSet::new(),
+            password: None,
             made,
             revoked: None,
         };
@@ -206,6 +212,10 @@ impl Access {
             (Some(before), Some(_)) => Some(before),
             (_, revoked) => revoked,
         };
+        // SECURITY: a stolen session does not return when the operator is reinstated.
+        if let Some(record) = row.revoked.clone() {
+            self.revoke_logins(name, &record);
+        }
         Ok(())
     }
 

@@ -20,6 +20,7 @@ fn issuers() -> Issuers {
 
 fn key(operator: &str, expires_ms: u64) -> KeyRow {
     KeyRow {
+        login: None,
         hash: [1; 32],
         operator: name(operator),
         scopes: Vec::new(),
@@ -194,4 +195,30 @@ fn more_revoked_tokens_than_can_be_checked_freeze_all_agents() {
     let most = revoked(65_536);
     assert!(!most.is_frozen && most.revoked.epoch() == 65_536);
     assert!(revoked(65_537).is_frozen);
+}
+
+#[test]
+fn keys_of_sessions_are_bounded_and_end_with_their_operator() {
+    let login = |expires_ms| KeyRow {
+        login: Some(BTreeSet::new()),
+        ..key("ann", expires_ms)
+    };
+    let mut access = full();
+    for at in 0..64 {
+        let name = name(&format!("session-{at}"));
+        access.add_login(&name, login(2_000 + at)).unwrap();
+    }
+    let denied = access.add_login(&name("one-more"), login(9_000));
+    assert!(matches!(denied, Err(ChangeError::Full { max: 64, .. })));
+    let mut later = login(9_000);
+    later.made.at_ms = 2_000;
+    access.add_login(&name("later"), later).unwrap();
+    assert!(!access.keys.contains_key(&name("session-0")));
+
+    access
+        .revoke_operator(&name("ann"), Some(record()))
+        .unwrap();
+    access.revoke_operator(&name("ann"), None).unwrap();
+    let valid = access.keys.iter().filter(|(_, key)| key.revoked.is_none());
+    assert!(valid.map(|(name, _)| name).eq([&name("first")]));
 }

@@ -1,0 +1,259 @@
+//! Changes from the console. A button leads to a page with the API's dry run and the equivalent command; only the form on that
+//! page changes anything.
+
+use axum::response::{IntoResponse as _, Redirect, Response};
+use caxton_api::{
+    codes,
+    paths::{self, fill},
+    types::DryRun,
+};
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::{
+    format::{self, quoted},
+    request::url,
+    screens,
+    sessions::locked,
+    view::{Block, Cell, Field, Form, Page, Section, Tone},
+    visit::{Fetched, Visit, parse, trouble},
+};
+
+/// The request of an action.
+#[derive(Debug)]
+struct Plan {
+    title: String,
+    /// The words after `caxton`.
+    command: String,
+    method: Method,
+    path: String,
+    /// Has a `reason` if the operator may give one.
+    body: Value,
+    /// The page that follows.
+    back: String,
+}
+
+fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
+    let (subject, version) = target.split_once('@').unwrap_or((target, ""));
+    let (parts, word) = (Vec::from_iter(subject.split('/')), quoted(subject));
+    let post = |title: &str, command: &str, path: &str, back: &str| Plan {
+        title: title.replace("{}", subject),
+        command: command.replace("{}", &word),
+        method: Method::POST,
+        path: if path.matches('{').count() == 2 {
+            fill(path, &parts)
+        } else {
+            fill(path, &[subject])
+        },
+        body: Value::Null,
+        back: fill(&format!("/console/{back}"), &parts),
+    };
+    let delete = |title, command, path, back| Plan {
+        method: Method::DELETE,
+        ..post(title, command, path, back)
+    };
+    let with_reason = |plan: Plan| Plan {
+        body: json!({ "reason": reason }),
+        ..plan
+    };
+    let revoke = |kind: &str, back| Plan {
+        body: json!({ kind: subject, "reason": reason }),
+        ..post(
+            &format!("Revoke {kind} {{}}"),
+            &format!("revoke {kind} {{}}"),
+            paths::ACCESS_REVOCATIONS,
+            back,
+        )
+    };
+    let agent = "agents/{}/{}";
+    Ok(match name {
+        "start" => post("Start {}", "agent start {}", paths::AGENT_START, agent),
+        "stop" => post("Stop {}", "agent stop {}", paths::AGENT_STOP, agent),
+        "rollback" => {
+            let version: u64 = version
+                .parse()
+                .map_err(|_other| trouble(codes::INVALID_VALUE, "the version is not a number"))?;
+            let (title, command) = (
+                format!("Roll {{}} back to version {version}"),
+                format!("agent rollback {{}} --to {version}"),
+            );
+            Plan {
+                body: json!({ "version": version }),
+                ..post(&title, &command, paths::AGENT_ROLLBACK, agent)
+            }
+        }
+        "abort-canary" => Plan {
+            body: json!({ "version": version.parse::<u64>().ok() }),
+            ..post(
+                "Abort the canary of {}",
+                "agent rollback {}",
+                paths::AGENT_ROLLBACK,
+                agent,
+            )
+        },
+        "revoke-agent" => revoke("agent", agent),
+        "reinstate-agent" => post(
+            "Reinstate {}",
+            "agent reinstate {}",
+            paths::AGENT_REINSTATE,
+            agent,
+        ),
+        "replay" => post(
+            "Replay {}",
+            "message dead-letters replay {}",
+            paths::DEAD_LETTER_REPLAY,
+            "dead-letters",
+        ),
+        "restart" => post(
+            "Restart {}",
+            "node actors restart {}",
+            paths::ACTOR_RESTART,
+            "cluster",
+        ),
+        "drain" => post(
+            "Drain {}",
+            "cluster drain {}",
+            paths::NODE_DRAIN,
+            "nodes/{}",
+        ),
+        "undrain" => delete(
+            "End the drain of {}",
+            "cluster drain {} --undo",
+            paths::NODE_DRAIN,
+            "nodes/{}",
+        ),
+        "freeze" => with_reason(post(
+            "Freeze all programs",
+            "agent freeze --all",
+            paths::FREEZE,
+            "emergency",
+        )),
+        "unfreeze" => delete(
+            "Unfreeze all programs",
+            "agent unfreeze",
+            paths::FREEZE,
+            "emergency",
+        ),
+        "block" => post(
+            "Block tenant {}",
+            "tenant block {}",
+            paths::TENANT_BLOCK,
+            "emergency",
+        ),
+        "unblock" => delete(
+            "Unblock tenant {}",
+            "tenant block {} --undo",
+            paths::TENANT_BLOCK,
+            "emergency",
+        ),
+        "revoke-key" => revoke("key", "credentials"),
+        "revoke-operator" => revoke("operator", "credentials"),
+        "reinstate-operator" => post(
+            "Reinstate {}",
+            "operator reinstate {}",
+            paths::OPERATOR_REINSTATE,
+            "credentials",
+        ),
+        "unlock" => delete(
+            "Unlock the password of {}",
+            "operator password {} --unlock",
+            paths::OPERATOR_PASSWORD_LOCK,
+            "credentials",
+        ),
+        "terminate" => with_reason(post(
+            "Terminate session {}",
+            "session terminate {}",
+            paths::SESSION_TERMINATE,
+            "sessions",
+        )),
+        "terminate-all" => with_reason(post(
+            "Terminate all remote sessions",
+            "session terminate-all",
+            paths::SESSIONS_TERMINATE_ALL,
+            "sessions",
+        )),
+        "rotate" => Plan {
+            body: json!({ "kind": "intermediate" }),
+            ..post(
+                "Rotate the intermediate authority",
+                "security rotate-intermediate",
+                paths::ROTATIONS,
+                "trust",
+            )
+        },
+        _ => return Err(screens::unknown()),
+    })
+}
+
+/// The page that asks for a confirmation.
+pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
+    let target = visit.fields.get("target");
+    let plan = plan(name, target, "")?;
+    let tried = visit
+        .api()
+        .send(
+            plan.method.clone(),
+            &url(&plan.path, &[("dry_run", "true")]),
+            &plan.body,
+        )
+        .await;
+    let tried = tried.and_then(|bytes| parse::<DryRun>(&bytes));
+    let is_refused = tried
+        .as_ref()
+        .is_err_and(|trouble| trouble.status < 500 && trouble.status != 429);
+    let mut section = Section::new("effect", "Effect", format::command(&plan.command, &[])).show(
+        tried,
+        |section, tried| {
+            section.with(Block::Note(
+                if tried.changes {
+                    Tone::Warning
+                } else {
+                    Tone::Plain
+                },
+                format!("This {}.", tried.effect),
+            ))
+        },
+    );
+    if !is_refused {
+        let mut fields = vec![Field::hidden("target", target)];
+        fields.extend(
+            plan.body
+                .get("reason")
+                .map(|_| Field::text("reason", "Reason, for the audit log", "", "")),
+        );
+        section = section.with(Form::post(
+            &fill("/console/actions/{}", &[name]),
+            &plan.title,
+            fields,
+        ));
+    }
+    Ok(Page::new(
+        "",
+        format!("{}?", plan.title),
+        vec![section.with(Block::Links(vec![Cell::link("Cancel", plan.back)]))],
+    ))
+}
+
+pub(crate) async fn perform(visit: &Visit, name: &str) -> Fetched<Response> {
+    let plan = plan(name, visit.fields.get("target"), visit.fields.get("reason"))?;
+    let result: Value = parse(
+        &visit
+            .api()
+            .send(plan.method, &plan.path, &plan.body)
+            .await?,
+    )
+    .unwrap_or_default();
+    let awaited = result
+        .get("awaited")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let awaited = Vec::from_iter(awaited.filter_map(Value::as_str)).join(", ");
+    let pending = if awaited.is_empty() {
+        String::new()
+    } else {
+        format!(" Not confirmed yet by {awaited}.")
+    };
+    locked(&visit.session.state).notice = Some(format!("Done: {}.{pending}", plan.title));
+    Ok(Redirect::to(&plan.back).into_response())
+}

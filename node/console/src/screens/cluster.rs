@@ -1,0 +1,242 @@
+//! The first screen: current problems, then figures, nodes, history, partitions and the supervision tree.
+
+use caxton_api::{
+    paths,
+    types::{
+        ClusterStatus, LatencyBucket, Member, NodeAlerts, NodeHistory, NodeLoad, Page as List,
+        Partition,
+    },
+};
+use tokio::join;
+
+use super::{ALL, history, node};
+use crate::{
+    findings::{self, State},
+    format,
+    request::url,
+    view::{Block, Cell, Page, Section, Table, Tone},
+    visit::{Fetched, Visit},
+};
+
+/// Partitions in the table; those that are not healthy come first.
+const PARTITIONS_MAX: usize = 32;
+
+pub(super) async fn page(visit: &Visit) -> Fetched<Page> {
+    let (seconds, range) = history::range(visit);
+    let (load, alerts) = (
+        url(paths::LOAD, &[("agents", "10"), ALL]),
+        url(paths::ALERTS, &[ALL]),
+    );
+    let (members, partitions) = (url(paths::MEMBERS, &[ALL]), url(paths::PARTITIONS, &[ALL]));
+    let samples = url(paths::HISTORY, &[("seconds", seconds), ALL]);
+    // First, so that an operator who may not read the cluster is denied once.
+    let loads = visit.get::<List<NodeLoad>>(&load).await?;
+    let (cluster, members, partitions, alerts, samples) = join!(
+        visit.get::<ClusterStatus>(paths::CLUSTER),
+        visit.get::<List<Member>>(&members),
+        visit.get::<List<Partition>>(&partitions),
+        visit.get::<List<NodeAlerts>>(&alerts),
+        visit.get::<List<NodeHistory>>(&samples),
+    );
+    let (members, alerts) = (
+        members.unwrap_or_default().items,
+        alerts.unwrap_or_default().items,
+    );
+    let state = State {
+        cluster: cluster.as_ref().ok(),
+        members: &members,
+        loads: &loads.items,
+        silent: &loads.missing_nodes,
+        alerts: &alerts,
+        now: visit.now(),
+    };
+    let found = findings::of(state);
+    let title = if found.is_empty() {
+        "No problems".to_owned()
+    } else {
+        caxton_api::types::counted(found.len(), "problem")
+    };
+    let mut problems = Section::new("problems", title, "caxton doctor").live();
+    // A node without a cluster reports 404 or 409, which is no problem.
+    if let Some(trouble) = cluster
+        .as_ref()
+        .err()
+        .filter(|trouble| !matches!(trouble.status, 404 | 409))
+    {
+        problems = problems.with(Block::Trouble(trouble.clone()));
+    } else if found.is_empty() {
+        problems = problems.with(Block::Note(
+            Tone::Good,
+            "All nodes answer, their checks pass, and no agent is failing.".to_owned(),
+        ));
+    }
+    if !found.is_empty() {
+        problems = problems.with(Block::Findings(found));
+    }
+    let mut sections = vec![
+        problems,
+        figures(state),
+        nodes(state),
+        history::section(samples, seconds, range),
+    ];
+    if cluster.is_ok() {
+        sections.push(partition_table(partitions));
+    }
+    if !visit.is_update {
+        sections.push(node::tree(visit, &visit.who.node, true).await.half());
+    }
+    Ok(Page::new(
+        "Cluster",
+        cluster.map_or_else(|_alone| visit.who.node.clone(), |cluster| cluster.name),
+        sections,
+    ))
+}
+
+fn figures(state: State<'_>) -> Section {
+    let (loads, mut tiles) = (state.loads, Vec::new());
+    if let Some(cluster) = state.cluster {
+        let all = cluster.alive + cluster.suspect + cluster.down;
+        tiles.push((
+            "State",
+            Cell::text(&cluster.state).toned(Tone::of(&cluster.state)),
+        ));
+        tiles.push((
+            "Nodes alive",
+            Cell::figure(format!("{} of {all}", cluster.alive)),
+        ));
+        tiles.extend(
+            cluster
+                .survives
+                .map(|nodes| ("Nodes that may fail", Cell::count(nodes))),
+        );
+    }
+    tiles.extend([
+        (
+            "Agents",
+            Cell::count(loads.iter().map(|node| node.agents).sum()),
+        ),
+        (
+            "Messages/s",
+            Cell::figure(format::rate(
+                loads.iter().map(|node| node.messages_per_s).sum(),
+            )),
+        ),
+        (
+            "Latency, p99",
+            Cell::micros(LatencyBucket::p99_us(
+                loads.iter().flat_map(|node| node.latencies.clone()),
+            )),
+        ),
+        (
+            "Dead letters",
+            Cell::faults(loads.iter().filter_map(|node| node.dead_letters).sum()),
+        ),
+    ]);
+    Section::new("figures", "Now", "caxton top")
+        .live()
+        .with(Block::Tiles(tiles))
+        .missing(state.silent)
+}
+
+fn nodes(state: State<'_>) -> Section {
+    let mut names = Vec::from_iter(
+        state
+            .members
+            .iter()
+            .map(|member| &member.name)
+            .chain(state.loads.iter().map(|node| &node.name)),
+    );
+    names.sort();
+    names.dedup();
+    let row = |name: &String| {
+        let member = state.members.iter().find(|member| member.name == *name);
+        let load = state.loads.iter().find(|node| node.name == *name);
+        let role = match member {
+            _ if state
+                .cluster
+                .is_some_and(|cluster| cluster.leader.as_ref() == Some(name)) =>
+            {
+                "leader"
+            }
+            Some(member) if member.is_control_node => "control node",
+            _ => "member",
+        };
+        let word = member.map_or("alive", |one| {
+            if one.is_draining && one.state == "alive" {
+                "draining"
+            } else {
+                &one.state
+            }
+        });
+        let figure = |text: Option<String>| Cell::optional(text.as_deref()).styled("figure");
+        vec![
+            Cell::node(name),
+            Cell::state(word),
+            Cell::text(role),
+            figure(load.map(|load| format::count(load.agents))),
+            figure(load.map(|load| format::rate(load.messages_per_s))),
+            Cell::micros(load.and_then(|load| LatencyBucket::p99_us(load.latencies.clone()))),
+            figure(load.and_then(|load| load.memory_bytes).map(format::bytes)),
+            Cell::optional(member.and_then(|member| member.version.as_deref())),
+            Cell::expiry(
+                member.and_then(|member| member.certificate_expires_at.as_deref()),
+                state.now,
+                0,
+            ),
+        ]
+    };
+    let columns = &[
+        "Node",
+        "State",
+        "Role",
+        "Agents",
+        "Messages/s",
+        "p99",
+        "Memory",
+        "Version",
+        "Certificate expires",
+    ];
+    Section::new("nodes", "Nodes", "caxton cluster members -o wide")
+        .live()
+        .with(Table::new("Nodes", columns, names.into_iter().map(row)))
+}
+
+fn partition_table(partitions: Fetched<List<Partition>>) -> Section {
+    let section = Section::new(
+        "partitions",
+        "Partitions",
+        "caxton cluster partitions -o wide",
+    )
+    .live()
+    .half();
+    section.show(partitions, |section, List { mut items, .. }| {
+        items.sort_by_key(|partition| (Tone::of(&partition.state), partition.id));
+        let rows = items.iter().take(PARTITIONS_MAX).map(|partition| {
+            let copies = partition
+                .copies
+                .iter()
+                .map(|copy| match copy.state.as_str() {
+                    "leader" | "current" => copy.node.clone(),
+                    state => format!("{} ({state})", copy.node),
+                });
+            vec![
+                Cell::count(partition.id),
+                Cell::state(&partition.state),
+                Cell::optional(partition.leader.as_deref()).styled("name"),
+                Cell::list(&Vec::from_iter(copies)),
+                Cell::count(partition.agents),
+            ]
+        });
+        let table = Table::new(
+            "Partitions",
+            &["Partition", "State", "Leader", "Copies", "Agents"],
+            rows,
+        );
+        let section = section.with(table.or("None: each agent exists only on its node."));
+        if items.len() > PARTITIONS_MAX {
+            section.note(format!("{PARTITIONS_MAX} of {}.", items.len()))
+        } else {
+            section
+        }
+    })
+}

@@ -1,0 +1,368 @@
+//! Exchanges a password with its code, or an ID token, for an API key that stands for one session of the console.
+//!
+//! Decision: the node that leads verifies both. So attempts and used codes are counted once for the whole cluster, every node
+//! accepts the key, and no member is trusted to say who has signed in. The price: these two ways need a majority.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use axum::{
+    Json,
+    extract::{Request, State},
+    middleware::Next,
+    response::{IntoResponse as _, Response},
+};
+use caxton_actors::ports::unix_ms;
+use caxton_api::{codes, types::SecretText};
+use caxton_audit::EventType;
+use caxton_capabilities::{Name, hex::hex};
+use caxton_config::Identities;
+use caxton_console::{LoggedIn, Login};
+use caxton_control::access::{
+    document::{Access, ChangeError, ChangeRecord, KeyRow},
+    password::{Attempt, PasswordRow, check_strength},
+    service::Author,
+};
+use sha2::{Digest as _, Sha256};
+use tokio::time::{Instant, sleep_until};
+
+use super::ConsoleService;
+use crate::{
+    access::passwords::no_memory,
+    authenticate::origin,
+    extract::{UnauthenticatedRequest, any_body, parse, shown},
+    permit::Shared,
+    problem::{Answer, Failure},
+};
+
+/// The longest request: an ID token of 16 KiB.
+const BYTES_MAX: usize = 32 << 10;
+/// Every refusal of a password takes at least this long, so that its time does not reveal whether the operator exists.
+const REFUSAL: Duration = Duration::from_secs(1);
+const NOT_VALID: &str = "the operator, the password or the code is not valid, or the password is locked after failed attempts";
+
+/// Sends the request to the node that leads.
+pub(crate) async fn at_leader(State(plane): Shared, request: Request, next: Next) -> Response {
+    let origin = origin(&plane, &request);
+    match &plane.forwarding {
+        Some(forwarding) if origin.forwarded_by.is_none() => forwarding
+            .anonymous_to_leader(&origin, request, next)
+            .await
+            .into_response(),
+        _ => next.run(request).await,
+    }
+}
+
+pub(crate) async fn log_in(State(plane): Shared, request: Request) -> Answer<Json<LoggedIn>> {
+    let origin = UnauthenticatedRequest {
+        operation: "sign in to the console".to_owned(),
+        ..origin(&plane, &request)
+    };
+    let (_, body) = any_body(request, &plane, BYTES_MAX).await?;
+    let logged_in = match parse(&body)? {
+        Login::Password {
+            operator,
+            password,
+            code,
+            new_password,
+        } => {
+            let earliest = Instant::now() + REFUSAL;
+            let result = plane
+                .console
+                .by_password(
+                    &origin,
+                    &operator,
+                    Factors {
+                        password,
+                        code,
+                        new_password,
+                    },
+                )
+                .await;
+            if result.is_err() {
+                sleep_until(earliest).await;
+            }
+            result
+        }
+        Login::Oidc { id_token, verifier } => {
+            plane
+                .console
+                .by_id_token(&origin, &id_token.0, &verifier.0)
+                .await
+        }
+    };
+    logged_in.map(Json)
+}
+
+struct Factors {
+    password: SecretText,
+    code: SecretText,
+    new_password: Option<SecretText>,
+}
+
+/// The key of a new session.
+struct SessionKey {
+    name: Name,
+    row: KeyRow,
+    secret: SecretText,
+}
+
+impl SessionKey {
+    fn add_to(&self, access: &mut Access) -> Result<(), ChangeError> {
+        access.add_login(&self.name, self.row.clone())
+    }
+
+    fn issued(self) -> LoggedIn {
+        LoggedIn {
+            name: self.name.to_string(),
+            key: self.secret,
+        }
+    }
+}
+
+impl ConsoleService {
+    /// A key whose name is derived from `unique`.
+    fn key(&self, operator: &Name, groups: BTreeSet<String>, unique: &[u8]) -> SessionKey {
+        let (environment, digest) = (&self.app.environment, Sha256::digest(unique));
+        let secret = environment.credential("cxk1_");
+        let lifetime_ms =
+            u64::try_from(self.app.config.console.session_max.as_millis()).unwrap_or(0);
+        let row = KeyRow {
+            hash: Sha256::digest(secret.as_bytes()).into(),
+            operator: operator.clone(),
+            scopes: Vec::new(),
+            networks: Vec::new(),
+            made: ChangeRecord {
+                by: format!("operator:{operator}"),
+                at_ms: unix_ms(environment.now()),
+                reason: String::new(),
+            },
+            expires_ms: environment.expiry_ms().saturating_add(lifetime_ms),
+            login: Some(groups),
+            revoked: None,
+        };
+        let name = format!("console-{}", hex(digest.get(..8).unwrap_or_default()));
+        SessionKey {
+            name: name
+                .parse()
+                .expect("letters, digits and a hyphen are a name"),
+            row,
+            secret: SecretText(secret.to_string()),
+        }
+    }
+
+    async fn refuse(
+        &self,
+        origin: &UnauthenticatedRequest,
+        actor: &str,
+        reason: &str,
+        public: &str,
+    ) -> Failure {
+        self.record(origin, EventType::AuthenticationFailure, actor, "", reason)
+            .await;
+        Failure::new(codes::UNAUTHENTICATED, public)
+    }
+
+    async fn by_password(
+        &self,
+        origin: &UnauthenticatedRequest,
+        typed: &str,
+        factors: Factors,
+    ) -> Answer<LoggedIn> {
+        let (
+            app,
+            Factors {
+                password,
+                code,
+                new_password,
+            },
+        ) = (&self.app, factors);
+        if let Some(new) = &new_password {
+            check_strength(&new.0, typed).map_err(|weak| Failure::invalid(weak.to_string()))?;
+        }
+        let known = typed.parse::<Name>().ok().and_then(|name| {
+            let row = app.access.in_force().access.operators.get(&name).cloned()?;
+            Some((name, row.password?, row.revoked.is_some()))
+        });
+        let row = known
+            .as_ref()
+            .map_or(PasswordRow::decoy(), |(_, row, _)| row.clone());
+        let (now_ms, salt) = (unix_ms(app.environment.now()), app.environment.bytes());
+        let verify = move || {
+            let verified = row.verify(&password.0, &code.0, now_ms)?;
+            let successor =
+                new_password.map(|new| PasswordRow::create(&new.0, &verified.secret, salt));
+            Some((verified, successor))
+        };
+        // SECURITY: the turn lasts until the attempt is counted.
+        let (verified, _turn) = self.hash(verify).await?;
+        let Some((operator, _, is_revoked)) = known else {
+            // The typed name is not recorded: it may be a password in the wrong field.
+            return Err(self
+                .refuse(
+                    origin,
+                    "unknown",
+                    "no such operator has a password",
+                    NOT_VALID,
+                )
+                .await);
+        };
+        let (actor, (verified, successor)) = (format!("operator:{operator}"), verified.unzip());
+        if is_revoked {
+            let reason = if verified.is_some() {
+                "the operator was revoked"
+            } else {
+                "the password or the code is not valid"
+            };
+            return Err(self.refuse(origin, &actor, reason, NOT_VALID).await);
+        }
+        let successor = successor
+            .flatten()
+            .map(|row| row.ok_or_else(no_memory))
+            .transpose()?;
+        let (key, settings) = (
+            self.key(&operator, BTreeSet::new(), &app.environment.bytes::<16>()),
+            &app.config.console,
+        );
+        let change = |access: &mut Access| {
+            let row = access.password_mut(&operator)?;
+            let attempt = row.attempt(
+                verified.as_ref(),
+                app.environment.expiry_ms(),
+                settings.lockout_attempts,
+                settings.lockout_duration,
+            );
+            if let (Attempt::Accepted, Some(verified)) = (attempt, &verified) {
+                if let Some(successor) = successor.clone() {
+                    let record = ChangeRecord {
+                        reason: "the password was changed".to_owned(),
+                        ..key.row.made.clone()
+                    };
+                    access.set_password(&operator, Some(successor.after(verified)), &record)?;
+                }
+                key.add_to(access)?;
+            }
+            Ok(attempt)
+        };
+        let reason = match app
+            .access
+            .change(
+                Author {
+                    operator: &operator,
+                    force: false,
+                },
+                change,
+            )
+            .await?
+            .answer
+        {
+            Attempt::Accepted => {
+                if successor.is_some() {
+                    self.record(
+                        origin,
+                        EventType::PasswordChanged,
+                        &actor,
+                        "",
+                        "changed with the former one",
+                    )
+                    .await;
+                }
+                return Ok(key.issued());
+            }
+            Attempt::Locking => {
+                let reason = format!(
+                    "the password is locked after {} failed attempts",
+                    settings.lockout_attempts
+                );
+                self.record(origin, EventType::AuthenticationLocked, &actor, "", &reason)
+                    .await;
+                "the password or the code is not valid"
+            }
+            Attempt::Failed => "the password or the code is not valid",
+            Attempt::Locked => "the password is locked",
+        };
+        Err(self.refuse(origin, &actor, reason, NOT_VALID).await)
+    }
+
+    async fn by_id_token(
+        &self,
+        origin: &UnauthenticatedRequest,
+        id_token: &str,
+        verifier: &str,
+    ) -> Answer<LoggedIn> {
+        let app = &self.app;
+        let missing = || {
+            Failure::new(
+                codes::CONFLICT,
+                "the node that leads has no identity provider: set `auth.oidc` on all nodes",
+            )
+        };
+        let provider = self.pages.provider().ok_or_else(missing)?;
+        let claims = match provider
+            .verify(id_token, verifier, unix_ms(app.environment.now()) / 1_000)
+            .await
+        {
+            Ok(claims) => claims,
+            Err(why) => return Err(self.refuse(origin, "unknown", &why, &why).await),
+        };
+        // SECURITY: a subject is unique only at its issuer. With two issuers, an identity must name this one.
+        let has_other_issuer = app
+            .config
+            .jwt
+            .as_ref()
+            .is_some_and(|jwt| jwt.issuer.name() != claims.issuer);
+        let issuer = format!("iss={}", claims.issuer);
+        let access = std::sync::Arc::clone(&app.access.in_force().access);
+        let all = access
+            .operators
+            .iter()
+            .flat_map(|(name, row)| row.identities.iter().map(move |identity| (name, identity)));
+        let identities = Identities::of(all.filter(|(_, identity)| {
+            !has_other_issuer || identity.split(',').any(|claim| claim == issuer)
+        }));
+        let Some(operator) = identities.operator(&claims) else {
+            let prefix = if has_other_issuer {
+                format!("{issuer},")
+            } else {
+                String::new()
+            };
+            let identity = format!("{prefix}sub={}", shown(&claims.subject));
+            let public = format!(
+                "no operator has the identity `{identity}`: an administrator adds it with `caxton operator set NAME --identity`"
+            );
+            return Err(self
+                .refuse(
+                    origin,
+                    "unknown",
+                    &format!("no operator has the identity `{identity}`"),
+                    &public,
+                )
+                .await);
+        };
+        if access
+            .operators
+            .get(operator)
+            .is_none_or(|row| row.revoked.is_some())
+        {
+            let reason = "the operator was revoked";
+            return Err(self
+                .refuse(origin, &format!("operator:{operator}"), reason, reason)
+                .await);
+        }
+        // A flow yields one key: a second one would have the same name.
+        let key = self.key(
+            operator,
+            claims.groups.iter().cloned().collect(),
+            verifier.as_bytes(),
+        );
+        app.access
+            .change(
+                Author {
+                    operator,
+                    force: false,
+                },
+                |access| key.add_to(access),
+            )
+            .await?;
+        Ok(key.issued())
+    }
+}

@@ -1,0 +1,47 @@
+//! Metrics of security alerts and of the export by OTLP.
+
+use prometheus_client::{
+    metrics::{counter::Counter, family::Family},
+    registry::Registry,
+};
+
+use super::counter_of;
+use crate::permit::HandlerContext;
+
+fn family(
+    label: &'static str,
+    counts: impl IntoIterator<Item = (&'static str, u64)>,
+) -> Family<[(&'static str, &'static str); 1], Counter> {
+    let family = Family::<_, Counter>::default();
+    for (value, count) in counts {
+        family.get_or_create(&[(label, value)]).inc_by(count);
+    }
+    family
+}
+
+pub(super) fn register(plane: &HandlerContext, registry: &mut Registry) {
+    registry.register(
+        "caxton_alerts",
+        "Security alerts since the start, by rule",
+        family("rule", plane.alerts.counts()),
+    );
+    let failures = counter_of(plane.alerts.webhook_failures());
+    registry.register(
+        "caxton_alert_webhook_failures",
+        "Failed requests to the receiver of alerts",
+        failures,
+    );
+    let dropped = family(
+        "signal",
+        plane
+            .export
+            .get()
+            .into_iter()
+            .flat_map(|export| export.dropped()),
+    );
+    registry.register(
+        "caxton_otlp_dropped",
+        "Spans, metrics and log records that were not exported",
+        dropped,
+    );
+}

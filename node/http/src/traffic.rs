@@ -1,0 +1,125 @@
+//! Who sends to whom, counted from the hops in the ring of traces. Nothing is counted without a request.
+
+use std::{collections::HashMap, sync::Arc};
+
+use axum::{Json, extract::State};
+use caxton_actors::envelope::Step;
+use caxton_api::{
+    paths,
+    types::{Flow, NodeTraffic, Page},
+};
+use caxton_capabilities::{PolicyAction, Principal, ResourceId, TenantId};
+use caxton_store::history::traces::TraceRing;
+use serde::Deserialize;
+
+use super::{
+    extract::{Caller, QueryParams, name},
+    nodes::own_page,
+    permit::Shared,
+    problem::{Answer, Failure},
+};
+
+const FLOWS_MAX: usize = 1_000;
+
+/// Selects messages.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct TrafficQuery {
+    /// Only messages from or to agents of this tenant.
+    tenant: Option<String>,
+    /// Maximum number of nodes on the page, 1 to 1,000; absent: 100.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+    /// `next` of the previous page.
+    cursor: Option<String>,
+}
+
+/// Lists the numbers of messages between senders and receivers, for each node.
+///
+/// A message is counted on the node on which it ended, while that node has its trace.
+#[utoipa::path(get, path = paths::TRAFFIC, tag = "traces", params(TrafficQuery),
+    responses((status = 200, description = "A page of nodes, by name", body = Page<NodeTraffic>)))]
+pub(super) async fn list_traffic(
+    State(plane): Shared,
+    caller: Caller,
+    QueryParams(query): QueryParams<TrafficQuery>,
+) -> Answer<Json<Page<NodeTraffic>>> {
+    let tenant: Option<TenantId> = query
+        .tenant
+        .as_deref()
+        .map(|text| name("tenant", text))
+        .transpose()?;
+    let node = match &tenant {
+        Some(tenant) => {
+            plane
+                .permit(
+                    &caller,
+                    PolicyAction::Trace,
+                    ResourceId::Tenant(tenant.clone()),
+                )
+                .await?
+        }
+        None => plane.read_node(&caller).await?,
+    };
+    let traces = Arc::clone(&node.traces);
+    let flows = tokio::task::spawn_blocking(move || flows(&traces, tenant.as_ref())).await;
+    let flows =
+        flows.map_err(|error| Failure::internal("reading the traces was interrupted", &error))?;
+    own_page(&node, query.limit, query.cursor.as_deref(), |name| {
+        NodeTraffic { name, flows }
+    })
+}
+
+fn flows(traces: &TraceRing, tenant: Option<&TenantId>) -> Vec<Flow> {
+    let is_wanted = |party: &Principal| {
+        tenant.is_none_or(|tenant| {
+            party
+                .as_agent()
+                .is_some_and(|agent| agent.tenant == *tenant)
+        })
+    };
+    let mut pairs: HashMap<(Principal, Principal), Flow> = HashMap::new();
+    for hops in traces.parts() {
+        let (mut parties, mut ends) = (HashMap::new(), HashMap::new());
+        for hop in &hops {
+            if let Step::Accepted {
+                sender, receiver, ..
+            }
+            | Step::Unsent {
+                sender, receiver, ..
+            } = &hop.step
+                && (is_wanted(sender) || is_wanted(receiver))
+            {
+                parties.insert(hop.message, (sender, receiver));
+            }
+            // Whether the message has failed, and whether it was refused.
+            let end = match hop.step {
+                Step::Handled { .. } | Step::Answered => (false, false),
+                Step::Failed { .. } | Step::DeadLettered { .. } => (true, false),
+                Step::Refused { .. } | Step::Unsent { .. } => (false, true),
+                _ => continue,
+            };
+            ends.insert(hop.message, end);
+        }
+        for (message, (sender, receiver)) in parties {
+            if let Some(&(has_failed, is_refused)) = ends.get(&message) {
+                let flow = pairs.entry((sender.clone(), receiver.clone())).or_default();
+                flow.messages += 1;
+                flow.failed += u64::from(has_failed);
+                flow.refused += u64::from(is_refused);
+            }
+        }
+    }
+    let named = pairs.into_iter().map(|((sender, receiver), flow)| Flow {
+        sender: sender.to_string(),
+        receiver: receiver.to_string(),
+        ..flow
+    });
+    let mut flows = NodeTraffic::merge(vec![NodeTraffic {
+        name: String::new(),
+        flows: named.collect(),
+    }]);
+    flows.truncate(FLOWS_MAX);
+    flows
+}
