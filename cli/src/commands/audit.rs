@@ -4,7 +4,7 @@ use std::{fs, io::BufReader, path::Path};
 
 use caxton_api::{
     paths,
-    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, Whoami},
+    types::{AuditCosignature, AuditHead, AuditLine, AuditProof},
 };
 use caxton_audit::{
     Integrity, KeyKind, Report, SignedCheckpoint, Terms, VerifierKey, VerifyExportError,
@@ -95,15 +95,7 @@ async fn prove(
 ) -> Result<Exit, CliError> {
     let kept = key_file.map(|path| keys(path, KeyKind::Log)).transpose()?;
     let client = app.client()?;
-    let node = match node {
-        Some(node) => node,
-        None => {
-            client
-                .call::<Whoami>(Request::get(paths::WHOAMI))
-                .await?
-                .node
-        }
-    };
+    let node = super::node_or_answering(&client, node).await?;
     let proof: AuditProof = client
         .call(Request::get(paths::fill(
             paths::AUDIT_PROOF,

@@ -3,10 +3,7 @@
 
 use std::path::Path;
 
-use caxton_api::{
-    paths,
-    types::{Reloaded, Whoami},
-};
+use caxton_api::{paths, types::Reloaded};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -63,15 +60,7 @@ pub(super) fn rows(loaded: &config::Loaded) -> Vec<Value> {
 
 async fn reload(app: &App, node: Option<String>) -> Result<Exit, CliError> {
     let client = app.client()?;
-    let node = match node {
-        Some(node) => node,
-        None => {
-            client
-                .call::<Whoami>(Request::get(paths::WHOAMI))
-                .await?
-                .node
-        }
-    };
+    let node = super::node_or_answering(&client, node).await?;
     let request = Request::new(Method::POST, paths::fill(paths::NODE_RELOAD, &[&node]));
     let reloaded: Reloaded = match client.call(request).await {
         Ok(reloaded) => reloaded,

@@ -356,6 +356,17 @@ fn report_done(app: &App, shape: &Shape, answer: &Value, done: &str) -> Result<(
         .item_as(shape, &answer, |_| format!("✓ {done}\n"))
 }
 
+/// The named node, or else the one that answers the client.
+async fn node_or_answering(client: &Client, node: Option<String>) -> Result<String, CliError> {
+    match node {
+        Some(node) => Ok(node),
+        None => Ok(client
+            .call::<Whoami>(Request::get(paths::WHOAMI))
+            .await?
+            .node),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

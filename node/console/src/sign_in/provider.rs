@@ -212,7 +212,7 @@ impl Provider {
         redirect_url: &str,
         verifier: &str,
     ) -> Result<String, String> {
-        // SECURITY: otherwise another page could sign this browser in as somebody else.
+        // SECURITY: otherwise another page could sign this browser in as another operator.
         if verifier.is_empty() || response.get("state") != derived("state", verifier) {
             return Err(
                 "the sign-in was started in another browser or tab, or more than 10 minutes ago"
