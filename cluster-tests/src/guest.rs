@@ -170,6 +170,8 @@ pub fn journal(tag: char, before: &str) -> Result<Vec<u8>> {
 
 /// Traps when the content begins with `!`; for `before` of [`journal`].
 pub const TRAP_ON_BANG: &str = "(if (i32.eq (i32.load8_u (i32.load offset=96 (local.get $m))) (i32.const 0x21)) (then unreachable))";
+/// Runs until it is stopped when the content begins with `!`.
+pub const HANG_ON_BANG: &str = "(loop $hang (br_if $hang (i32.eq (i32.load8_u (i32.load offset=96 (local.get $m))) (i32.const 0x21))))";
 /// Traps on the health message that each new version receives first: its content is `{}`.
 pub const TRAP_ON_HEALTH: &str = "(if (i32.eq (i32.load8_u (i32.load offset=96 (local.get $m))) (i32.const 0x7b)) (then unreachable))";
 

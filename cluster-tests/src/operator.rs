@@ -1,6 +1,6 @@
 //! Calls of the REST API that tests need, as an operator.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use anyhow::{Result, ensure};
 use caxton_api::{
@@ -135,6 +135,28 @@ impl Operator {
         let answer = answer.ok_or_else(|| anyhow::anyhow!("no answer"))?;
         ensure!(answer.performative == "inform", "{answer:?}");
         Ok(answer.content.unwrap_or_default())
+    }
+
+    /// Sends a slow request to a [`journal`](crate::guest::journal), and returns its future answer once the agent was seen
+    /// to handle it. On a busy machine one look can take longer than the message, so then another one is sent.
+    ///
+    /// # Errors
+    /// A request fails, or none is seen in time.
+    pub async fn keep_busy<'a>(
+        &'a self,
+        agent: &'a str,
+    ) -> Result<impl Future<Output = Result<String>> + 'a> {
+        let ask = move || Box::pin(self.ask(message(agent, "request", "~")));
+        let mut answer = ask();
+        let mut seen = pin!(until("the message is being handled", async || {
+            Ok((self.agent(agent).await?.mailbox == 1).then_some(()))
+        }));
+        loop {
+            tokio::select! {
+                seen = &mut seen => return seen.map(|()| answer),
+                early = &mut answer => answer = early.map(|_| ask())?,
+            }
+        }
     }
 
     /// One agent.

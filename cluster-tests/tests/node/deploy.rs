@@ -121,18 +121,10 @@ async fn message_in_progress_finishes_on_the_old_version() -> Result<()> {
         ..deployment(program)
     };
     operator.deploy(AGENT, &with_high_limits(&first)).await?;
-    let slow = operator.ask(message(AGENT, "request", "~"));
-    let change = async {
-        until("the slow message is being handled", async || {
-            let agent = operator.agent(AGENT).await?;
-            Ok((agent.mailbox == 1).then_some(()))
-        })
-        .await?;
-        operator.deploy(AGENT, &with_high_limits(&second)).await?;
-        // This message waits behind the slow one.
-        operator.ask(message(AGENT, "request", "next")).await
-    };
-    let (slow, next) = join(slow, change).await;
+    let slow = operator.keep_busy(AGENT).await?;
+    operator.deploy(AGENT, &with_high_limits(&second)).await?;
+    // This message waits behind the slow one.
+    let (slow, next) = join(slow, operator.ask(message(AGENT, "request", "next"))).await;
     assert_eq!((slow?.as_str(), next?.as_str()), ("A", "B"));
     Ok(())
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use caxton_api::types::Deployment;
 use caxton_cluster_tests::{
     Home, NodeProcess,
-    guest::journal,
+    guest::{HANG_ON_BANG, journal},
     operator::{Operator, durable, message, until},
 };
 use futures_util::future::join;
@@ -15,14 +15,6 @@ use crate::BINARY;
 
 const AGENT: &str = "journal";
 
-/// Waits until the agent handles a message.
-async fn wait_until_handling(operator: &Operator) -> Result<()> {
-    until("the message is being handled", async || {
-        Ok((operator.agent(AGENT).await?.mailbox == 1).then_some(()))
-    })
-    .await
-}
-
 /// A home whose nodes wait long enough for a message in progress, also on a slow machine.
 fn home_with_a_long_grace() -> Result<Home> {
     let mut home = Home::new(BINARY)?;
@@ -30,13 +22,13 @@ fn home_with_a_long_grace() -> Result<Home> {
     Ok(home)
 }
 
-/// A node with an agent that has high limits for processor and wall time.
-async fn node_with_slow_agent(home: &Home) -> Result<(NodeProcess, Operator)> {
+/// A node with a journal that has high limits for processor and wall time.
+async fn node_with_slow_agent(home: &Home, before: &str) -> Result<(NodeProcess, Operator)> {
     let node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,
     };
-    let program = operator.upload(journal('A', "")?).await?;
+    let program = operator.upload(journal('A', before)?).await?;
     let limits = BTreeMap::from([("cpu".to_owned(), 30_000), ("wall".to_owned(), 60_000)]);
     let deployment = Deployment {
         program,
@@ -50,14 +42,10 @@ async fn node_with_slow_agent(home: &Home) -> Result<(NodeProcess, Operator)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn first_stop_signal_waits_for_messages_in_progress() -> Result<()> {
     let home = home_with_a_long_grace()?;
-    let (node, operator) = node_with_slow_agent(&home).await?;
-    let signal = async {
-        wait_until_handling(&operator).await?;
-        node.terminate()
-    };
-    let (answer, signal) = join(operator.ask(message(AGENT, "request", "~")), signal).await;
-    signal?;
-    assert_eq!(answer?, "A", "the sender must receive the answer");
+    let (node, operator) = node_with_slow_agent(&home, "").await?;
+    let answer = operator.keep_busy(AGENT).await?;
+    node.terminate()?;
+    assert_eq!(answer.await?, "A", "the sender must receive the answer");
     assert_eq!(node.wait()?.code(), Some(0), "{}", home.log()?);
     Ok(())
 }
@@ -65,7 +53,7 @@ async fn first_stop_signal_waits_for_messages_in_progress() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_signal_leaves_waiting_durable_messages_to_the_next_start() -> Result<()> {
     let home = home_with_a_long_grace()?;
-    let (node, operator) = node_with_slow_agent(&home).await?;
+    let (node, operator) = node_with_slow_agent(&home, "").await?;
     for _ in 0..40 {
         operator.send(&durable(AGENT, "inform", "~"), None).await?;
     }
@@ -82,9 +70,12 @@ async fn stop_signal_leaves_waiting_durable_messages_to_the_next_start() -> Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn second_stop_signal_forces_the_stop_and_reports_the_loss() -> Result<()> {
     let home = home_with_a_long_grace()?;
-    let (node, operator) = node_with_slow_agent(&home).await?;
+    let (node, operator) = node_with_slow_agent(&home, HANG_ON_BANG).await?;
     let signals = async {
-        wait_until_handling(&operator).await?;
+        until("the message is being handled", async || {
+            Ok((operator.agent(AGENT).await?.mailbox == 1).then_some(()))
+        })
+        .await?;
         node.terminate()?;
         until("the node drains", async || {
             Ok(home.log()?.contains("draining").then_some(()))
@@ -92,7 +83,7 @@ async fn second_stop_signal_forces_the_stop_and_reports_the_loss() -> Result<()>
         .await?;
         node.terminate()
     };
-    let (answer, signals) = join(operator.ask(message(AGENT, "request", "~")), signals).await;
+    let (answer, signals) = join(operator.ask(message(AGENT, "request", "!")), signals).await;
     signals?;
     assert!(
         answer.is_err(),
