@@ -64,6 +64,7 @@ use caxton_api::{
     types::{Agent, Whoami},
 };
 use caxton_capabilities::id::{Address, TenantId};
+use futures_util::future::LocalBoxFuture;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -147,7 +148,12 @@ impl App {
 ///
 /// # Errors
 /// The command failed.
-pub async fn run(app: &App, command: Option<Command>) -> Result<Exit, CliError> {
+pub fn run(app: &App, command: Option<Command>) -> LocalBoxFuture<'_, Result<Exit, CliError>> {
+    // Boxed, or all commands are compiled again for each place that polls the future.
+    Box::pin(dispatch(app, command))
+}
+
+async fn dispatch(app: &App, command: Option<Command>) -> Result<Exit, CliError> {
     let Some(mut command) = command else {
         return help::welcome(app);
     };

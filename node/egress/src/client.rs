@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use caxton_capabilities::WebOrigin;
-use futures_util::{Stream, stream};
+use futures_util::{Stream, future::BoxFuture, stream};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -285,69 +285,74 @@ impl Client {
     }
 
     /// Sends one request, and follows no redirect.
-    pub(crate) async fn send(&self, request: Request<'_>) -> Result<Response, CallFailure> {
-        let Request {
-            method,
-            to,
-            mut headers,
-            body,
-            masker,
-            bytes_max,
-            traffic,
-        } = request;
-        headers
-            .entry(header::USER_AGENT)
-            .or_insert(HeaderValue::from_static(USER_AGENT));
-        if !masker.is_empty() {
-            headers.insert(
-                header::ACCEPT_ENCODING,
-                HeaderValue::from_static("identity"),
-            );
-        }
-        // Servers answer 411 without it.
-        if body.is_empty() && [Method::POST, Method::PUT, Method::PATCH].contains(&method) {
-            headers.insert(header::CONTENT_LENGTH, 0.into());
-        }
-        let uri = to.url.as_str().parse::<Uri>();
-        let uri =
-            uri.map_err(|error| FailureKind::Invalid.because(format!("invalid URL: {error}")))?;
-        traffic.add(to.url.as_str().len() + size(&headers) + body.len(), 0);
-        let mut request = http::Request::new(Full::new(body));
-        (
-            *request.method_mut(),
-            *request.uri_mut(),
-            *request.headers_mut(),
-        ) = (method, uri, headers);
-        let response = self.pool.request(request).await.map_err(|error| {
-            let cause = root_cause(&error);
-            let failed = || {
-                FailureKind::Failed.because(
-                    masker.text(&format!("`{}` sent no valid response: {cause}", to.origin)),
-                )
+    pub(crate) fn send<'a>(
+        &'a self,
+        request: Request<'a>,
+    ) -> BoxFuture<'a, Result<Response, CallFailure>> {
+        Box::pin(async move {
+            let Request {
+                method,
+                to,
+                mut headers,
+                body,
+                masker,
+                bytes_max,
+                traffic,
+            } = request;
+            headers
+                .entry(header::USER_AGENT)
+                .or_insert(HeaderValue::from_static(USER_AGENT));
+            if !masker.is_empty() {
+                headers.insert(
+                    header::ACCEPT_ENCODING,
+                    HeaderValue::from_static("identity"),
+                );
+            }
+            // Servers answer 411 without it.
+            if body.is_empty() && [Method::POST, Method::PUT, Method::PATCH].contains(&method) {
+                headers.insert(header::CONTENT_LENGTH, 0.into());
+            }
+            let uri = to.url.as_str().parse::<Uri>();
+            let uri =
+                uri.map_err(|error| FailureKind::Invalid.because(format!("invalid URL: {error}")))?;
+            traffic.add(to.url.as_str().len() + size(&headers) + body.len(), 0);
+            let mut request = http::Request::new(Full::new(body));
+            (
+                *request.method_mut(),
+                *request.uri_mut(),
+                *request.headers_mut(),
+            ) = (method, uri, headers);
+            let response = self.pool.request(request).await.map_err(|error| {
+                let cause = root_cause(&error);
+                let failed = || {
+                    FailureKind::Failed.because(
+                        masker.text(&format!("`{}` sent no valid response: {cause}", to.origin)),
+                    )
+                };
+                cause.downcast_ref().cloned().unwrap_or_else(failed)
+            })?;
+            let (head, incoming) = response.into_parts();
+            traffic.add(0, size(&head.headers));
+            let headers = masked_headers(
+                &head.headers,
+                &masker,
+                !hyper::body::Body::is_end_stream(&incoming),
+            )?;
+            if hyper::body::Body::size_hint(&incoming).lower() > bytes_max as u64 {
+                return Err(too_large(bytes_max));
+            }
+            let body = Body {
+                incoming,
+                masked: Some(masker.stream()),
+                received: 0,
+                bytes_max,
+                traffic,
             };
-            cause.downcast_ref().cloned().unwrap_or_else(failed)
-        })?;
-        let (head, incoming) = response.into_parts();
-        traffic.add(0, size(&head.headers));
-        let headers = masked_headers(
-            &head.headers,
-            &masker,
-            !hyper::body::Body::is_end_stream(&incoming),
-        )?;
-        if hyper::body::Body::size_hint(&incoming).lower() > bytes_max as u64 {
-            return Err(too_large(bytes_max));
-        }
-        let body = Body {
-            incoming,
-            masked: Some(masker.stream()),
-            received: 0,
-            bytes_max,
-            traffic,
-        };
-        Ok(Response {
-            status: head.status,
-            headers,
-            body,
+            Ok(Response {
+                status: head.status,
+                headers,
+                body,
+            })
         })
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use caxton_consensus::{ProposeError, VoterId};
 use caxton_mesh::{Caller, PeerName};
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -65,41 +66,43 @@ impl ControlState {
     ///
     /// # Cancel safety
     /// A cancelled transaction has an unknown outcome.
-    pub async fn commit(&self, change: Change) -> Result<u64, CommitError> {
-        change.check()?;
-        let deadline = Instant::now() + LEADER_TIMEOUT;
-        loop {
-            if self.stop.is_cancelled() {
-                return Err(CommitError::Stopping);
-            }
-            let role = self.role().borrow().clone();
-            match role {
-                Role::Leader { .. } => {
-                    let part = self.part.borrow().clone();
-                    if let Some(part) = part {
-                        match self.propose(&part, &Entry::Change(change.clone())).await {
-                            Err(ProposalError::NotLeader) => {}
-                            Err(ProposalError::Failed(error)) => return Err(error),
-                            Ok(revision) => return Ok(revision),
+    pub fn commit(&self, change: Change) -> BoxFuture<'_, Result<u64, CommitError>> {
+        Box::pin(async move {
+            change.check()?;
+            let deadline = Instant::now() + LEADER_TIMEOUT;
+            loop {
+                if self.stop.is_cancelled() {
+                    return Err(CommitError::Stopping);
+                }
+                let role = self.role().borrow().clone();
+                match role {
+                    Role::Leader { .. } => {
+                        let part = self.part.borrow().clone();
+                        if let Some(part) = part {
+                            match self.propose(&part, &Entry::Change(change.clone())).await {
+                                Err(ProposalError::NotLeader) => {}
+                                Err(ProposalError::Failed(error)) => return Err(error),
+                                Ok(revision) => return Ok(revision),
+                            }
                         }
                     }
+                    Role::Follower {
+                        leader: Some(leader),
+                    } => match self.forward(&leader, &change).await {
+                        Some(Ok(revision)) => return self.applied(revision).await,
+                        Some(Err(error)) => return Err(error),
+                        None => {}
+                    },
+                    Role::Follower { leader: None } => {}
                 }
-                Role::Follower {
-                    leader: Some(leader),
-                } => match self.forward(&leader, &change).await {
-                    Some(Ok(revision)) => return self.applied(revision).await,
-                    Some(Err(error)) => return Err(error),
-                    None => {}
-                },
-                Role::Follower { leader: None } => {}
+                if Instant::now() >= deadline {
+                    return Err(CommitError::Unavailable);
+                }
+                // Another leader ends the pause.
+                let mut role = self.role();
+                let _changed_or_not = timeout(RETRY, role.changed()).await;
             }
-            if Instant::now() >= deadline {
-                return Err(CommitError::Unavailable);
-            }
-            // Another leader ends the pause.
-            let mut role = self.role();
-            let _changed_or_not = timeout(RETRY, role.changed()).await;
-        }
+        })
     }
 
     /// Sends a transaction to the leader. `None`: it was not executed, and another node may lead.

@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use futures_util::future::BoxFuture;
 use rmcp::{
     RoleClient, ServiceError,
     model::{
@@ -132,35 +133,37 @@ impl Session {
     ///
     /// # Errors
     /// The server cannot be reached or started, or does not speak the protocol.
-    pub async fn open(
-        client: &Client,
-        endpoint: &Endpoint,
-        secret: Option<&SecretValue>,
+    pub fn open<'a>(
+        client: &'a Client,
+        endpoint: &'a Endpoint,
+        secret: Option<&'a SecretValue>,
         masker: Masker,
-    ) -> Result<Self, CallFailure> {
-        let newest = || vec![ProtocolVersion::V_2026_07_28];
-        let either = ClientLifecycleMode::Auto {
-            preferred_versions: newest(),
-            legacy_version: Some(ProtocolVersion::V_2025_11_25),
-        };
-        let open = |lifecycle| {
-            Box::pin(Self::open_as(
-                lifecycle,
-                client,
-                endpoint,
-                secret,
-                masker.clone(),
-            ))
-        };
-        let opened = match open(either).await {
-            // A server that needs more than 10 s to start has read the first requests of both revisions.
-            Err(OpenError::Revision(_)) => {
-                let preferred_versions = newest();
-                open(ClientLifecycleMode::Discover { preferred_versions }).await
-            }
-            opened => opened,
-        };
-        opened.map_err(|(OpenError::Revision(failure) | OpenError::Other(failure))| failure)
+    ) -> BoxFuture<'a, Result<Self, CallFailure>> {
+        Box::pin(async move {
+            let newest = || vec![ProtocolVersion::V_2026_07_28];
+            let either = ClientLifecycleMode::Auto {
+                preferred_versions: newest(),
+                legacy_version: Some(ProtocolVersion::V_2025_11_25),
+            };
+            let open = |lifecycle| {
+                Box::pin(Self::open_as(
+                    lifecycle,
+                    client,
+                    endpoint,
+                    secret,
+                    masker.clone(),
+                ))
+            };
+            let opened = match open(either).await {
+                // A server that needs more than 10 s to start has read the first requests of both revisions.
+                Err(OpenError::Revision(_)) => {
+                    let preferred_versions = newest();
+                    open(ClientLifecycleMode::Discover { preferred_versions }).await
+                }
+                opened => opened,
+            };
+            opened.map_err(|(OpenError::Revision(failure) | OpenError::Other(failure))| failure)
+        })
     }
 
     async fn open_as(
@@ -275,55 +278,60 @@ impl Session {
     ///
     /// # Errors
     /// The server fails, or has too many or too large descriptions.
-    pub async fn list(&self) -> Result<Vec<Description>, CallFailure> {
-        let (mut tools, mut cursor) = (Vec::new(), None);
-        let excess =
-            |what: String| FailureKind::TooLarge.because(format!("the tool's server lists {what}"));
-        for _ in 0..PAGES_MAX {
-            self.allowance.refill();
-            // Not `list_tools`, which has a cache that the server controls.
-            let request =
-                ListToolsRequest::with_param(PaginatedRequestParams::default().with_cursor(cursor));
-            let page = match self
-                .service
-                .send_request(ClientRequest::ListToolsRequest(request))
-                .await
-            {
-                Ok(ServerResult::ListToolsResult(page)) => page,
-                Ok(_) => return Err(self.failure(&ServiceError::UnexpectedResponse)),
-                Err(error) => return Err(self.failure(&error)),
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<Description>, CallFailure>> {
+        Box::pin(async move {
+            let (mut tools, mut cursor) = (Vec::new(), None);
+            let excess = |what: String| {
+                FailureKind::TooLarge.because(format!("the tool's server lists {what}"))
             };
-            for tool in page.tools {
-                let mut input_schema = Value::Object(Arc::unwrap_or_clone(tool.input_schema));
-                self.masker.json(&mut input_schema);
-                let description = self.masker.text(&tool.description.unwrap_or_default());
-                if description.len() + input_schema.to_string().len() > DESCRIPTION_BYTES_MAX {
-                    return Err(excess(format!(
-                        "a description of more than {DESCRIPTION_BYTES_MAX} bytes"
-                    )));
+            for _ in 0..PAGES_MAX {
+                self.allowance.refill();
+                // Not `list_tools`, which has a cache that the server controls.
+                let request = ListToolsRequest::with_param(
+                    PaginatedRequestParams::default().with_cursor(cursor),
+                );
+                let page = match self
+                    .service
+                    .send_request(ClientRequest::ListToolsRequest(request))
+                    .await
+                {
+                    Ok(ServerResult::ListToolsResult(page)) => page,
+                    Ok(_) => return Err(self.failure(&ServiceError::UnexpectedResponse)),
+                    Err(error) => return Err(self.failure(&error)),
+                };
+                for tool in page.tools {
+                    let mut input_schema = Value::Object(Arc::unwrap_or_clone(tool.input_schema));
+                    self.masker.json(&mut input_schema);
+                    let description = self.masker.text(&tool.description.unwrap_or_default());
+                    if description.len() + input_schema.to_string().len() > DESCRIPTION_BYTES_MAX {
+                        return Err(excess(format!(
+                            "a description of more than {DESCRIPTION_BYTES_MAX} bytes"
+                        )));
+                    }
+                    tools.push(Description {
+                        name: self.masker.text(&tool.name),
+                        description,
+                        input_schema,
+                    });
                 }
-                tools.push(Description {
-                    name: self.masker.text(&tool.name),
-                    description,
-                    input_schema,
-                });
+                if tools.len() > TOOLS_MAX {
+                    return Err(excess(format!("more than {TOOLS_MAX} tools")));
+                }
+                cursor = page.next_cursor;
+                if cursor.is_none() {
+                    let is_plain =
+                        |byte: u8| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte);
+                    tools.retain(|tool| {
+                        (1..=NAME_BYTES_MAX).contains(&tool.name.len())
+                            && tool.name.bytes().all(is_plain)
+                    });
+                    tools.sort_by(|one, other| one.name.cmp(&other.name));
+                    tools.dedup_by(|one, other| one.name == other.name);
+                    return Ok(tools);
+                }
             }
-            if tools.len() > TOOLS_MAX {
-                return Err(excess(format!("more than {TOOLS_MAX} tools")));
-            }
-            cursor = page.next_cursor;
-            if cursor.is_none() {
-                let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte);
-                tools.retain(|tool| {
-                    (1..=NAME_BYTES_MAX).contains(&tool.name.len())
-                        && tool.name.bytes().all(is_plain)
-                });
-                tools.sort_by(|one, other| one.name.cmp(&other.name));
-                tools.dedup_by(|one, other| one.name == other.name);
-                return Ok(tools);
-            }
-        }
-        Err(excess(format!("more than {PAGES_MAX} pages")))
+            Err(excess(format!("more than {PAGES_MAX} pages")))
+        })
     }
 
     async fn validated(
@@ -354,41 +362,48 @@ impl Session {
     ///
     /// # Errors
     /// The arguments are invalid, the server fails, or the result is too large. An error of the tool itself is a result.
-    pub async fn call(&self, request: ToolRequest<'_>) -> Result<String, CallFailure> {
-        let arguments = self.validated(request.tool, request.arguments).await?;
-        let meta = json!({ IDEMPOTENCY_META: request.idempotency_key, "traceparent": request.traceparent });
-        let parameters =
-            json!({ "name": request.tool.name, "arguments": arguments, "_meta": meta });
-        let malformed = |error: serde_json::Error| FailureKind::Invalid.because(error.to_string());
-        let parameters: CallToolRequestParams =
-            serde_json::from_value(parameters).map_err(malformed)?;
-        self.allowance.refill();
-        request.traffic.add(request.arguments.len(), 0);
-        let result = match self.service.call_tool_once(parameters).await {
-            Ok(CallToolResponse::Complete(result)) => result,
-            Ok(_) => {
-                return Err(FailureKind::Failed.because(
-                    "the tool asks for more input or starts a task, which agents cannot answer",
-                ));
+    pub fn call<'a>(
+        &'a self,
+        request: ToolRequest<'a>,
+    ) -> BoxFuture<'a, Result<String, CallFailure>> {
+        Box::pin(async move {
+            let arguments = self.validated(request.tool, request.arguments).await?;
+            let meta = json!({ IDEMPOTENCY_META: request.idempotency_key, "traceparent": request.traceparent });
+            let parameters =
+                json!({ "name": request.tool.name, "arguments": arguments, "_meta": meta });
+            let malformed =
+                |error: serde_json::Error| FailureKind::Invalid.because(error.to_string());
+            let parameters: CallToolRequestParams =
+                serde_json::from_value(parameters).map_err(malformed)?;
+            self.allowance.refill();
+            request.traffic.add(request.arguments.len(), 0);
+            let result = match self.service.call_tool_once(parameters).await {
+                Ok(CallToolResponse::Complete(result)) => result,
+                Ok(_) => {
+                    return Err(FailureKind::Failed.because(
+                        "the tool asks for more input or starts a task, which agents cannot answer",
+                    ));
+                }
+                Err(error) => return Err(self.failure(&error)),
+            };
+            let mut document =
+                json!({ "content": result.content, "isError": result.is_error.unwrap_or(false) });
+            if let Some((members, structured)) =
+                document.as_object_mut().zip(result.structured_content)
+            {
+                members.insert("structuredContent".to_owned(), structured);
             }
-            Err(error) => return Err(self.failure(&error)),
-        };
-        let mut document =
-            json!({ "content": result.content, "isError": result.is_error.unwrap_or(false) });
-        if let Some((members, structured)) = document.as_object_mut().zip(result.structured_content)
-        {
-            members.insert("structuredContent".to_owned(), structured);
-        }
-        self.masker.json(&mut document);
-        let text = document.to_string();
-        request.traffic.add(0, text.len());
-        if text.len() > request.bytes_max {
-            let failure = too_large(request.bytes_max);
-            return Err(failure.kind.because(format!(
-                "{failure}, which is the agent's limit `external_bytes`"
-            )));
-        }
-        Ok(text)
+            self.masker.json(&mut document);
+            let text = document.to_string();
+            request.traffic.add(0, text.len());
+            if text.len() > request.bytes_max {
+                let failure = too_large(request.bytes_max);
+                return Err(failure.kind.because(format!(
+                    "{failure}, which is the agent's limit `external_bytes`"
+                )));
+            }
+            Ok(text)
+        })
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use caxton_mesh::membership::State as MemberState;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::MutexGuard;
 
 use super::{
@@ -128,18 +128,23 @@ impl Ca {
     ///
     /// # Errors
     /// Nothing was changed, or the outcome is unknown: then this CA is closed, and the next one shows it.
-    pub(crate) async fn publish_access(&self, access: Vec<u8>) -> Result<(), CaServiceError> {
-        let roster = self.roster.lock().await;
-        let signed = self.sign(&roster, access.clone(), false).await?;
-        let signed = signed.ok_or(CaServiceError::State)?;
-        let rows = vec![
-            (ACCESS.to_owned(), Some(access.clone())),
-            (STATE.to_owned(), Some(signed.bytes.clone())),
-        ];
-        self.rows.commit(rows).await?;
-        *self.access.lock().unwrap_or_else(PoisonError::into_inner) = access;
-        self.show(signed);
-        Ok(())
+    pub(crate) fn publish_access(
+        &self,
+        access: Vec<u8>,
+    ) -> BoxFuture<'_, Result<(), CaServiceError>> {
+        Box::pin(async move {
+            let roster = self.roster.lock().await;
+            let signed = self.sign(&roster, access.clone(), false).await?;
+            let signed = signed.ok_or(CaServiceError::State)?;
+            let rows = vec![
+                (ACCESS.to_owned(), Some(access.clone())),
+                (STATE.to_owned(), Some(signed.bytes.clone())),
+            ];
+            self.rows.commit(rows).await?;
+            *self.access.lock().unwrap_or_else(PoisonError::into_inner) = access;
+            self.show(signed);
+            Ok(())
+        })
     }
 
     /// Sends the published state to every reachable member, and waits until each has it in force. The others learn of
