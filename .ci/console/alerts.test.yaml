@@ -13,7 +13,9 @@ tests:
       - {series: 'caxton_messages_failed_total{job="good",instance="a"}', values: 0+1x90}
       - {series: 'caxton_messages_refused_total{job="good",instance="a"}', values: 0x90}
       - {series: 'caxton_dead_letters{job="good",instance="a"}', values: 7x90}
-      - {series: 'caxton_alerts_total{job="good",instance="a",rule="privilege-change"}', values: 0+1x90}
+      - {series: 'caxton_last_alert_timestamp_seconds{job="good",instance="a",rule="privilege-change"}', values: 0+60x90}
+      - {series: 'caxton_last_alert_timestamp_seconds{job="good",instance="a",rule="password-locked"}', values: 0x60 3600x30}
+      - {series: 'up{job="caxton-new",instance="never scraped"}', values: 0x90}
       - {series: 'up{job="bad",instance="gone"}', values: 1x9 0x80}
       - {series: 'caxton_store_trouble{job="bad",instance="gone"}', values: 0x9}
       - {series: 'caxton_members{job="bad",instance="b",state="down"}', values: 1x90}
@@ -35,11 +37,11 @@ tests:
       - {series: 'caxton_messages_stored{job="bad",instance="b"}', values: 0+100x90}
       - {series: 'caxton_dead_letters{job="bad",instance="b"}', values: 0+1x90}
       - {series: 'caxton_canaries_rolled_back_total{job="bad",instance="b"}', values: 0x85 1x5}
-      - {series: 'caxton_alerts_total{job="bad",instance="b",rule="revoked-credential"}', values: 0x85 1x5}
-      - {series: 'caxton_alerts_total{job="bad",instance="b",rule="repeated-denials"}', values: 0x85 1x5}
+      - {series: 'caxton_last_alert_timestamp_seconds{job="bad",instance="b",rule="revoked-credential"}', values: _x85 5090x5}
+      - {series: 'caxton_last_alert_timestamp_seconds{job="bad",instance="b",rule="repeated-denials"}', values: 0x85 5100x5}
       - {series: 'caxton_alert_webhook_failures_total{job="bad",instance="b"}', values: 0+1x90}
       - {series: 'caxton_audit_gap_seconds{job="bad",instance="b"}', values: 3x90}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertstate="firing"})
         eval_time: 90m
-        exp_samples: [{labels: '{job="bad"}', value: 20}]
+        exp_samples: [{labels: '{job="bad"}', value: 20}, {labels: '{job="caxton-new"}', value: 1}]

@@ -24,8 +24,8 @@ export async function furnish(cluster) {
 }
 
 // A durable message that fails until the mailer has the key `address`.
-export async function deadLetter(cluster, content = "trap-unless address") {
-  const { message } = await cluster.send("shop/mailer", content, { delivery: "at-least-once", wait_ms: undefined });
+export async function deadLetter(cluster, content = "trap-unless address", to = "shop/mailer") {
+  const { message } = await cluster.send(to, content, { delivery: "at-least-once", wait_ms: undefined });
   await until("the message is a dead letter", async () => (await cluster.get("/dead-letters")).items.some((one) => one.message === message));
   return message;
 }

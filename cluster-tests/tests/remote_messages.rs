@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 use anyhow::{Result, ensure};
 use caxton_api::{
     paths::{self, fill},
-    types::{Deployment, MessageStatus, Trace},
+    types::{Deployment, MessageStatus, Page, Trace, TraceSummary},
 };
 use caxton_cli::client::Request;
 use caxton_cluster_tests::{
@@ -145,6 +145,86 @@ async fn trace_has_the_steps_of_both_nodes_and_their_order() -> Result<()> {
     let causes: Vec<_> = trace.messages.iter().map(|one| one.cause.clone()).collect();
     assert_eq!(causes, expected);
     assert!(!trace.truncated);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_finds_each_trace_once_and_whole_by_the_hops_of_any_node() -> Result<()> {
+    // More parts than the nodes exchange at once.
+    const TRACES: u64 = 110;
+    let cluster = cluster().await?;
+    let (one, two) = (
+        operator(&cluster.home, "dev")?,
+        operator(&cluster.home, "node-2")?,
+    );
+    deploy(&two, "other", &[Action::Send("tool")]).await?;
+    deploy(&one, "front", &[Action::Send("other")]).await?;
+    let mut sent = vec![
+        one.send(&durable("default/front", "inform", "x"), None)
+            .await?,
+    ];
+    handled(&one, 1).await?;
+    for _ in 1..TRACES {
+        sent.push(
+            one.send(&durable("default/asker", "inform", "x"), None)
+                .await?,
+        );
+    }
+    handled(&one, TRACES).await?;
+    let search = async |filters: &[(&'static str, &str)]| -> Result<Vec<TraceSummary>> {
+        let request = Request::get(paths::TRACES).query("limit", 7);
+        let request =
+            (filters.iter()).fold(request, |request, (name, value)| request.query(name, value));
+        let (mut found, mut cursor) = (Vec::new(), None::<String>);
+        loop {
+            let page: Page<TraceSummary> = two
+                .client
+                .call(request.clone().query_if("cursor", cursor))
+                .await?;
+            ensure!(
+                page.missing_nodes.is_empty() && page.items.len() <= 7,
+                "{page:?}"
+            );
+            found.extend(
+                page.items
+                    .into_iter()
+                    .filter(|trace| trace.sender.starts_with("operator:")),
+            );
+            cursor = page.next;
+            if cursor.is_none() {
+                return Ok(found);
+            }
+        }
+    };
+    let all = search(&[("agent", "default/tool")]).await?;
+    let [mut listed, mut expected] = [
+        Vec::from_iter(all.iter().map(|trace| &trace.trace)),
+        Vec::from_iter(sent.iter().map(|sent| &sent.trace)),
+    ];
+    listed.sort();
+    expected.sort();
+    assert_eq!(listed, expected);
+    assert!(all.iter().all(|trace| trace.messages == 3), "{all:?}");
+
+    // Only the first node has the rule of the first message, and only its part begins with that message.
+    let found = search(&[
+        ("agent", "default/other"),
+        ("rule", "owner"),
+        ("state", "handled"),
+    ])
+    .await?;
+    let found = Vec::from_iter(
+        found
+            .iter()
+            .map(|trace| (trace.receiver.as_str(), trace.messages)),
+    );
+    assert_eq!(found, [("default/front", 3)]);
+    let conversation = sent.first().map_or("", |sent| &sent.conversation);
+    assert!(
+        search(&[("conversation", conversation), ("agent", "default/helper")])
+            .await?
+            .is_empty()
+    );
     Ok(())
 }
 

@@ -3,7 +3,7 @@ groups:
   - name: caxton-availability
     rules:
       - alert: CaxtonNodeUnreachable
-        expr: up == 0 and on (job, instance) max_over_time(caxton_store_trouble[1d]) >= 0
+        expr: up{job=~"caxton.*"} == 0 or (up == 0 and on (job, instance) max_over_time(caxton_store_trouble[1d]) >= 0)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -80,7 +80,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Agents on {{ $labels.instance }} should run and do not: {{ $value }}"
-          command: caxton agent list --state failed
+          command: caxton top --sort mailbox
       - alert: CaxtonMessagesFail
         expr: (rate(caxton_messages_failed_total[5m]) + rate(caxton_messages_refused_total[5m])) / rate(caxton_messages_accepted_total[5m]) > 0.05
         for: 5m
@@ -118,13 +118,13 @@ groups:
   - name: caxton-security
     rules:
       - alert: CaxtonSecurityAlert
-        expr: increase(caxton_alerts_total{rule=~"revoked-credential|password-locked|audit-doubted"}[10m]) > 0
+        expr: time() - caxton_last_alert_timestamp_seconds{rule=~"revoked-credential|password-locked|audit-doubted"} < 600
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has raised the alert {{ $labels.rule }}"
           command: caxton audit list --type administration.alert_raised
       - alert: CaxtonRepeatedDenials
-        expr: increase(caxton_alerts_total{rule="repeated-denials"}[10m]) > 0
+        expr: time() - caxton_last_alert_timestamp_seconds{rule="repeated-denials"} < 600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has denied one actor repeatedly"

@@ -78,15 +78,22 @@ export default async function (test, { cluster, browser, keys, order }) {
     await shows(page, "#limits", "memory_bytes");
     await cluster.send("shop/billing", "log invoice 4711 is paid");
     await shows(page, ".log div", "invoice 4711 is paid");
+    const { trace } = await cluster.send("shop/billing", "log pay \u202eevil");
+    await shows(page, ".log div", "pay \\u{202e}evil");
+    await shows(await open(trace), "#log tr", /shop\/billing.*pay \\u\{202e\}evil/s);
     await until("the latency is shown", async () => {
       await cluster.send("shop/billing", "say hello");
       return /p99\s+[\d.]+ [µm]?s/.test(await page.locator("#load").innerText());
     });
-    await act(page, "Roll back to version 1", "version 1");
+    await act(page, "Roll back to version 1", "environment.CURRENCY");
     assert.deepEqual((await cluster.get("/tenants/shop/agents/billing")).settings.environment ?? {}, {});
     await act(page, "Stop shop/billing", "stop");
     await shows(page, "#load", "stopped");
     await act(page, "Start shop/billing", "start");
+    await shows(page, "#load", "running");
+    await act(page, "Revoke shop/billing", "shop/billing");
+    await shows(page, "#load", "suspended");
+    await act(page, "Reinstate shop/billing", "shop/billing");
     await shows(page, "#load", "running");
   });
 
@@ -133,6 +140,9 @@ export default async function (test, { cluster, browser, keys, order }) {
     await act(page, "Abort the canary lab/trial", /./);
     const { canary, version } = await cluster.get(path);
     assert.deepEqual([canary.state, version], ["rolled-back", 2]);
+    await shows(page, "#versions tr", "(canary, rolled-back)");
+    const again = () => fetch("/console/actions/abort-canary", { method: "POST", body: new URLSearchParams({ target: "lab/trial@1" }) }).then(({ status }) => status);
+    assert.equal(await page.evaluate(again), 409, "a canary that has ended is not aborted");
     await cluster.api("DELETE", path);
     await shows(page, "#live", "Out of date");
     await cluster.api("POST", "/dead-letters/purge", { tenant: "lab" });
@@ -266,7 +276,7 @@ export default async function (test, { cluster, browser, keys, order }) {
     await cluster.api("PUT", "/tenants/other/agents/own", { program: "demo:echo" });
     const tenant = await open(undefined, { key: await cluster.operator("carol", ["operator@other"]) });
     assert.deepEqual(await tenant.locator("#agents tbody td:first-child").allInnerTexts(), ["other/own"]);
-    for (const screen of ["all-agents", "conversations", "dead-letters", "cluster"]) {
+    for (const screen of ["all-agents", "conversations", "traces", "dead-letters", "cluster"]) {
       await tenant.goto(`/console/${screen}`);
       assert.doesNotMatch(await tenant.locator("main").innerText(), /shop\//, screen);
     }
@@ -280,6 +290,33 @@ export default async function (test, { cluster, browser, keys, order }) {
     await shows(auditor, "#events tr", /success\s*builtin\/owner/);
     const designer = await open("other/own", { key: await cluster.operator("dora", ["agent-designer@other"]) });
     await shows(designer, "#versions tr", "current");
+  });
+
+  await test("a tenant's developer sees only its part of a trace, and a dead letter without its content", async () => {
+    const deploy = (name, more) => cluster.api("PUT", `/tenants/${name.replace("/", "/agents/")}`, { program: "demo:script", limits: { cpu: 2000, wall: 20000 }, ...more });
+    const permit = (from, to) => `@id("to-${to.split("/")[0]}") permit (principal == Agent::"${from}", action == Action::"send", resource == Agent::"${to}");`;
+    await cluster.api("PUT", "/policies/bridge", { text: permit("north/outer", "south/desk") + permit("south/desk", "north/outer") });
+    await deploy("north/inner");
+    await deploy("north/outer", { rights: ["send north/*", "send south/*"] });
+    await deploy("south/desk", { rights: ["send north/*"] });
+    const key = await cluster.operator("erik", ["project-manager@south"]);
+    const { trace } = await until("the message crosses the tenants", async () => {
+      const sent = await cluster.send("north/inner", "ask outer ask south/desk say arrived");
+      return sent.answer?.content.endsWith("arrived") && sent;
+    });
+    const page = await open(trace, { key });
+    await shows(page, "#sequence .note", /in [\d.]+ [µm]?s\. Messages between agents that you may not trace are not shown/);
+    for (const query of ["", "?agent=south/desk"]) {
+      await page.goto(`/console/traces${query}`);
+      await shows(page, "#traces tr", /north\/outer\s*south\/desk/);
+      assert.doesNotMatch(await page.locator("main").innerText(), /north\/inner|shop\//);
+    }
+    assert.doesNotMatch(await cluster.caxton("trace list --tenant south"), /shop\//);
+    const message = await deadLetter(cluster, "trap\nsay private", "south/desk");
+    assert.equal((await page.goto(`/console/dead-letters/${message}`)).status(), 200);
+    assert.doesNotMatch(await page.locator("main").innerText(), /private/);
+    await cluster.api("POST", "/dead-letters/purge", {});
+    for (const name of ["north/inner", "north/outer", "south/desk"]) await cluster.api("DELETE", `/tenants/${name.replace("/", "/agents/")}`);
   });
 
   await test("a node that is not watched does nothing for the console", async () => {

@@ -51,8 +51,9 @@ export default async function (test, { cluster, browser }) {
 
   await test("every screen works while a node is down, and names it", async (context) => {
     const page = await signIn(browser, cluster);
+    await cluster.caxton("agent deploy demo:echo --name pinned --node node-1");
     await first.kill();
-    await shows(page, "main section:first-child .findings li", /critical\s*node-1 is down.*caxton cluster members/s);
+    await shows(page, "main section:first-child .findings li", /critical\s*node-1 is down with 1 pinned agent.*caxton cluster members/s);
     await shows(page, "#figures", "2 of 3");
     await tour(page, context);
     await page.goto("/console/audit");
@@ -68,6 +69,7 @@ export default async function (test, { cluster, browser }) {
     await third.kill();
     const page = await signIn(browser, cluster);
     await shows(page, ".findings li", "reaches no majority");
+    await shows(page, ".findings li a", /^node-3 is down: start it$/);
     await audit(page);
     await page.goto("/console/emergency");
     await shows(page, "#freeze", "sudo caxton --local");

@@ -17,13 +17,16 @@ export default async function (test, { cluster, browser, receiver, otlp, order }
     for (const used of ["cxk1_unknown", key]) assert.equal((await cluster.request("GET", "/api/v1/whoami", { key: used })).status, 401);
     const delivered = (rule, subject, text) =>
       until(`the alert ${rule}`, () => receiver.events.find((event) => event.type === `caxton.alert.${rule}` && event.subject.match(subject) && event.data.text.match(text)));
-    await delivered("privilege-change", "operator:", /has set the roles of operator:oscar: roles \S+; groups none$/);
+    await delivered("privilege-change", "operator:", /has set the access of operator:oscar: roles \S+; groups none$/);
+    for (const identity of ["sub=first", "sub=second"]) await cluster.api("PUT", "/operators/olga", { identities: [identity] });
+    await delivered("privilege-change", "operator:", /operator:olga: identities added: sub=second; identities deleted: sub=first; roles/);
     await delivered("repeated-denials", "operator:mallory", "denied 12 times");
     const { specversion, source, data, id, sequence } = await delivered("revoked-credential", credential, /the API key was revoked, key:\S+ of operator:oscar/);
     assert.deepEqual([specversion, source, data.severity, data.address], ["1.0", cluster.node.spiffe_id, "high", "127.0.0.1"]);
     const { event } = await cluster.get(`/nodes/${data.node}/audit/proofs/${sequence}`);
     assert.deepEqual([event.event_type, event.leaf], ["administration.alert_raised", id]);
     assert.deepEqual(receiver.events.find((one) => one.id === receiver.refused.id), receiver.refused, "a refused alert is sent again");
+    assert.match((await cluster.request("GET", "/metrics")).text, /^caxton_last_alert_timestamp_seconds\{rule="revoked-credential"\} \d{10}$/m);
     const page = await signIn(browser, cluster);
     await shows(page, ".findings li", `Security alert`);
     await page.goto("/console/alerts");
@@ -72,5 +75,6 @@ export default async function (test, { cluster, browser, receiver, otlp, order }
     const late = ["caxton_external_calls_total", "caxton_mesh_refused_total", "caxton_gateway_refused_total"];
     const used = (JSON.stringify(queries) + config("prometheus/alerts.yaml")).match(/\b(caxton|process)_\w+/g);
     assert.deepEqual(used.filter((name) => !known.includes(name) && !late.includes(name)), []);
+    for (const [, words] of config("prometheus/alerts.yaml").matchAll(/command: caxton (.*)/g)) await cluster.caxton(`${words} --help`);
   });
 }

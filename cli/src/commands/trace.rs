@@ -33,7 +33,9 @@ pub(super) async fn run(app: &App, command: TraceCommand) -> Result<Exit, CliErr
                 .agent
                 .map(|name| super::address(&client.target().tenant, &name))
                 .transpose()?;
+            let tenant = app.global.tenant.as_ref().filter(|_| agent.is_none());
             let search = Request::get(paths::TRACES)
+                .query_if("tenant", tenant)
                 .query_if("agent", agent)
                 .query_if("conversation", filter.conversation)
                 .query_if("state", filter.state)

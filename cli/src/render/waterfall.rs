@@ -67,6 +67,9 @@ pub fn render(trace: &Trace, width: Option<usize>, wide: bool) -> String {
     if trace.truncated {
         text.push_str(TRUNCATED);
     }
+    if trace.has_hidden {
+        text.push_str("messages between agents that you may not trace are not shown\n");
+    }
     text
 }
 
@@ -326,6 +329,7 @@ mod tests {
     fn trace() -> Trace {
         Trace {
             trace: "4bf92f35".into(),
+            has_hidden: false,
             started_at: "2026-11-21T12:00:00Z".into(),
             took_us: 1_000,
             messages: vec![

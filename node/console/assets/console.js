@@ -100,9 +100,12 @@
         const row = part("div", "", "");
         const tone = { error: "bad", warn: "warning", node: "warning" }[line.level] ?? "plain";
         row.append(part("time", line.at.slice(0, 23).replace("T", " "), ""), " ", part("span", line.level.padEnd(5), tone), " ");
-        row.append(part("bdi", line.text, ""));
+        // These characters change the direction of reading, so that a text can look like another.
+        row.append(part("bdi", line.text.replace(/[\u202a-\u202e\u2066-\u2069]/g, (mark) => `\\u{${mark.charCodeAt(0).toString(16)}}`), ""));
         if (line.trace) {
           row.append(" ", Object.assign(part("a", "trace", ""), { href: `/console/traces/${encodeURIComponent(line.trace)}` }));
+          // One stop of the tab key for all lines of a trace.
+          if (log.lastElementChild?.lastElementChild.href === row.lastElementChild.href) row.lastElementChild.tabIndex = -1;
         }
         log.append(row);
         if (log.childElementCount > LOG_LINES_MAX) log.firstElementChild.remove();

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use caxton_api::{
     codes,
     paths::{self, fill},
-    types::DryRun,
+    types::{Agent, DryRun},
 };
 use http::Method;
 use serde_json::{Value, json};
@@ -69,28 +69,20 @@ fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
     Ok(match name {
         "start" => post("Start {}", "agent start {}", paths::AGENT_START, agent),
         "stop" => post("Stop {}", "agent stop {}", paths::AGENT_STOP, agent),
-        "rollback" => {
+        "rollback" | "abort-canary" => {
             let version: u64 = version
                 .parse()
                 .map_err(|_other| trouble(codes::INVALID_VALUE, "the version is not a number"))?;
-            let (title, command) = (
-                format!("Roll {{}} back to version {version}"),
-                format!("agent rollback {{}} --to {version}"),
-            );
+            let title = match name {
+                "rollback" => format!("Roll {{}} back to version {version}"),
+                _ => "Abort the canary of {}".to_owned(),
+            };
+            let command = format!("agent rollback {{}} --to {version}");
             Plan {
                 body: json!({ "version": version }),
                 ..post(&title, &command, paths::AGENT_ROLLBACK, agent)
             }
         }
-        "abort-canary" => Plan {
-            body: json!({ "version": version.parse::<u64>().ok() }),
-            ..post(
-                "Abort the canary of {}",
-                "agent rollback {}",
-                paths::AGENT_ROLLBACK,
-                agent,
-            )
-        },
         "revoke-agent" => revoke("agent", agent),
         "reinstate-agent" => post(
             "Reinstate {}",
@@ -236,6 +228,9 @@ pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
 
 pub(crate) async fn perform(visit: &Visit, name: &str) -> Fetched<Response> {
     let plan = plan(name, visit.fields.get("target"), visit.fields.get("reason"))?;
+    if name == "abort-canary" {
+        require_canary(visit).await?;
+    }
     let result: Value = parse(
         &visit
             .api()
@@ -254,6 +249,27 @@ pub(crate) async fn perform(visit: &Visit, name: &str) -> Fetched<Response> {
     } else {
         format!(" Not confirmed yet by {awaited}.")
     };
-    locked(&visit.session.state).notice = Some(format!("Done: {}.{pending}", plan.title));
+    let outcome = if name == "replay" {
+        " The message is queued; if it fails again, it returns to this list."
+    } else {
+        ""
+    };
+    locked(&visit.session.state).notice = Some(format!("Done: {}.{pending}{outcome}", plan.title));
     Ok(Redirect::to(&plan.back).into_response())
+}
+
+/// Refuses if the canary has ended since the page was shown: the request would roll back a version that was promoted.
+async fn require_canary(visit: &Visit) -> Fetched<()> {
+    let parts = Vec::from_iter(visit.fields.get("target").split(['/', '@']).take(2));
+    let agent = visit.get::<Agent>(&fill(paths::AGENT, &parts)).await?;
+    match agent.canary {
+        Some(canary) if canary.state == "running" => Ok(()),
+        _ => Err(trouble(
+            codes::CONFLICT,
+            format!(
+                "the canary has ended, and the agent has version {}",
+                agent.version
+            ),
+        )),
+    }
 }

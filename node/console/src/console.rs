@@ -294,7 +294,11 @@ pub(crate) fn render(visit: Option<&Visit>, status: StatusCode, page: &Page) -> 
         notice: visit.and_then(|visit| locked(&visit.session.state).notice.take()),
         assets: &assets::VERSION,
     };
-    (status, Html(document.to_string())).into_response()
+    (
+        status,
+        Html(crate::format::undisguised(&document.to_string())),
+    )
+        .into_response()
 }
 
 pub(crate) fn status(trouble: &Trouble) -> StatusCode {

@@ -1,5 +1,7 @@
 //! The current problems of a cluster, each with the command that continues from it. Pure.
 
+use std::collections::HashSet;
+
 use caxton_api::{
     paths::fill,
     types::{AgentLoad, Alert, ClusterStatus, HealthCheck, Member, NodeAlerts, NodeLoad, counted},
@@ -48,12 +50,16 @@ pub(crate) struct State<'a> {
 
 /// The problems, the critical ones first.
 pub(crate) fn of(state: State<'_>) -> Vec<Finding> {
+    // To a node that was removed all others seem down.
+    if let Some(removal) = state.loads.iter().find_map(of_removal) {
+        return vec![removal];
+    }
     let mut found = Vec::from_iter(state.cluster.into_iter().flat_map(of_cluster));
     found.extend(
         state
             .members
             .iter()
-            .filter_map(|member| of_member(member, state.silent)),
+            .filter_map(|member| of_member(member, state)),
     );
     found.extend(of_checks(state.loads));
     let mut agents = Vec::from_iter(
@@ -93,21 +99,46 @@ pub(crate) fn of(state: State<'_>) -> Vec<Finding> {
     }
     let mut alerts = Vec::from_iter(state.alerts.iter().flat_map(|node| &node.alerts));
     alerts.sort_by(|one, other| other.at.cmp(&one.at));
+    // Each node raises its own alerts, also for one request that all have answered.
+    let mut known = HashSet::new();
     let alerts = alerts
         .into_iter()
+        .filter(|alert| known.insert((&alert.rule, &alert.actor)))
         .filter_map(|alert| of_alert(alert, state.now));
     found.extend(alerts.take(NAMED_MAX));
-    found.extend(state.alerts.iter().find_map(of_webhook));
+    found.extend(state.alerts.iter().filter_map(of_webhook));
     found.sort_by_key(|finding| finding.tone);
     found
 }
 
+fn of_removal(node: &NodeLoad) -> Option<Finding> {
+    let is_removal =
+        |check: &&HealthCheck| check.name == "members" && check.text.contains("was removed");
+    let check = node.problems.iter().find(is_removal)?;
+    let text = format!(
+        "{}: {}; {}",
+        node.name,
+        check.text,
+        check.remedy.as_deref().unwrap_or_default()
+    );
+    Some(finding(
+        Tone::Bad,
+        text,
+        "doctor",
+        &fill("nodes/{}#checks", &[&node.name]),
+    ))
+}
+
+fn lacks_majority(cluster: &ClusterStatus) -> bool {
+    // One of two members has a leader if it is the only control node.
+    matches!(cluster.state.as_str(), "minority" | "isolated") && cluster.leader.is_none()
+}
+
 fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
     let mut found = Vec::new();
-    // One of two members has a leader if it is the only control node.
-    if matches!(cluster.state.as_str(), "minority" | "isolated") && cluster.leader.is_none() {
+    if lacks_majority(cluster) {
         let text = format!(
-            "{} reaches no majority of its cluster, so nothing can be changed here",
+            "{} reaches no majority of its cluster, so nothing can be changed here. If the others are lost for good, see \"A lost majority\" in docs/operations.md",
             cluster.node
         );
         found.push(finding(
@@ -120,6 +151,20 @@ fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
         found.push(finding(
             Tone::Bad,
             "No node leads the cluster".to_owned(),
+            "cluster status",
+            "cluster#nodes",
+        ));
+    }
+    if cluster.agreed == 2
+        && cluster.survives == Some(0)
+        && cluster.partitions > 0
+        && cluster.state == "healthy"
+    {
+        let text = "The cluster has two nodes, and losing one stops agents of both: add a third"
+            .to_owned();
+        found.push(finding(
+            Tone::Warning,
+            text,
             "cluster status",
             "cluster#nodes",
         ));
@@ -158,16 +203,29 @@ fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
     found
 }
 
-fn of_member(member: &Member, silent: &[String]) -> Option<Finding> {
+/// A member that is down, and what can be done. Deleting it needs a majority, and deletes its pinned agents.
+fn down(member: &Member, cluster: Option<&ClusterStatus>) -> String {
+    let name = &member.name;
+    match member.pinned_agents.unwrap_or(0) {
+        0 if cluster.is_some_and(lacks_majority) => format!("{name} is down: start it"),
+        0 => format!("{name} is down: start it, or delete it from the cluster"),
+        pinned => format!(
+            "{name} is down with {}, which no other node can run: start it",
+            counted(pinned, "pinned agent")
+        ),
+    }
+}
+
+fn of_member(
+    member: &Member,
+    State {
+        cluster, silent, ..
+    }: State<'_>,
+) -> Option<Finding> {
     let (name, href) = (&member.name, fill("nodes/{}", &[&member.name]));
     let members = "cluster members -o wide";
     Some(match member.state.as_str() {
-        "down" => finding(
-            Tone::Bad,
-            format!("{name} is down: start it, or delete it from the cluster"),
-            members,
-            &href,
-        ),
+        "down" => finding(Tone::Bad, down(member, cluster), members, &href),
         "suspect" => finding(
             Tone::Warning,
             format!("{name} is suspected to be down"),
@@ -293,3 +351,6 @@ fn of_alert(alert: &Alert, now: Timestamp) -> Option<Finding> {
         &url("audit", &[("actor", &alert.actor)]),
     ))
 }
+
+#[cfg(test)]
+mod tests;

@@ -88,6 +88,9 @@ pub(crate) fn typed_time(field: &str, text: &str, now: Timestamp) -> Fetched<Str
         return Ok(String::new());
     }
     let lower = text.to_lowercase();
+    if lower == "now" {
+        return Ok(now.to_string());
+    }
     let days = lower
         .strip_suffix('d')
         .and_then(|days| days.trim().parse::<u16>().ok());
@@ -107,6 +110,20 @@ pub(crate) fn typed_time(field: &str, text: &str, now: Timestamp) -> Fetched<Str
     };
     time.map(|time| time.max(Timestamp::UNIX_EPOCH).to_string())
         .ok_or_else(invalid)
+}
+
+/// Escapes the characters that change the direction of reading, with which a text can look like another.
+pub(crate) fn undisguised(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                out.extend(letter.escape_unicode())
+            }
+            _ => out.push(letter),
+        }
+    }
+    out
 }
 
 /// A word for a shell. Control characters are dropped: a terminal would act on them when they are pasted.
@@ -152,7 +169,8 @@ pub(crate) fn typed_micros(text: &str) -> Fetched<u128> {
 pub(crate) fn command(start: &str, flags: &[(&str, &str)]) -> String {
     let given = flags.iter().filter(|(_, value)| !value.is_empty());
     given.fold(format!("caxton {start}"), |line, (flag, value)| {
-        format!("{line} --{flag} {}", quoted(value))
+        let between = if value.starts_with('-') { '=' } else { ' ' };
+        format!("{line} --{flag}{between}{}", quoted(value))
     })
 }
 
@@ -198,6 +216,10 @@ mod tests {
                 "{typed}"
             );
         }
+        assert_eq!(
+            typed_time("until", "Now", now).unwrap(),
+            "2026-11-21T12:00:00Z"
+        );
         assert!(
             typed_time("since", "yesterday", now)
                 .unwrap_err()
@@ -208,10 +230,15 @@ mod tests {
 
     #[test]
     fn text_of_users_cannot_extend_a_command() {
-        let flags = [("actor", "x'; rm -rf ~\n"), ("type", ""), ("since", "2h")];
+        let flags = [
+            ("actor", "x'; rm -rf ~\n"),
+            ("type", ""),
+            ("since", "2h"),
+            ("text", "--all"),
+        ];
         assert_eq!(
             command("audit list", &flags),
-            r"caxton audit list --actor 'x'\''; rm -rf ~' --since 2h"
+            r"caxton audit list --actor 'x'\''; rm -rf ~' --since 2h --text=--all"
         );
     }
 

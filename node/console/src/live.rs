@@ -15,12 +15,12 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::{request::url, screens, sessions::locked, visit::Visit};
+use crate::{format::undisguised, request::url, screens, sessions::locked, visit::Visit};
 
 /// The time between two renderings.
 const EVERY: Duration = Duration::from_secs(3);
 /// The stored lines with which a log starts.
-const LOG_TAIL: &str = "200";
+pub(crate) const LOG_TAIL: &str = "200";
 
 pub(crate) async fn respond(visit: Visit) -> Response {
     let Ok(slot) = Arc::clone(&visit.console.streams).try_acquire_owned() else {
@@ -91,7 +91,9 @@ async fn update(visit: &Visit) -> Option<Event> {
             let live = page.sections.iter().filter(|section| section.is_live);
             event(
                 "sections",
-                &Value::from_iter(live.map(|section| (section.id, section.to_string()))),
+                &Value::from_iter(
+                    live.map(|section| (section.id, undisguised(&section.to_string()))),
+                ),
             )
         }
         Err(trouble) => event("trouble", &json!(trouble.detail)),

@@ -270,11 +270,16 @@ impl SignIn<'_> {
             node: self.node,
             credential: &Credential::default(),
         };
-        let LoggedIn { name, key } = parse(
-            &anonymous
-                .send(Method::POST, LOGIN_PATH, &json!(login))
-                .await?,
-        )?;
+        let answer = anonymous
+            .send(Method::POST, LOGIN_PATH, &json!(login))
+            .await;
+        let LoggedIn { name, key } = parse(&answer.map_err(|mut refusal| {
+            if refusal.status == 503 {
+                "A link and a client certificate also work without a majority of the nodes."
+                    .clone_into(&mut refusal.remedy);
+            }
+            refusal
+        })?)?;
         let credential = Credential {
             bearer: Some(Zeroizing::new(key.0)),
             ..Credential::default()

@@ -23,8 +23,8 @@ use crate::{
     nodes::PageQuery,
     observe, page,
     problem::Failure,
+    trace_search::{TraceCursor, TracesQuery},
     trace_view::{fold, summary},
-    traces::{TraceCursor, TracesQuery},
 };
 
 /// Headers that the API reads.

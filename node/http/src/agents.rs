@@ -249,14 +249,19 @@ pub(super) async fn roll_back_agent(
                 "version {version} of {address} is the current one"
             ));
         }
-        let changes = counted(plan.changes.len(), "change");
+        let fields = Vec::from_iter(plan.changes.iter().map(|change| change.field.as_str()));
+        let changes = format!(
+            "{} ({})",
+            counted(fields.len(), "change"),
+            fields.join(", ")
+        );
         return planned(format!(
             "rolls agent {address} back to version {version}, if that passes its trial: {changes}"
         ));
     }
     // SECURITY: the version that was checked, whatever has changed meanwhile.
     let plan = roll_back(Some(plan.record.current), false).await?;
-    record_deployment(&node, &caller, &plan).await;
+    record_deployment(&node, &caller, &plan, ", by a rollback").await;
     Ok(Outcome::Done(Json(deployed(&node, plan, false, begun))))
 }
 

@@ -474,7 +474,17 @@ fn shape(cluster: &Cluster, member: &membership::Member) -> Member {
         .and_then(|name| cluster.control.get(&DiskRow::name(&name)))
         .and_then(|row| DiskRow::decode(&row.bytes));
     let labels = disk.iter().flat_map(|disk| &disk.labels);
+    let pinned_agents = (member.state.word() == "down").then(|| {
+        let pinned = directory::placements(&cluster.control, &cluster.state().borrow());
+        count(
+            pinned
+                .iter()
+                .filter(|(_, node)| node.as_str() == &*member.name)
+                .count(),
+        )
+    });
     Member {
+        pinned_agents,
         labels: labels
             .map(|(key, value)| format!("{key}={value}"))
             .collect(),

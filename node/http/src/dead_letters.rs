@@ -209,7 +209,7 @@ pub(super) fn cursor(text: &str) -> Answer<DeadLetterCursor> {
     })
 }
 
-/// Shows a dead letter with its content.
+/// Shows a dead letter, with its content if the caller may operate its receiver.
 #[utoipa::path(get, path = paths::DEAD_LETTER, tag = "dead letters",
     params(("message" = String, Path, description = "`msg_…`")),
     responses((status = 200, description = "The dead letter", body = DeadLetter),
@@ -220,9 +220,18 @@ pub(super) async fn get_dead_letter(
     PathParam(text): PathParam,
     _none: NoQuery,
 ) -> Answer<Json<DeadLetter>> {
-    let (node, id) = access_to(&plane, &caller, &text, &[PolicyAction::Operate]).await?;
+    let (node, id) = access_to(&plane, &caller, &text, REPLAYING).await?;
     let (_, letter) = letter(&node, id)?;
-    let content = Some(convert::message(&letter.envelope));
+    let may_operate = |agent: &Address| {
+        plane.may_on(
+            &caller,
+            PolicyAction::Operate,
+            ResourceId::Agent(agent.clone()),
+        )
+    };
+    let sees_content = may_operate_node(&plane, &caller)
+        || letter.envelope.receiver.as_agent().is_some_and(may_operate);
+    let content = sees_content.then(|| convert::message(&letter.envelope));
     Ok(Json(DeadLetter {
         content,
         ..convert::dead_letter(&letter)

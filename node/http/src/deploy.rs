@@ -275,7 +275,7 @@ async fn deploy_here(
         if plan.outcome == PlanResult::Updated {
             node.freed.notify_one(); // An old version may have been dropped.
         }
-        record_deployment(&node, caller, &plan).await;
+        record_deployment(&node, caller, &plan, "").await;
     }
     let made = plan.outcome == PlanResult::Created && !dry_run;
     let status = if made {
@@ -286,9 +286,14 @@ async fn deploy_here(
     Ok((status, Json(deployed(&node, plan, dry_run, begun))))
 }
 
-/// Records a deployment in the audit log, unless nothing changed. Meanwhile the agent's token is verified, because its
-/// first reply needs that.
-pub(super) async fn record_deployment(node: &Permitted<'_>, caller: &Caller, plan: &Plan) {
+/// Records a deployment in the audit log, unless nothing changed; `how` follows its version. Meanwhile the agent's token is
+/// verified, because its first reply needs that.
+pub(super) async fn record_deployment(
+    node: &Permitted<'_>,
+    caller: &Caller,
+    plan: &Plan,
+    how: &str,
+) {
     let kind = match plan.outcome {
         PlanResult::Created => EventType::AgentDeployed,
         PlanResult::Updated => EventType::AgentUpdated,
@@ -296,7 +301,7 @@ pub(super) async fn record_deployment(node: &Permitted<'_>, caller: &Caller, pla
     };
     let words = match plan.record.canary {
         Some(canary) => format!("canary version {}, {}", canary.version, canary.share),
-        None => format!("version {}", plan.record.current),
+        None => format!("version {}{how}", plan.record.current),
     };
     let verify = async {
         // The gateway keeps the result; an invalid token is reported with the agent's first message.

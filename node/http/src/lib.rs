@@ -24,7 +24,7 @@
 //! Routes
 //!   access ................ operators, API keys, tenants, policies, revocations and the freeze
 //!   agents, deploy, deploy_checks ... agents and their deployments
-//!   messages, traces, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
+//!   messages, traces, trace_search, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
 //!   external .............. secrets, models, tools and webhooks
 //!   remote ................ enrolment tokens, sessions and groups of remote agents
 //!   websocket ............. messages of a session, for browsers
@@ -138,6 +138,7 @@ mod telemetry;
 mod timers;
 mod token_rights;
 mod topics;
+mod trace_search;
 mod trace_view;
 mod traces;
 mod traffic;

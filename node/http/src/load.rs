@@ -11,7 +11,7 @@ use caxton_api::{
     paths,
     types::{AgentLoad, LatencyBucket, LoadOrder, NodeLoad, Page},
 };
-use caxton_capabilities::TenantId;
+use caxton_capabilities::{Standing, TenantId};
 use caxton_control::checks::CheckStatus;
 use caxton_store::StoredLedger;
 use serde::Deserialize;
@@ -84,7 +84,7 @@ pub(super) async fn list_load(
             .as_ref()
             .is_none_or(|tenant| port.address.tenant == *tenant)
     });
-    let is_frozen = node.tree.trust.now().standing().is_frozen;
+    let trust = node.tree.trust.now();
     let is_wanted = |port: &AgentPort| {
         port.address.to_string().contains(&filter)
             || (filter.contains('_') && port.id.to_string().starts_with(&filter))
@@ -92,7 +92,7 @@ pub(super) async fn list_load(
     let (mut busiest, mut latencies, mut messages_per_s) = (Vec::new(), BTreeMap::new(), 0.0);
     for port in &ports {
         let work = port.status.recent.read(now);
-        let mut load = agent(port, &work, &own, is_frozen);
+        let mut load = agent(port, &work, &own, trust.standing());
         let is_online = || {
             node.devices
                 .as_ref()
@@ -134,10 +134,17 @@ fn buckets(latencies: &BTreeMap<u64, u64>) -> impl Iterator<Item = LatencyBucket
     (latencies.iter()).map(|(&up_to_us, &messages)| LatencyBucket { up_to_us, messages })
 }
 
-fn agent(port: &AgentPort, work: &RecentWork, node: &str, is_frozen: bool) -> AgentLoad {
+fn agent(port: &AgentPort, work: &RecentWork, node: &str, standing: &Standing) -> AgentLoad {
     let state = match port.desired() {
         Desired::Stopped => "stopped",
-        Desired::Running if is_frozen => "frozen",
+        Desired::Running if standing.is_frozen => "frozen",
+        Desired::Running
+            if standing
+                .stops(&port.address, port.version().number)
+                .is_some() =>
+        {
+            "suspended"
+        }
         Desired::Running if port.is_up() => "running",
         Desired::Running => "down",
     };

@@ -123,7 +123,8 @@ impl Line {
         } else if let Some(error) = failure.cause() {
             tracing::warn!(code = code.code, %trace, route, error, "request refused");
         }
-        let failure = if self.is_forwarded {
+        // SECURITY: the name of the node would show that an agent exists which the caller may not read.
+        let failure = if self.is_forwarded && code.status != 403 {
             // The client sent the request to another node, to which "this node" and "the disk" do not apply.
             failure.findings(vec![format!("node `{}` answered", self.plane.about().name)])
         } else {

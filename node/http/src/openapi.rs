@@ -36,7 +36,7 @@ use super::{
     problem::PROBLEM_JSON,
     programs,
     remote::{enrollment_tokens, groups, sessions, terminations},
-    schemas, traces,
+    schemas, trace_search, traces,
 };
 
 /// Names of the security schemes. One of them is enough.
@@ -119,7 +119,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HandlerContext>> {
         .routes(routes!(messages::send_message))
         .routes(routes!(messages::stream_messages))
         .routes(routes!(messages::get_message))
-        .routes(routes!(traces::list_traces))
+        .routes(routes!(trace_search::list_traces))
         .routes(routes!(traces::get_trace))
         .routes(routes!(dead_letters::list_dead_letters))
         .routes(routes!(dead_letter_batches::purge_dead_letters))

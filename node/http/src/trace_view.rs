@@ -8,9 +8,9 @@ use caxton_capabilities::{Address, MessageId, Principal, TraceId};
 
 use super::convert::{count, micros, rfc3339_us};
 
-/// Whether `agent` sent or received a message of the trace.
-pub(super) fn concerns(hops: &[Hop], agent: &Address) -> bool {
-    let is = |party: &Principal| party.as_agent() == Some(agent);
+/// Whether a wanted agent sent or received a message of the trace.
+pub(super) fn concerns(hops: &[Hop], is_wanted: impl Fn(&Address) -> bool) -> bool {
+    let is = |party: &Principal| party.as_agent().is_some_and(&is_wanted);
     hops.iter().any(|hop| match &hop.step {
         Step::Accepted {
             sender, receiver, ..
@@ -25,6 +25,14 @@ pub(super) fn concerns(hops: &[Hop], agent: &Address) -> bool {
 /// Whether a hop only says that a leader has found the message in its partition. This node may have accepted it too.
 fn is_taken_over(hop: &Hop) -> bool {
     matches!(&hop.step, Step::Accepted { rule, .. } if rule.is_empty())
+}
+
+/// The messages that were refused or had a failed attempt.
+pub(super) fn failed(hops: &[Hop]) -> HashSet<MessageId> {
+    let failed = hops
+        .iter()
+        .filter(|hop| matches!(hop.step.as_str(), "refused" | "failed" | "dead-lettered"));
+    failed.map(|hop| hop.message).collect()
 }
 
 /// The entry of a trace in lists; none if no `accepted` hop is left.
@@ -45,10 +53,6 @@ pub(super) fn summary(trace: TraceId, hops: &[Hop]) -> Option<TraceSummary> {
         _ => None,
     });
     let (sender, receiver, performative) = accepted.next()?;
-    let failed = hops
-        .iter()
-        .filter(|hop| matches!(hop.step.as_str(), "refused" | "failed" | "dead-lettered"));
-    let failed: HashSet<MessageId> = failed.map(|hop| hop.message).collect();
     Some(TraceSummary {
         trace: trace.to_string(),
         started_at: rfc3339_us(first.at_us),
@@ -56,7 +60,7 @@ pub(super) fn summary(trace: TraceId, hops: &[Hop]) -> Option<TraceSummary> {
         receiver: receiver.to_string(),
         performative: performative.to_string(),
         messages: 1 + count(accepted.count()),
-        failed: count(failed.len()),
+        failed: count(failed(hops).len()),
         took_us: last.at_us.saturating_sub(first.at_us),
     })
 }
@@ -92,6 +96,7 @@ pub(super) fn fold(node: &str, trace: TraceId, hops: &[Hop], truncated: bool) ->
         took_us: end.saturating_sub(start),
         messages,
         truncated,
+        has_hidden: false,
         missing_nodes: Vec::new(),
     })
 }
@@ -186,6 +191,17 @@ pub(super) fn parties(hops: &[Hop]) -> HashMap<MessageId, Vec<Address>> {
         }
     }
     parties
+}
+
+/// The messages from or to one of `agents`.
+pub(super) fn messages_of(
+    parties: &HashMap<MessageId, Vec<Address>>,
+    agents: &BTreeSet<Address>,
+) -> HashSet<MessageId> {
+    let own = parties
+        .iter()
+        .filter(|(_, of)| of.iter().any(|agent| agents.contains(agent)));
+    own.map(|(message, _)| *message).collect()
 }
 
 /// Removes the reasons why messages failed, except for those to `agents`: they can name functions of the receiver's program.

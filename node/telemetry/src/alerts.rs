@@ -64,6 +64,7 @@ pub struct AlertParts<'a> {
 struct Raised {
     recent: VecDeque<Alert>,
     counts: BTreeMap<String, u64>,
+    last_s: BTreeMap<String, i64>,
     webhook_failures: u64,
     webhook_error: Option<String>,
 }
@@ -152,6 +153,9 @@ impl Alerts {
         tracing::info!(rule, severity, text, "security alert");
         let mut raised = self.locked();
         *raised.counts.entry(rule.clone()).or_default() += 1;
+        if let Ok(at) = alert.at.parse::<jiff::Timestamp>() {
+            raised.last_s.insert(rule.clone(), at.as_second());
+        }
         if raised.recent.len() == RECENT_MAX {
             // Routine changes must not displace an attack.
             let oldest = raised.recent.iter().position(|one| one.severity == "low");
@@ -177,6 +181,14 @@ impl Alerts {
         rules::NAMES
             .map(|rule| (rule, raised.counts.get(rule).copied().unwrap_or(0)))
             .into()
+    }
+
+    /// The time of the last alert of each rule, in seconds since the epoch; 0 without one.
+    #[must_use]
+    pub fn last_times(&self) -> Vec<(&'static str, i64)> {
+        let raised = self.locked();
+        let last = |rule| raised.last_s.get(rule).copied().unwrap_or(0);
+        rules::NAMES.map(|rule| (rule, last(rule))).into()
     }
 
     /// Failed requests to the webhook.

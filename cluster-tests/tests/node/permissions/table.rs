@@ -269,6 +269,9 @@ fn messages() -> Vec<Row> {
             .observed(),
         row("GET", paths::MESSAGE, message, looks),
         row("GET", paths::TRACES, Whole, looks),
+        row("GET", paths::TRACES, Tenant, Allowed::Roles("apov"))
+            .query("?tenant={tenant}")
+            .observed(),
         row("GET", paths::TRACES, Agent, follows)
             .query("?agent={tenant}/{agent}")
             .observed(),

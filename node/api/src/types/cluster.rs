@@ -94,6 +94,9 @@ pub struct Member {
     /// Its labels, each as `key=value`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<String>,
+    /// Of a member that is down: the agents that are pinned to it, and so do not run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned_agents: Option<u64>,
     /// Whether the member issues certificates.
     pub is_ca: bool,
     /// Whether the member is one of the nodes that decide for the cluster.

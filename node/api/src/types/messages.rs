@@ -191,6 +191,9 @@ pub struct Trace {
     pub messages: Vec<TracedMessage>,
     /// Whether hops are missing because the trace buffer was full.
     pub truncated: bool,
+    /// Whether messages between agents that the caller may not trace are left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_hidden: bool,
     /// Nodes of the cluster that did not answer: their hops are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_nodes: Vec<String>,
@@ -288,9 +291,9 @@ pub struct TraceSummary {
     pub receiver: String,
     /// Performative of the first message.
     pub performative: String,
-    /// Number of messages, as the node knows it that has the most.
+    /// Number of messages.
     pub messages: u64,
-    /// Messages that were refused or had a failed attempt, counted in the same way.
+    /// Messages that were refused or had a failed attempt.
     #[serde(default)]
     pub failed: u64,
     /// Time from the first to the last hop.

@@ -125,7 +125,7 @@ pub struct AgentLoad {
     pub agent: String,
     /// The node on which the agent runs.
     pub node: String,
-    /// `running`, `stopped`, `frozen`, `offline` for a remote agent whose device does not listen, or `down` if it should run and does not.
+    /// `running`, `stopped`, `frozen`, `suspended` if it is revoked or its tenant is blocked, `offline` for a remote agent whose device does not listen, or `down` if it should run and does not.
     pub state: String,
     /// The number of its current version.
     #[serde(default)]
@@ -179,6 +179,7 @@ impl LoadOrder {
             let waiting = |load: &AgentLoad| {
                 (
                     load.state == "down",
+                    load.state == "suspended",
                     load.failures_per_s > 0.0,
                     load.mailbox,
                 )

@@ -8,6 +8,7 @@ use caxton_api::{
 use super::{ALL, agents::mailbox, conversations::letter_table};
 use crate::{
     format::{self, quoted},
+    live::LOG_TAIL,
     request::url,
     sessions::locked,
     view::{Block, Cell, Page, Section, Table, Tone},
@@ -40,7 +41,10 @@ pub(super) async fn page(visit: &Visit, tenant: &str, name: &str) -> Fetched<Pag
         &[("tenant", tenant), ("agent", name), ("limit", "10")],
     );
     let letters = visit.get::<List<DeadLetter>>(&letters).await;
-    let log = Section::new("log", "Log", format!("caxton agent logs {word} --watch"));
+    let log =
+        Section::new("log", "Log", format!("caxton agent logs {word} --watch")).note(format!(
+            "It begins with the last {LOG_TAIL} lines; the command has earlier ones, and filters. Lines that a node has kept are missing while it is down."
+        ));
     let command = format::command(
         "message dead-letters list",
         &[("tenant", tenant), ("agent", name)],
@@ -55,7 +59,7 @@ pub(super) async fn page(visit: &Visit, tenant: &str, name: &str) -> Fetched<Pag
     );
     let sections = vec![
         load,
-        about(&agent, &address).live(),
+        about(&agent, &address, visit.home_tenant().is_empty()).live(),
         limits(&agent, &word).live(),
         log.with(Block::Log(fill(
             "/console/agents/{}/{}/log",
@@ -140,14 +144,14 @@ async fn load(visit: &Visit, tenant: &str, address: &str) -> (Section, String) {
                         ..mailbox(load)
                     },
                 ),
-                ("Failures so far", Cell::faults(load.failed)),
+                ("Failures on this node", Cell::faults(load.failed)),
             ]))
         },
     );
     (section, figures)
 }
 
-fn about(agent: &Agent, address: &str) -> Section {
+fn about(agent: &Agent, address: &str, sees_cluster: bool) -> Section {
     let mut section = Section::new(
         "agent",
         "Agent",
@@ -189,7 +193,10 @@ fn about(agent: &Agent, address: &str) -> Section {
             .environment
             .iter()
             .map(|(name, value)| format!("{name}={value}"));
+        let schedules =
+            (settings.schedules.iter()).map(|(name, schedule)| format!("{name}={}", schedule.cron));
         facts.extend([
+            ("Schedules", Cell::list(&Vec::from_iter(schedules))),
             ("Rights", Cell::list(&settings.rights)),
             (
                 "Accepts only",
@@ -230,11 +237,9 @@ fn about(agent: &Agent, address: &str) -> Section {
             Cell::action("Revoke", "revoke-agent", address)
         },
         Cell::link("Its traces", url("/console/traces", &[("agent", address)])),
-        Cell::link(
-            "Who changed it",
-            url("/console/audit", &[("resource", address)]),
-        ),
     ]);
+    let changes = url("/console/audit", &[("resource", address)]);
+    actions.extend(sees_cluster.then(|| Cell::link("Who changed it", changes)));
     section
         .with(Block::Facts(facts))
         .with(Block::Links(actions))
@@ -325,10 +330,12 @@ fn versions(agent: &Agent, address: &str) -> Section {
     let mut versions = Vec::from_iter(&agent.versions);
     versions.sort_by_key(|version| std::cmp::Reverse(version.version));
     let rows = versions.iter().map(|version| {
-        let is_canary = agent
-            .canary
-            .as_ref()
-            .is_some_and(|canary| canary.version == version.version && canary.state == "running");
+        let canary = (agent.canary.as_ref()).filter(|canary| canary.version == version.version);
+        let is_canary = canary.is_some_and(|canary| canary.state == "running");
+        let source = match canary {
+            Some(canary) => format!("{} (canary, {})", version.source, canary.state),
+            None => version.source.clone(),
+        };
         let action = if version.current {
             Cell::state("current")
         } else if is_canary {
@@ -354,7 +361,7 @@ fn versions(agent: &Agent, address: &str) -> Section {
         };
         vec![
             Cell::count(version.version),
-            Cell::text(&version.source),
+            Cell::text(source),
             Cell::code(version.program.get(..19).unwrap_or(&version.program)),
             Cell::time(&version.deployed_at),
             Cell::text(&version.deployed_by),

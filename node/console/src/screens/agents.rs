@@ -107,6 +107,9 @@ pub(super) async fn busiest(visit: &Visit) -> Fetched<Page> {
             rows,
         );
         let section = section.missing(&loads.missing_nodes);
+        if total == 0 && !loads.missing_nodes.is_empty() {
+            return section.note("No agent runs on the nodes that have answered.");
+        }
         if total == 0 && !tenant.is_empty() {
             return section.note(format!("No agent of tenant {tenant} runs."));
         }

@@ -118,7 +118,13 @@ fn table(visit: &Visit, events: &[AuditLine]) -> Table {
         let (what, request) = if kind.starts_with("authorization.") {
             action.split_once(' ').unwrap_or((action, ""))
         } else {
-            (kind, "")
+            // The node ends a canary by itself.
+            (
+                kind,
+                Some(action)
+                    .filter(|action| ["roll-back", "promote"].contains(action))
+                    .unwrap_or_default(),
+            )
         };
         let details = Vec::from_iter(
             [text(event.reason.as_ref()), request]
@@ -191,7 +197,8 @@ pub(super) async fn timeline(visit: &Visit) -> Fetched<Page> {
     let [since, until] = times.clone().map(Result::unwrap_or_default);
     let mut filters = fields.pairs(&["actor", "type", "resource", "result", "text"]);
     // The list shows a decision by its action.
-    if ACTIONS.contains(&fields.get("type")) && fields.get("text").is_empty() {
+    let is_action = ACTIONS.contains(&fields.get("type")) || fields.get("type") == "message.send";
+    if is_action && fields.get("text").is_empty() {
         filters = fields.pairs(&["actor", "resource", "result"]);
         filters.extend([("type", "authorization"), ("text", fields.get("type"))]);
     }

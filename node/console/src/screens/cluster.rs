@@ -38,6 +38,7 @@ pub(super) async fn page(visit: &Visit) -> Fetched<Page> {
         visit.get::<List<NodeAlerts>>(&alerts),
         visit.get::<List<NodeHistory>>(&samples),
     );
+    let has_alerts = !alerts.as_ref().is_err_and(|trouble| trouble.status == 403);
     let (members, alerts) = (
         members.unwrap_or_default().items,
         alerts.unwrap_or_default().items,
@@ -72,6 +73,13 @@ pub(super) async fn page(visit: &Visit) -> Fetched<Page> {
     }
     if !found.is_empty() {
         problems = problems.with(Block::Findings(found));
+    }
+    if visit.session.method == "certificate" && !loads.missing_nodes.is_empty() {
+        problems = problems.note("Other nodes accept your client certificate only through a node that can act as the CA. If this one cannot, sign in at another one, or in another way.");
+    }
+    if !has_alerts {
+        problems = problems
+            .note("Security alerts are not included: reading them needs the right audit-read.");
     }
     let mut sections = vec![
         problems,

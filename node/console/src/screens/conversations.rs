@@ -74,6 +74,7 @@ pub(super) async fn traces(visit: &Visit) -> Fetched<Page> {
         "/console/traces",
         "Search",
         vec![
+            Field::text("tenant", "Tenant", visit.tenant(), "all"),
             Field::text("agent", "Agent", fields.get("agent"), "acme/billing"),
             Field::text(
                 "conversation",
@@ -115,7 +116,9 @@ pub(super) async fn traces(visit: &Visit) -> Fetched<Page> {
         .map(format::typed_micros);
     let slower_us = slower.clone().and_then(Result::ok);
     let mut flags = fields.pairs(&["conversation", "state", "rule"]);
+    let tenant = if agent.is_empty() { visit.tenant() } else { "" };
     flags.extend([
+        ("tenant", tenant),
         ("agent", agent.as_str()),
         ("since", &since),
         ("until", &until),
@@ -123,11 +126,14 @@ pub(super) async fn traces(visit: &Visit) -> Fetched<Page> {
     let search = async {
         times.into_iter().try_for_each(|time| time.map(drop))?;
         slower.transpose()?;
-        if !agent.contains('/') && (!agent.is_empty() || !visit.home_tenant().is_empty()) {
-            return Err(trouble(
-                codes::INVALID_VALUE,
-                "name one agent, as TENANT/AGENT",
-            ));
+        if !agent.contains('/') && !agent.is_empty() {
+            let how_many = if like.is_empty() {
+                "no agent has"
+            } else {
+                "several agents have"
+            };
+            let detail = format!("{how_many} the name `{agent}`: name one as TENANT/AGENT");
+            return Err(trouble(codes::INVALID_VALUE, detail));
         }
         let us = slower_us.map(|us| us.to_string()).unwrap_or_default();
         let more = [
@@ -181,6 +187,7 @@ pub(super) async fn traces(visit: &Visit) -> Fetched<Page> {
             rows,
         );
         let filters = fields.pairs(&[
+            "tenant",
             "agent",
             "conversation",
             "state",
@@ -258,7 +265,14 @@ pub(super) async fn dead_letters(visit: &Visit) -> Fetched<Page> {
             format::command("message dead-letters list", &filters)
         },
     );
-    let list = list.show(letters, |section, letters| {
+    let list = list.show(letters, |mut section, letters| {
+        if letters.items.len() > 1
+            && (!tenant.is_empty() || agent.is_empty())
+            && filters.iter().any(|(_, value)| !value.is_empty())
+        {
+            let all = format::command("message dead-letters replay", &filters);
+            section = section.note(format!("To replay all that match: {all}"));
+        }
         let section = section
             .missing(&letters.missing_nodes)
             .with(letter_table(&letters.items));

@@ -107,7 +107,10 @@ pub(crate) async fn find(visit: &Visit) -> String {
         .to_owned();
     }
     let trace = fill("/console/traces/{}", &[&id]);
-    if id.starts_with("cnv_") && tenant.is_empty() {
+    // An `agent-designer` may open a trace, but not search those of a tenant.
+    let is_designer =
+        matches!(visit.who.roles.as_slice(), [only] if only.starts_with("agent-designer"));
+    if id.starts_with("cnv_") && !is_designer {
         return url("/console/traces", &[("conversation", &id)]);
     }
     if id.starts_with("msg_") || id.starts_with("cnv_") {

@@ -112,17 +112,14 @@ fn facts(visit: &Visit, node: &Node) -> Block {
 
 /// The supervision tree of a node; with `is_short`, without the agents.
 pub(super) async fn tree(visit: &Visit, name: &str, is_short: bool) -> Section {
-    let (path, is_own) = (fill(paths::NODE_ACTORS, &[name]), name == visit.who.node);
+    let path = fill(paths::NODE_ACTORS, &[name]);
     let query = if is_short {
         ("depth", "1")
     } else {
         ("cursor", visit.fields.get("cursor"))
     };
-    let command = if is_own {
-        "caxton node actors".to_owned()
-    } else {
-        format!("caxton api GET {path}")
-    };
+    // `caxton node actors` shows the node of the operator's context, which may be another one.
+    let command = format!("caxton api GET {path}");
     let actors = visit.get::<List<Actor>>(&url(&path, &[query])).await;
     let page = fill("/console/nodes/{}", &[name]);
     Section::new("tree", format!("Supervision tree of {name}"), command).show(
@@ -149,7 +146,7 @@ pub(super) async fn tree(visit: &Visit, name: &str, is_short: bool) -> Section {
                 if !is_short {
                     row.extend([Cell::count(actor.mailbox), Cell::time(&actor.since)]);
                     // Only the node that is asked restarts its actors.
-                    row.push(if is_own && depth > 0 {
+                    row.push(if name == visit.who.node && depth > 0 {
                         Cell::action("Restart", "restart", &actor.name)
                     } else {
                         Cell::optional(None)

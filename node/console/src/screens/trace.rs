@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use caxton_api::{
     paths::{self, fill},
-    types::{Trace, TracedMessage},
+    types::{LogLine, Page as List, Trace, TracedMessage},
 };
 
 use crate::{
@@ -17,6 +17,7 @@ use crate::{
 
 /// Messages in the waterfall.
 const MESSAGES_MAX: usize = 500;
+const LINES_MAX: &str = "100";
 /// Characters of one content.
 const CONTENT_CHARS_MAX: usize = 16_384;
 
@@ -36,7 +37,14 @@ pub(super) async fn page(visit: &Visit, id: &str) -> Fetched<Page> {
         &fill(paths::TRACE, &[id]),
         &[("content", if has_contents { "true" } else { "" })],
     );
-    let trace = visit.get::<Trace>(&path).await?;
+    let mut trace = visit.get::<Trace>(&path).await?;
+    for message in &mut trace.messages {
+        for party in [&mut message.sender, &mut message.receiver] {
+            if let Some(role) = message.node_role.as_ref().filter(|_| party == "node") {
+                party.clone_from(role);
+            }
+        }
+    }
     let command = format!("caxton trace show {}", quoted(&trace.trace));
     let count = trace.messages.len();
     let mut summary = format!(
@@ -54,6 +62,9 @@ pub(super) async fn page(visit: &Visit, id: &str) -> Fetched<Page> {
     }
     if trace.truncated {
         summary += " The nodes have dropped earlier parts.";
+    }
+    if trace.has_hidden {
+        summary += " Messages between agents that you may not trace are not shown.";
     }
     let sequence = Section::new("sequence", "Sequence", &command)
         .note(summary)
@@ -98,11 +109,20 @@ pub(super) async fn page(visit: &Visit, id: &str) -> Fetched<Page> {
         ));
     }
     let mut contents = Section::new("contents", "Contents", format!("{command} --content"));
-    for (number, kept) in
-        shown().filter_map(|(number, message)| Some((number, message.content.as_ref()?)))
+    for (number, bytes, kept) in shown()
+        .filter_map(|(number, message)| Some((number, message.bytes, message.content.as_ref()?)))
     {
+        let cut = if kept.kept_bytes < bytes {
+            format!(
+                ", the first {} of {}",
+                format::bytes(kept.kept_bytes),
+                format::bytes(bytes)
+            )
+        } else {
+            String::new()
+        };
         contents = contents
-            .note(format!("Message {number}, {}:", kept.content_type))
+            .note(format!("Message {number}, {}{cut}:", kept.content_type))
             .with(content(kept.text.clone()));
     }
     if !has_contents {
@@ -134,6 +154,7 @@ pub(super) async fn page(visit: &Visit, id: &str) -> Fetched<Page> {
             ],
             shown().map(|(number, message)| details(number, message)),
         )),
+        log(visit, &trace.trace).await,
         contents,
     ];
     Ok(Page::new(
@@ -141,6 +162,34 @@ pub(super) async fn page(visit: &Visit, id: &str) -> Fetched<Page> {
         format!("Trace {}", trace.trace),
         sections,
     ))
+}
+
+/// What the agents have logged while they handled the messages.
+async fn log(visit: &Visit, trace: &str) -> Section {
+    let filters = [("trace", trace), ("tenant", visit.home_tenant())];
+    let path = url(
+        paths::LOGS,
+        &[&filters[..], &[("tail", LINES_MAX)]].concat(),
+    );
+    let section = Section::new("log", "Log", format::command("agent logs", &filters));
+    section.show(visit.get::<List<LogLine>>(&path).await, |section, lines| {
+        let rows = lines.items.iter().map(|line| {
+            vec![
+                Cell::time(&line.at),
+                Cell::party(line.agent.as_deref().unwrap_or_default()),
+                Cell::text(&line.level).styled("name"),
+                Cell::text(&line.text).styled("details"),
+            ]
+        });
+        let table = Table::new(
+            "The last lines of the log",
+            &["Time", "Agent", "Level", "Text"],
+            rows,
+        );
+        section
+            .missing(&lines.missing_nodes)
+            .with(table.or("The nodes have no lines of this trace."))
+    })
 }
 
 fn details(number: u64, message: &TracedMessage) -> Vec<Cell> {

@@ -1,10 +1,13 @@
 //! The signed heads of the audit logs, the certificate authority, and the certificates of the members.
 
+use std::collections::BTreeMap;
+
 use caxton_api::{
     paths::{self, fill},
-    types::{AuditHead, Authority, Member, Page as List},
+    types::{AuditHead, AuditLine, Authority, Member, Page as List},
 };
 use futures_util::{StreamExt as _, stream};
+use jiff::SignedDuration;
 use serde_json::json;
 
 use super::{
@@ -20,6 +23,8 @@ use crate::{
 
 /// An authority is marked in its last month, in seconds.
 const AUTHORITY_WARNING_S: i64 = 30 * 86_400;
+/// How long the refusal of a witness is shown. It is recorded again each hour while it lasts.
+const DOUBT: SignedDuration = SignedDuration::from_hours(2);
 /// Nodes that are asked at a time.
 const ASKED_MAX: usize = 8;
 
@@ -128,9 +133,50 @@ async fn heads(visit: &Visit, members: &[Member]) -> Section {
     section = section
         .missing(&missing)
         .with(Block::Proof(json!({ "heads": signed }).to_string()));
+    section.blocks.extend(doubts(visit).await);
     section
         .with(Table::new("Heads", &["Node", "Events", "Root", "Cosigned by", "Key"], rows))
         .note("The keys and this page come from the cluster. For a check that does not trust it, keep the keys elsewhere and run caxton audit verify.")
+}
+
+/// The logs that a member refuses to cosign. Their own signatures are valid all the same.
+async fn doubts(visit: &Visit) -> Vec<Block> {
+    let since = visit
+        .now()
+        .checked_sub(DOUBT)
+        .unwrap_or_default()
+        .to_string();
+    let query = [
+        ("type", "administration.audit_doubted"),
+        ("since", &since),
+        ("cluster", "true"),
+        ALL,
+    ];
+    let events = match visit
+        .get::<List<AuditLine>>(&url(paths::AUDIT_EVENTS, &query))
+        .await
+    {
+        Ok(events) => events.items,
+        Err(trouble) => return vec![Block::Trouble(trouble)],
+    };
+    // The newest of each pair.
+    let events = BTreeMap::from_iter(
+        events
+            .iter()
+            .map(|event| ((&event.actor, &event.node), event)),
+    );
+    let note = |event: &AuditLine| {
+        let [witness, actor, at, reason] =
+            [&event.node, &event.actor, &event.timestamp, &event.reason]
+                .map(|field| field.as_deref().unwrap_or_default());
+        let text = format!(
+            "{witness} has refused to cosign the log of {} at {}: {reason}. The log was restored from a copy, or changed. It is cosigned again after its node was deleted from the cluster and has joined again.",
+            actor.trim_start_matches("node:"),
+            format::time(at)
+        );
+        Block::Note(Tone::Bad, text)
+    };
+    events.into_values().map(note).collect()
 }
 
 fn authorities(

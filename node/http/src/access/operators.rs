@@ -107,6 +107,8 @@ pub(crate) async fn set_operator(
     let wanted: Name = name("operator", &text)?;
     let (roles, groups) = (roles(&body.roles)?, groups(&body.groups)?);
     let identities = body.identities.as_deref().map(identities).transpose()?;
+    let new_identities =
+        (identities.as_ref()).map(|all| BTreeSet::from_iter(all.iter().map(ToString::to_string)));
     let id = ResourceId::Operator(wanted.clone());
     let node = plane
         .permit(&caller, PolicyAction::OperatorAdmin, id)
@@ -127,8 +129,9 @@ pub(crate) async fn set_operator(
         }
     };
     let (roles, groups) = (listed(&body.roles), listed(&body.groups));
-    let (verb, words) = match find_operator(&node, &wanted) {
-        Ok(before) => (
+    let before = find_operator(&node, &wanted).ok();
+    let (verb, mut words) = match &before {
+        Some(before) => (
             "changes",
             format!(
                 "roles {} → {roles}; groups {} → {groups}",
@@ -136,8 +139,18 @@ pub(crate) async fn set_operator(
                 listed(&before.groups)
             ),
         ),
-        Err(_unknown) => ("creates", format!("roles {roles}; groups {groups}")),
+        None => ("creates", format!("roles {roles}; groups {groups}")),
     };
+    // First, because an event's text is limited, and an identity gives another person the operator's rights.
+    if let Some(now) = &new_identities {
+        let former = BTreeSet::from_iter(before.into_iter().flat_map(|before| before.identities));
+        for (what, these, others) in [("deleted", &former, now), ("added", now, &former)] {
+            let different = Vec::from_iter(these.difference(others).cloned());
+            if !different.is_empty() {
+                words = format!("identities {what}: {}; {words}", listed(&different));
+            }
+        }
+    }
     if dry_run {
         let effect = format!("{verb} operator {wanted}: {words}");
         return node.plan_change(effect, false, change).await;

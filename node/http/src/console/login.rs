@@ -327,7 +327,7 @@ impl ConsoleService {
             };
             let identity = format!("{prefix}sub={}", shown(&claims.subject));
             let public = format!(
-                "no operator has the identity `{identity}`: an administrator adds it with `caxton operator set NAME --identity`"
+                "no operator has the identity `{identity}`: an administrator sets it with `caxton operator set NAME --role ROLE --identity IDENTITY`, which replaces the roles, groups and identities"
             );
             return Err(self
                 .refuse(
@@ -363,6 +363,21 @@ impl ConsoleService {
                 |access| key.add_to(access),
             )
             .await?;
+        // An operator can have several identities, and the event of the session names none.
+        let groups = Vec::from_iter(claims.groups.iter().map(String::as_str)).join(", ");
+        let reason = format!(
+            "ID token of sub={}; groups [{groups}]",
+            shown(&claims.subject)
+        );
+        let actor = format!("operator:{operator}");
+        self.record(
+            origin,
+            EventType::AuthenticationSuccess,
+            &actor,
+            "",
+            &reason,
+        )
+        .await;
         Ok(key.issued())
     }
 }

@@ -97,6 +97,12 @@ impl Forwarding {
         if merge == Merge::List(List::Agents) && !self.others().0.is_empty() {
             return self.list_agents(request, next).await;
         }
+        if merge == Merge::List(List::Traces)
+            && request.method() == Method::GET
+            && !self.others().0.is_empty()
+        {
+            return self.list_traces(request, next).await;
+        }
         let is_known = trace_id(request.uri()).is_none_or(|id| id.parse::<TraceId>().is_ok());
         let is_search = merge == Merge::Trace && request.method() == Method::GET && !is_known;
         if !is_search || self.others().0.is_empty() {
@@ -148,7 +154,7 @@ impl Forwarding {
                 let response = self.streams(asked, missing, is_of_messages, request, next);
                 return Ok(response.await);
             }
-            Merge::List(_) | Merge::Audit | Merge::Trace | Merge::Status => {}
+            Merge::List(_) | Merge::Audit | Merge::Trace | Merge::TraceParts | Merge::Status => {}
         }
         let paging = Query::<Paging>::try_from_uri(request.uri());
         let paging = paging.map(|Query(paging)| paging).unwrap_or_default();
@@ -384,6 +390,16 @@ fn merged(
             Json(Page {
                 missing_nodes,
                 ..page
+            })
+            .into_response()
+        }
+        Merge::TraceParts => {
+            let pages = found.iter().map(Found::parse::<Page<Value>>);
+            let pages = pages.collect::<Answer<Vec<_>>>()?;
+            let parts = pages.into_iter().flat_map(|page| page.items).collect();
+            Json(Page {
+                missing_nodes,
+                ..page::whole(parts)
             })
             .into_response()
         }

@@ -3,10 +3,7 @@
 //! Every node receives the same cursor, which is a position in the order of the list, and returns its items behind it. So the
 //! first ones of all are the next page, and the last of these is the next cursor.
 
-use std::{
-    cmp::Ordering,
-    collections::{BTreeMap, HashMap},
-};
+use std::{cmp::Ordering, collections::BTreeMap};
 
 use caxton_api::types::{AuditLine, MessageStatus, Page};
 use jiff::Timestamp;
@@ -38,6 +35,8 @@ pub(crate) enum Merge {
     Audit,
     /// The parts of a trace.
     Trace,
+    /// What each node knows of some traces.
+    TraceParts,
     /// The status of a message, which its node knows.
     Status,
     /// The response of the only node that has the resource.
@@ -141,55 +140,11 @@ pub(super) fn pages(list: List, pages: Vec<Page<Value>>, limit: usize) -> Page<V
     } else {
         end.map(|(_, cursor)| cursor)
     };
-    if list == List::Traces {
-        items = whole_traces(items);
-    }
     Page {
         items: items.into_iter().map(|item| item.value).collect(),
         next,
         missing_nodes: Vec::new(),
     }
-}
-
-/// One summary for each trace. Every node lists its part of a trace; the newest part comes first.
-fn whole_traces(parts: Vec<Item>) -> Vec<Item> {
-    let mut whole: Vec<Item> = Vec::new();
-    let mut places: HashMap<String, usize> = HashMap::new();
-    for part in parts {
-        let trace = part.value.get("trace").and_then(Value::as_str);
-        let trace = trace.unwrap_or_default().to_owned();
-        if let Some(later) = places.get(&trace).and_then(|at| whole.get_mut(*at)) {
-            later.value = joined(part.value, &later.value);
-        } else {
-            places.insert(trace, whole.len());
-            whole.push(part);
-        }
-    }
-    whole
-}
-
-/// The summary of a trace from two parts. The earlier one has the first message. Both may have the same messages, so their
-/// numbers are not added.
-fn joined(mut earlier: Value, later: &Value) -> Value {
-    let number = |part: &Value, field: &str| part.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let start = |part: &Value| {
-        let at = part.get("started_at").and_then(Value::as_str);
-        let at = at.and_then(|at| at.parse::<Timestamp>().ok());
-        at.and_then(|at| u64::try_from(at.as_microsecond()).ok())
-            .unwrap_or(0)
-    };
-    let end = |part: &Value| start(part).saturating_add(number(part, "took_us"));
-    let took_us = end(&earlier)
-        .max(end(later))
-        .saturating_sub(start(&earlier));
-    let [messages, failed] =
-        ["messages", "failed"].map(|name| number(&earlier, name).max(number(later, name)));
-    if let Some(fields) = earlier.as_object_mut() {
-        fields.insert("took_us".to_owned(), took_us.into());
-        fields.insert("messages".to_owned(), messages.into());
-        fields.insert("failed".to_owned(), failed.into());
-    }
-    earlier
 }
 
 /// The last `most` lines of all nodes, which each sent its last ones.
@@ -361,22 +316,6 @@ mod tests {
         let merged = pages(List::DeadLetters, parts, 1);
         assert_eq!(merged.items, [new]);
         assert_eq!(merged.next.as_deref(), Some("10000-msg_a"));
-    }
-
-    #[test]
-    fn trace_of_several_nodes_is_listed_once_with_its_first_message() {
-        let part = |second: u64, receiver: &str, messages: u64| {
-            json!({"trace": "a1", "started_at": format!("1970-01-01T00:00:0{second}.000000Z"),
-                "receiver": receiver, "messages": messages, "failed": second, "took_us": 2_000_000})
-        };
-        let parts = vec![
-            page(vec![part(2, "acme/two", 1)], None),
-            page(vec![part(1, "acme/one", 5)], None),
-            page(vec![part(3, "acme/three", 3)], None),
-        ];
-        let mut whole = part(1, "acme/one", 5);
-        (whole["took_us"], whole["failed"]) = (json!(4_000_000), json!(3));
-        assert_eq!(pages(List::Traces, parts, 9).items, [whole]);
     }
 
     #[test]

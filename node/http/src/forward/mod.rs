@@ -13,6 +13,7 @@
 //! - `programs`: fetches a program from another node
 //! - `everywhere`: asks all nodes; `merge`, `trace_parts`, `streams`: make one response of theirs
 //! - `agent_list`: asks again while a partition is handed over
+//! - `trace_list`: searches traces whose parts are on several nodes
 //! - `other_streams`: keeps the streams of the other nodes open
 //! - `batches`: actions on the dead letters of one node after the other
 //! - `wire`, `parts`: the bytes of calls, and bodies that need several of them
@@ -32,6 +33,7 @@ mod programs;
 mod routes;
 mod serve;
 mod streams;
+mod trace_list;
 mod trace_parts;
 mod wire;
 

@@ -69,6 +69,7 @@ pub(super) fn join(parts: Vec<Part>) -> Option<Trace> {
     let first = starts.iter().copied().min()?;
     let mut messages: HashMap<String, TracedMessage> = HashMap::new();
     let (mut trace, mut end, mut truncated) = (None, 0, false);
+    let has_hidden = parts.iter().any(|part| part.trace.has_hidden);
     for (part, start) in parts.into_iter().zip(starts) {
         let later = u64::try_from(start.saturating_sub(first)).unwrap_or(0);
         end = end.max(later.saturating_add(part.trace.took_us));
@@ -82,13 +83,15 @@ pub(super) fn join(parts: Vec<Part>) -> Option<Trace> {
     messages.sort_by(|one, other| {
         (one.accepted_us, &one.message).cmp(&(other.accepted_us, &other.message))
     });
-    truncated &= is_incomplete(&messages);
+    // A cause that is missing may be hidden.
+    truncated &= !has_hidden && is_incomplete(&messages);
     Some(Trace {
         trace: trace?,
         started_at: rfc3339_us(u64::try_from(first).unwrap_or(0)),
         took_us: end,
         messages,
         truncated,
+        has_hidden,
         missing_nodes: Vec::new(),
     })
 }
@@ -190,6 +193,7 @@ mod tests {
 
     fn part(start_us: u64, ahead_us: i64, messages: Vec<TracedMessage>) -> Part {
         let trace = Trace {
+            has_hidden: false,
             trace: "00000000000000000000000000000009".to_owned(),
             started_at: rfc3339_us(start_us),
             took_us: 500,

@@ -1,7 +1,7 @@
 //! Metrics of security alerts and of the export by OTLP.
 
 use prometheus_client::{
-    metrics::{counter::Counter, family::Family},
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
 };
 
@@ -24,6 +24,16 @@ pub(super) fn register(plane: &HandlerContext, registry: &mut Registry) {
         "caxton_alerts",
         "Security alerts since the start, by rule",
         family("rule", plane.alerts.counts()),
+    );
+    // A counter does not show an alert that was raised before its first scrape.
+    let last = Family::<_, Gauge>::default();
+    for (rule, at_s) in plane.alerts.last_times() {
+        last.get_or_create(&[("rule", rule)]).set(at_s);
+    }
+    registry.register(
+        "caxton_last_alert_timestamp_seconds",
+        "Time of the last security alert since the start, by rule; 0 without one",
+        last,
     );
     let failures = counter_of(plane.alerts.webhook_failures());
     registry.register(

@@ -86,7 +86,7 @@ fn refused_messages_are_in_the_trace_with_the_reason() {
         ("refused", Some("denied: no"))
     );
     assert_eq!((unsent.accepted_us, unsent.ended_us), (2_000, Some(2_000)));
-    assert!(concerns(&hops, &"other/two".parse().unwrap()));
+    assert!(concerns(&hops, |agent| agent.to_string() == "other/two"));
 }
 
 #[test]
@@ -226,8 +226,8 @@ fn a_trace_concerns_senders_and_receivers() {
         accepted(1, 10, "operator:admin", "acme/one", None),
         accepted(2, 20, "acme/one", "acme/two", Some(1)),
     ];
-    assert!(concerns(&hops, &"acme/two".parse().unwrap()));
-    assert!(!concerns(&hops, &"other/two".parse().unwrap()));
+    assert!(concerns(&hops, |agent| agent.to_string() == "acme/two"));
+    assert!(!concerns(&hops, |agent| agent.to_string() == "other/two"));
     assert_eq!(summary(trace(), &hops).unwrap().messages, 2);
 }
 

@@ -59,7 +59,11 @@ impl Rules {
         let (rule, severity, text) = if let Some(denials) = denials(event, reason) {
             // A page that was open asks once whether its session is still valid. Its operator has done nothing.
             let is_open_page = action == SESSION_CHECK && !reason.contains("certificate");
-            if reason.contains("revoked") && !is_open_page {
+            // A revoked agent does not run, so the actor has only addressed one.
+            let is_of_receiver = event.event_type == EventType::AuthorizationDeny
+                && reason.ends_with("the agent was revoked")
+                && actor != resource;
+            if reason.contains("revoked") && !is_open_page && !is_of_receiver {
                 self.count(REVOKED_CREDENTIAL, event, 1, 1)?;
                 (
                     REVOKED_CREDENTIAL,
@@ -181,7 +185,7 @@ fn denials(event: &Event, reason: &str) -> Option<u64> {
 fn privilege_change(event: &Event, reason: &str) -> Option<&'static str> {
     Some(match event.event_type {
         _ if event.outcome.result != Ending::Success => return None,
-        EventType::OperatorUpdated | EventType::RoleGranted => "has set the roles of",
+        EventType::OperatorUpdated | EventType::RoleGranted => "has set the access of",
         EventType::OperatorRestored | EventType::AgentRestored => "has reinstated",
         EventType::KeyCreated if event.resource.as_str().starts_with("key:") => "has created",
         EventType::KeyCreated => "has added a key for",
@@ -243,6 +247,20 @@ mod tests {
         for actor in ["acme/two", "acme/three", "acme/four"] {
             assert_eq!(raised(&mut rules, &denial(actor, 702, "no rule")), None);
         }
+    }
+
+    #[test]
+    fn sender_is_not_blamed_for_a_revoked_receiver() {
+        let mut rules = Rules::new(10, 300_000);
+        let mut alert = |reason| raised(&mut rules, &denial("acme/one", 0, reason));
+        assert_eq!(
+            alert("`send acme/two` is not permitted: the agent was revoked"),
+            None
+        );
+        assert_eq!(
+            alert("the sender's capability token was revoked").as_deref(),
+            Some(REVOKED_CREDENTIAL)
+        );
     }
 
     #[test]
