@@ -319,6 +319,15 @@ export default async function (test, { cluster, browser, keys, order }) {
     for (const name of ["north/inner", "north/outer", "south/desk"]) await cluster.api("DELETE", `/tenants/${name.replace("/", "/agents/")}`);
   });
 
+  await test("a denial does not name the node of another tenant's agent", async () => {
+    const key = await cluster.operator("fred", ["viewer@south"]);
+    for (const node of cluster.nodes) {
+      const { status, text } = await cluster.request("GET", "/api/v1/tenants/shop/agents/stock", { key, node });
+      assert.equal(status, 403);
+      assert.doesNotMatch(text, /node-\d/);
+    }
+  });
+
   await test("a node that is not watched does nothing for the console", async () => {
     const requests = async () => (await cluster.request("GET", "/metrics")).text.match(/^caxton_http_requests_total.*route="\/(console|api).*/gm).sort().join();
     const isQuiet = async () => {
