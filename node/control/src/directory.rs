@@ -426,11 +426,15 @@ impl RemoteAgents for Directory {
 
     fn is_behind(&self) -> bool {
         let control = &self.parts.control;
-        // A cluster whose CA has an earlier version has no rows. Nor has a member of the group that has applied no entry yet.
+        // A cluster whose CA has an earlier version has no rows. Nor has a node that was killed before it stored any, and
+        // the cluster state shows a control group only once that has several voters. So a member without rows expects them,
+        // unless it sees a node of that earlier version.
         let has_group = || {
+            let state = Arc::clone(&self.parts.state.borrow());
             *control.revision().borrow() > 0
                 || control.voters() > 0
-                || has_control_group(self.parts.state.borrow().state.version)
+                || has_control_group(state.state.version)
+                || (state.state.members.len() > 1 && !control.sees_earlier_release())
         };
         !control.has_caught_up() && has_group()
     }

@@ -100,6 +100,21 @@ impl ControlState {
             .map(|member| member.name.clone())
     }
 
+    /// Whether gossip knows a node of a release without the control group. Unlike [`Self::earlier_member`], it needs no rows.
+    pub(crate) fn sees_earlier_release(&self) -> bool {
+        let view = self
+            .sender
+            .borrow()
+            .as_ref()
+            .and_then(|sender| sender.view());
+        view.is_some_and(|view| {
+            view.borrow()
+                .members
+                .iter()
+                .any(|member| is_old(&member.facts))
+        })
+    }
+
     /// Whether another member answers a request without effect within 2 s.
     pub async fn is_answering(&self, member: &PeerName) -> bool {
         let Some(sender) = self.sender.borrow().clone() else {
