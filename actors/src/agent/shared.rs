@@ -12,6 +12,7 @@
 
 use std::{
     any::Any,
+    cell::Cell,
     fmt,
     future::pending,
     mem,
@@ -26,6 +27,14 @@ use tokio_util::sync::ReusableBoxFuture;
 
 use super::{actor::AgentState, message::AgentMessage};
 use crate::supervision::{Admitted, BoundedRef};
+
+/// Messages that senders handle inside each other on one thread's stack, as in a chain of calls. Each needs up to 150 KiB in an
+/// unoptimized build, and a thread has 2 MiB. The actor handles a deeper one.
+const NESTED_TURNS_MAX: u8 = 4;
+
+thread_local! {
+    static NESTED_TURNS: Cell<u8> = const { Cell::new(0) };
+}
 
 /// The state after a message, and whether the message was handled.
 type Handled = (Box<AgentState>, Result<(), ActorProcessingErr>);
@@ -162,6 +171,9 @@ impl Turn {
         shared: Arc<SharedState>,
         mailbox: &BoundedRef<AgentMessage>,
     ) -> Option<Self> {
+        if NESTED_TURNS.get() >= NESTED_TURNS_MAX {
+            return None;
+        }
         let mut phase = shared.phase();
         // The state of a killed actor can exist for a moment after the next incarnation has started.
         let is_first = mailbox.queued() <= 1 && mailbox.is_running_as(shared.incarnation);
@@ -195,7 +207,9 @@ impl Turn {
         handling.set(handled(state, message));
         // The actor polls again at once, so nothing has to wake this task.
         let mut context = Context::from_waker(Waker::noop());
+        let outer = NESTED_TURNS.replace(NESTED_TURNS.get() + 1);
         let polled = catch_unwind(AssertUnwindSafe(|| handling.poll(&mut context)));
+        NESTED_TURNS.set(outer);
         let next = match polled {
             Ok(Poll::Ready((state, Ok(())))) => {
                 shared.put(Phase::Idle(state, handling));
