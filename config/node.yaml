@@ -303,6 +303,11 @@ agents:
   # The period in which crashes are counted, 1s to 1h.
   #restart_period: 10s
 
+  # The priority of a reaction after its first 2 ms. With `idle` it never delays a short reaction, but beside other
+  # busy processes it gets almost no processor time and can exceed `wall`. With `normal` it shares the cores, and can
+  # delay short reactions by milliseconds. `auto` is `idle` on a production node and `normal` on a development node.
+  #long_reaction_priority: auto
+
 # Default limits of a program. A deployment may set lower ones.
 limits:
   # Memory, 64KiB to 256MiB. The node uses as much of it as the program touches.

@@ -126,7 +126,7 @@ impl Node {
         let (operator, api_key, founding) = first_operator(&folder, &environment)?;
         let (agents_max, agents_max_reason) = agents_max(&config);
         let cores = available_parallelism().map_or(1, usize::from);
-        let engine = engine(agents_max, cores)?;
+        let engine = engine(&config, agents_max, cores)?;
         let compiler = compiler(&config, &folder)?;
         let wasm = Arc::new(Wasm::new(
             engine,

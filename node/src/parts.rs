@@ -440,8 +440,14 @@ pub(crate) fn agents_max(config: &Config) -> (usize, String) {
 }
 
 /// The sandbox's engine for this number of agents.
-pub(crate) fn engine(agents_max: usize, cores: usize) -> Result<Engine, StartNodeError> {
-    Engine::new(EngineConfig::for_agents(agents_max, cores)).map_err(|error| {
+pub(crate) fn engine(
+    config: &Config,
+    agents_max: usize,
+    cores: usize,
+) -> Result<Engine, StartNodeError> {
+    let mut engine = EngineConfig::for_agents(agents_max, cores);
+    engine.is_idle_priority = (config.agents.long_reaction_priority).is_idle(config.node.mode);
+    Engine::new(engine).map_err(|error| {
         let limits = getrlimit(Resource::As);
         match (&error, limits.current) {
             (EngineError::Pool { .. }, Some(limit)) => StartNodeError::AddressSpace {

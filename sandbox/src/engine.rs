@@ -40,8 +40,10 @@ const TABLE_KEEP_RESIDENT_BYTES: usize = 16 << 10;
 pub struct EngineConfig {
     /// Limit of live instances, at most 20,000. See [`crate::agents_by_map_count`].
     pub agents_max: usize,
-    /// Threads for long reactions at idle priority: one for each core.
+    /// Threads for long reactions: one for each core.
     pub slow_lane_threads: usize,
+    /// Whether those threads get only processor time that nothing else on the machine wants. Also for workers.
+    pub is_idle_priority: bool,
 }
 
 impl EngineConfig {
@@ -51,6 +53,7 @@ impl EngineConfig {
         Self {
             agents_max: crate::capacity::agents_by_map_count(max_map_count),
             slow_lane_threads: cores.max(1),
+            is_idle_priority: true,
         }
     }
 
@@ -60,6 +63,7 @@ impl EngineConfig {
         Self {
             agents_max,
             slow_lane_threads: cores.max(1),
+            is_idle_priority: true,
         }
     }
 }
@@ -117,22 +121,36 @@ impl Engine {
         let capacity = Capacity::for_agents(config.agents_max);
         let mut wasm = tunables();
         wasm.allocation_strategy(pool(&capacity));
-        Self::start(&wasm, capacity, config.slow_lane_threads)
+        Self::start(
+            &wasm,
+            capacity,
+            config.slow_lane_threads,
+            config.is_idle_priority,
+        )
     }
 
     /// The engine of a worker. It has no pool, whose mappings would cost each tenant megabytes; the node counts its instances.
-    pub(crate) fn of_worker(slow_lane_threads: usize) -> Result<Self, EngineError> {
+    pub(crate) fn of_worker(
+        slow_lane_threads: usize,
+        is_idle_priority: bool,
+    ) -> Result<Self, EngineError> {
         Self::start(
             &tunables(),
             Capacity::for_agents(usize::MAX),
             slow_lane_threads,
+            is_idle_priority,
         )
+    }
+
+    pub(crate) fn is_idle_priority(&self) -> bool {
+        self.inner.lane.is_idle_priority
     }
 
     fn start(
         wasm: &Config,
         capacity: Capacity,
         slow_lane_threads: usize,
+        is_idle_priority: bool,
     ) -> Result<Self, EngineError> {
         let pool_error = |source| EngineError::Pool {
             agents_max: capacity.agents.max,
@@ -141,7 +159,8 @@ impl Engine {
         let wasm = wasmtime::Engine::new(wasm).map_err(pool_error)?;
         let linker = link::linker(&wasm).map_err(pool_error)?;
         let thread_error = |what| move |source| EngineError::Thread { what, source };
-        let lane = SlowLane::start(slow_lane_threads).map_err(thread_error("slow lane"))?;
+        let lane = SlowLane::start(slow_lane_threads, is_idle_priority)
+            .map_err(thread_error("slow lane"))?;
         let ticker = Ticker::start(wasm.weak()).map_err(thread_error("epoch ticker"))?;
         Ok(Self {
             inner: Arc::new(Inner {

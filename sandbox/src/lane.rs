@@ -4,6 +4,7 @@
 //! So short reactions never wait behind long ones: measured with sixteen
 //! tenants spinning on two cores, a neighbour's round trip stays below 5 µs instead of 2 ms and more. The
 //! price: on a busy node, a long reaction only gets spare processor time, within its `wall` limit.
+//! Beside other busy processes there is almost none, so the lane can also run at normal priority.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -41,20 +42,26 @@ pub(crate) struct Ran<T> {
 pub(crate) struct SlowLane {
     handle: Handle,
     runtime: Mutex<Option<Runtime>>,
+    pub(crate) is_idle_priority: bool,
 }
 
 impl SlowLane {
-    pub(crate) fn start(threads: usize) -> std::io::Result<Self> {
+    pub(crate) fn start(threads: usize, is_idle_priority: bool) -> std::io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(threads.max(1))
             .thread_name("caxton-slow-lane")
             // Programs can sleep.
             .enable_time()
-            .on_thread_start(run_at_idle_priority)
+            .on_thread_start(move || {
+                if is_idle_priority {
+                    run_at_idle_priority();
+                }
+            })
             .build()?;
         Ok(Self {
             handle: runtime.handle().clone(),
             runtime: Mutex::new(Some(runtime)),
+            is_idle_priority,
         })
     }
 
@@ -85,19 +92,20 @@ impl SlowLane {
         F: Future + Send + 'static,
         F::Output: Send,
     {
-        let budget = if last_was_long {
-            REPEAT_BUDGET
-        } else {
-            FAST_BUDGET
-        };
         let mut was_uninterrupted = true;
         let short = poll_fn(|context| {
             clock.poll_begins();
             let poll = work.as_mut().poll(context);
             let spent = clock.poll_ends();
+            let is_long = if last_was_long {
+                spent >= REPEAT_BUDGET
+            } else {
+                // `spent` includes time in which the kernel ran another thread, so one late interruption proves nothing.
+                spent >= FAST_BUDGET && !was_uninterrupted
+            };
             match poll {
                 Poll::Ready(output) => Poll::Ready(Some(output)),
-                Poll::Pending if spent >= budget && !clock.is_waiting() => Poll::Ready(None),
+                Poll::Pending if is_long && !clock.is_waiting() => Poll::Ready(None),
                 Poll::Pending => {
                     was_uninterrupted = false;
                     Poll::Pending
@@ -175,20 +183,44 @@ fn run_at_idle_priority() {
 mod tests {
     use super::*;
 
-    #[test]
-    fn slow_lane_runs_only_on_idle_processors() {
-        let lane = SlowLane::start(1).unwrap();
+    /// The scheduling policy of the lane's thread.
+    fn policy(is_idle_priority: bool) -> Option<String> {
+        let lane = SlowLane::start(1, is_idle_priority).unwrap();
         let status = lane
             .handle
             .spawn(async { std::fs::read_to_string("/proc/thread-self/stat") });
         let caller = Builder::new_current_thread().build().unwrap();
         let status = caller.block_on(status).unwrap().unwrap();
-        // proc(5): the 41st field is the policy, the 39th after the name in parentheses; 5 is SCHED_IDLE.
-        let policy = status
-            .rsplit(')')
-            .next()
-            .and_then(|rest| rest.split_whitespace().nth(38));
-        assert_eq!(policy, Some("5"));
+        lane.stop();
+        // proc(5): the 41st field is the policy, the 39th after the name in parentheses.
+        let mut fields = status.rsplit(')').next()?.split_whitespace();
+        fields.nth(38).map(str::to_owned)
+    }
+
+    #[test]
+    fn slow_lane_runs_only_on_idle_processors() {
+        assert_eq!(policy(true), Some(libc::SCHED_IDLE.to_string()));
+        assert_eq!(policy(false), Some(libc::SCHED_OTHER.to_string()));
+    }
+
+    #[tokio::test]
+    async fn reaction_that_was_delayed_once_is_not_long() {
+        let lane = SlowLane::start(1, false).unwrap();
+        for (interruptions, is_long) in [(1, false), (2, true)] {
+            let clock = Arc::new(PollClock::new());
+            // The first poll begins with the reaction, so the clock counts this delay.
+            clock.reset(crate::clock::now());
+            while clock.in_poll() < FAST_BUDGET {}
+            let work = Box::pin(async move {
+                for _ in 0..interruptions {
+                    tokio::task::yield_now().await;
+                }
+            });
+            assert_eq!(
+                lane.run(&clock, false, work).await.unwrap().was_long,
+                is_long
+            );
+        }
         lane.stop();
     }
 }

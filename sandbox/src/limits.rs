@@ -163,7 +163,7 @@ limits! {
         "how long a mailbox can stand still behind one message";
     /// Processor time of one reaction.
     cpu: Duration = 1_000, 1 => 30_000, "ms",
-        "a core's time; after 2 ms the reaction continues at idle priority";
+        "a core's time; after 2 ms the reaction continues at `agents.long_reaction_priority`";
     /// Calls of one reaction to the node.
     host_calls: u64 = 10_000, 1 => 1_000_000, "calls",
         "0.2 to 1 microsecond of processor time a call (tens in a worker), plus what the call itself does";

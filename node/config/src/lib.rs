@@ -82,8 +82,8 @@ pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
     Agents, AgentsMax, Alerts, Cluster, Compile, Console, Egress, Encryption, ExportForm,
-    Isolation, Log, LogFormat, LogLevel, MessageAudit, Messages, Metrics, Mode, Oidc, Remote,
-    SecretSettings, Security, Store, TokenSettings, Trace, Workers,
+    Isolation, Log, LogFormat, LogLevel, LongReactionPriority, MessageAudit, Messages, Metrics,
+    Mode, Oidc, Remote, SecretSettings, Security, Store, TokenSettings, Trace, Workers,
 };
 
 pub use units::show_bytes;

@@ -388,6 +388,28 @@ section! {
         restart_intensity: u32 = "5", count(0, 1_000);
         /// The time in which crashes are counted.
         restart_period: Duration = "10s", duration(secs(1), hours(1));
+        /// The priority of a reaction after its first 2 ms.
+        long_reaction_priority: LongReactionPriority = "auto", word;
+    }
+}
+
+words! {
+    /// The priority of long reactions among the threads of the machine.
+    enum LongReactionPriority {
+        /// `idle` on a production node, and `normal` on a development node, which shares its machine with other work.
+        Auto = "auto",
+        /// They get only processor time that nothing else wants, and never delay a short reaction.
+        Idle = "idle",
+        /// They share the cores with other threads.
+        Normal = "normal",
+    }
+}
+
+impl LongReactionPriority {
+    /// Whether it is idle priority on a node in this mode.
+    #[must_use]
+    pub fn is_idle(self, mode: Mode) -> bool {
+        self == Self::Idle || (self == Self::Auto && mode == Mode::Production)
     }
 }
 

@@ -150,6 +150,10 @@ async fn measure(
         network,
         port: None,
     }];
+    if matches!(part, Part::Neighbour) {
+        // As on a production node.
+        config.agents.long_reaction_priority = caxton_config::LongReactionPriority::Idle;
+    }
     let rig = Rig::start(config.clone()).await?;
     let figures = match part {
         Part::Latency => latency::measure(&rig, time).await,

@@ -80,7 +80,8 @@ fn serve(escape: Option<Escape>) -> io::Result<()> {
 }
 
 fn load(node: &mut UnixStream, slow_threads: usize) -> io::Result<HashMap<Digest, Program>> {
-    let engine = Engine::of_worker(slow_threads).map_err(io::Error::other)?;
+    let is_idle_priority = read_frame(node)?;
+    let engine = Engine::of_worker(slow_threads, is_idle_priority).map_err(io::Error::other)?;
     let mut programs = HashMap::new();
     while let Some(artifact) = read_frame::<Option<Vec<u8>>>(node)? {
         let program = Program::of_bytes(&engine, &artifact, Path::new("from the node"));

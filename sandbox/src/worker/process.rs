@@ -66,7 +66,11 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) async fn start(config: &WorkersConfig, tenant: &str) -> io::Result<Self> {
+    pub(super) async fn start(
+        config: &WorkersConfig,
+        tenant: &str,
+        is_idle_priority: bool,
+    ) -> io::Result<Self> {
         let ((main, input), (short, output), (long, errors)) = (
             UnixStream::pair()?,
             UnixStream::pair()?,
@@ -92,13 +96,15 @@ impl Process {
             }
             None => None,
         };
-        Ok(Self {
+        let mut process = Self {
             child,
             main: split(main)?,
             calls: [split(short)?, split(long)?],
             programs: HashSet::new(),
             group,
-        })
+        };
+        process.send(is_idle_priority).await?;
+        Ok(process)
     }
 
     pub(super) async fn load(&mut self, program: Digest, artifact: Vec<u8>) -> io::Result<()> {
@@ -106,8 +112,8 @@ impl Process {
         self.send(Some(artifact)).await
     }
 
-    async fn send(&mut self, artifact: Option<Vec<u8>>) -> io::Result<()> {
-        let sent = timeout(SILENCE_MAX, self.main.1.send(&artifact)).await?;
+    async fn send(&mut self, frame: impl super::wire::Wire + Send + Sync) -> io::Result<()> {
+        let sent = timeout(SILENCE_MAX, self.main.1.send(&frame)).await?;
         // A worker that has closed its socket may have reported why.
         match sent {
             Err(error) => Err(self.ready().await.err().unwrap_or(error)),
@@ -131,7 +137,7 @@ impl Process {
         mut self,
         tenant: Arc<str>,
     ) -> io::Result<(Arc<Worker>, impl Future<Output = ()> + Send + use<>)> {
-        self.send(None).await?;
+        self.send(None::<Vec<u8>>).await?;
         let landlock = self.ready().await?;
         let worker = Arc::new(Worker {
             process: self.child.id().unwrap_or_default(),

@@ -73,6 +73,7 @@ pub struct Workers {
 
 struct Shared {
     config: WorkersConfig,
+    is_idle_priority: bool,
     artifacts: Arc<dyn Artifacts>,
     /// Serve the workers. `None` after the stop.
     tasks: Mutex<Option<JoinSet<()>>>,
@@ -91,6 +92,7 @@ impl Workers {
         let tasks = Mutex::new(Some(JoinSet::new()));
         Self {
             shared: Arc::new(Shared {
+                is_idle_priority: engine.is_idle_priority(),
                 config,
                 artifacts,
                 tasks,
@@ -215,7 +217,8 @@ impl Tenant {
     }
 
     async fn load(&self, wanted: Digest) -> io::Result<Process> {
-        let mut process = Process::start(&self.shared.config, &self.name).await?;
+        let is_idle_priority = self.shared.is_idle_priority;
+        let mut process = Process::start(&self.shared.config, &self.name, is_idle_priority).await?;
         let programs: Vec<_> = (lock(&self.programs).values())
             .filter_map(Weak::upgrade)
             .collect();
