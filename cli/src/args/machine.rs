@@ -195,6 +195,9 @@ pub struct Bench {
     /// Folder for the data of the nodes, on the disk to measure
     #[arg(long, value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
     pub data: Option<PathBuf>,
+    /// Also run in an unoptimized build, to test the benchmarks; each figure is marked
+    #[arg(long)]
+    pub allow_quick_build: bool,
 }
 
 /// A part of the benchmark.

@@ -84,6 +84,7 @@ impl From<Figure> for Row {
             Target::AtLeast(least) => format!("≥ {}", values::number(least)),
         });
         let met = figure.target.map(|target| target.is_met_by(figure.p50));
+        let verdict = met.map(|met| if met { "met" } else { "missed" });
         Self {
             name: figure.name,
             unit: figure.unit,
@@ -93,12 +94,27 @@ impl From<Figure> for Row {
             limit_of: figure.limit.map(|limit| limit.name),
             ratio: figure.ratio,
             target,
-            verdict: met.map(|met| if met { "met" } else { "missed" }),
+            verdict: if is_quick_build() {
+                Some("quick build")
+            } else {
+                verdict
+            },
         }
     }
 }
 
+/// Whether this binary was built without `--release`.
+fn is_quick_build() -> bool {
+    env!("CAXTON_PROFILE") != "release"
+}
+
 pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
+    if is_quick_build() && !args.allow_quick_build {
+        let what = "this binary is a quick build, which is many times slower than a release";
+        return Err(CliError::new(&explain::USAGE, Exit::Usage, what).fix(
+            "measure an optimized build: cargo run --release -- bench; or test the benchmarks with --allow-quick-build",
+        ));
+    }
     let progress = app.terminal.progress();
     let parts = if args.parts.is_empty() {
         ALL.to_vec()
