@@ -11,8 +11,6 @@ use std::{
     path::Path,
 };
 
-/// Mutated inputs for each target by default: all targets together take a few seconds.
-const ROUNDS: u64 = 2_000;
 /// Longest generated input: longer ones find little more and are slow.
 const BYTES_MAX: usize = 16 << 10;
 /// Pieces that often break decoders.
@@ -90,7 +88,8 @@ pub(crate) fn smoke(folder: &str, name: &str, target: fn(&[u8]) -> bool) {
     }
     let seeds: Vec<Vec<u8>> = seeds.into_iter().map(|(_, seed)| seed).collect();
     let rounds = asked("CAXTON_FUZZ_ROUNDS");
-    for _ in 0..rounds.map_or(ROUNDS, |text| text.parse().expect("a number of rounds")) {
+    let default: u64 = caxton_testing::rounds::few_or_all(300, 2_000);
+    for _ in 0..rounds.map_or(default, |text| text.parse().expect("a number of rounds")) {
         feed(&chance.input(&seeds));
     }
 }

@@ -159,7 +159,7 @@ status.
         }
         assert!(
             std::fs::read_to_string(file).unwrap_or_default() == made,
-            "docs/errors.md is out of date: CAXTON_BLESS=1 cargo test --release -p caxton-cli explain"
+            "docs/errors.md is out of date: CAXTON_BLESS=1 cargo test -p caxton-cli explain"
         );
     }
 

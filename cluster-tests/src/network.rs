@@ -1,6 +1,5 @@
 //! Machines on one switch, each a network namespace of its own, and faults between them. The test creates the
-//! namespaces and removes them at its end. Needs root, `ip` and `nft`; without them the tests are skipped with a
-//! message.
+//! namespaces and removes them at its end.
 //!
 //! nftables drops and duplicates packets, [`latency`](crate::latency) delays them, `ip` takes links down.
 
@@ -9,18 +8,18 @@ use std::{
     fmt::Write as _,
     io::Write as _,
     net::Ipv4Addr,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Stdio},
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
+use caxton_testing::{Need, needs, rounds};
 
 use crate::latency::{DelayQueue, Latency, QUEUE};
 
 /// Most machines of a network: their number is the last part of the address.
 const MACHINES_MAX: usize = 100;
-const IPTABLES: &str = "iptables";
 
 /// A fault at a machine. New faults of a machine replace the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,31 +46,17 @@ pub struct Network {
     delays: BTreeMap<usize, DelayQueue>,
 }
 
-fn find(program: &str) -> Option<PathBuf> {
-    ["/usr/sbin", "/sbin", "/usr/bin", "/bin"]
-        .iter()
-        .map(|folder| Path::new(folder).join(program))
-        .find(|path| path.exists())
-}
-
 impl Network {
-    /// Creates a network; `None` if this system does not permit it, with a message on standard error.
+    /// Creates a network; `None` if the test is skipped.
     ///
     /// # Errors
     /// Creating the network failed halfway.
     pub fn new(machines: usize) -> Result<Option<Self>> {
         static MADE: AtomicU32 = AtomicU32::new(0);
         ensure!(machines <= MACHINES_MAX, "{machines} machines");
-        let (Some(ip), Some(nft)) = (find("ip"), find("nft")) else {
-            eprintln!(
-                "SKIPPED: no network namespaces: `ip` (iproute2) or `nft` (nftables) is missing"
-            );
-            return Ok(None);
-        };
-        if !rustix::process::geteuid().is_root() {
-            eprintln!("SKIPPED: no network namespaces: they need root");
-            return Ok(None);
-        }
+        needs!(Ip, Nft, NetworkNamespaces);
+        let ip = Need::Ip.path().context("`ip` is missing")?;
+        let nft = Need::Nft.path().context("`nft` is missing")?;
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let base = format!("caxton-{}-{number}", std::process::id());
         let mut network = Self {
@@ -81,10 +66,7 @@ impl Network {
             machines: Vec::new(),
             delays: BTreeMap::new(),
         };
-        if network.ip(&["netns", "add", &network.switch]).is_err() {
-            eprintln!("SKIPPED: no network namespaces: the system does not permit them");
-            return Ok(None);
-        }
+        network.ip(&["netns", "add", &network.switch])?;
         let switch = network.switch.clone();
         network.ip(&["-n", &switch, "link", "add", "br0", "type", "bridge"])?;
         network.ip(&["-n", &switch, "link", "set", "br0", "up"])?;
@@ -194,12 +176,13 @@ impl Network {
     fn delay(&mut self, machine: usize, latency: Latency) -> Result<()> {
         let name = self.name(machine)?;
         let delay = DelayQueue::start(name, latency, u64::try_from(machine)?)?;
+        let iptables = Need::Iptables.path().context("`iptables` is missing")?;
         let queue = QUEUE.to_string();
         self.ip(&[
             "netns",
             "exec",
             name,
-            IPTABLES,
+            iptables.to_str().context("a path that is not UTF-8")?,
             "-A",
             "INPUT",
             "-p",
@@ -212,12 +195,6 @@ impl Network {
         ])?;
         self.delays.insert(machine, delay);
         Ok(())
-    }
-
-    /// Whether this system can delay packets.
-    #[must_use]
-    pub fn can_delay() -> bool {
-        find(IPTABLES).is_some()
     }
 
     /// Takes the link of a machine down or up.
@@ -253,20 +230,10 @@ impl Seed {
     }
 
     /// The seed in `CAXTON_SEED`, or `otherwise`; with its number.
-    ///
-    /// # Errors
-    /// `CAXTON_SEED` is not a number.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "whoever runs a test may set its seed"
-    )]
-    pub fn from_environment(otherwise: u64) -> Result<(Self, u64)> {
-        let number = match std::env::var("CAXTON_SEED") {
-            Ok(text) => text.parse().context("CAXTON_SEED must be a number")?,
-            Err(std::env::VarError::NotPresent) => otherwise,
-            Err(error) => bail!("CAXTON_SEED: {error}"),
-        };
-        Ok((Self(number), number))
+    #[must_use]
+    pub fn from_environment(otherwise: u64) -> (Self, u64) {
+        let number = rounds::seed().unwrap_or(otherwise);
+        (Self(number), number)
     }
 
     /// A number below `bound`, which must not be 0.

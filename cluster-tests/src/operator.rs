@@ -17,8 +17,6 @@ use caxton_cli::{
 
 /// Long enough for a machine that compiles at the same time.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause between two checks of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long the node waits for the answer to a message.
 const ANSWER_TIMEOUT_MS: u64 = 60_000;
 
@@ -236,16 +234,13 @@ pub async fn until<T>(
     what: &str,
     mut condition: impl AsyncFnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let begun = tokio::time::Instant::now();
     loop {
         if let Some(found) = condition().await? {
             return Ok(found);
         }
-        ensure!(
-            tokio::time::Instant::now() < deadline,
-            "timed out waiting for: {what}"
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
+        ensure!(begun.elapsed() < TIMEOUT, "timed out waiting for: {what}");
+        tokio::time::sleep(crate::process::poll_pause(begun.elapsed())).await;
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
     sync::Arc,
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -98,6 +99,14 @@ impl Home {
     /// Sets an environment variable for every command.
     pub fn set(&mut self, name: &str, value: impl Into<String>) {
         self.variables.push((name.to_owned(), value.into()));
+    }
+
+    /// Lets nodes compile the demos' interpreters, which a quick build beside other tests cannot do within the default limits.
+    #[must_use]
+    pub fn with_slow_compiler(mut self) -> Self {
+        self.set("CAXTON_COMPILE_CPU_MAX", "3m");
+        self.set("CAXTON_COMPILE_WALL_MAX", "5m");
+        self
     }
 
     /// The path of the folder.
@@ -339,8 +348,19 @@ impl Drop for NodeProcess {
     }
 }
 
-/// Attempts to see a change, for a minute. Their number is no bound: on a fast machine hundreds end within an election.
+/// The pause before a condition is checked again. A check often starts a command, so a long wait checks less often and
+/// leaves the cores to the nodes.
+pub(crate) fn poll_pause(waited: Duration) -> Duration {
+    (waited / 4).clamp(Duration::from_millis(20), Duration::from_millis(400))
+}
+
+/// Attempts to see a change, for a minute. Their number is no bound: on a fast machine many end within an election.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the callers block on commands, and have no runtime"
+)]
 pub fn polls() -> impl Iterator<Item = ()> {
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
-    std::iter::repeat(()).take_while(move |()| tokio::time::Instant::now() < deadline)
+    let begun = tokio::time::Instant::now();
+    let later = std::iter::repeat_with(move || std::thread::sleep(poll_pause(begun.elapsed())));
+    std::iter::once(()).chain(later.take_while(move |()| begun.elapsed() < Duration::from_secs(60)))
 }

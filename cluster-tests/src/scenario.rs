@@ -4,11 +4,13 @@
 use std::{fmt, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use caxton_testing::needs;
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::{
     Home, NodeProcess,
+    clock::faketime,
     latency::Latency,
     network::{Network, NetworkFault, Seed},
     polls,
@@ -16,21 +18,6 @@ use crate::{
 
 /// The file in a machine's home that shifts its wall clock.
 const CLOCK: &str = "clock";
-
-/// The library that changes the wall clock of a process (libfaketime), if it is installed.
-#[must_use]
-pub fn faketime() -> Option<String> {
-    let folders = [
-        "/usr/lib/x86_64-linux-gnu",
-        "/usr/lib/aarch64-linux-gnu",
-        "/usr/lib64",
-        "/usr/lib",
-    ];
-    let mut paths = folders
-        .map(|folder| format!("{folder}/faketime/libfaketimeMT.so.1"))
-        .into_iter();
-    paths.find(|path| std::path::Path::new(path).exists())
-}
 
 /// A bad connection between two continents.
 pub const SLOW: Latency = Latency {
@@ -95,7 +82,7 @@ impl Scenario {
         for _ in 0..faults {
             let (victim, observer) = (seed.below(machines), seed.below(machines));
             let other = (victim + 1 + seed.below(machines - 1)) % machines;
-            steps.extend(match seed.below(if Network::can_delay() { 7 } else { 6 }) {
+            steps.extend(match seed.below(7) {
                 6 => vec![
                     Step::Faults(victim, vec![NetworkFault::Delay(SLOW)]),
                     Step::ExpectNoneDown(observer, 20),
@@ -146,10 +133,8 @@ impl Scenario {
             .steps
             .iter()
             .any(|step| matches!(step, Step::ShiftClock(..)));
-        let clock = faketime();
-        if jumps && clock.is_none() {
-            eprintln!("SKIPPED: cannot shift clocks: libfaketime is missing");
-            return Ok(false);
+        if jumps {
+            needs!(Faketime);
         }
         let is_late = |step: &Step| match step {
             Step::Faults(_, faults) => faults
@@ -157,14 +142,13 @@ impl Scenario {
                 .any(|fault| matches!(fault, NetworkFault::Delay(_))),
             _ => false,
         };
-        if self.steps.iter().any(is_late) && !Network::can_delay() {
-            eprintln!("SKIPPED: cannot delay packets: `iptables` is missing");
-            return Ok(false);
+        if self.steps.iter().any(is_late) {
+            needs!(Iptables);
         }
         let Some(network) = Network::new(self.machines)? else {
             return Ok(false);
         };
-        let clock = clock.filter(|_| jumps);
+        let clock = jumps.then(faketime).transpose()?;
         let mut cluster = Cluster::create(network, binary, self.machines, clock.as_deref())?;
         for (number, step) in self.steps.iter().enumerate() {
             let taken = cluster.run_step(step);

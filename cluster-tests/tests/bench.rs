@@ -1,22 +1,64 @@
 //! `caxton bench` runs on any machine: each of its requests is answered, and each figure has its limit beside it. The
 //! figures themselves are not tested.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::Home;
+use caxton_testing::rounds::few_or_all;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
+
+fn is_quick_build() -> bool {
+    Path::new(BINARY)
+        .parent()
+        .is_some_and(|folder| folder.ends_with("debug"))
+}
+
+#[test]
+fn only_an_optimized_build_is_measured_unasked() -> Result<()> {
+    let measured = Home::new(BINARY)?.run(["bench", "authority", "--time", "100ms"])?;
+    if is_quick_build() {
+        let refused = measured.expect(2)?;
+        ensure!(
+            refused.stdout.is_empty() && refused.stderr.contains("--release"),
+            "{refused:?}"
+        );
+    } else {
+        measured.expect(0)?;
+    }
+    Ok(())
+}
 
 #[test]
 fn benchmark_requests_are_all_answered() -> Result<()> {
     let home = Home::new(BINARY)?;
     let args = [
-        "bench", "--time", "300ms", "--agents", "40", "--count", "6", "-o", "json",
+        "bench",
+        "--time",
+        "300ms",
+        "--agents",
+        "40",
+        "--count",
+        "6",
+        "--allow-quick-build",
+        "-o",
+        "json",
     ];
-    let document = home.run(args)?.expect(0)?.json()?;
+    // The other parts start clusters or thousands of agents.
+    let parts = few_or_all(
+        &["node", "api", "latency", "throughput", "durable"][..],
+        &[],
+    );
+    let document = home.run([&args, parts].concat())?.expect(0)?.json()?;
     let figures = document["items"].as_array().context("no items")?;
     for figure in figures {
         let p50 = figure["p50"].as_f64().context("no p50")?;
         ensure!(p50 > 0.0, "{figure}");
+        ensure!(
+            (figure["verdict"] == "quick build") == is_quick_build(),
+            "{figure}"
+        );
     }
     let named = |start: &str| {
         let named = |figure: &&serde_json::Value| {
@@ -29,7 +71,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
             .find(named)
             .with_context(|| format!("no figure `{start}`"))
     };
-    for paired in [
+    let paired_in_each_run = [
         "start of the process",
         "deploy to first reply",
         "request and reply, 200 B, busy",
@@ -38,6 +80,8 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "message through the API, answered, 1 connection",
         "messages through the API, answered, 64 connections",
         "durable messages, 512 in flight",
+    ];
+    let paired_in_full_run = [
         "an agent asks another and replies",
         "the same, durable",
         "lateness of a timer's reaction",
@@ -62,7 +106,11 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "a device's message",
         "a device asks an agent",
         "revocation to closed connection",
-    ] {
+    ];
+    for paired in paired_in_each_run
+        .iter()
+        .chain(few_or_all(&[][..], &paired_in_full_run))
+    {
         let figure = named(paired)?;
         ensure!(
             figure["ratio"].as_f64().is_some(),
@@ -71,9 +119,16 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
     }
     named("GET /whoami, 1 connection")?;
     named("GET /whoami, 64 connections")?;
-    named("40 agents: memory of each")?;
     named("memory of a node at rest")?;
-    named("process isolation: memory of a tenant")?;
+    for name in few_or_all(
+        &[][..],
+        &[
+            "40 agents: memory of each",
+            "process isolation: memory of a tenant",
+        ],
+    ) {
+        named(name)?;
+    }
     Ok(())
 }
 

@@ -1,12 +1,13 @@
 //! Clusters of real processes on loopback: joining, membership, refusal and removal.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{CommandOutput, Home, NodeProcess};
+use caxton_testing::needs;
 use serde_json::Value;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
 
 fn name(node: &NodeProcess) -> Result<String> {
     let name = node.ready.get("name").and_then(Value::as_str);
@@ -317,13 +318,7 @@ fn failed_start_does_not_join_and_leaves_the_join_token_valid() -> Result<()> {
 
 #[test]
 fn node_with_a_full_disk_does_not_join() -> Result<()> {
-    let unshare = Command::new("unshare").args(["--mount", "true"]).output();
-    if !unshare.is_ok_and(|tried| tried.status.success()) {
-        eprintln!(
-            "SKIPPED: cannot mount a small disk: `unshare` is missing, or the system does not permit it"
-        );
-        return Ok(());
-    }
+    needs!(Mounts);
     let home = Home::new(BINARY)?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;

@@ -6,7 +6,7 @@ use std::{fs, process::Stdio};
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::Home;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
 
 /// Retries with pauses so long that the sender of a failing message learns nothing in time.
 const SLOW_RETRIES: &str =

@@ -17,12 +17,17 @@ use caxton_api::{
 };
 use caxton_cli::client::{Client, Request};
 use caxton_cluster_tests::{Home, operator::Operator};
+use caxton_testing::rounds;
 use futures_util::future::{join_all, join3};
 use serde_json::Value;
+use tokio::sync::watch::Sender;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
-/// Number of kills. No loss in n trials bounds the rate of losses below 3/n with 95 % confidence.
-const KILLS: u32 = 50;
+use crate::BINARY;
+
+/// In every second round, the acknowledged messages and changes of an agent that the kill waits for. The other rounds can end
+/// before the first acknowledgement, and on a busy machine all of them would.
+const MESSAGES_MIN: u64 = 22;
+const CHANGES_MIN: u64 = 3;
 /// Concurrent senders.
 const SENDERS: u32 = 8;
 
@@ -101,7 +106,7 @@ impl Acknowledged {
 }
 
 /// Stops and starts an agent until the node is gone; returns the acknowledged sequence numbers.
-async fn changer(client: Client) -> Vec<(String, u64)> {
+async fn changer(client: Client, progress: &Sender<u64>) -> Vec<(String, u64)> {
     let operator = Operator { client };
     let mut acknowledged = Vec::new();
     for path in [paths::AGENT_STOP, paths::AGENT_START].into_iter().cycle() {
@@ -109,6 +114,7 @@ async fn changer(client: Client) -> Vec<(String, u64)> {
             Ok(agent) => {
                 let number = agent.get("sequence").and_then(Value::as_u64).unwrap();
                 acknowledged.push(("default/bystander".to_owned(), number));
+                progress.send_modify(|count| *count += 1);
             }
             Err(_gone) => break,
         }
@@ -118,7 +124,12 @@ async fn changer(client: Client) -> Vec<(String, u64)> {
 
 /// Sends tallies under unique names until the node is gone; returns the name, id and sequence number of each that was
 /// acknowledged.
-async fn sender(client: Client, round: u32, number: u32) -> Vec<(String, String, u64)> {
+async fn sender(
+    client: Client,
+    round: u64,
+    number: u32,
+    progress: &Sender<u64>,
+) -> Vec<(String, String, u64)> {
     let mut acknowledged = Vec::new();
     for count in 0_u32.. {
         let name = format!("r{round}-s{number}-{count}");
@@ -139,6 +150,7 @@ async fn sender(client: Client, round: u32, number: u32) -> Vec<(String, String,
                     .sequence
                     .expect("a durable message has a sequence number");
                 acknowledged.push((name, sent.message, number));
+                progress.send_modify(|count| *count += 1);
             }
             Err(_gone_or_busy) => return acknowledged,
         }
@@ -146,11 +158,17 @@ async fn sender(client: Client, round: u32, number: u32) -> Vec<(String, String,
     acknowledged
 }
 
+async fn until_acknowledged(progress: &Sender<u64>, count: u64) {
+    let mut progress = progress.subscribe();
+    let reached = progress.wait_for(|acknowledged| *acknowledged >= count);
+    let reached = tokio::time::timeout(Duration::from_secs(60), reached).await;
+    assert!(reached.is_ok(), "the node acknowledges too little");
+}
+
+/// No loss in n kills bounds the rate of losses below 3/n with 95 % confidence.
 #[test]
-fn acknowledged_messages_survive_fifty_kills_and_are_handled_once() -> Result<()> {
-    let seed = std::env::var_os("CAXTON_SEED")
-        .and_then(|seed| seed.to_str()?.parse().ok())
-        .unwrap_or(20_261_121);
+fn acknowledged_messages_survive_kills_and_are_handled_once() -> Result<()> {
+    let (seed, kills) = (rounds::seed().unwrap_or(20_261_121), rounds::kills());
     println!("CAXTON_SEED={seed}");
     let mut random = Seeded(seed);
     let home = Home::new(BINARY)?;
@@ -158,7 +176,7 @@ fn acknowledged_messages_survive_fifty_kills_and_are_handled_once() -> Result<()
         .enable_all()
         .build()?;
     let mut acknowledged = Acknowledged::default();
-    for round in 0..KILLS {
+    for round in 0..kills {
         let node = home.start_node(&[])?;
         if round == 0 {
             home.run(["agent", "deploy", "demo:tally"])?.expect(0)?;
@@ -167,13 +185,19 @@ fn acknowledged_messages_survive_fifty_kills_and_are_handled_once() -> Result<()
         }
         let after = Duration::from_millis(20 + random.below(250));
         let client = home.client()?;
+        let (messages, changes) = (Sender::new(0), Sender::new(0));
         let sent = runtime.block_on(async {
-            let senders = (0..SENDERS).map(|number| sender(client.clone(), round, number));
+            let senders =
+                (0..SENDERS).map(|number| sender(client.clone(), round, number, &messages));
             let kill = async {
+                if round % 2 == 0 {
+                    until_acknowledged(&messages, MESSAGES_MIN).await;
+                    until_acknowledged(&changes, CHANGES_MIN).await;
+                }
                 tokio::time::sleep(after).await;
                 node.kill().unwrap();
             };
-            join3(join_all(senders), changer(client.clone()), kill).await
+            join3(join_all(senders), changer(client.clone(), &changes), kill).await
         });
         let (sent, changed, ()) = sent;
         for (name, message, number) in sent.into_iter().flatten() {
@@ -186,18 +210,18 @@ fn acknowledged_messages_survive_fifty_kills_and_are_handled_once() -> Result<()
         acknowledged.end_of_round();
     }
     assert!(
-        acknowledged.names.len() > 500,
+        acknowledged.names.len() as u64 > 10 * kills,
         "only {} messages were acknowledged",
         acknowledged.names.len()
     );
     let changes = acknowledged.all.len() - acknowledged.names.len();
-    assert!(changes > 50, "only {changes} changes of an agent");
+    assert!(changes as u64 > kills, "only {changes} changes of an agent");
     acknowledged.check(&home.run(["store", "export"])?.expect(0)?.text())?;
     let acknowledged = acknowledged.names;
 
     let _node = home.start_node(&[])?;
     let mut counted = BTreeMap::new();
-    for round in 0..KILLS {
+    for round in 0..kills {
         // A durable query is handled after all messages that were accepted before it.
         let prefix = format!("r{round}-");
         let query = [
@@ -233,7 +257,7 @@ fn acknowledged_messages_survive_fifty_kills_and_are_handled_once() -> Result<()
     let twice: Vec<_> = counted.iter().filter(|(_, count)| *count != "1").collect();
     assert!(twice.is_empty(), "handled more than once: {twice:?}");
     println!(
-        "{} acknowledged, {} handled, {changes} changes of an agent, {KILLS} kills",
+        "{} acknowledged, {} handled, {changes} changes of an agent, {kills} kills",
         acknowledged.len(),
         counted.len()
     );

@@ -8,7 +8,8 @@ use caxton_cluster_tests::{Home, NodeProcess, clock::home_with_clock, polls};
 use rustix::process::Signal;
 use serde_json::Value;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
+
 const THIRD: &str = ".local/share/caxton/dev/node-3";
 
 /// The result of a command in this context, as JSON; `None` if it fails.

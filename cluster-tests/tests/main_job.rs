@@ -2,9 +2,11 @@
 
 use anyhow::Result;
 use caxton_cluster_tests::Home;
+use caxton_testing::needs;
 use std::{fs, path::Path, process::Command};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
+
 const COUNTERS: [&str; 4] = ["counter-rust", "counter-c", "counter-js", "counter-python"];
 
 /// Word counts of a file by the shell.
@@ -79,7 +81,7 @@ fn every_agent_counts_words_of_any_language(home: &Home) -> Result<()> {
 
 #[test]
 fn word_counts_match_the_shell_and_every_hop_is_traced() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(BINARY)?.with_slow_compiler();
     let node = home.start_node(&["--ephemeral"])?;
     let mut deploy = vec!["agent", "deploy", "demo:dispatcher"];
     let demos: Vec<String> = COUNTERS.iter().map(|name| format!("demo:{name}")).collect();
@@ -152,8 +154,9 @@ fn word_counts_match_the_shell_and_every_hop_is_traced() -> Result<()> {
 
 #[test]
 fn demos_of_the_first_release_run_unchanged() -> Result<()> {
+    needs!(Gzip);
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sandbox/demos/wasm/released");
-    let home = Home::new(BINARY)?;
+    let home = Home::new(BINARY)?.with_slow_compiler();
     let _node = home.start_node(&["--ephemeral"])?;
     for agent in [COUNTERS.as_slice(), &["dispatcher"]].concat() {
         let mut program = released.join(format!("{agent}.wasm"));

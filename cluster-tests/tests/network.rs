@@ -18,9 +18,10 @@ use caxton_cluster_tests::{
         },
     },
 };
+use caxton_testing::needs;
 use tokio::time::Instant;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
 
 const ALIVE: [&str; 3] = ["alive"; 3];
 
@@ -42,10 +43,7 @@ fn play(
 #[test]
 fn injected_latency_delays_and_reorders_packets() -> Result<()> {
     const PACKETS: u8 = 100;
-    if !Network::can_delay() {
-        eprintln!("SKIPPED: cannot delay packets: `iptables` is missing");
-        return Ok(());
-    }
+    needs!(Iptables);
     let Some(mut network) = Network::new(2)? else {
         return Ok(());
     };
@@ -213,7 +211,7 @@ fn clock_jumps_are_tolerated_while_certificates_stay_valid() -> Result<()> {
 
 #[test]
 fn cluster_recovers_from_random_faults() -> Result<()> {
-    let (mut seed, number) = Seed::from_environment(1)?;
+    let (mut seed, number) = Seed::from_environment(1);
     println!("CAXTON_SEED={number}");
     Scenario::random(&mut seed, 3, 4).play(BINARY)?;
     Ok(())

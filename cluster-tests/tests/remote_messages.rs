@@ -18,7 +18,8 @@ use caxton_cluster_tests::{
 };
 use rustix::process::Signal;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
+
 /// The data folder of the second node, in the home.
 const SECOND_DATA: &str = ".local/share/caxton/dev/node-2";
 
@@ -502,6 +503,38 @@ async fn first_request_through_a_node_that_was_down_gets_its_reply() -> Result<(
             .contains("hello")
     );
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_was_killed_before_it_stored_any_rows_reports_no_agent_as_unknown() -> Result<()>
+{
+    let Cluster {
+        home,
+        first,
+        second,
+        ..
+    } = cluster().await?;
+    operator(&home, "dev")?.run("echo", "demo:echo").await?;
+    ensure!(second.stop()?.success());
+    fs::remove_file(home.path().join(SECOND_DATA).join("control/copy"))?;
+    first.signal(Signal::STOP)?;
+    let _second = home.start_node(&["--name", "node-2"])?;
+    let two = operator(&home, "node-2")?;
+    let request = || durable("default/echo", "request", "hello");
+    let early = two.send(&request(), None).await;
+    ensure!(
+        early.as_ref().is_err_and(|error| error.code == "CX0503"),
+        "{early:?}"
+    );
+    first.signal(Signal::CONT)?;
+    until("the agent is found", async || {
+        match two.send(&request(), None).await {
+            Err(error) if error.code == "CX0503" => Ok(None),
+            sent => Ok(Some(sent?)),
+        }
+    })
+    .await
+    .map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -84,7 +84,6 @@ pub use caxton_control::{
     cluster::{damage::damaged_files, join::JoinClusterError, start::StartClusterError},
 };
 pub use caxton_egress::tools::run_confined;
-pub use caxton_http::openapi_json;
 pub use caxton_partitions::backup;
 pub use caxton_store as store;
 pub use node::notify_ready;

@@ -37,7 +37,7 @@ use caxton_control::{
 use caxton_devices::{Devices, DevicesParts, WithDevices};
 use caxton_http::{
     self,
-    app::{About, App, ReloadRequest},
+    app::{About, App, AppParts, ReloadRequest},
     outbound::Outbound,
     report,
 };
@@ -356,7 +356,7 @@ impl Node {
             ca_files: checks::ca_files(&config),
         };
         let (reload, reloads) = mpsc::channel(1);
-        let app = Arc::new(App {
+        let app = Arc::new(App::from(AppParts {
             config: Arc::new(Settings::new(config)),
             tree,
             store,
@@ -383,7 +383,7 @@ impl Node {
             reloads: reload,
             stop,
             tasks,
-        });
+        }));
         if let (Some(remote), Some(cluster)) = (&remote, &app.cluster) {
             let started = remote.start(&app, cluster);
             started.map_err(|error| StartNodeError::Load(error.to_string()))?;

@@ -180,6 +180,8 @@ fn chown_command(data: &Path, user: u32, group: u32) -> String {
 mod tests {
     use std::os::unix::fs::{chown, symlink};
 
+    use caxton_testing::needs;
+
     use super::*;
 
     const USER: u32 = 61_234;
@@ -190,10 +192,7 @@ mod tests {
 
     #[test]
     fn only_files_in_the_data_folder_change_their_owner() {
-        if !geteuid().is_root() {
-            println!("skipped: changing owners takes root");
-            return;
-        }
+        needs!(Root);
         let around = tempfile::tempdir().unwrap();
         let (data, outside) = (around.path().join("data"), around.path().join("outside"));
         fs::create_dir(&data).unwrap();
@@ -216,10 +215,7 @@ mod tests {
 
     #[test]
     fn folder_of_root_keeps_its_owner() {
-        if !geteuid().is_root() {
-            println!("skipped: changing owners takes root");
-            return;
-        }
+        needs!(Root);
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(Handover::of(&folder.path().join("new/ca")).owner, None);
     }
@@ -249,10 +245,7 @@ mod tests {
 
     #[test]
     fn link_to_the_data_folder_may_belong_to_root() {
-        if !geteuid().is_root() {
-            println!("skipped: changing owners takes root");
-            return;
-        }
+        needs!(Root);
         let around = tempfile::tempdir().unwrap();
         let (data, link) = (around.path().join("private"), around.path().join("data"));
         fs::create_dir(&data).unwrap();

@@ -2,14 +2,12 @@
 //! A program without such calls does not import the interface.
 #![expect(clippy::unwrap_used, reason = "a test's helper fails like the test")]
 
-mod common;
-
 use std::sync::{Arc, Mutex};
 
+use crate::common::{TestHost, answers, demo, good, guest_of, message, program, start};
 use caxton_sandbox::{
     AgentError, Delivered, Fault, Host, Level, Limits, Narrowing, Outgoing, Performative,
 };
-use common::{TestHost, answers, demo, good, guest_of, message, program, start};
 
 const AUTHORITY: &str = "caxton:agent/authority@0.1.0";
 

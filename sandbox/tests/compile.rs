@@ -1,16 +1,13 @@
 //! The compile child: compilation bombs, failures of the child and random bytes.
 #![expect(clippy::unwrap_used, reason = "a test's helper fails like the test")]
 
-#[path = "compile/cache.rs"]
 mod cache;
-mod common;
-#[path = "compile/refusals.rs"]
 mod refusals;
 
 use std::time::{Duration, Instant};
 
+use crate::common::{compile, compiler_in, good, guest};
 use caxton_sandbox::{CompileError, CompileLimits, Compiler, CompilerConfig};
-use common::{compile, compiler_in, good, guest};
 
 /// One function with 20,000 branches over 1,000 variables that are all live to its end: a megabyte that costs
 /// a compiler much more than the second that the tests below allow, on any machine.

@@ -2,16 +2,14 @@
 //! answers before, during and after.
 #![expect(clippy::unwrap_used, reason = "a test's helper fails like the test")]
 
-mod common;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use caxton_sandbox::{Fault, Host, Level, Limits};
-use common::{
+use crate::common::{
     TestHost, answers, deliver, good, guest, guest_with, message, neighbour, own_engine, program,
     start, start_in,
 };
+use caxton_sandbox::{Fault, Host, Level, Limits};
 
 const LOOP: &str = "(loop $again (br $again)) unreachable";
 
@@ -435,8 +433,8 @@ async fn dropping_a_delivery_ends_the_instance_and_frees_its_slot() {
 
 #[tokio::test]
 async fn stopped_engine_ends_running_instances_and_refuses_new_ones() {
-    let own = caxton_sandbox::Engine::new(caxton_sandbox::EngineConfig::for_agents(2, 1)).unwrap();
-    let compiled = common::compile(&guest("", LOOP)).await.unwrap();
+    let own = crate::common::engine_for(2, 1);
+    let compiled = crate::common::compile(&guest("", LOOP)).await.unwrap();
     let program = own.load(&compiled.artifact).unwrap();
     let host: Arc<dyn Host> = Arc::new(TestHost::default());
     let limits = Arc::new(Limits::default());
@@ -463,8 +461,8 @@ async fn stopped_engine_ends_running_instances_and_refuses_new_ones() {
 
 #[tokio::test]
 async fn full_engine_names_the_exhausted_resource_at_once() {
-    let own = caxton_sandbox::Engine::new(caxton_sandbox::EngineConfig::for_agents(2, 1)).unwrap();
-    let compiled = common::compile(&good()).await.unwrap();
+    let own = crate::common::engine_for(2, 1);
+    let compiled = crate::common::compile(&good()).await.unwrap();
     let program = own.load(&compiled.artifact).unwrap();
     let host: Arc<dyn Host> = Arc::new(TestHost::default());
     let start = || {

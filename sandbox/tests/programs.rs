@@ -1,11 +1,9 @@
 //! Correct programs: the checked-in demos answer, and a reaction is a transaction.
 
-mod common;
-
 use std::sync::Arc;
 
+use crate::common::{answers, deliver, demo, good, guest, message, start};
 use caxton_sandbox::{AgentError, Fault, Limits, Performative};
-use common::{answers, deliver, demo, good, guest, message, start};
 
 #[tokio::test]
 async fn echo_demo_returns_its_input() {
@@ -128,9 +126,9 @@ async fn instance_is_replaced_when_its_memory_is_nearly_full() {
 async fn instances_of_one_program_share_nothing() {
     let body = "(i32.store (i32.const 512) (i32.add (i32.const 1) (i32.load (i32.const 512))))
         (if (i32.gt_u (i32.load (i32.const 512)) (i32.const 1)) (then unreachable)) (i32.const 16)";
-    let program = common::program(&guest("", body)).await;
+    let program = crate::common::program(&guest("", body)).await;
     for _ in 0..40 {
-        let host = Arc::new(common::TestHost::default());
+        let host = Arc::new(crate::common::TestHost::default());
         let instance = program
             .start(Arc::new(Limits::default()), Arc::default(), host)
             .await

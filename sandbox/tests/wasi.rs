@@ -1,14 +1,12 @@
 //! Programs that import WASI: what they can use, and hostile ones, each of which is ended by its limit.
 #![expect(clippy::unwrap_used, reason = "a test's helper fails like the test")]
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::common::{TestHost, answers, deliver, message, neighbour, program, wasi_guest};
 use caxton_sandbox::{Delivered, Fault, Host, Level, Limits};
-use common::{TestHost, answers, deliver, message, neighbour, program, wasi_guest};
 
 /// The imported functions, under short names.
 const IMPORTS: &str = r#"
@@ -251,7 +249,9 @@ async fn exit_ends_the_reaction_or_the_start_with_a_fault() {
         "(func $s (call $exit (i32.const 0))) (start $s)",
         "i32.const 16",
     );
-    let fault = common::start(&wasm, Limits::default()).await.unwrap_err();
+    let fault = crate::common::start(&wasm, Limits::default())
+        .await
+        .unwrap_err();
     assert!(matches!(fault, Fault::Exit { status: 0, .. }), "{fault:?}");
 }
 
@@ -385,7 +385,9 @@ async fn sleeping_program_is_ended_at_its_wall_limit() {
         assert!(delivered.usage.wall >= Duration::from_millis(50));
         assert!(delivered.usage.cpu < Duration::from_millis(50));
         let in_start = guest(&format!("(func $s {sleep}) (start $s)"), "i32.const 16");
-        let fault = common::start(&in_start, short.clone()).await.unwrap_err();
+        let fault = crate::common::start(&in_start, short.clone())
+            .await
+            .unwrap_err();
         assert_eq!(fault, expected);
     }
 }

@@ -5,19 +5,18 @@
     reason = "a test's helper fails like the test"
 )]
 
-mod common;
-
 use std::path::Path;
 use std::pin::Pin;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::common::{TestHost, compile, compiler, demo, engine, good, guest, message, start};
 use caxton_sandbox::{
     Artifacts, Cgroup, Digest, Fault, Host, IsolatedInstance, IsolatedStart, Limits, Workers,
     WorkersConfig,
 };
-use common::{TestHost, compile, compiler, demo, engine, good, guest, message, start};
+use caxton_testing::{Need, skip};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Its programs run native code by writing a log line.
@@ -336,7 +335,7 @@ async fn worker_beyond_the_memory_of_its_control_group_is_killed() {
                 .then(|| parent.keep())
         })
     else {
-        return eprintln!("SKIPPED: this user cannot create a control group with a memory limit");
+        return skip(Need::MemoryCgroup);
     };
     let workers = workers_in(Some(Cgroup::open(&parent, 64 << 20).unwrap()));
     let small = attempt(&workers, "acme", "allocate 8").await;

@@ -15,6 +15,8 @@ use std::{
     time::Duration,
 };
 
+use caxton_testing::rounds::few_or_all;
+
 use crate::{
     ledger::{Content, Memory},
     script::{Do, pass},
@@ -25,9 +27,6 @@ use crate::{
 const AGENTS: [&str; 3] = ["ann", "bob", "cat"];
 const SUBSCRIBERS: [usize; 2] = [1, 2];
 const TOPIC: &str = "news";
-const SCRIPTS: u64 = 40;
-/// Scripts whose recoveries crash, too.
-const SCRIPTS_WITH_TWO_CRASHES: u64 = 6;
 
 /// Makes a random script, and the state that it must lead to.
 #[derive(Default)]
@@ -165,7 +164,9 @@ async fn finish(stage: Stage, model: &Model, what: &str) -> Vec<Content> {
 #[tokio::test(start_paused = true)]
 async fn every_step_takes_effect_once_after_a_crash_at_any_write() {
     let (mut crashes, mut kinds, mut calls) = (0, [0; 6], 0);
-    for seed in 0..SCRIPTS {
+    // The recoveries of the first scripts crash, too.
+    let (scripts, scripts_with_two_crashes): (u64, u64) = few_or_all((10, 1), (40, 6));
+    for seed in 0..scripts {
         let mut model = Model {
             random: seed,
             ..Model::default()
@@ -204,7 +205,7 @@ async fn every_step_takes_effect_once_after_a_crash_at_any_write() {
             for (second, content) in again
                 .into_iter()
                 .enumerate()
-                .filter(|_| seed < SCRIPTS_WITH_TWO_CRASHES)
+                .filter(|_| seed < scripts_with_two_crashes)
             {
                 recover(content, &format!("{what}, and then before write {second}")).await;
                 crashes += 1;
@@ -217,7 +218,8 @@ async fn every_step_takes_effect_once_after_a_crash_at_any_write() {
         calls += model.replies.len();
     }
     eprintln!(
-        "{SCRIPTS} scripts, {calls} compared replies, other steps {kinds:?}, {crashes} crashes"
+        "{scripts} scripts, {calls} compared replies, other steps {kinds:?}, {crashes} crashes"
     );
-    assert!(calls > 20 && kinds.iter().all(|count| *count > 20) && crashes > 1_000);
+    assert!(calls > few_or_all(4, 20) && crashes > few_or_all(100, 1_000));
+    assert!(kinds.iter().all(|count| *count > few_or_all(2, 20)));
 }

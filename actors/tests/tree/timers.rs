@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use caxton_actors::{envelope::Delivery, ports::Desired, registry::Deployment};
 use caxton_capabilities::Schedule;
+use caxton_testing::rounds::few_or_all;
 
 use crate::{
     script::{Do, add, pass},
@@ -218,7 +219,7 @@ async fn every_start_of_an_agent_arms_its_schedule() {
     let stage = Stage::scripted(&["ann"]).await;
     let is_armed = || stage.all_keys().contains_key("ann/\u{1}schedule/tick");
     deploy_schedule(&stage, Some("0 0 1 1 *")).await;
-    for start in 0..3_000 {
+    for start in 0..few_or_all(300, 3_000) {
         let armed = async {
             while !is_armed() {
                 tokio::task::yield_now().await;

@@ -5,7 +5,7 @@ use aws_lc_rs::signature::{ML_DSA_65_SIGNING, PqdsaKeyPair};
 use caxton_capabilities::Contents;
 use ed25519_dalek::{Signer as _, SigningKey};
 
-use crate::cast::deployer;
+use crate::manifests::cast::deployer;
 
 /// Length of an Ed25519 signature.
 pub(crate) const CLASSICAL: usize = 64;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use caxton_capabilities::{Contents, Rights, SignedManifest, widening};
 use proptest::{collection::btree_set, option, prelude::*, sample};
 
-use crate::{
+use crate::manifests::{
     cast::{configured, deployer, deployers, full, least, manifest},
     model::{DEFAULT, DOMAINS, GRANTS, LIMITS, PROTOCOLS, VALUE_MAX, facts},
 };

@@ -7,7 +7,7 @@ use caxton_capabilities::{Contents, Rights};
 use serde_json::{Value, json};
 
 use self::malformed::malformed;
-use crate::{
+use crate::manifests::{
     cast::{configured, deployer, full, least, manifest},
     forge::{CLASSICAL, Pieces, SIGNATURES, WORD, counted, variable},
     vectors::said,

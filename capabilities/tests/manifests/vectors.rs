@@ -15,7 +15,7 @@ use caxton_capabilities::{
 };
 use serde_json::{Value, json};
 
-use crate::{
+use crate::manifests::{
     cast::{DOMAIN, deployer, deployers, full, least, manifest},
     forge::{CLASSICAL, Pieces, SIGNATURES},
     recipes::{self, Made},

@@ -6,7 +6,7 @@ use caxton_capabilities::{
 };
 use proptest::prelude::*;
 
-use crate::{
+use crate::tokens::{
     cast::{BEGIN, at, first, holder, issued, issuers, none_revoked, open, rights, sealed, terms},
     model,
 };

@@ -9,7 +9,7 @@ use caxton_capabilities::{Rights, Token};
 use serde_json::{Value, json};
 
 pub(crate) use self::{denied::denied, refused::refused};
-use crate::cast::{
+use crate::tokens::cast::{
     BEGIN, at, audience, context, domain, first, full, holder, issued, issuer, open, sealed,
 };
 

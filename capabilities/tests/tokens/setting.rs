@@ -8,7 +8,7 @@ use caxton_capabilities::{
 };
 use serde_json::Value;
 
-use crate::properties::right;
+use crate::tokens::properties::right;
 
 fn text<'a>(value: &'a Value, name: &str) -> Option<&'a str> {
     value.get(name).and_then(Value::as_str)

@@ -8,7 +8,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use caxton_capabilities::{Block, Issuer, Token, verify::verify};
 use serde_json::{Map, Value, json};
 
-use crate::{
+use crate::tokens::{
     cast::{BEGIN, DOMAIN, at, first, holder, issued, issuer, issuers, none_revoked, sealed},
     forge::{ISSUED, Pieces},
     recipes::{self, Made},

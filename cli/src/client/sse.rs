@@ -222,7 +222,9 @@ mod tests {
     #[test]
     fn endless_events_are_rejected() {
         let mut parser = Parser::default();
-        let fed = (0..EVENT_BYTES_MAX).find(|_| parser.feed(b"data\n").is_err());
+        // Parsing 64 MiB of lines would take seconds.
+        parser.event.data = "\n".repeat(EVENT_BYTES_MAX - 100);
+        let fed = (0..=99).find(|_| parser.feed(b"data\n").is_err());
         assert_eq!(fed, None, "the line breaks alone fill the event");
         assert_eq!(parser.feed(b"data: a\n"), Err(EventTooLong));
     }

@@ -6,6 +6,8 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use caxton_testing::needs;
+
 use crate::home::Home;
 
 #[test]
@@ -91,6 +93,7 @@ fn shown(child: &mut Child, text: &str) {
 
 #[test]
 fn ctrl_c_ends_every_prompt() {
+    needs!(Script);
     let home = Home::with_absent_node();
     for (line, prompt) in [
         ("context delete here", "Type here to confirm:"),

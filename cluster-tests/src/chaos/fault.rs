@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::site::{MACHINES, Site, name};
 use crate::{
     latency::Latency,
-    network::{Network, NetworkFault, Seed},
+    network::{NetworkFault, Seed},
 };
 
 /// What happens to one machine.
@@ -131,17 +131,12 @@ impl Site {
                 }
             }
             Fault::BadLink => {
-                let delay = Network::can_delay().then_some(NetworkFault::Delay(Latency {
+                let delay = NetworkFault::Delay(Latency {
                     ms: 50,
                     jitter_ms: 100,
-                }));
-                self.network.faults(
-                    victim,
-                    &[NetworkFault::Loss(20), NetworkFault::Duplicate(10)]
-                        .into_iter()
-                        .chain(delay)
-                        .collect::<Vec<_>>(),
-                )?;
+                });
+                let faults = [NetworkFault::Loss(20), NetworkFault::Duplicate(10), delay];
+                self.network.faults(victim, &faults)?;
             }
             Fault::FullDisk => {
                 let filled = io::copy(

@@ -13,13 +13,15 @@ use caxton_cli::{
     client::{Client, Request},
     context::{Contexts, Environment, Target, Wanted},
 };
+use caxton_testing::needs;
 use rustix::process::Signal;
 
 use crate::{
-    CommandOutput, Home, NodeProcess, latency,
+    CommandOutput, Home, NodeProcess,
+    clock::faketime,
+    latency,
     network::Network,
     operator::{Operator, until},
-    scenario::faketime,
 };
 
 /// The machines that can run a node. The next one is that of the clients.
@@ -71,7 +73,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// Creates the cluster, and moves this thread to the machine of the clients. `None` if the system does not permit it.
+    /// Creates the cluster, and moves this thread to the machine of the clients. `None` if the test is skipped.
     ///
     /// # Errors
     /// A node does not start.
@@ -84,13 +86,11 @@ impl Site {
     /// # Errors
     /// As [`Self::create`].
     pub async fn create_with(binary: &str, variables: &[(&str, &str)]) -> Result<Option<Self>> {
+        needs!(Faketime, Iptables, Mounts);
         let Some(network) = Network::new(MACHINES + 1)? else {
             return Ok(None);
         };
-        let Some(clock) = faketime() else {
-            eprintln!("SKIPPED: cannot shift clocks: libfaketime is missing");
-            return Ok(None);
-        };
+        let clock = faketime()?;
         latency::enter(network.name(MACHINES)?)?;
         let mut site = Self {
             machines: Vec::new(),
@@ -157,6 +157,8 @@ impl Site {
             ("FAKETIME_CACHE_DURATION", "1".to_owned()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
             ("CAXTON_CONFIG", path("node.yaml")),
+            // The machines share their cores with each other and with other tests.
+            ("CAXTON_AGENTS_LONG_REACTION_PRIORITY", "normal".to_owned()),
         ];
         for (name, value) in variables {
             home.set(name, value);

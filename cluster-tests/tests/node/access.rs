@@ -18,7 +18,7 @@ use futures_util::future::try_join;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
-use crate::{
+use crate::node::{
     BINARY, node,
     permissions::callers::{call, with_key},
 };
@@ -308,7 +308,7 @@ async fn access_document_survives_a_kill_and_a_restart() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tenant_manager_revokes_only_tokens_and_keys_of_that_tenant() -> Result<()> {
-    let (home, _node, operator) = crate::unsigned_node()?;
+    let (home, _node, operator) = crate::node::unsigned_node()?;
     for tenant in ["acme", "other"] {
         let path = fill(paths::AGENT, &[tenant, "one"]);
         let body = serde_json::json!({ "program": "demo:echo" });

@@ -13,7 +13,7 @@ use caxton_cluster_tests::{
 };
 use futures_util::future::{join, join_all};
 
-use crate::node;
+use crate::node::node;
 
 const AGENT: &str = "journal";
 const OTHER: &str = "bystander";

@@ -6,7 +6,6 @@ use std::{
     io::Write as _,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -16,9 +15,10 @@ use caxton_cluster_tests::{
     CommandOutput, Home,
     operator::{Operator, message, until},
 };
+use caxton_testing::needs;
 use serde_json::Value;
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 /// Size of the disk that the test fills.
 const DISK_KIB: usize = 256;
@@ -139,13 +139,7 @@ fn audit_log_records_operations_and_refusals_and_verifies_offline() -> Result<()
 /// A home whose audit log is on a small disk of its own, and the folder of the log. `None` if the system does not
 /// permit the mount.
 fn on_a_small_disk() -> Result<Option<(Home, PathBuf)>> {
-    let unshare = Command::new("unshare").args(["--mount", "true"]).output();
-    if !unshare.is_ok_and(|tried| tried.status.success()) {
-        eprintln!(
-            "SKIPPED: cannot mount a small disk: `unshare` is missing, or the system does not permit it"
-        );
-        return Ok(None);
-    }
+    needs!(Mounts);
     let home = Home::new(BINARY)?;
     let data = home.path().join("data");
     let folder = data.join("audit");

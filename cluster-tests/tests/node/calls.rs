@@ -6,7 +6,7 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, message, until},
 };
 
-use crate::{
+use crate::node::{
     BINARY,
     forwarding::{Cluster, cluster},
     node,

@@ -13,7 +13,7 @@ use caxton_cluster_tests::Home;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::{
+use crate::node::{
     access::{client_of, operator_with},
     node,
 };
@@ -78,7 +78,7 @@ async fn revoked_client_certificate_is_refused_on_open_connections_too() -> Resu
             .call(Request::new("POST".parse()?, paths::SERVICE_TOKENS))
             .await?;
         let token = token["token"].as_str().context("no token")?.to_owned();
-        let by_token = crate::permissions::callers::with_key(&operator.client, Some(token))?;
+        let by_token = crate::node::permissions::callers::with_key(&operator.client, Some(token))?;
         whoami(&by_token).await?;
         let logs = fill(paths::AGENT_LOGS_STREAM, &["default", "quiet"]);
         let mut stream = ann.stream(Request::get(logs)).await?;
@@ -227,7 +227,7 @@ async fn certificates_of_nodes_and_foreign_cas_authenticate_no_operator() -> Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_can_refuse_all_classical_certificates() -> Result<()> {
-    let mut home = Home::new(crate::BINARY)?;
+    let mut home = Home::new(crate::node::BINARY)?;
     home.set("CAXTON_API_CLASSICAL_CERTIFICATES", "false");
     let _node = home.start_node(&["--ephemeral"])?;
     let client = home.client()?;

@@ -10,7 +10,7 @@ use caxton_api::{
 use caxton_cli::client::{Client, Request};
 use caxton_cluster_tests::{Home, operator::until};
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 /// Starts a rotation and waits until the node has a certificate of the newest CA.
 async fn rotate(client: &Client, kind: RotationKind) -> Result<()> {

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{Home, operator::until};
 use serde_json::Value;
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 fn field<'a>(value: &'a Value, name: &str) -> &'a str {
     value.get(name).and_then(Value::as_str).unwrap_or_default()

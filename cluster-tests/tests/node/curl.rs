@@ -8,9 +8,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::NodeProcess;
+use caxton_testing::needs;
 use serde_json::Value;
 
-use crate::{certificates::issue_certificate, node};
+use crate::node::{certificates::issue_certificate, node};
 
 /// The response that `curl` received.
 #[derive(Debug)]
@@ -70,19 +71,9 @@ fn assert_problem(got: &Got, what: &str) {
     }
 }
 
-fn curl_is_here() -> bool {
-    let here = Command::new("curl").arg("--version").output().is_ok();
-    if !here {
-        println!("SKIPPED: `curl` is missing");
-    }
-    here
-}
-
 #[test]
 fn curl_is_served_over_tls_1_3_only() -> Result<()> {
-    if !curl_is_here() {
-        return Ok(());
-    }
+    needs!(Curl);
     let (_home, node, _) = node()?;
     for (version, flag) in [("1.1", "--http1.1"), ("2", "--http2")] {
         let live = curl(&node, &[flag, "--tlsv1.3"], "/health/live")?;
@@ -117,9 +108,7 @@ fn curl_is_served_over_tls_1_3_only() -> Result<()> {
 
 #[test]
 fn curl_authenticates_with_a_client_certificate() -> Result<()> {
-    if !curl_is_here() {
-        return Ok(());
-    }
+    needs!(Curl);
     let (home, node, _) = node()?;
     let owner = home.run(["whoami", "-o", "json"])?.expect(0)?.json()?;
     let owner = owner["principal"].as_str().context("no principal")?;
@@ -147,9 +136,7 @@ fn curl_authenticates_with_a_client_certificate() -> Result<()> {
 
 #[test]
 fn malformed_requests_return_client_errors_with_a_remedy() -> Result<()> {
-    if !curl_is_here() {
-        return Ok(());
-    }
+    needs!(Curl);
     let (home, node, _) = node()?;
     let data = node.ready["data"].as_str().context("no data")?;
     let key = fs::read_to_string(format!("{data}/operator.key"))?;

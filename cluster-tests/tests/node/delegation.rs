@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, message, until},
 };
 
-use crate::{
+use crate::node::{
     BINARY, node,
     revocations::{token_of, wait_for_message},
 };

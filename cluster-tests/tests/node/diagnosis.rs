@@ -3,7 +3,7 @@
 use anyhow::Result;
 use caxton_cluster_tests::{Home, guest::exception};
 
-use crate::{
+use crate::node::{
     BINARY, node,
     shell::{run, succeed, three_nodes},
 };

@@ -6,8 +6,9 @@ use caxton_cluster_tests::{
     guest::{TRAP_ON_BANG, journal},
     polls,
 };
+use caxton_testing::needs;
 
-use crate::{
+use crate::node::{
     BINARY, node,
     shell::{Terminal, run, succeed, three_nodes},
 };
@@ -127,6 +128,7 @@ fn trace_only_shows_the_path_and_delivers_nothing() -> Result<()> {
 
 #[test]
 fn prompts_state_the_consequence_and_need_the_name() -> Result<()> {
+    needs!(Script);
     let (home, _node, _operator) = node()?;
     succeed(&home, "caxton agent deploy demo:ping demo:echo")?;
     let answer = |keys: &str| {

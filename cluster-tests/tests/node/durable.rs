@@ -15,7 +15,7 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, message, until},
 };
 
-use crate::{BINARY, node, stored_node};
+use crate::node::{BINARY, node, stored_node};
 
 const AGENT: &str = "journal";
 

@@ -8,8 +8,9 @@ use caxton_cluster_tests::{
     guest::{TRAP_ON_BANG, exception, journal},
     operator::{Operator, durable, message, until},
 };
+use caxton_testing::needs;
 
-use crate::{BINARY, shell};
+use crate::node::{BINARY, shell};
 
 /// A part of the content of messages, and so of keys, dead letters and traces.
 const CONTENT: &str = "canary-content-52c7e1";
@@ -200,16 +201,14 @@ async fn canaries_of_a_cluster_are_in_no_file_after_its_migration() -> Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn canaries_are_not_in_the_image_of_a_disk() -> Result<()> {
+    needs!(MkfsExt4, Mounts, LoopDevices);
     for is_encrypted in [true, false] {
         let mut home = Home::new(BINARY)?;
         if is_encrypted {
             home.set("CAXTON_ENCRYPTION_KEY_FILE", key(&home, 'a')?);
         }
         let make = "PATH=$PATH:/usr/sbin:/sbin; mkdir data && truncate -s 128M disk && mkfs.ext4 -q disk && unshare --mount mount -o loop disk data";
-        if shell::run(&home, make)?.code != 0 {
-            eprintln!("SKIPPED: this user cannot mount the image of a disk");
-            return Ok(());
-        }
+        shell::succeed(&home, make)?;
         let (image, data) = (
             home.path().join("disk"),
             home.path().join("data").display().to_string(),

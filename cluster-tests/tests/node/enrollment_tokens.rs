@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::{
+use crate::node::{
     node,
     shell::{run, succeed},
 };

@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{
+use crate::node::{
     BINARY,
     shell::{self, succeed, three_nodes},
 };

@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
     operator::message,
 };
 
-use crate::node;
+use crate::node::node;
 
 const TEXT: &str = "Traceback:\n  app.py, line 7, in price_of\nKeyError: 'apple'";
 

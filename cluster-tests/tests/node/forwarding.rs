@@ -17,7 +17,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 /// The contexts of the three nodes.
 const CONTEXTS: [&str; 3] = ["dev", "node-2", "node-3"];

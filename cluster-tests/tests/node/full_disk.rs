@@ -4,7 +4,6 @@ use std::{
     fs,
     io::{self, Read as _},
     path::PathBuf,
-    process::Command,
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,8 +11,9 @@ use caxton_cluster_tests::{
     Home,
     operator::{Operator, message, until},
 };
+use caxton_testing::needs;
 
-use crate::{BINARY, access::durable_after};
+use crate::node::{BINARY, access::durable_after};
 
 const AGENT: &str = "hoarder";
 /// Less than what agents can use, and more than what messages leave to operators.
@@ -21,13 +21,7 @@ const FREE_BYTES: u64 = 12 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agents_can_be_frozen_and_removed_on_a_full_disk() -> Result<()> {
-    let unshare = Command::new("unshare").args(["--mount", "true"]).output();
-    if !unshare.is_ok_and(|tried| tried.status.success()) {
-        eprintln!(
-            "SKIPPED: cannot mount a small disk: `unshare` is missing, or the system does not permit it"
-        );
-        return Ok(());
-    }
+    needs!(Mounts);
     let home = Home::new(BINARY)?;
     let data = home.path().join("data");
     fs::create_dir(&data)?;

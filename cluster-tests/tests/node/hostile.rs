@@ -19,7 +19,7 @@ use caxton_cluster_tests::{
 };
 use futures_util::future::join;
 
-use crate::{BINARY, node, resident_kib};
+use crate::node::{BINARY, node, resident_kib};
 
 /// Permitted growth of the node: the memory of two instances (64 MiB by default), their programs, and what the
 /// allocator keeps. A successful bomb would take gigabytes.

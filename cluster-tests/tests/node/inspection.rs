@@ -15,7 +15,7 @@ use caxton_cluster_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::{
+use crate::node::{
     BINARY,
     access::{client_of, operator_with},
     audit::events,
@@ -69,10 +69,10 @@ async fn operator_changes_keys_while_the_agent_runs_and_they_survive_a_kill() ->
 #[tokio::test(flavor = "multi_thread")]
 async fn key_may_be_as_long_as_the_highest_limit() -> Result<()> {
     let (home, _node, operator) = node()?;
-    crate::calls::deploy_scripts(&home, &["long"], "--limit kv_key_bytes=1KiB")?;
+    crate::node::calls::deploy_scripts(&home, &["long"], "--limit kv_key_bytes=1KiB")?;
     let key = "k".repeat(1_024);
     kv(&home, &["set", "long", &key, "1"])?.expect(0)?;
-    crate::calls::script(&operator, "long", &format!("add {key}")).await?;
+    crate::node::calls::script(&operator, "long", &format!("add {key}")).await?;
     assert_eq!(kv(&home, &["get", "long", &key])?.text(), "2");
     kv(&home, &["set", "long", &format!("{key}k"), "1"])?.expect(2)?;
     Ok(())

@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{BINARY, shell::succeed};
+use crate::node::{BINARY, shell::succeed};
 
 /// The process of the worker that the node has started last for a tenant.
 fn worker(home: &Home, tenant: &str) -> Result<i32> {
@@ -99,12 +99,42 @@ fn demo_counts_the_same_words_in_workers() -> Result<()> {
         home.path().join("text"),
         "one two two three three three\n".repeat(500),
     )?;
-    let counts = |isolation| {
-        succeed(
-            &home,
-            &format!("CAXTON_ISOLATION={isolation} caxton demo text"),
-        )
-    };
-    assert_eq!(counts("process")?, counts("none")?);
+    let demo = "CAXTON_ISOLATION=process CAXTON_COMPILE_CPU_MAX=3m CAXTON_COMPILE_WALL_MAX=5m caxton demo text";
+    assert_eq!(
+        succeed(&home, demo)?,
+        "    500 one\n   1500 three\n   1000 two"
+    );
+    Ok(())
+}
+
+/// Whether a process has a thread with the scheduling policy `SCHED_IDLE`.
+fn has_idle_thread(process: i32) -> Result<bool> {
+    let threads = fs::read_dir(format!("/proc/{process}/task"))?.flatten();
+    let mut statuses = threads.flat_map(|thread| fs::read_to_string(thread.path().join("stat")));
+    // proc(5): the policy is the 39th field after the name.
+    Ok(statuses.any(|status| {
+        status
+            .rsplit(')')
+            .next()
+            .unwrap()
+            .split_whitespace()
+            .nth(38)
+            == Some("5")
+    }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_reactions_have_the_configured_priority_in_the_node_and_in_workers() -> Result<()> {
+    for (priority, is_idle) in [("auto", false), ("idle", true)] {
+        let mut home = Home::new(BINARY)?;
+        home.set("CAXTON_ISOLATION", "process");
+        home.set("CAXTON_AGENTS_LONG_REACTION_PRIORITY", priority);
+        let node = home.start_node(&["--ephemeral"])?;
+        home.run(["agent", "deploy", "demo:echo"])?.expect(0)?;
+        for process in [i32::try_from(node.id())?, worker(&home, "default")?] {
+            let is_set = async || Ok((has_idle_thread(process)? == is_idle).then_some(()));
+            until(priority, is_set).await?;
+        }
+    }
     Ok(())
 }

@@ -10,7 +10,7 @@ use caxton_cli::client::{Client, Request};
 use caxton_cluster_tests::{Home, NodeProcess};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::node::{
     BINARY,
     permissions::callers::{call, with_key},
 };

@@ -14,7 +14,7 @@ use caxton_cluster_tests::{
 };
 use serde_json::Value;
 
-use crate::node;
+use crate::node::node;
 
 /// Log lines that match a query.
 async fn lines(operator: &Operator, query: &[(&str, &str)]) -> Result<Vec<LogLine>> {

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use caxton_cluster_tests::Home;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::node::{
     node,
     shell::{run, succeed},
 };

@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::{BINARY, jwt::configured, node};
+use crate::node::{BINARY, jwt::configured, node};
 
 /// The folder of the audit log.
 fn folder(home: &Home) -> Result<PathBuf> {

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::Home;
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 const POLICIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../config/policies");
 

@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
 };
 use serde_json::Value;
 
-use crate::node;
+use crate::node::node;
 
 /// Creates an agent, a trace and a dead letter; returns the ids of the dead letter and of the trace.
 async fn create_resources(home: &Home, operator: &Operator) -> Result<(String, String)> {
@@ -277,7 +277,7 @@ async fn shell_completion_offers_names_from_a_running_node() -> Result<()> {
 
 #[test]
 fn configuration_errors_show_their_position_and_settings_their_origin() -> Result<()> {
-    let home = Home::new(crate::BINARY)?;
+    let home = Home::new(crate::node::BINARY)?;
     let file = home.path().join("node.yaml");
     std::fs::write(
         &file,

@@ -23,7 +23,7 @@ use self::{
     callers::{BY_SERVICE_TOKEN, Caller, Maker, Who, call, callers, expired, text},
     table::{Allowed, NO_PROGRAM, Row, Scope, Target, table},
 };
-use crate::{
+use crate::node::{
     jwt::{JWT, configured},
     unsigned_node,
 };

@@ -16,7 +16,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message},
 };
 
-use crate::{
+use crate::node::{
     access::{client_of, operator_with, run_json},
     node,
     revocations::failure_reason,

@@ -15,7 +15,7 @@ use caxton_cluster_tests::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::node;
+use crate::node::node;
 
 const AGENT: &str = "orders";
 

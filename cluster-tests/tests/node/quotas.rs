@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::{BINARY, access::durable_after, unsigned_node};
+use crate::node::{BINARY, access::durable_after, unsigned_node};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tenant_quotas_are_enforced_until_removed() -> Result<()> {

@@ -5,7 +5,7 @@ use caxton_api::paths::{self, fill};
 use caxton_cli::client::{Client, JSON, Request};
 use serde_json::json;
 
-use crate::{access::client_of, jwt::configured, permissions::callers::with_key};
+use crate::node::{access::client_of, jwt::configured, permissions::callers::with_key};
 
 /// Sends requests until one is answered with 429, at most `most`; returns the rate limit headers.
 async fn request_until_limited(

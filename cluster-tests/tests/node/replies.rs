@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, until},
 };
 
-use crate::stored_node;
+use crate::node::stored_node;
 
 const AGENT: &str = "journal";
 

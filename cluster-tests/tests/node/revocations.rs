@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::{
+use crate::node::{
     access::{client_of, durable_after, operator_with, run_json, wait_for_state},
     node,
 };

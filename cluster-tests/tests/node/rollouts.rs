@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::operator::{Operator, durable, until};
 
-use crate::{
+use crate::node::{
     calls::{deploy_scripts, script},
     node,
     shell::{run, succeed},

@@ -13,7 +13,7 @@ use caxton_api::paths;
 use caxton_cluster_tests::{Home, NodeProcess, operator::until};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::node::{
     BINARY,
     access::operator_with,
     permissions::callers::{call, text, with_key},

@@ -10,7 +10,7 @@ use anyhow::Result;
 use caxton_cluster_tests::{Home, network::Network};
 use rustix::process::Signal;
 
-use crate::{
+use crate::node::{
     BINARY,
     shell::{run, succeed},
 };

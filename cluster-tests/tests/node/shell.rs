@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use caxton_cluster_tests::{CommandOutput, Home, NodeProcess};
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 /// Seconds after which a line is ended, so that no test waits for ever.
 const TIMEOUT_S: &str = "120";

@@ -6,7 +6,7 @@ use anyhow::Result;
 use caxton_cluster_tests::{Home, operator::until};
 use rustix::process::Signal;
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signals_reload_report_and_drain_a_node() -> Result<()> {

@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::{BINARY, node};
+use crate::node::{BINARY, node};
 
 async fn put(operator: &Operator, deployment: &Deployment) -> Result<serde_json::Value, CliError> {
     let path = fill(paths::AGENT, &["default", "bare"]);

@@ -5,7 +5,7 @@ use caxton_api::types::{Accepts, Deployment, SendMessage};
 use caxton_cli::spoken::signed;
 use caxton_cluster_tests::operator::message;
 
-use crate::{
+use crate::node::{
     access::{client_of, operator_with},
     node,
 };

@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
 };
 use futures_util::future::join;
 
-use crate::BINARY;
+use crate::node::BINARY;
 
 const AGENT: &str = "journal";
 

@@ -18,7 +18,7 @@ use futures_util::future::try_join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::{node, resident_kib};
+use crate::node::{node, resident_kib};
 
 /// Long enough for a machine that compiles at the same time.
 const TIMEOUT: Duration = Duration::from_secs(60);

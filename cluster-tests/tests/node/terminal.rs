@@ -5,8 +5,9 @@ use caxton_cluster_tests::{
     Home,
     guest::{TRAP_ON_BANG, journal},
 };
+use caxton_testing::needs;
 
-use crate::{
+use crate::node::{
     BINARY, node,
     shell::{Terminal, run, succeed, three_nodes},
 };
@@ -15,6 +16,7 @@ const LONG_NAME: &str = "invoices-of-the-north";
 
 #[test]
 fn tables_fit_80_columns_and_keep_their_ids() -> Result<()> {
+    needs!(Script);
     let home = Home::new(BINARY)?;
     let _nodes = three_nodes(&home)?;
     succeed(
@@ -69,6 +71,7 @@ fn tables_fit_80_columns_and_keep_their_ids() -> Result<()> {
 
 #[test]
 fn problem_states_are_coloured_only_on_a_terminal() -> Result<()> {
+    needs!(Script);
     let (home, _node, _operator) = node()?;
     succeed(
         &home,
@@ -89,6 +92,7 @@ fn problem_states_are_coloured_only_on_a_terminal() -> Result<()> {
 
 #[test]
 fn pager_is_used_only_for_long_text_on_a_terminal() -> Result<()> {
+    needs!(Script);
     let home = Home::new(BINARY)?;
     let is_paged = |line: &str| {
         let line = format!("export PAGER='sed s/^/paged:/'; {line}");
@@ -148,6 +152,7 @@ fn top_reports_all_nodes_without_a_terminal() -> Result<()> {
 
 #[test]
 fn top_follows_its_keys_and_restores_the_terminal() -> Result<()> {
+    needs!(Script);
     let (home, _node, _operator) = node()?;
     succeed(
         &home,
@@ -175,6 +180,7 @@ fn top_follows_its_keys_and_restores_the_terminal() -> Result<()> {
 
 #[test]
 fn top_returns_the_terminal_while_it_is_suspended() -> Result<()> {
+    needs!(Script);
     let (enter, leave) = ("\u{1b}[?1049h", "\u{1b}[?1049l");
     let (home, _node, _operator) = node()?;
     let mut terminal = Terminal::start(&home, "bash --norc -i")?;

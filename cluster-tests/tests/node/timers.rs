@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use caxton_cluster_tests::operator::{Operator, until};
 
-use crate::{
+use crate::node::{
     calls::{deploy_scripts, script, until_key},
     node, resident_kib,
     shell::{run, succeed},

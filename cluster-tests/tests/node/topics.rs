@@ -5,7 +5,7 @@ use caxton_api::paths::{self, fill};
 use caxton_cli::client::Request;
 use caxton_cluster_tests::operator::{durable, message, until};
 
-use crate::{
+use crate::node::{
     calls::{deploy_scripts, script, until_key},
     forwarding::{Cluster, cluster},
     node, resident_kib,

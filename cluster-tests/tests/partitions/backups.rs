@@ -13,7 +13,7 @@ use caxton_cluster_tests::{
 use caxton_history::{History, Outcome};
 use rustix::process::Signal;
 
-use crate::{BINARY, on_site};
+use crate::partitions::{BINARY, on_site};
 
 #[test]
 fn backup_under_load_restores_a_consistent_history() -> Result<()> {

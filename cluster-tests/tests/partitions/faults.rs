@@ -10,29 +10,16 @@ use caxton_cluster_tests::{
     network::Seed,
     operator::durable,
 };
+use caxton_testing::rounds;
 use tokio::time::Instant;
 
-use crate::on_site;
+use crate::partitions::on_site;
 
 /// Clusters that run at the same time. They mostly wait.
 const AT_ONCE: usize = 4;
 
 /// Faults of one seed.
 const FAULTS: usize = 3;
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a variable sets the length of the test"
-)]
-fn number(variable: &str) -> Result<Option<u64>> {
-    std::env::var(variable)
-        .ok()
-        .map(|text| {
-            text.parse()
-                .with_context(|| format!("{variable} must be a number"))
-        })
-        .transpose()
-}
 
 /// Runs a job for each number, and returns all results or all errors.
 fn for_each<T: Send>(
@@ -41,13 +28,18 @@ fn for_each<T: Send>(
 ) -> Result<Vec<T>> {
     let (numbers, results) = (Mutex::new(numbers), Mutex::new(Vec::new()));
     let next = || numbers.lock().ok()?.next();
+    // A skipped job is listed under the name of its thread.
+    let test = thread::current().name().unwrap_or_default().to_owned();
+    let named = || thread::Builder::new().name(test.clone());
     thread::scope(|scope| {
         for _ in 0..AT_ONCE {
             scope.spawn(|| {
                 while let Some(number) = next() {
                     // A new thread, because each job leaves its own in another network namespace.
-                    let result = thread::scope(|scope| scope.spawn(|| job(number)).join());
-                    let result = result.unwrap_or_else(|_| Err(anyhow::anyhow!("panicked")));
+                    let result = thread::scope(|scope| {
+                        let ended = named().spawn_scoped(scope, || job(number))?.join();
+                        ended.unwrap_or_else(|_| Err(anyhow::anyhow!("panicked")))
+                    });
                     // At once, because a full run takes more than an hour.
                     let result = result.inspect_err(|error| eprintln!("{error:?}"));
                     results.lock().map(|mut all| all.push(result)).ok();
@@ -76,10 +68,7 @@ fn for_each<T: Send>(
 
 #[test]
 fn histories_under_random_faults_are_allowed() -> Result<()> {
-    let seeds = match number("CAXTON_SEED")? {
-        Some(seed) => seed..=seed,
-        None => 1..=number("CAXTON_SEEDS")?.unwrap_or(20),
-    };
+    let seeds = rounds::seeds();
     let acknowledged = for_each(seeds.clone(), |seed| {
         let run = on_site(async |site| {
             let clients = Clients::start(site, seed)?;
@@ -107,7 +96,7 @@ fn histories_under_random_faults_are_allowed() -> Result<()> {
             Ok(acknowledged)
         });
         run.with_context(|| {
-            format!("CAXTON_SEED={seed} cargo test --release --test partitions random_faults")
+            format!("CAXTON_SEED={seed} cargo test -p caxton-cluster-tests partitions::faults::histories")
         })
     })?;
     eprintln!(
@@ -120,7 +109,7 @@ fn histories_under_random_faults_are_allowed() -> Result<()> {
 
 #[test]
 fn killed_nodes_lose_no_acknowledged_message() -> Result<()> {
-    let kills = number("CAXTON_KILLS")?.unwrap_or(30);
+    let kills = rounds::kills();
     let each = kills.div_ceil(AT_ONCE as u64).clamp(10, 50);
     let runs = for_each((0..kills).step_by(usize::try_from(each)?), |first| {
         on_site(async |site| {

@@ -23,7 +23,7 @@ use caxton_cluster_tests::{
 use rustix::process::Signal;
 use tokio::time::Instant;
 
-use crate::on_site;
+use crate::partitions::on_site;
 
 async fn partitions(operator: &Operator) -> Result<Vec<Partition>> {
     Ok(operator

@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, until},
 };
 
-use crate::on_site;
+use crate::partitions::on_site;
 
 async fn agents(operator: &Operator) -> Result<Page<Agent>> {
     Ok(operator.client.call(Request::get(paths::AGENTS)).await?)

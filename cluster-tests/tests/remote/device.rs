@@ -17,7 +17,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::BINARY;
+use crate::remote::BINARY;
 
 pub(crate) struct Device {
     service: Option<Child>,

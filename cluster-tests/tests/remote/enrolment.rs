@@ -4,9 +4,10 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use anyhow::{Result, ensure};
 use caxton_cluster_tests::{CommandOutput, operator::until};
+use caxton_testing::{Need, skip};
 use serde_json::Value;
 
-use crate::{Cluster as _, Single, device::Device};
+use crate::remote::{Cluster as _, Single, device::Device};
 
 fn refused(output: CommandOutput, code: i32, reason: &str) -> Result<()> {
     let output = output.expect(code)?;
@@ -249,10 +250,7 @@ async fn key_is_encrypted_in_its_file_or_kept_by_the_kernel() -> Result<()> {
         &["--key-store", "keyring"],
     )?;
     if enrolled.stderr.contains("keyring has answered") {
-        eprintln!(
-            "SKIPPED: this system has no keyring for the test: {}",
-            enrolled.stderr
-        );
+        skip(Need::Keyring);
         return Ok(());
     }
     assert_eq!(fs::read_dir(device.folder())?.count(), 1);

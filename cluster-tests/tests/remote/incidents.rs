@@ -7,7 +7,7 @@ use caxton_cluster_tests::{Home, operator::until};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::{BINARY, Cluster, Single};
+use crate::remote::{BINARY, Cluster, Single};
 
 async fn until_state(cluster: &impl Cluster, state: Option<&str>) -> Result<()> {
     let has_state = async || {

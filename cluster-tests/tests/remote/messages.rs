@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{CommandOutput, operator::until};
 use serde_json::{Value, json};
 
-use crate::{Cluster as _, Single};
+use crate::remote::{Cluster as _, Single};
 
 /// Sends a request as an operator, whose reply the returned command waits for.
 fn request(node: &Single, line: &str) -> Result<std::process::Child> {
@@ -93,7 +93,7 @@ async fn messages_go_both_ways_in_one_trace_under_the_token() -> Result<()> {
         ])?
         .expect(0)?
         .text();
-    let mut other = crate::device::Device::new(Vec::new())?;
+    let mut other = crate::remote::device::Device::new(Vec::new())?;
     other
         .enroll(node.gateway(), &limited, "robot", &[])?
         .expect(0)?;

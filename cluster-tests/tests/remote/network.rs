@@ -6,13 +6,16 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
     chaos::{Site, name},
     latency::Latency,
-    network::{Network, NetworkFault},
+    network::NetworkFault,
     operator::until,
 };
+use caxton_testing::needs;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::{At, Cluster as _, DEVICE_MACHINES, device::Device, enrolled_at, on_machine, on_site};
+use crate::remote::{
+    At, Cluster as _, DEVICE_MACHINES, device::Device, enrolled_at, on_machine, on_site,
+};
 
 const LAPTOP: usize = DEVICE_MACHINES[0];
 
@@ -128,6 +131,7 @@ fn session_and_mailbox_survive_a_killed_drained_stopped_and_cut_off_gateway() ->
 
 #[test]
 fn connection_survives_roaming_rebinding_a_small_mtu_loss_and_steps_of_the_clock() -> Result<()> {
+    needs!(Conntrack);
     on_site(
         &[("CAXTON_REMOTE_HEARTBEAT_INTERVAL", "5s")],
         async |site| {
@@ -217,7 +221,7 @@ fn revocation_at_another_node_closes_a_device_in_every_state() -> Result<()> {
                     At(site, 2).run("message send --to handling --delivery at-least-once")?;
                     program.receive().await?;
                 }
-                "connecting" if Network::can_delay() => {
+                "connecting" => {
                     // Its three round trips take longer than the revocation.
                     site.network.faults(
                         LAPTOP,

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use caxton_cluster_tests::network::Seed;
 use tokio::{net::UdpSocket, time::timeout};
 
-use crate::{Cluster as _, Single, device::Device};
+use crate::remote::{Cluster as _, Single, device::Device};
 
 /// The first packet of a real device.
 async fn first_packet(node: &Single) -> Result<Vec<u8>> {
@@ -54,7 +54,7 @@ async fn invalid_and_replayed_packets_are_counted_and_never_amplified() -> Resul
     let recorded = first_packet(&node).await?;
     let (before, mut seed, mut answer) = (
         device.status().await?,
-        Seed::from_environment(21)?.0,
+        Seed::from_environment(21).0,
         vec![0; 65_536],
     );
     let [invalid, replayed] = [

@@ -1,9 +1,10 @@
 //! Real traffic through TUN interfaces, between devices at different gateways.
 
-use std::{io::ErrorKind, path::Path, time::Duration};
+use std::{io::ErrorKind, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::operator::until;
+use caxton_testing::needs;
 use rustix::process::Signal;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -11,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{At, Cluster as _, DEVICE_MACHINES, enrolled_at, on_machine, on_site};
+use crate::remote::{At, Cluster as _, DEVICE_MACHINES, enrolled_at, on_machine, on_site};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -22,10 +23,7 @@ when { context has protocol && context has dst_port && (context.protocol == "icm
 
 #[test]
 fn permitted_flows_pass_others_are_refused_and_revoked_ones_are_reset() -> Result<()> {
-    if !Path::new("/dev/net/tun").exists() {
-        eprintln!("SKIPPED: no TUN devices");
-        return Ok(());
-    }
+    needs!(Tun, Ping, Iperf3, Python);
     on_site(&[], async |site| {
         // The test runs on the laptop's machine.
         let [plant, office] = DEVICE_MACHINES;
@@ -66,10 +64,12 @@ fn permitted_flows_pass_others_are_refused_and_revoked_ones_are_reset() -> Resul
                 .context("no address")
         };
         let ping = |site: &_, machine, target: &str| {
-            on_machine(site, machine, &format!("ping -c 1 -W 1 {target}")).is_ok()
+            // Without a reply or a route, ping's exit code is 1 or 2. Any other failure is not an answer.
+            let line = format!("ping -c 1 -W 1 {target} >&2 && echo reply || test $? -le 2");
+            anyhow::Ok(on_machine(site, machine, &line)?.trim() == "reply")
         };
         ensure!(
-            !ping(site, office, &address(&of_router)?),
+            !ping(site, office, &address(&of_router)?)?,
             "denied by default"
         );
         // Later denials of the laptop are counted in one event.
@@ -93,13 +93,12 @@ fn permitted_flows_pass_others_are_refused_and_revoked_ones_are_reset() -> Resul
             "-M do -s 1350 10.20.0.9",
             "-s 4000 10.20.0.9",
         ] {
-            until(
-                target,
-                async || Ok(ping(site, office, target).then_some(())),
-            )
+            until(target, async || {
+                Ok(ping(site, office, target)?.then_some(()))
+            })
             .await?;
         }
-        ensure!(!ping(site, office, "10.30.0.9") && !ping(site, plant, &address(&of_laptop)?));
+        ensure!(!ping(site, office, "10.30.0.9")? && !ping(site, plant, &address(&of_laptop)?)?);
 
         let server = |line: &str| {
             let prefix = site.network.exec_prefix(plant)?;

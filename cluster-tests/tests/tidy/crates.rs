@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::{ROOT, all_sources, code};
+use crate::tidy::{ROOT, all_sources, code};
 
 /// The folder of each crate, and the crates of this workspace that it may depend on. `cli` uses `node` from one file.
 pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -186,9 +186,17 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "cluster-tests",
-        &["caxton-api", "caxton-cli", "caxton-history", "caxton-node"],
+        &[
+            "caxton-api",
+            "caxton-cli",
+            "caxton-history",
+            "caxton-node",
+            "caxton-testing",
+        ],
     ),
+    ("cluster-tests/features", &[]),
     ("cluster-tests/history", &[]),
+    ("cluster-tests/testing", &[]),
 ];
 
 /// Crates, modules and functions that the sources of a folder must not use.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::{ROOT, all_sources, crates::ALLOWED_DEPENDENCIES, files_below};
+use crate::tidy::{ROOT, all_sources, crates::ALLOWED_DEPENDENCIES, files_below};
 
 #[test]
 fn links_in_documents_point_to_existing_files() {

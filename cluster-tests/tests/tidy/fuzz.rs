@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::{ROOT, crates::ALLOWED_DEPENDENCIES};
+use crate::tidy::{ROOT, crates::ALLOWED_DEPENDENCIES};
 
 #[test]
 fn every_fuzz_target_has_a_corpus_a_wrapper_and_a_smoke_run() {

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::{ROOT, all_sources};
+use crate::tidy::{ROOT, all_sources};
 
 /// Phrases that are wrong in every text of this project, and what to write instead. Lower case, without punctuation.
 const BANNED: &[(&str, &str)] = &[

@@ -24,6 +24,8 @@ use caxton_store::{
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub use crate::shareable::Shareable;
+
 /// Facts about a node that do not change while it runs.
 #[derive(Clone, Debug)]
 pub struct About {
@@ -49,9 +51,12 @@ pub struct ReloadRequest {
     pub reply: oneshot::Sender<Result<Reloaded, Vec<String>>>,
 }
 
+/// A running node.
+pub type App = Shareable<AppParts>;
+
 /// The parts of a running node.
 #[derive(Debug)]
-pub struct App {
+pub struct AppParts {
     pub config: Arc<Settings>,
     pub tree: Tree,
     pub store: Arc<Store>,

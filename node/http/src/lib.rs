@@ -53,9 +53,11 @@
 //!   ledgers ............... the ledgers that this node writes
 //!   backup ................ backup and restore
 //! Others
-//!   openapi, schemas ...... the OpenAPI document, made from the handlers
+//!   routes ................ the table of all operations
+//!   openapi, schemas ...... in tests: the OpenAPI document, made from the handlers
 //!   local_socket .......... a part of the API on a Unix socket, for the user that runs the node
 //!   app ................... the parts of a running node
+//!   shareable ............. keeps the compiler from checking those parts for each handler
 //!   report ................ logs failing checks
 //! ```
 //!
@@ -113,6 +115,7 @@ mod metrics;
 mod new_message;
 mod nodes;
 mod observe;
+#[cfg(test)]
 mod openapi;
 pub mod outbound;
 mod own_wakes;
@@ -129,8 +132,11 @@ pub mod report;
 mod request_body;
 mod request_events;
 mod request_timeout;
+mod routes;
+#[cfg(test)]
 mod schemas;
 mod server;
+mod shareable;
 pub mod signatures;
 pub mod streams;
 pub mod subscriptions;
@@ -146,5 +152,4 @@ mod websocket;
 mod write_timeout;
 
 pub use nodes::resident_bytes;
-pub use openapi::openapi_json;
 pub use server::serve;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use axum::{body::Bytes, extract::State};
+use axum::extract::State;
 use caxton_actors::gateway::Routes;
 use caxton_api::codes;
 use caxton_capabilities::{
@@ -43,6 +43,7 @@ use super::{
     metrics::Measures,
     problem::{Answer, Failure},
     request_events,
+    shareable::Shareable,
     signatures::Signatures,
 };
 use crate::app::App;
@@ -55,12 +56,13 @@ const LOCAL_RULE: &str = "builtin/local";
 const STREAM_RETRY_S: u64 = 5;
 
 /// The shared state of handlers.
+pub(super) type HandlerContext = Shareable<HandlerState>;
+
 #[derive(Debug)]
-pub(super) struct HandlerContext {
-    /// INVARIANT: private; [`Self::permit`] is the only access to it.
+pub(super) struct HandlerState {
+    /// INVARIANT: private; [`HandlerContext::permit`] is the only access to it.
     app: Arc<App>,
     streams: Arc<Semaphore>,
-    document: Bytes,
     /// Metrics of requests.
     pub(super) measures: Measures,
     /// Authentication.
@@ -129,8 +131,8 @@ impl Permitted<'_> {
 
 impl HandlerContext {
     /// The context for `app`.
-    pub(super) fn new(app: Arc<App>, document: String) -> Self {
-        Self {
+    pub(super) fn new(app: Arc<App>) -> Self {
+        Self::from(HandlerState {
             credentials: Credentials::new(Arc::clone(&app)),
             limits: ArcSwap::from_pointee(Limits::new(&app.config.api.limits)),
             forwarding: Forwarding::new(&app),
@@ -143,9 +145,8 @@ impl HandlerContext {
             begun: Instant::now(),
             app,
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            document: document.into(),
             measures: Measures::default(),
-        }
+        })
     }
 
     /// Access to the node's parts, if `caller` may do `action` to `resource` now. The decision is in the audit log

@@ -285,11 +285,11 @@ fn bound(value: u64) -> Number {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::openapi_json;
+    use crate::routes::OPENAPI_JSON;
 
     #[test]
     fn every_rule_is_found_in_the_document() {
-        let document: serde_json::Value = serde_json::from_str(&openapi_json()).unwrap();
+        let document: serde_json::Value = serde_json::from_str(OPENAPI_JSON).unwrap();
         for (shape, name, pattern) in FIELDS {
             let field = &document["components"]["schemas"][shape]["properties"][name];
             let found = [&field["pattern"], &field["items"]["pattern"]];

@@ -38,10 +38,10 @@ use super::{
     forward::ApiService,
     local_socket::{self, LocalSocket},
     observe::observe,
-    openapi,
     own_wakes::absorb_own_wakes,
     permit::HandlerContext,
     request_body::{Exchange, Kept},
+    routes::routes,
     write_timeout::WriteTimeout,
 };
 use crate::{app::App, report::report};
@@ -68,10 +68,7 @@ async fn serve_until_stopped(
     local: Option<LocalSocket>,
     held_calls: impl Send,
 ) {
-    let plane = Arc::new(HandlerContext::new(
-        Arc::clone(&app),
-        openapi::openapi_json(),
-    ));
+    let plane = Arc::new(HandlerContext::new(Arc::clone(&app)));
     if let Some(logins) = plane.credentials.logins() {
         let follow = jwks::follow(logins, Arc::clone(&app.environment));
         let stop = app.stop.clone();
@@ -132,10 +129,7 @@ async fn serve_until_stopped(
 
 /// All routes with their middleware: for clients, with the console; and for the console and other members, with the login.
 fn routers(plane: &Arc<HandlerContext>) -> (Router, Router) {
-    let api = openapi::routes()
-        .split_for_parts()
-        .0
-        .layer(from_fn_with_state(Arc::clone(plane), authenticate));
+    let api = routes().layer(from_fn_with_state(Arc::clone(plane), authenticate));
     let finish = |routes: Router<Arc<HandlerContext>>| {
         routes
             .layer(from_fn_with_state(Arc::clone(plane), observe))

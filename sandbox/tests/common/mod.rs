@@ -71,12 +71,19 @@ impl Host for TestHost {
 /// The engine of the process: 64 agents, two slow threads. Tests run in it in parallel.
 pub fn engine() -> &'static Engine {
     static ENGINE: OnceLock<Engine> = OnceLock::new();
-    ENGINE.get_or_init(|| Engine::new(EngineConfig::for_agents(64, 2)).unwrap())
+    ENGINE.get_or_init(|| engine_for(64, 2))
 }
 
 /// An engine for one test, which can then check the resources in use.
 pub fn own_engine() -> Engine {
-    Engine::new(EngineConfig::for_agents(16, 2)).unwrap()
+    engine_for(16, 2)
+}
+
+/// Other tests keep the cores busy, so long reactions would starve at idle priority.
+pub fn engine_for(agents: usize, cores: usize) -> Engine {
+    let mut config = EngineConfig::for_agents(agents, cores);
+    config.is_idle_priority = false;
+    Engine::new(config).unwrap()
 }
 
 pub fn compiler_in(cache: &Path, limits: CompileLimits) -> Compiler {

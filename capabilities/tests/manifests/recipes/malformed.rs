@@ -1,7 +1,7 @@
 //! Signed manifests with invalid or non-canonical bytes.
 
 use super::{Made, made, signed};
-use crate::{
+use crate::manifests::{
     cast::{configured, full, least},
     forge::{Pieces, WORD, counted, limit, text, texts, variable},
 };

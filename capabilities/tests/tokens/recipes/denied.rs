@@ -4,7 +4,7 @@ use caxton_capabilities::Token;
 use serde_json::{Value, json};
 
 use super::{Made, asked_of_full, external, made, plain, shown};
-use crate::{
+use crate::tokens::{
     cast::{BEGIN, END, full, open, sealed},
     forge::Pieces,
 };

@@ -4,7 +4,7 @@ use caxton_capabilities::Token;
 use serde_json::json;
 
 use super::{Made, made};
-use crate::{
+use crate::tokens::{
     cast::{BEGIN, first, holder, issued, terms},
     forge::Pieces,
 };

@@ -4,7 +4,7 @@ use caxton_capabilities::{Caveats, Terms, Token};
 use serde_json::{Value, json};
 
 use super::{Made, external, made};
-use crate::{
+use crate::tokens::{
     cast::{
         BEGIN, END, all_caveats, at, audience, first, full, holder, issued, issuer, open, sealed,
         terms,

@@ -2,9 +2,10 @@
 
 use anyhow::{Result, ensure};
 use caxton_cluster_tests::{Home, operator::until};
+use caxton_testing::{Need, skip};
 
 use super::{Site, contains};
-use crate::{BINARY, shell::run};
+use crate::node::{BINARY, shell::run};
 
 const SERVER: &str = r#"
 nice >start-priority
@@ -75,7 +76,7 @@ pub(super) async fn with_shell(value: &str, more: &str) -> Result<Option<Site>> 
         "caxton tool add shell --command shell --secret token",
     )?;
     if added.stderr.contains("Landlock") {
-        eprintln!("NOT TESTED: this kernel has no Landlock");
+        skip(Need::Landlock);
         return Ok(None);
     }
     added.expect(0)?;

@@ -8,7 +8,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_cluster_tests::operator::until;
 
 use super::{Site, contains};
-use crate::calls::until_key;
+use crate::node::calls::until_key;
 
 const KEY: &str = "signing-key-1";
 

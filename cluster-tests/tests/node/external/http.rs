@@ -9,7 +9,7 @@ use caxton_cluster_tests::{
 };
 
 use super::{Site, configure, contains, server::Server};
-use crate::{
+use crate::node::{
     BINARY,
     calls::until_key,
     shell::{succeed, three_nodes},

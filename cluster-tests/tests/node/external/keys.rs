@@ -1,17 +1,17 @@
 //! The keys of secrets: their rotation, a PKCS#11 token, nodes without them, and backups.
 
-use std::{collections::BTreeMap, path::Path};
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
     Home,
     operator::{Operator, durable, message, until},
 };
+use caxton_testing::{Need, needs};
 
 use super::{Site, configure, contains, secrets::sent_value, server::Server};
-use crate::{BINARY, calls::until_key, shell::succeed};
+use crate::node::{BINARY, calls::until_key, shell::succeed};
 
-const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 const FIRST: &str = "secrets: {key_file: HOME/first.key}";
 
 fn home() -> Result<Home> {
@@ -71,10 +71,8 @@ async fn data_keys_and_the_key_encryption_key_are_rotated_while_calls_go_on() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_move_from_a_key_file_into_a_token() -> Result<()> {
-    if !Path::new(SOFTHSM).exists() || !Path::new("/usr/bin/pkcs11-tool").exists() {
-        eprintln!("NOT TESTED: no SoftHSM (apt-get install softhsm2 opensc)");
-        return Ok(());
-    }
+    needs!(SoftHsm, Pkcs11Tool);
+    let softhsm = Need::SoftHsm.path().unwrap().display().to_string();
     let mut home = home()?;
     home.set(
         "SOFTHSM2_CONF",
@@ -83,13 +81,13 @@ async fn secrets_move_from_a_key_file_into_a_token() -> Result<()> {
     let create = format!(
         "set -e; umask 077; export SOFTHSM2_CONF=$PWD/softhsm.conf; mkdir tokens; echo \"directories.tokendir = $PWD/tokens\" >softhsm.conf; echo 471108 >pin; \
          softhsm2-util --init-token --free --label caxton --pin 471108 --so-pin 12345678; \
-         pkcs11-tool --module {SOFTHSM} --login --pin 471108 --keygen --key-type AES:32 --label secrets --sensitive --private"
+         pkcs11-tool --module {softhsm} --login --pin 471108 --keygen --key-type AES:32 --label secrets --sensitive --private"
     );
     succeed(&home, &create)?;
     let site = with_key(home, FIRST).await?;
     let first = site.sh("caxton secret show key --jq .key")?;
     let token =
-        format!("pkcs11: {{module: {SOFTHSM}, token: caxton, pin_file: HOME/pin, key: secrets}}");
+        format!("pkcs11: {{module: {softhsm}, token: caxton, pin_file: HOME/pin, key: secrets}}");
     let site = site.restart(&format!(
         "secrets: {{previous_key_file: HOME/first.key, {token}}}"
     ))?;

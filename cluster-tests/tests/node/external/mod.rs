@@ -18,7 +18,7 @@ use caxton_cluster_tests::{
 };
 
 use self::server::Server;
-use crate::{
+use crate::node::{
     BINARY,
     shell::{run, succeed},
 };

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, clock::home_with_clock, operator::message};
 
 use super::{Site, contains};
-use crate::{BINARY, shell::succeed};
+use crate::node::{BINARY, shell::succeed};
 
 async fn with_model(settings: &str, flags: &str) -> Result<Site> {
     let site = Site::with(settings).await?;

@@ -3,9 +3,10 @@
 use anyhow::{Result, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_cluster_tests::operator::until;
+use caxton_testing::needs;
 
 use super::{Site, contains, server::Server};
-use crate::shell::Terminal;
+use crate::node::shell::Terminal;
 
 const USE: &str = "header authorization Bearer {{key}}\nfetch GET URL/echo";
 
@@ -283,6 +284,7 @@ async fn secret_of_a_directory_follows_its_file() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn terminal_takes_one_line_as_the_value_and_refuses_more() -> Result<()> {
+    needs!(Script);
     let site = with_key("", "").await?;
     for (keys, is_taken) in [
         ("typed-value\r", true),

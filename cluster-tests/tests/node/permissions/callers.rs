@@ -10,7 +10,7 @@ use caxton_cluster_tests::{Home, operator::until};
 use serde_json::{Value, json};
 
 use super::{OWN, table::Scope};
-use crate::{
+use crate::node::{
     certificates::{issue_certificate, with_certificate},
     jwt::login,
 };

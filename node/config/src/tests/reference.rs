@@ -85,6 +85,6 @@ fn configuration_reference_matches_the_settings() {
     }
     assert!(
         fs::read_to_string(PAGE).unwrap_or_default() == made,
-        "docs/configuration.md is out of date: CAXTON_BLESS=1 cargo test --release -p caxton-config reference"
+        "docs/configuration.md is out of date: CAXTON_BLESS=1 cargo test -p caxton-config reference"
     );
 }

@@ -2,6 +2,8 @@
 
 use std::{fs, process::Command};
 
+use caxton_testing::needs;
+
 use super::Machine;
 use crate::{Flags, Origin, load::known_keys, resolve::variable, units::parse_duration};
 
@@ -103,6 +105,7 @@ fn unit_configures_a_production_node() {
 
 #[test]
 fn systemd_accepts_the_unit_file() {
+    needs!(SystemdAnalyze);
     let machine = Machine::new();
     let path = machine.path("caxton.service");
     // Neither the binary nor its manual is installed where tests run, so use a shell and no manual.
@@ -114,15 +117,11 @@ fn systemd_accepts_the_unit_file() {
     fs::write(&path, unit).unwrap();
     let mut command = Command::new("systemd-analyze");
     command.args(["verify", "--man=no"]).arg(&path);
-    match command.output() {
-        Ok(output) => {
-            let output_text = String::from_utf8_lossy(&output.stderr);
-            let ours: Vec<&str> = output_text
-                .lines()
-                .filter(|line| line.contains("caxton"))
-                .collect();
-            assert!(output.status.success() && ours.is_empty(), "{output_text}");
-        }
-        Err(error) => println!("skipped: systemd-analyze does not run here: {error}"),
-    }
+    let output = command.output().unwrap();
+    let output_text = String::from_utf8_lossy(&output.stderr);
+    let ours: Vec<&str> = output_text
+        .lines()
+        .filter(|line| line.contains("caxton"))
+        .collect();
+    assert!(output.status.success() && ours.is_empty(), "{output_text}");
 }

@@ -255,7 +255,8 @@ mod tests {
 
     #[test]
     fn every_route_has_one_place() {
-        let document: serde_json::Value = serde_json::from_str(&crate::openapi_json()).unwrap();
+        let document: serde_json::Value =
+            serde_json::from_str(crate::routes::OPENAPI_JSON).unwrap();
         let mut mounted = BTreeSet::new();
         for (path, item) in document["paths"].as_object().unwrap() {
             for method in item.as_object().unwrap().keys() {

@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn every_way_to_stop_or_revoke_something_is_an_emergency_action() {
-        let document: serde_json::Value = serde_json::from_str(&crate::openapi_json()).unwrap();
+        let document: serde_json::Value =
+            serde_json::from_str(crate::routes::OPENAPI_JSON).unwrap();
         let mut found = 0;
         for (route, operations) in document["paths"].as_object().unwrap() {
             for method in operations.as_object().unwrap().keys() {

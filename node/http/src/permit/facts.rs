@@ -6,7 +6,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use axum::body::Bytes;
 use caxton_actors::ports::Ids as _;
 use caxton_capabilities::{Name, TraceId};
 use caxton_config::Config;
@@ -35,11 +34,6 @@ impl HandlerContext {
                 .run_until_cancelled_owned(task(devices)),
         );
         Ok(())
-    }
-
-    /// The OpenAPI document.
-    pub(crate) fn document(&self) -> Bytes {
-        self.document.clone()
     }
 
     /// Facts about the node that every authenticated caller may read.

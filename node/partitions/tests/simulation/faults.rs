@@ -121,15 +121,7 @@ async fn run(seed: u64) -> Vec<History> {
 
 #[test]
 fn histories_under_random_faults_are_allowed() {
-    let number = |name| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse::<u64>().unwrap())
-    };
-    let seeds = number("CAXTON_SEED").map_or_else(
-        || 1..=number("CAXTON_SEEDS").unwrap_or(20),
-        |seed| seed..=seed,
-    );
+    let seeds = caxton_testing::rounds::seeds();
     let mut acknowledged = 0;
     for seed in seeds.clone() {
         eprintln!("CAXTON_SEED={seed}");

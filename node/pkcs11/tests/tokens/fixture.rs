@@ -4,12 +4,12 @@
 //! runs itself again in a process of its own, with an empty token's folder in the environment.
 
 use std::env;
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use caxton_pkcs11::{Token, TokenConfig, TokenPlace};
+use caxton_testing::{Need, skip};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::session::UserType;
 use cryptoki::slot::Slot;
@@ -31,24 +31,13 @@ pub(crate) enum Library {
 impl Library {
     /// The library's path, when it is installed.
     pub(crate) fn module(self) -> Option<PathBuf> {
-        let paths: Vec<OsString> = match self {
-            Self::SoftHsm => vec![
-                "/usr/lib/softhsm/libsofthsm2.so".into(),
-                "/usr/lib/x86_64-linux-gnu/softhsm/libsofthsm2.so".into(),
-                "/usr/lib/aarch64-linux-gnu/softhsm/libsofthsm2.so".into(),
-            ],
-            Self::Kryoptic => env::var_os("CAXTON_KRYOPTIC").into_iter().collect(),
-        };
-        paths
-            .into_iter()
-            .map(PathBuf::from)
-            .find(|path| path.is_file())
+        self.need().path()
     }
 
-    fn missing(self) -> &'static str {
+    const fn need(self) -> Need {
         match self {
-            Self::SoftHsm => "no SoftHSM (apt-get install softhsm2)",
-            Self::Kryoptic => "no Kryoptic (CAXTON_KRYOPTIC names no libkryoptic_pkcs11.so)",
+            Self::SoftHsm => Need::SoftHsm,
+            Self::Kryoptic => Need::Kryoptic,
         }
     }
 
@@ -75,8 +64,7 @@ impl Library {
 /// Runs `body` in a process of its own with a new token of this library. `name` is the test's.
 pub(crate) fn with_token(library: Library, name: &str, body: impl FnOnce(&TokenConfig)) {
     let Some(module) = library.module() else {
-        eprintln!("skipped: {}: {name}", library.missing());
-        return;
+        return skip(library.need());
     };
     if env::var_os(INSIDE).is_some() {
         set_up(&module);

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use caxton_pki::{CertificateDer, CertificateRequest, pem};
+use caxton_testing::needs;
 
 use crate::fixture::{authority, mesh_chain, ml_dsa, now, p384, web_chain};
 
@@ -14,19 +15,11 @@ use crate::fixture::{authority, mesh_chain, ml_dsa, now, p384, web_chain};
 /// library here, or one that knows no ML-DSA.
 const PYTHON: &str = r#"
 import datetime, sys
-try:
-    from cryptography import x509
-    from cryptography.exceptions import InvalidSignature
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
-    from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
-    from cryptography.hazmat.primitives.asymmetric import mldsa
-    import cryptography
-except ImportError as missing:
-    print(missing)
-    sys.exit(77)
-if int(cryptography.__version__.split(".")[0]) < 50:
-    print("cryptography", cryptography.__version__, "verifies no ML-DSA certificates")
-    sys.exit(77)
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
+from cryptography.hazmat.primitives.asymmetric import mldsa
 directory, now = sys.argv[1], datetime.datetime.fromtimestamp(int(sys.argv[2]), datetime.timezone.utc)
 read = lambda name: open(directory + "/" + name, "rb").read()
 root, other = [x509.load_pem_x509_certificate(read(n)) for n in ("root.pem", "other.pem")]
@@ -90,6 +83,7 @@ fn openssl_verify(directory: &Path, root: &str) -> Option<Output> {
 
 #[test]
 fn openssl_verifies_the_web_chain_strictly() {
+    needs!(OpenSsl);
     let directory = tempfile::tempdir().unwrap();
     let authority = authority();
     let other = crate::fixture::authority();
@@ -110,10 +104,7 @@ fn openssl_verifies_the_web_chain_strictly() {
         pem::encode_certificates(&web_chain(&authority, &p384())),
     );
 
-    let Some(good) = openssl_verify(directory.path(), "root.pem") else {
-        println!("skipped: no `openssl` on the path (apt-get install openssl)");
-        return;
-    };
+    let good = openssl_verify(directory.path(), "root.pem").unwrap();
     assert!(good.status.success(), "{}", text(&good));
     let bad = openssl_verify(directory.path(), "other.pem").unwrap();
     assert!(
@@ -125,6 +116,7 @@ fn openssl_verifies_the_web_chain_strictly() {
 
 #[test]
 fn python_cryptography_verifies_the_mesh_chain() {
+    needs!(Cryptography);
     let directory = tempfile::tempdir().unwrap();
     let authority = authority();
     let other = crate::fixture::authority();
@@ -152,22 +144,12 @@ fn python_cryptography_verifies_the_mesh_chain() {
         CertificateRequest::encode(&key).unwrap(),
     );
 
-    let run = Command::new("python3")
+    let output = Command::new("python3")
         .args(["-c", PYTHON])
         .arg(directory.path())
         .arg(unix_now())
-        .output();
-    match run {
-        Err(_) => println!("skipped: no `python3` on the path"),
-        Ok(output) if output.status.code() == Some(77) => {
-            println!(
-                "skipped: {} (pip install 'cryptography>=50')",
-                text(&output).trim()
-            );
-        }
-        Ok(output) => {
-            assert!(output.status.success(), "{}", text(&output));
-            assert_eq!(text(&output).trim(), "verified 2.16.840.1.101.3.4.3.19");
-        }
-    }
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    assert_eq!(text(&output).trim(), "verified 2.16.840.1.101.3.4.3.19");
 }

@@ -7,6 +7,7 @@ use caxton_actors::{
     ports::{Ledger as _, LedgerError},
 };
 use caxton_store::check;
+use caxton_testing::needs;
 
 use crate::sample::{agent, id, message, open, writes};
 
@@ -33,11 +34,9 @@ impl Drop for Small<'_> {
 
 #[tokio::test]
 async fn store_recovers_from_a_full_disk_without_loss() {
+    needs!(Mounts);
     let folder = tempfile::tempdir().unwrap();
-    let Some(small) = Small::mount(folder.path()) else {
-        println!("skipped: mounting a small file system takes root");
-        return;
-    };
+    let small = Small::mount(folder.path()).unwrap();
     let ballast = folder.path().join("ballast");
     fs::write(&ballast, vec![1; 16 << 20]).unwrap();
     let store = open(folder.path());
@@ -85,11 +84,9 @@ async fn store_recovers_from_a_full_disk_without_loss() {
 
 #[tokio::test]
 async fn space_of_a_removed_agent_is_used_again_on_a_full_disk() {
+    needs!(Mounts);
     let folder = tempfile::tempdir().unwrap();
-    let Some(small) = Small::mount(folder.path()) else {
-        println!("skipped: mounting a small file system takes root");
-        return;
-    };
+    let small = Small::mount(folder.path()).unwrap();
     let store = open(folder.path());
     let value = vec![7; 500_000];
     let mut number = 0;

@@ -13,9 +13,8 @@ use anyhow::{Context as _, Result, anyhow};
 use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, chaos::Site, operator::until};
 use serde_json::Value;
 
-use crate::device::Device;
-
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
+use crate::remote::device::Device;
 
 /// A cluster, as its operator commands it.
 trait Cluster {

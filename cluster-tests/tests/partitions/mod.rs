@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow};
 use caxton_cli::error::CliError;
 use caxton_cluster_tests::chaos::{Site, deploy_recorders};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
 
 /// Runs a test on a new cluster with the recorders, from the machine of the clients.
 fn on_site<T: Default + Send>(test: impl AsyncFnOnce(&mut Site) -> Result<T> + Send) -> Result<T> {

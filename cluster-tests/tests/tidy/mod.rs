@@ -7,6 +7,7 @@
 mod crates;
 mod documents;
 mod fuzz;
+mod tests;
 mod wording;
 
 use std::{

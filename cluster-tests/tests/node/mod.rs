@@ -1,4 +1,4 @@
-//! Tests of one running node. They are one binary, so that the product is linked once; each topic has its file.
+//! Tests of one running node.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -58,8 +58,7 @@ mod topics;
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, NodeProcess, operator::Operator};
 
-/// The binary under test.
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use crate::BINARY;
 
 /// An ephemeral node, its home, and its operator.
 fn node() -> Result<(Home, NodeProcess, Operator)> {

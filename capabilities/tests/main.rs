@@ -1,0 +1,4 @@
+//! Tokens and manifests by the public API.
+
+mod manifests;
+mod tokens;

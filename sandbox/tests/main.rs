@@ -1,0 +1,9 @@
+//! The sandbox by its public API, with real compile children and workers.
+
+mod authority;
+mod common;
+mod compile;
+mod hostile;
+mod programs;
+mod wasi;
+mod worker;
