@@ -46,6 +46,7 @@ mod watch;
 pub use handoff::runtime;
 pub use mesh::{FactError, Mesh, MeshConfig, root_hash};
 pub use transport::{
+    congestion,
     dial::DialError,
     endpoint::{OpenMeshError, Wire},
     frame::Life,

@@ -92,6 +92,34 @@ async fn echo_takes_the_simulated_latency_both_ways() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn peer_learns_why_a_connection_with_a_full_congestion_window_is_closed() {
+    let network = Network::new(8);
+    let (a, b) = connected(&network).await;
+    echo(&a, WAIT_MAX).await.unwrap();
+    let (to_b, to_a) = (
+        a.net.table().link("b").unwrap(),
+        b.net.table().link("a").unwrap(),
+    );
+    // No acknowledgement arrives, so the window fills and the rest of the call waits.
+    network.rule(b.address(), a.address(), Rule::Drop);
+    let call = Request::Call {
+        kind: 0,
+        body: vec![7; 250_000],
+    };
+    let unanswered = a
+        .net
+        .ask(&name("b"), &call, Duration::from_millis(20))
+        .await;
+    assert!(
+        matches!(unanswered, Err(CallError::Timeout(_))),
+        "{unanswered:?}"
+    );
+    to_b.close(7, "the reason");
+    let closed = to_a.connection.closed().await;
+    assert_eq!(closed.to_string(), "closed by peer: the reason (code 7)");
+}
+
+#[tokio::test(start_paused = true)]
 async fn connection_survives_lost_and_duplicated_packets() {
     for rule in [Rule::Lose(20), Rule::Duplicate] {
         let network = Network::new(2);

@@ -393,5 +393,5 @@ pub(super) fn close(connection: &Connection, refusal: &Refusal) {
         Refusal::Stale { .. } | Refusal::Cloned { .. } => refusal.to_string(),
         _ => "refused".to_owned(),
     };
-    connection.close(VarInt::from_u32(refusal.code()), reason.as_bytes());
+    super::congestion::close(connection, refusal.code(), &reason);
 }

@@ -2,6 +2,7 @@
 //!
 //! - `hybrid`, `tls`: the TLS profile and the certificates that it accepts
 //! - `settings`: the settings of QUIC, with reasons
+//! - `congestion`: closing a connection whose window is full
 //! - `frame`, `io`: the bytes (docs/spec/wire.md)
 //! - `table`, `crossing`: one connection for each peer, clones and simultaneous dials (pure)
 //! - `peer`, `bucket`: one connection and its requests
@@ -12,6 +13,7 @@
 //! - `refusal`: why a peer was refused
 
 pub(crate) mod bucket;
+pub mod congestion;
 mod crossing;
 pub(crate) mod dial;
 mod dials;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use caxton_pki::CertificateDer;
-use quinn::{Connection, ConnectionError, VarInt, WriteError};
+use quinn::{Connection, ConnectionError, WriteError};
 use tokio::{
     sync::{Semaphore, TryAcquireError},
     time::{Instant, timeout},
@@ -124,8 +124,7 @@ impl Peer {
     }
 
     pub(crate) fn close(&self, code: u32, reason: &str) {
-        self.connection
-            .close(VarInt::from_u32(code), reason.as_bytes());
+        super::congestion::close(&self.connection, code, reason);
     }
 
     /// Whether one more message of gossip may come in now.

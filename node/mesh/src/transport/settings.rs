@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quinn::{IdleTimeout, TransportConfig, VarInt, congestion::CubicConfig};
+use quinn::{IdleTimeout, TransportConfig, VarInt};
 
 use crate::lane::LANES_MAX;
 
@@ -45,12 +45,10 @@ pub(super) const CROSSED_LOOK: Duration = Duration::from_millis(50);
 pub(super) const SUPERSEDED_GRACE: Duration = Duration::from_secs(10);
 
 pub(super) fn transport() -> Arc<TransportConfig> {
-    let mut congestion = CubicConfig::default();
-    congestion.initial_window(INITIAL_WINDOW_BYTES);
     let mut config = TransportConfig::default();
     config
         .crypto_buffer_size(CRYPTO_BUFFER_BYTES)
-        .congestion_controller_factory(Arc::new(congestion))
+        .congestion_controller_factory(super::congestion::controller(INITIAL_WINDOW_BYTES))
         .max_idle_timeout(IdleTimeout::try_from(IDLE).ok())
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_MAX))

@@ -97,20 +97,13 @@ async def test_a_device_that_does_not_read_is_closed(
         await socket.send(json.dumps({"type": "listen"}))
         await exchange(socket, {"type": "find", "ref": 1, "service": "echo"})
 
-        async def answer() -> None:
-            message = (await receive(socket))["message"]
-            reply = {"content": "x" * 200 * 1024}
-            await socket.send(json.dumps({"type": "done", "id": message["id"], "send": [reply]}))
-
-        # The window arrives first. A close behind it can be lost, and aioquic ignores stateless resets.
-        for _ in range(5):
-            await asyncio.gather(slow.ask({"to": bystander.identity.agent}), answer())
-
         async def fill() -> None:
             # Up to 50 MiB, with one open request at a time.
-            for ref in range(100, 350):
+            for ref in range(250):
                 slow.link.write(MESSAGES, {"type": "ask", "ref": ref, "message": {"to": bystander.identity.agent}})
-                await answer()
+                message = (await receive(socket))["message"]
+                reply = {"content": "x" * 200 * 1024}
+                await socket.send(json.dumps({"type": "done", "id": message["id"], "send": [reply]}))
 
         async with asyncio.TaskGroup() as tasks:
             filling = tasks.create_task(fill())

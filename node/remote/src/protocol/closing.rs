@@ -81,7 +81,7 @@ pub struct Closed {
 
 impl Closed {
     pub(crate) fn send(&self, connection: &Connection) {
-        connection.close((self.code as u32).into(), self.told().as_bytes());
+        caxton_mesh::congestion::close(connection, self.code as u32, self.told());
     }
 
     /// The reason for the device. SECURITY: an operator's name and reason are for the audit log, and the device may be a thief's.

@@ -5,12 +5,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use caxton_mesh::{provider, quic_client, quic_server};
+use caxton_mesh::{congestion, provider, quic_client, quic_server};
 use caxton_pki::{
     CertificateDer, FirstContact, Purpose, Role, ServerName, SharedSigner, TrustBundle,
     VerifiedChain, VerifyChainError, fingerprint,
 };
-use quinn::{Connection, IdleTimeout, TransportConfig, congestion::CubicConfig};
+use quinn::{Connection, IdleTimeout, TransportConfig};
 use rcgen::SigningKey as _;
 use rustls::{
     CertificateError, CipherSuite, DigitallySignedStruct, DistinguishedName, Error,
@@ -40,13 +40,12 @@ const DATAGRAM_BUFFER_BYTES: usize = 1 << 20;
 
 /// The transport of both ends. Heartbeats end a silent connection before `idle` does.
 pub(crate) fn transport(idle: Option<Duration>, streams: u32) -> Arc<TransportConfig> {
-    let mut congestion = CubicConfig::default();
     // A flight of ML-DSA-87 certificates has 21 KB, and more with the roots.
-    congestion.initial_window(64 << 10);
+    let congestion = congestion::controller(64 << 10);
     let mut config = TransportConfig::default();
     config
         .crypto_buffer_size(128 << 10)
-        .congestion_controller_factory(Arc::new(congestion))
+        .congestion_controller_factory(congestion)
         .initial_rtt(Duration::from_millis(100))
         .max_idle_timeout(idle.and_then(|idle| IdleTimeout::try_from(idle).ok()))
         .max_concurrent_bidi_streams(streams.into())
