@@ -1,6 +1,6 @@
 # packaging/release defines the macros that start with `caxton_`, and prepares the files.
 
-# The binary is packaged as it was built: backtraces need its symbols.
+# The binary is packaged as it was built, with its link to caxton.debug.
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
