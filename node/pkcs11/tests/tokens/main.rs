@@ -1,8 +1,6 @@
 //! Keys in real software tokens: SoftHSM (PKCS#11 2.40, no ML-DSA) and Kryoptic (3.2).
 //!
-//! A test whose token library is not installed reports this on stderr and passes. SoftHSM is expected where
-//! Debian installs it (`apt-get install softhsm2`), Kryoptic at the path in `CAXTON_KRYOPTIC`: the crate
-//! `kryoptic` 1.5.4, built with `--features pqc` against OpenSSL 3.5 or later.
+//! `CAXTON_KRYOPTIC` names the library of Kryoptic, which `.ci/tools` builds.
 
 #![expect(
     clippy::unwrap_used,
