@@ -43,9 +43,11 @@ fn report(place: &str, command: &str, folder: &Path) -> String {
     let mut id = [0; 16];
     let _stays_zero = aws_lc_rs::rand::fill(&mut id);
     let (id, version) = (hex(&id), env!("CARGO_PKG_VERSION"));
-    let backtrace = Backtrace::force_capture();
-    let contents =
-        format!("caxton {version}: `{command}` panicked at {place}\ntrace {id}\n\n{backtrace}\n");
+    // The packages' binary has no symbols. With these addresses, `addr2line` finds the frames in `caxton.debug`.
+    let (backtrace, loaded_at) = (Backtrace::force_capture(), load_address());
+    let contents = format!(
+        "caxton {version}: `{command}` panicked at {place}\ntrace {id}\nloaded at 0x{loaded_at}\n\n{backtrace:#}\n"
+    );
     let evidence = match save(folder.join(format!("caxton-panic-{id}.txt")), &contents) {
         Some(file) => file.display().to_string(),
         None => "these lines".to_owned(),
@@ -58,6 +60,12 @@ fn report(place: &str, command: &str, folder: &Path) -> String {
          \x20 more  caxton explain CX1099 · trace {id}\n",
         env!("CARGO_PKG_REPOSITORY"),
     )
+}
+
+/// The address of the first mapping of this process, which is its executable.
+fn load_address() -> String {
+    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
+    maps.split('-').next().unwrap_or_default().to_owned()
 }
 
 fn save(path: PathBuf, contents: &str) -> Option<PathBuf> {
@@ -96,6 +104,15 @@ mod tests {
             saved.contains(&format!(
                 "`agent list` panicked at cli/src/x.rs:7\ntrace {trace}"
             )),
+            "{saved}"
+        );
+        let address =
+            |text: &str| u64::from_str_radix(text.split_whitespace().next().unwrap(), 16).unwrap();
+        let mut addresses = saved.split(" 0x").skip(1).map(address);
+        let (loaded_at, first_frame) = (addresses.next().unwrap(), addresses.next().unwrap());
+        let bytes = std::env::current_exe().unwrap().metadata().unwrap().len();
+        assert!(
+            (loaded_at..loaded_at + bytes).contains(&first_frame),
             "{saved}"
         );
         assert!(report("x", "", Path::new("/no/such/folder")).contains("attach these lines"));

@@ -111,9 +111,10 @@ fn is_quick_build() -> bool {
 pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
     if is_quick_build() && !args.allow_quick_build {
         let what = "this binary is a quick build, which is many times slower than a release";
-        return Err(CliError::new(&explain::USAGE, Exit::Usage, what).fix(
-            "measure an optimized build: cargo run --release -- bench; or test the benchmarks with --allow-quick-build",
-        ));
+        let refusal = CliError::new(&explain::USAGE, Exit::Usage, what)
+            .command("cargo run --release -- bench")
+            .fix_first("--allow-quick-build only tests that the benchmarks run");
+        return Err(refusal);
     }
     let progress = app.terminal.progress();
     let parts = if args.parts.is_empty() {

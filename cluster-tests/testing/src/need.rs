@@ -40,8 +40,10 @@ pub enum Need {
     Pkcs11Tool,
     Python,
     Script,
+    Setsid,
     SoftHsm,
     SystemdAnalyze,
+    Tar,
 
     Keyring,
     Landlock,
@@ -81,7 +83,10 @@ impl Need {
             Self::Ip => Program("ip", "iproute2"),
             Self::Iperf3 => Program("iperf3", "iperf3"),
             Self::Iptables => Program("iptables", "iptables"),
-            Self::Kryoptic => Variable("CAXTON_KRYOPTIC", "libkryoptic_pkcs11.so"),
+            Self::Kryoptic => Variable(
+                "CAXTON_KRYOPTIC",
+                "libkryoptic_pkcs11.so (.ci/run tools builds it)",
+            ),
             Self::MkfsExt4 => Program("mkfs.ext4", "e2fsprogs"),
             Self::Nft => Program("nft", "nftables"),
             Self::OpenSsl => Program("openssl", "openssl"),
@@ -89,8 +94,10 @@ impl Need {
             Self::Pkcs11Tool => Program("pkcs11-tool", "opensc"),
             Self::Python => Program("python3", "python3"),
             Self::Script => Program("script", "bsdutils"),
+            Self::Setsid => Program("setsid", "util-linux"),
             Self::SoftHsm => Library("softhsm/libsofthsm2.so", "softhsm2"),
             Self::SystemdAnalyze => Program("systemd-analyze", "systemd"),
+            Self::Tar => Program("tar", "tar"),
 
             Self::Keyring => Kernel("keyrings"),
             Self::Landlock => Kernel("Landlock"),

@@ -150,7 +150,7 @@ mod tests {
             return assert!(is_skipped);
         }
         let child = run_child(NAME, &[]);
-        let need = "the path of libkryoptic_pkcs11.so in CAXTON_KRYOPTIC";
+        let need = "the path of libkryoptic_pkcs11.so (.ci/run tools builds it) in CAXTON_KRYOPTIC";
         let expected = format!(
             "SKIPPED {NAME}: needs {need}\n\nskipped tests, counted as passed above: 1\n  these need {need}:\n    {NAME}\n"
         );

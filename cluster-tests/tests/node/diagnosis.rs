@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use caxton_cluster_tests::{Home, guest::exception};
+use caxton_testing::needs;
 
 use crate::node::{
     BINARY, node,
@@ -44,6 +45,7 @@ fn doctor_reports_the_findings_of_every_member() -> Result<()> {
 
 #[test]
 fn debug_bundle_lists_its_files_and_contains_no_secrets_or_contents() -> Result<()> {
+    needs!(Gzip, Tar);
     let (home, _node, _operator) = node()?;
     std::fs::write(
         home.path().join("thrower.wasm"),
@@ -90,6 +92,7 @@ fn debug_bundle_lists_its_files_and_contains_no_secrets_or_contents() -> Result<
 
 #[test]
 fn debug_bundle_is_written_without_a_node() -> Result<()> {
+    needs!(Gzip, Tar);
     let home = Home::new(BINARY)?;
     let listed = succeed(
         &home,

@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::Home;
+use caxton_testing::needs;
 use serde_json::{Value, json};
 
 use crate::node::{
@@ -114,6 +115,7 @@ fn tools_have_only_the_rights_of_the_key_and_of_read_only() -> Result<()> {
 
 #[test]
 fn http_transport_needs_loopback_the_key_and_no_foreign_origin() -> Result<()> {
+    needs!(Curl);
     let (home, _node, _operator) = node()?;
     succeed(&home, "caxton apikey create model --out model.key")?;
     run(&home, "caxton mcp serve --listen 0.0.0.0:0")?.expect(2)?;

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Result, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use caxton_cluster_tests::operator::{durable, until};
+use caxton_testing::needs;
 use rustix::process::Signal;
 
 use super::{
@@ -54,6 +55,7 @@ fn files(folder: &Path, all: &mut Vec<PathBuf>) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn six_secrets_appear_in_no_file_output_or_memory_of_a_program() -> Result<()> {
+    needs!(Curl, Gzip);
     let settings = "log: {level: trace}\nmessages: {attempts_max: 1}\n";
     let Some(site) = with_shell(&canary("command"), settings).await? else {
         return Ok(());

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use caxton_cluster_tests::{Home, operator::until};
-use caxton_testing::{Need, skip};
+use caxton_testing::{Need, needs, skip};
 
 use super::{Site, contains};
 use crate::node::{BINARY, shell::run};
@@ -93,6 +93,7 @@ pub(super) async fn shell(site: &Site, line: &str) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn command_has_only_the_files_and_variables_of_its_entry() -> Result<()> {
+    needs!(Setsid);
     let Some(site) = with_shell("command-token", "").await? else {
         return Ok(());
     };

@@ -6,6 +6,7 @@ use anyhow::Result;
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_cluster_tests::operator::until;
+use caxton_testing::needs;
 
 use super::{Site, contains};
 use crate::node::calls::until_key;
@@ -64,6 +65,7 @@ async fn with_hook(flags: &str) -> Result<Site> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signed_delivery_is_handled_once_and_returns_the_reply() -> Result<()> {
+    needs!(Curl);
     let site = with_hook("--wait 20s").await?;
     assert_eq!(deliver(&site, "shop", KEY, "a", "add n")?, "1 200");
     let site = site.restart("")?;
@@ -125,6 +127,7 @@ async fn signed_delivery_is_handled_once_and_returns_the_reply() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delivery_of_github_is_accepted_at_once_and_its_error_is_a_dead_letter() -> Result<()> {
+    needs!(Curl);
     let site = with_hook("--signature github").await?;
     assert_eq!(
         site.sh("caxton hook add shop --to one --secret key --jq .signature")?,
@@ -171,6 +174,7 @@ async fn delivery_of_github_is_accepted_at_once_and_its_error_is_a_dead_letter()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delivery_that_the_agent_does_not_understand_is_in_its_log() -> Result<()> {
+    needs!(Curl);
     let site = with_hook("").await?;
     site.sh("caxton agent deploy demo:assistant --name one --grant")?;
     contains(&deliver(&site, "shop", KEY, "a", "hello")?, " 202")?;
