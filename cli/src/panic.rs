@@ -44,9 +44,10 @@ fn report(place: &str, command: &str, folder: &Path) -> String {
     let _stays_zero = aws_lc_rs::rand::fill(&mut id);
     let (id, version) = (hex(&id), env!("CARGO_PKG_VERSION"));
     // The packages' binary has no symbols. With these addresses, `addr2line` finds the frames in `caxton.debug`.
-    let (backtrace, loaded_at) = (Backtrace::force_capture(), load_address());
+    let backtrace = Backtrace::force_capture();
+    let loaded_at = load_address().unwrap_or_else(|| "an unknown address".to_owned());
     let contents = format!(
-        "caxton {version}: `{command}` panicked at {place}\ntrace {id}\nloaded at 0x{loaded_at}\n\n{backtrace:#}\n"
+        "caxton {version}: `{command}` panicked at {place}\ntrace {id}\nloaded at {loaded_at}\n\n{backtrace:#}\n"
     );
     let evidence = match save(folder.join(format!("caxton-panic-{id}.txt")), &contents) {
         Some(file) => file.display().to_string(),
@@ -62,10 +63,13 @@ fn report(place: &str, command: &str, folder: &Path) -> String {
     )
 }
 
-/// The address of the first mapping of this process, which is its executable.
-fn load_address() -> String {
-    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    maps.split('-').next().unwrap_or_default().to_owned()
+/// The address of the first mapping of the executable.
+fn load_address() -> Option<String> {
+    let executable = std::env::current_exe().ok()?;
+    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
+    let path = executable.to_str()?;
+    let mapping = maps.lines().find(|line| line.ends_with(path))?;
+    Some(format!("0x{}", mapping.split('-').next()?))
 }
 
 fn save(path: PathBuf, contents: &str) -> Option<PathBuf> {
