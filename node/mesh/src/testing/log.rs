@@ -2,11 +2,14 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
-use tracing::subscriber::DefaultGuard;
+use tracing::{
+    Dispatch,
+    subscriber::{DefaultGuard, NoSubscriber},
+};
 
 /// How often to look for an expected line.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -35,6 +38,10 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn start() -> Self {
+        // While only one subscriber exists, `tracing` asks the thread that first reaches a line whether it is enabled, and
+        // keeps the answer for all threads. Another test would turn the line off for this one.
+        static SECOND: OnceLock<Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
         let lines = Lines::default();
         let writer = lines.clone();
         let subscriber = tracing_subscriber::fmt()
@@ -70,4 +77,13 @@ impl Log {
             panic!("no line has {parts:?}; there is\n{}", self.text());
         }
     }
+}
+
+#[test]
+fn line_is_captured_if_another_thread_has_logged_it_first() {
+    let log = Log::start();
+    let line = || tracing::warn!("a line of this test");
+    std::thread::scope(|scope| scope.spawn(line).join().unwrap());
+    line();
+    assert_eq!(log.count(&["a line of this test"]), 1);
 }
