@@ -293,7 +293,13 @@ async fn gigabytes_of_random_numbers_are_refused_and_use_up_processor_time() {
 
 #[tokio::test]
 async fn flood_of_output_is_limited_like_log_lines() {
-    let few = limits(&[("log_lines_per_s", 5), ("log_line_bytes", 100)]);
+    // A quick build needs about the default `cpu` of a second for these two million lines.
+    let few = limits(&[
+        ("log_lines_per_s", 5),
+        ("log_line_bytes", 100),
+        ("cpu", 20_000),
+        ("wall", 60_000),
+    ]);
     // 4,096 newlines, each after one letter; then 4 MB without any.
     let fill =
         "(loop $fill (i32.store16 (i32.add (i32.const 8192) (local.get $i)) (i32.const 0x0a61))
