@@ -135,6 +135,18 @@ impl Operator {
         Ok(answer.content.unwrap_or_default())
     }
 
+    /// Waits until the mailbox of an agent is empty. A deployment leaves a control message there, which a test would
+    /// mistake for its own.
+    ///
+    /// # Errors
+    /// The agent is unknown, or stays busy.
+    pub async fn until_idle(&self, agent: &str) -> Result<()> {
+        until("the agent is idle", async || {
+            Ok((self.agent(agent).await?.mailbox == 0).then_some(()))
+        })
+        .await
+    }
+
     /// Sends a slow request to a [`journal`](crate::guest::journal), and returns its future answer once the agent was seen
     /// to handle it. On a busy machine one look can take longer than the message, so then another one is sent.
     ///
@@ -144,6 +156,7 @@ impl Operator {
         &'a self,
         agent: &'a str,
     ) -> Result<impl Future<Output = Result<String>> + 'a> {
+        self.until_idle(agent).await?;
         let ask = move || Box::pin(self.ask(message(agent, "request", "~")));
         let mut answer = ask();
         let mut seen = pin!(until("the message is being handled", async || {

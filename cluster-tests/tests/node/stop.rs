@@ -71,6 +71,7 @@ async fn stop_signal_leaves_waiting_durable_messages_to_the_next_start() -> Resu
 async fn second_stop_signal_forces_the_stop_and_reports_the_loss() -> Result<()> {
     let home = home_with_a_long_grace()?;
     let (node, operator) = node_with_slow_agent(&home, HANG_ON_BANG).await?;
+    operator.until_idle(AGENT).await?;
     let signals = async {
         until("the message is being handled", async || {
             Ok((operator.agent(AGENT).await?.mailbox == 1).then_some(()))
