@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use caxton_cluster_tests::Home;
-use caxton_testing::needs;
+use caxton_testing::rounds::few_or_all;
 use std::{fs, path::Path, process::Command};
 
 use crate::BINARY;
@@ -154,17 +154,17 @@ fn word_counts_match_the_shell_and_every_hop_is_traced() -> Result<()> {
 
 #[test]
 fn demos_of_the_first_release_run_unchanged() -> Result<()> {
-    needs!(Gzip);
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sandbox/demos/wasm/released");
     let home = Home::new(BINARY)?.with_slow_compiler();
     let _node = home.start_node(&["--ephemeral"])?;
-    for agent in [COUNTERS.as_slice(), &["dispatcher"]].concat() {
+    // Python's interpreter takes longer to compile than all the others together.
+    let counters = few_or_all(&COUNTERS[..3], &COUNTERS);
+    for agent in [counters, &["dispatcher"]].concat() {
         let mut program = released.join(format!("{agent}.wasm"));
         if !program.exists() {
-            let packed = released.join(format!("{agent}.wasm.gz"));
-            let unpacked = Command::new("gzip").arg("-dc").arg(packed).output()?;
+            let packed = fs::File::open(released.join(format!("{agent}.wasm.zst")))?;
             program = home.path().join(format!("{agent}.wasm"));
-            fs::write(&program, unpacked.stdout)?;
+            fs::write(&program, zstd::decode_all(packed)?)?;
         }
         // The services, protocols and limits of the demo apply to its program of any release.
         home.run(["agent", "deploy", &*program.to_string_lossy()])?

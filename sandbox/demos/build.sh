@@ -9,8 +9,8 @@
 #   build.sh --only NAME   with any of the above: only this agent; repeatable
 #   build.sh --regenerate  make the C bindings from ../wit with wit-bindgen, and the tables of letters
 #
-# Needs: rustc-web rust-web-src cargo-web lld-19 clang-19 wasi-libc libclang-rt-19-dev-wasm32 (Debian packages),
-# Node.js 20 with npm, Python 3.11 with venv. What it fetches goes to CAXTON_GUEST_CACHE (default
+# Needs: rustc-web rust-web-src cargo-web lld-19 clang-19 wasi-libc libclang-rt-19-dev-wasm32 zstd (Debian
+# packages), Node.js 20 with npm, Python 3.11 with venv. What it fetches goes to CAXTON_GUEST_CACHE (default
 # ~/.cache/caxton-guests); a first run takes about four minutes, a second one half a minute.
 set -euo pipefail
 
@@ -28,8 +28,8 @@ WIT_BINDGEN=0.63.0
 
 RUST_AGENTS=(echo tally ping pong counter-rust dispatcher relay script assistant)
 ALL_AGENTS=("${RUST_AGENTS[@]}" counter-c counter-js counter-python)
-# Kept compressed, because language runtimes are large.
-COMPRESSED=" counter-js counter-python "
+# Kept as patches of their programs in wasm/released, because language runtimes are large.
+PATCHED=" counter-js counter-python "
 # These have features of the SDK.
 WITH_FEATURES=" relay script assistant "
 
@@ -187,10 +187,17 @@ check() {
   return $bad
 }
 
+# zstd_patch AGENT ARGUMENT…: makes or applies a patch of the agent's released program, and prints the result.
+zstd_patch() {
+  need zstd "apt-get install zstd"
+  zstd -qq --decompress --force "$KEPT/released/$1.wasm.zst" -o "$OUT/$1.released"
+  zstd -qq --stdout --patch-from="$OUT/$1.released" "${@:2}"
+}
+
 # The checked-in file must be the one that the manifest names.
 check_kept() {
   local agent=$1 want=$2 found
-  if [[ $COMPRESSED == *" $agent "* ]]; then found=$(gzip -dc "$KEPT/$agent.wasm.gz" | sha256sum | cut -d' ' -f1)
+  if [[ $PATCHED == *" $agent "* ]]; then found=$(zstd_patch "$agent" --decompress "$KEPT/$agent.patch.zst" | sha256sum | cut -d' ' -f1)
   else found=$(sha "$KEPT/$agent.wasm"); fi
   [[ $found == "$want" ]] || { echo "$agent: the file in wasm/ is not the one in manifest.toml"; return 1; }
 }
@@ -199,7 +206,7 @@ update() {
   mkdir -p "$KEPT"
   local agent
   for agent in "${AGENTS[@]}"; do
-    if [[ $COMPRESSED == *" $agent "* ]]; then gzip -9nc "$OUT/$agent.wasm" >"$KEPT/$agent.wasm.gz"
+    if [[ $PATCHED == *" $agent "* ]]; then zstd_patch "$agent" -19 "$OUT/$agent.wasm" >"$KEPT/$agent.patch.zst"
     else install -m 644 "$OUT/$agent.wasm" "$KEPT/$agent.wasm"; fi
   done
   { echo "# Written by build.sh --update. The hash and the size are those of the uncompressed file."
@@ -212,7 +219,7 @@ manifest_entry() {
   local agent=$1 fresh=" ${AGENTS[*]} "
   if [[ $fresh == *" $agent "* ]]; then
     printf '\n[%s]\n' "$agent"
-    printf 'file = "%s"\n' "$(basename "$KEPT/$agent.wasm"*)"
+    printf 'file = "%s"\n' "$(basename "$KEPT/$agent".*)"
     printf 'sha256 = "%s"\n' "$(sha "$OUT/$agent.wasm")"
     printf 'bytes = %s\n' "$(stat -c %s "$OUT/$agent.wasm")"
     printf 'services = [%s]\n' "$(services_of "$agent")"

@@ -22,9 +22,15 @@ pub struct Demo {
 
 /// A program inside the binary.
 #[derive(Clone, Copy, Debug)]
-struct Packed {
-    bytes: &'static [u8],
-    compressed: bool,
+enum Packed {
+    Plain(&'static [u8]),
+    /// Compressed with zstd.
+    Compressed(&'static [u8]),
+    /// Compressed with zstd as a patch of a released program, which contains almost the same interpreter.
+    Patch {
+        released: &'static [u8],
+        patch: &'static [u8],
+    },
 }
 
 /// The compilers and hashes of the programs.
@@ -34,27 +40,33 @@ const RELEASED_MANIFEST: &str = include_str!("../../../sandbox/demos/wasm/releas
 /// Largest demo once unpacked.
 const UNPACKED_MAX: u64 = 64 << 20;
 
-macro_rules! packed {
-    ($file:literal, $compressed:literal) => {
-        Packed {
-            bytes: include_bytes!(concat!("../../../sandbox/demos/wasm/", $file)),
-            compressed: $compressed,
-        }
+macro_rules! embed {
+    ($file:literal) => {
+        include_bytes!(concat!("../../../sandbox/demos/wasm/", $file))
+    };
+}
+
+macro_rules! plain {
+    ($file:literal) => {
+        Packed::Plain(embed!($file))
     };
 }
 
 macro_rules! demo {
-    ($name:literal, $file:literal, $compressed:literal, $imports:expr, $protocols:expr, $services:expr, $limits:expr) => {
+    ($name:literal, $packed:expr, $imports:expr, $protocols:expr, $services:expr, $limits:expr) => {
         Demo {
             name: $name,
             protocols: $protocols,
             services: $services,
             limits: $limits,
             imports: $imports,
-            packed: packed!($file, $compressed),
+            packed: $packed,
         }
     };
 }
+
+static RELEASED_JS: &[u8] = embed!("released/counter-js.wasm.zst");
+static RELEASED_PYTHON: &[u8] = embed!("released/counter-python.wasm.zst");
 
 /// The world `agent`.
 const AGENT: &[&str] = &[
@@ -140,16 +152,15 @@ const CONTRACTS: &[&str] = &["request", "contract-net"];
 
 /// All sample agents.
 pub(crate) static DEMOS: &[Demo] = &[
-    demo!("echo", "echo.wasm", false, AGENT, &[], &[], &[]),
-    demo!("tally", "tally.wasm", false, AGENT, &[], &[], &[]),
-    demo!("ping", "ping.wasm", false, AGENT, &[], &[], &[]),
-    demo!("pong", "pong.wasm", false, AGENT, &[], &["pong"], &[]),
-    demo!("relay", "relay.wasm", false, RELAY, &[], &[], &[]),
-    demo!("script", "script.wasm", false, SCRIPT, &[], &[], &[]),
+    demo!("echo", plain!("echo.wasm"), AGENT, &[], &[], &[]),
+    demo!("tally", plain!("tally.wasm"), AGENT, &[], &[], &[]),
+    demo!("ping", plain!("ping.wasm"), AGENT, &[], &[], &[]),
+    demo!("pong", plain!("pong.wasm"), AGENT, &[], &["pong"], &[]),
+    demo!("relay", plain!("relay.wasm"), RELAY, &[], &[], &[]),
+    demo!("script", plain!("script.wasm"), SCRIPT, &[], &[], &[]),
     demo!(
         "assistant",
-        "assistant.wasm",
-        false,
+        plain!("assistant.wasm"),
         ASSISTANT,
         &[],
         &[],
@@ -157,8 +168,7 @@ pub(crate) static DEMOS: &[Demo] = &[
     ),
     demo!(
         "dispatcher",
-        "dispatcher.wasm",
-        false,
+        plain!("dispatcher.wasm"),
         AGENT,
         CONTRACTS,
         &[],
@@ -166,8 +176,7 @@ pub(crate) static DEMOS: &[Demo] = &[
     ),
     demo!(
         "counter-rust",
-        "counter-rust.wasm",
-        false,
+        plain!("counter-rust.wasm"),
         AGENT,
         CONTRACTS,
         &["word-count"],
@@ -175,8 +184,7 @@ pub(crate) static DEMOS: &[Demo] = &[
     ),
     demo!(
         "counter-c",
-        "counter-c.wasm",
-        false,
+        plain!("counter-c.wasm"),
         TYPES,
         CONTRACTS,
         &["word-count"],
@@ -184,8 +192,10 @@ pub(crate) static DEMOS: &[Demo] = &[
     ),
     demo!(
         "counter-js",
-        "counter-js.wasm.gz",
-        true,
+        Packed::Patch {
+            released: RELEASED_JS,
+            patch: embed!("counter-js.patch.zst")
+        },
         AGENT,
         CONTRACTS,
         &["word-count"],
@@ -193,8 +203,10 @@ pub(crate) static DEMOS: &[Demo] = &[
     ),
     demo!(
         "counter-python",
-        "counter-python.wasm.gz",
-        true,
+        Packed::Patch {
+            released: RELEASED_PYTHON,
+            patch: embed!("counter-python.patch.zst")
+        },
         AGENT,
         CONTRACTS,
         &["word-count"],
@@ -204,18 +216,15 @@ pub(crate) static DEMOS: &[Demo] = &[
 
 /// Demos whose programs have changed since the first release, as they were then. Command lines of that release sign them.
 static RELEASED: &[(&str, Packed)] = &[
-    ("echo", packed!("released/echo.wasm", false)),
-    ("tally", packed!("released/tally.wasm", false)),
-    ("ping", packed!("released/ping.wasm", false)),
-    ("pong", packed!("released/pong.wasm", false)),
-    ("dispatcher", packed!("released/dispatcher.wasm", false)),
-    ("counter-rust", packed!("released/counter-rust.wasm", false)),
-    ("counter-c", packed!("released/counter-c.wasm", false)),
-    ("counter-js", packed!("released/counter-js.wasm.gz", true)),
-    (
-        "counter-python",
-        packed!("released/counter-python.wasm.gz", true),
-    ),
+    ("echo", plain!("released/echo.wasm")),
+    ("tally", plain!("released/tally.wasm")),
+    ("ping", plain!("released/ping.wasm")),
+    ("pong", plain!("released/pong.wasm")),
+    ("dispatcher", plain!("released/dispatcher.wasm")),
+    ("counter-rust", plain!("released/counter-rust.wasm")),
+    ("counter-c", plain!("released/counter-c.wasm")),
+    ("counter-js", Packed::Compressed(RELEASED_JS)),
+    ("counter-python", Packed::Compressed(RELEASED_PYTHON)),
 ];
 
 impl Demo {
@@ -254,7 +263,7 @@ impl Demo {
             .or_else(|| self.digest())
     }
 
-    /// Its program with this hash. Unpacking the largest takes some 60 ms: not for an async thread.
+    /// Its program with this hash. Unpacking the largest takes some 100 ms: not for an async thread.
     pub(crate) fn program(&self, digest: Option<Digest>) -> std::io::Result<Vec<u8>> {
         let is_released = digest.is_some() && digest == self.released_digest();
         let mut released = RELEASED.iter().filter(|_| is_released);
@@ -273,15 +282,21 @@ fn digest_in(manifest: &str, name: &str) -> Option<Digest> {
 
 impl Packed {
     fn unpack(self) -> std::io::Result<Vec<u8>> {
-        if !self.compressed {
-            return Ok(self.bytes.to_vec());
+        match self {
+            Self::Plain(bytes) => Ok(bytes.to_vec()),
+            Self::Compressed(bytes) => decompress(bytes, &[]),
+            Self::Patch { released, patch } => decompress(patch, &decompress(released, &[])?),
         }
-        let mut unpacked = Vec::new();
-        flate2::read::GzDecoder::new(self.bytes)
-            .take(UNPACKED_MAX)
-            .read_to_end(&mut unpacked)?;
-        Ok(unpacked)
     }
+}
+
+/// `base` is the file that `bytes` are a patch of, or empty.
+fn decompress(bytes: &[u8], base: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut unpacked = Vec::new();
+    zstd::Decoder::with_ref_prefix(bytes, base)?
+        .take(UNPACKED_MAX)
+        .read_to_end(&mut unpacked)?;
+    Ok(unpacked)
 }
 
 #[cfg(test)]
