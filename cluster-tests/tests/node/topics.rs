@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_api::paths::{self, fill};
 use caxton_cli::client::Request;
 use caxton_cluster_tests::operator::{durable, message, until};
+use caxton_testing::rounds::few_or_all;
 
 use crate::node::{
     calls::{deploy_scripts, script, until_key},
@@ -138,7 +139,8 @@ async fn publication_reaches_agents_and_operators_on_other_nodes() -> Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscribers_that_never_read_delay_nobody() -> Result<()> {
-    const PUBLICATIONS: usize = 3_000;
+    // More than a mailbox holds.
+    let publications: usize = few_or_all(1_200, 3_000);
     let (home, node, operator) = node()?;
     deploy_scripts(&home, &["writer", "silent"], "")?;
     deploy_scripts(
@@ -155,11 +157,11 @@ async fn subscribers_that_never_read_delay_nobody() -> Result<()> {
         resident_kib(&node)?,
         format!("publish news add n\\nsay {}", "x".repeat(8 << 10)),
     );
-    for _ in 0..PUBLICATIONS {
+    for _ in 0..publications {
         operator.ask(message("writer", "request", &text)).await?;
         operator.ask(message("reader", "request", "")).await?;
     }
-    until_key(&operator, "reader", "n", &PUBLICATIONS.to_string()).await?;
+    until_key(&operator, "reader", "n", &publications.to_string()).await?;
     let grown = resident_kib(&node)?.saturating_sub(before);
     ensure!(grown < 128 << 10, "the node grew by {grown} KiB");
     // The node may also close a connection that takes nothing.
@@ -167,7 +169,7 @@ async fn subscribers_that_never_read_delay_nobody() -> Result<()> {
     while let Ok(Some(event)) = unread.next().await {
         received += usize::from(event.refuse_lagged().is_ok());
     }
-    ensure!(received < PUBLICATIONS, "{received}");
+    ensure!(received < publications, "{received}");
     Ok(())
 }
 
