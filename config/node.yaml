@@ -29,7 +29,7 @@ node:
   # Labels of this node, such as `zone=a,disk=ssd`. `caxton agent deploy --label` selects nodes by them.
   #labels:
 
-  # PEM file: the node's own certificate, if you issue it with `caxton security gen-cert` (docs/settings.md explains
+  # PEM file: the node's own certificate, if you issue it with `caxton security gen-cert` (docs/reference/settings.md explains
   # when it is used). Unset: the cluster issues the certificate.
   #certificate_path:
 
@@ -71,13 +71,13 @@ api:
   # replaces their root: set `false` on all nodes if the CA's keys may have leaked.
   #classical_certificates: true
 
-  # Rate limits; docs/limits.md explains what is counted. `none` is unlimited. `auto` is the number in brackets on a
+  # Rate limits; docs/reference/limits.md explains what is counted. `none` is unlimited. `auto` is the number in brackets on a
   # production node, and `none` on a development node, which is reachable only from its own machine.
   limits:
     # Requests per minute with one credential of an operator, auto (100), none, or 1 to 1000000.
     #operator_per_minute: auto
 
-    # Additional emergency actions (docs/limits.md) per minute, auto (30), none, or 1 to 1000000.
+    # Additional emergency actions (docs/reference/limits.md) per minute, auto (30), none, or 1 to 1000000.
     #emergency_per_minute: auto
 
     # Unauthenticated requests per minute from one address, auto (10), none, or 1 to 1000000.
@@ -106,7 +106,7 @@ api:
 
 # Authentication methods other than API keys.
 auth:
-  # JSON Web Tokens of one issuer; docs/jwt.md explains which are valid. A token only identifies an operator of this
+  # JSON Web Tokens of one issuer; docs/operating/jwt.md explains which are valid. A token only identifies an operator of this
   # cluster, by `sub`; roles and policies decide what the operator may do. Set issuer, audiences and keys together.
   jwt:
     # The issuer, exactly as in `iss`.
@@ -134,7 +134,7 @@ auth:
     # Unset: the identities of operators (`caxton operator set`) are used, or else `sub` must be an operator's name.
     #operators:
 
-  # Sign-in to the console with OpenID Connect (docs/console.md). Give all nodes the same settings.
+  # Sign-in to the console with OpenID Connect (docs/operating/console.md). Give all nodes the same settings.
   oidc:
     # The provider's https URL, exactly as in `iss`. Its certificate leads to a CA of the system or of `egress.ca_file`.
     #issuer:
@@ -151,7 +151,7 @@ auth:
     # The URL of /console/sign-in/callback, for a node behind a proxy that changes the Host header.
     #redirect_url:
 
-# The web console at the address of the API (docs/console.md).
+# The web console at the address of the API (docs/operating/console.md).
 console:
   # Whether the node serves the console.
   #enabled: true
@@ -188,7 +188,7 @@ mesh:
   # How often connections rotate their keys, 1s to 30d.
   #key_rotation_interval: 24h
 
-# The gateway for remote agents: QUIC connections from devices outside the cluster, on one UDP port (docs/remote.md).
+# The gateway for remote agents: QUIC connections from devices outside the cluster, on one UDP port (docs/agents/remote.md).
 remote:
   # IP address and port, or `off`. Unset: the IP address of `mesh.listen`, with port 4600 or the next free port.
   #listen:
@@ -243,7 +243,7 @@ security:
   # this node's data folder. With systemd: LoadCredential=, and the path below /run/credentials/caxton.service.
   #ca_passphrase_file:
 
-  # Whether only signed deployments are accepted and started (docs/spec/manifest.md). `caxton agent deploy` signs them.
+  # Whether only signed deployments are accepted and started (docs/internals/formats/manifest.md). `caxton agent deploy` signs them.
   #require_signed_deployment: true
 
   # How long the node works without contact to a majority of the control nodes, 5s to 30d. A revocation can be withheld
@@ -255,7 +255,7 @@ security:
 #shutdown_grace: 10s
 
 # Where programs run: `none` in the node's process, or `process` in a confined worker process for each tenant, which an
-# escape from WebAssembly cannot leave (docs/protection.md).
+# escape from WebAssembly cannot leave (docs/operating/protection.md).
 #isolation: none
 
 log:
@@ -477,7 +477,7 @@ egress:
   # The same for one tenant, 1 to 65536.
   #tenant_calls_max: 1024
 
-# The section `tools` defines the commands that `caxton tool add --command` can name: see docs/external-calls.md.
+# The section `tools` defines the commands that `caxton tool add --command` can name: see docs/agents/external-calls.md.
 
 workers:
   # With `isolation: process`: an existing control group with the memory controller, in which the node may create one
@@ -512,7 +512,7 @@ audit:
   #retention_days: auto
 
   # Export of the audit log, from its first entry and without gaps; an entry may be sent twice.
-  # docs/audit.md says what the receiver must do.
+  # docs/operating/audit.md says what the receiver must do.
   export:
     # HOST:PORT of a syslog receiver with TLS (RFC 5425).
     #address:
@@ -531,7 +531,7 @@ metrics:
   # Whether /metrics is served.
   #enabled: true
 
-# Rules that raise alerts from the events of this node's audit log (docs/observability.md).
+# Rules that raise alerts from the events of this node's audit log (docs/operating/observability.md).
 alerts:
   # Whether the rules are applied.
   #enabled: true

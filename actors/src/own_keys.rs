@@ -1,4 +1,4 @@
-//! The runtime's own keys in an agent's store (docs/spec/store.md, "Keys of the runtime").
+//! The runtime's own keys in an agent's store (docs/internals/formats/store.md, "Keys of the runtime").
 //!
 //! Decision: replies, timers and subscriptions are keys of their agent. So they are committed with its reactions, and replicated,
 //! moved, backed up and removed with it, without a table of their own. The price: they count towards its storage limit.

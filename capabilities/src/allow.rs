@@ -106,7 +106,7 @@ pub enum DeniedReason {
 }
 
 impl DeniedReason {
-    /// The reason as one stable word, the same in every implementation (docs/spec/token.md).
+    /// The reason as one stable word, the same in every implementation (docs/internals/formats/token.md).
     #[must_use]
     pub const fn class(self) -> &'static str {
         match self {

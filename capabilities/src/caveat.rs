@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn performatives_match_those_of_the_envelope() {
-        let page = include_str!("../../docs/messages.md");
+        let page = include_str!("../../docs/agents/messages.md");
         let words = Performative::WORDS.iter().map(|word| format!("`{word}`"));
         let listed = words.collect::<Vec<_>>().join(", ");
         let flat = page.split_whitespace().collect::<Vec<_>>().join(" ");

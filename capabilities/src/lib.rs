@@ -5,7 +5,7 @@
 //! proven in unit tests. (aws-lc hedges ML-DSA signatures with randomness of its own: see [`key`].)
 //!
 //! Tokens: [`token`] creates, reads and narrows them, [`verify`](verify::verify) decides whether they are valid, and
-//! [`Verified::authorize`] what they allow (docs/spec/token.md). Deployments: [`manifest`] signs them (docs/spec/manifest.md).
+//! [`Verified::authorize`] what they allow (docs/internals/formats/token.md). Deployments: [`manifest`] signs them (docs/internals/formats/manifest.md).
 //! [`Trust`] combines tokens with policies.
 #![forbid(unsafe_code)]
 

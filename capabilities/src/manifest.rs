@@ -1,5 +1,5 @@
 //! Manifests: the signed description of a deployment and of everything it requests, with a number that only grows
-//! (docs/spec/manifest.md).
+//! (docs/internals/formats/manifest.md).
 //!
 //! [`Manifest::sign`] signs one with a deployer's key, [`SignedManifest::verify`] checks the signatures, and
 //! [`VerifiedManifest::of`] compares a deployment with it. [`widening`] lists what a new manifest requests beyond an

@@ -108,7 +108,7 @@ pub struct Triggers {
 }
 
 impl Triggers {
-    /// The digest in a manifest (docs/spec/manifest.md, "Bytes"); `None` without triggers.
+    /// The digest in a manifest (docs/internals/formats/manifest.md, "Bytes"); `None` without triggers.
     #[must_use]
     pub fn digest(&self) -> Option<[u8; 32]> {
         let mut bytes = Vec::new();

@@ -82,7 +82,7 @@ pub enum TokenRefused {
 }
 
 impl TokenRefused {
-    /// The reason as one stable word, the same in every implementation (docs/spec/token.md).
+    /// The reason as one stable word, the same in every implementation (docs/internals/formats/token.md).
     #[must_use]
     pub const fn class(&self) -> &'static str {
         match self {
@@ -297,7 +297,7 @@ pub enum ProofRefused {
 }
 
 impl ProofRefused {
-    /// The reason as one stable word, the same in every implementation (docs/spec/token.md).
+    /// The reason as one stable word, the same in every implementation (docs/internals/formats/token.md).
     #[must_use]
     pub const fn class(self) -> &'static str {
         match self {

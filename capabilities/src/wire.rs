@@ -1,4 +1,4 @@
-//! The encoding of tokens, known only to these files (docs/spec/token.md, "Bytes"). There is exactly one
+//! The encoding of tokens, known only to these files (docs/internals/formats/token.md, "Bytes"). There is exactly one
 //! encoding of each token, and one token for each encoding.
 //!
 //! Lengths are checked before anything is allocated. Signatures are not verified here: `verify.rs` does that.

@@ -129,7 +129,7 @@ mod tests {
         }
     }
 
-    /// `docs/errors.md`.
+    /// `docs/reference/errors.md`.
     fn page() -> String {
         let head = "# Error codes
 
@@ -152,14 +152,14 @@ status.
 
     #[test]
     fn page_of_error_codes_matches_the_codes() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/errors.md");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/errors.md");
         let made = page();
         if std::env::var_os("CAXTON_BLESS").is_some() {
             std::fs::write(file, &made).unwrap();
         }
         assert!(
             std::fs::read_to_string(file).unwrap_or_default() == made,
-            "docs/errors.md is out of date: CAXTON_BLESS=1 cargo test -p caxton-cli explain"
+            "docs/reference/errors.md is out of date: CAXTON_BLESS=1 cargo test -p caxton-cli explain"
         );
     }
 

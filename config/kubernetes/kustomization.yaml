@@ -1,4 +1,4 @@
-# A cluster of three nodes. `install` applies this folder after it has founded the cluster; see docs/install.md.
+# A cluster of three nodes. `install` applies this folder after it has founded the cluster; see docs/start/install.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: caxton

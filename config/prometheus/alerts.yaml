@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (docs/observability.md). Each cluster is one job.
+# Alert rules for Prometheus (docs/operating/observability.md). Each cluster is one job.
 groups:
   - name: caxton-availability
     rules:

@@ -155,7 +155,7 @@ pub enum NotDelivered {
     /// It refused the message, which had no effect.
     #[error("{text}")]
     Refused {
-        /// The reason as a number (docs/spec/wire.md, section 9).
+        /// The reason as a number (docs/internals/formats/wire.md, section 9).
         code: u16,
         /// One line.
         text: String,

@@ -1,4 +1,4 @@
-// The built-in policies of every cluster. docs/policy.md describes the roles.
+// The built-in policies of every cluster. docs/operating/policy.md describes the roles.
 
 // The owner of the node. Omitted if the node has none.
 @id("owner")

@@ -514,7 +514,7 @@ mod tests {
 
     #[test]
     fn the_guide_lists_every_code() {
-        let guide = include_str!("../../../docs/policy.md");
+        let guide = include_str!("../../../docs/operating/policy.md");
         for code in Code::ALL {
             assert!(guide.contains(&format!("| `{code}` |")), "{code}");
         }

@@ -1,7 +1,7 @@
 //! The vocabulary of policies, and the Cedar schema that is generated from it.
 //!
 //! The tables of this file are the single source of the schema, of the facts for Cedar and of the tables in
-//! docs/policy.md. Only the time zones depend on the policies: the schema lists exactly those that occur, so that a
+//! docs/operating/policy.md. Only the time zones depend on the policies: the schema lists exactly those that occur, so that a
 //! misspelt zone is an error and not a rule without effect.
 
 use std::fmt::Write as _;

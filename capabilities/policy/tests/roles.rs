@@ -114,9 +114,9 @@ fn roles_permit_what_the_guide_says_and_nothing_in_other_tenants() {
         }
         table += "\n";
     }
-    let guide = include_str!("../../../docs/policy.md");
+    let guide = include_str!("../../../docs/operating/policy.md");
     assert!(
         guide.contains(&table),
-        "docs/policy.md lacks this table:\n{table}"
+        "docs/operating/policy.md lacks this table:\n{table}"
     );
 }

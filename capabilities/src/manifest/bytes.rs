@@ -1,4 +1,4 @@
-//! The encoding of signed manifests, known only to this file (docs/spec/manifest.md, "Bytes"). There is exactly one
+//! The encoding of signed manifests, known only to this file (docs/internals/formats/manifest.md, "Bytes"). There is exactly one
 //! encoding of each, and one signed manifest for each encoding.
 //!
 //! Signatures are not verified here: `signed.rs` does that.

@@ -29,7 +29,7 @@ pub enum ManifestRefused {
 }
 
 impl ManifestRefused {
-    /// The reason as one stable word, the same in every implementation (docs/spec/manifest.md).
+    /// The reason as one stable word, the same in every implementation (docs/internals/formats/manifest.md).
     #[must_use]
     pub const fn class(&self) -> &'static str {
         match self {

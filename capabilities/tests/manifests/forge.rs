@@ -1,4 +1,4 @@
-//! Hand-made manifests that the library would not create, encoded as docs/spec/manifest.md specifies and signed with the
+//! Hand-made manifests that the library would not create, encoded as docs/internals/formats/manifest.md specifies and signed with the
 //! right keys. This file shares no code with the library's encoder, so it also checks the page.
 
 use aws_lc_rs::signature::{ML_DSA_65_SIGNING, PqdsaKeyPair};

@@ -1,4 +1,4 @@
-"""An independent verifier of signed manifests, written from docs/spec/manifest.md with PyCA `cryptography`.
+"""An independent verifier of signed manifests, written from docs/internals/formats/manifest.md with PyCA `cryptography`.
 
     verify_manifest.py FOLDER      the folder of the vectors, capabilities/tests/vectors
 

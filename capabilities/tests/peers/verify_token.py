@@ -1,4 +1,4 @@
-"""An independent verifier of capability tokens, written from docs/spec/token.md with PyCA `cryptography`.
+"""An independent verifier of capability tokens, written from docs/internals/formats/token.md with PyCA `cryptography`.
 
     verify_token.py FOLDER      the folder of the vectors, capabilities/tests/vectors
 

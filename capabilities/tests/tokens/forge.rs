@@ -1,4 +1,4 @@
-//! Hand-made tokens that the library would not create, encoded as docs/spec/token.md specifies and signed with the right
+//! Hand-made tokens that the library would not create, encoded as docs/internals/formats/token.md specifies and signed with the right
 //! keys. This file shares no code with the library's encoder, so it also checks the page.
 
 use aws_lc_rs::signature::{ML_DSA_65_SIGNING, PqdsaKeyPair};

@@ -351,7 +351,7 @@ mod tests {
         assert_eq!(note("no head".to_owned()), "no head");
     }
 
-    /// The procedure in docs/audit.md: fetch the head, the node writes more lines, export the log.
+    /// The procedure in docs/operating/audit.md: fetch the head, the node writes more lines, export the log.
     #[test]
     fn newer_export_is_verified_up_to_its_head() {
         let key = || AuditKey::from_seed(LOG, KeyKind::Log, &[7; 32]).unwrap();

@@ -196,7 +196,7 @@ pub(super) async fn emergency(app: &App, args: &EmergencyRotate) -> Result<Exit,
     security::show(app, &now)?;
     app.terminal
         .hint("✓ all older intermediates are revoked; members that were offline get a new certificate with their key");
-    app.terminal.hint("the roots are unchanged: if their keys may have leaked too, follow \"Emergency\" in docs/pki.md");
+    app.terminal.hint("the roots are unchanged: if their keys may have leaked too, follow \"Emergency\" in docs/operating/pki.md");
     Ok(Exit::Ok)
 }
 

@@ -7,7 +7,7 @@ use crate::tidy::{ROOT, all_sources, crates::ALLOWED_DEPENDENCIES, files_below};
 #[test]
 fn links_in_documents_point_to_existing_files() {
     let root = Path::new(ROOT);
-    let mut documents = vec![root.join("README.md"), root.join("SPECIFICATION.md")];
+    let mut documents = vec![root.join("README.md"), root.join("CONTRIBUTING.md")];
     files_below(&root.join("docs"), "md", &mut documents);
     assert!(documents.len() > 2, "no documents in docs");
     for document in documents {
@@ -46,7 +46,7 @@ fn specification_names_only_existing_tests() {
         }
     }
     let read = |page| fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
-    let text = read("SPECIFICATION.md") + &read("docs/compliance.md");
+    let text = read("docs/internals/promises.md") + &read("docs/reference/compliance.md");
     let mut checked = 0;
     for line in text.lines().filter(|line| line.starts_with("| ")) {
         for test in line
@@ -56,7 +56,7 @@ fn specification_names_only_existing_tests() {
         {
             assert!(
                 names.contains(test),
-                "SPECIFICATION.md or docs/compliance.md names a test that does not exist: {test}"
+                "promises.md or compliance.md names a test that does not exist: {test}"
             );
             checked += 1;
         }

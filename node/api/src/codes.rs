@@ -42,7 +42,7 @@ codes! {
         "The caller is authenticated, but no policy rule permits the action, a rule forbids it, or the receiver does not accept the message (flags --accept… of `caxton agent deploy`). A denial is not an error of the node.");
     /// The signature of a deployment or message is missing, invalid or for other content.
     NOT_SIGNED = ("CX0419", 403, "signature mismatch", "sign it again: caxton agent deploy signs deployments, caxton message send --sign messages",
-        "A deployment carries a manifest signed by its deployer (docs/spec/manifest.md): agent, program, limits, protocols, services, rights and imports. A deployment is refused if its manifest is missing (unless security.require_signed_deployment is off), differs from the deployment, or is older than that of the current version. The signature of a message (docs/messages.md) is valid for that message only, for five minutes and once.");
+        "A deployment carries a manifest signed by its deployer (docs/internals/formats/manifest.md): agent, program, limits, protocols, services, rights and imports. A deployment is refused if its manifest is missing (unless security.require_signed_deployment is off), differs from the deployment, or is older than that of the current version. The signature of a message (docs/agents/messages.md) is valid for that message only, for five minutes and once.");
     /// The manifest is signed with a key of no operator.
     UNKNOWN_DEPLOYER = ("CX0420", 403, "unknown deployer key", "register the key: caxton operator key NAME --add FILE.pub",
         "The manifest of a deployment is signed with a key that belongs to no operator of this cluster, or to an operator who was revoked.");
@@ -60,7 +60,7 @@ codes! {
         "The version changed since the caller read it, for example by another deployment. Nothing was changed.");
     /// The program was refused.
     PROGRAM_REFUSED = ("CX0413", 422, "the program cannot run here", "build it against the world caxton:agent: caxton agent new --lang rust|c|js|python NAME writes a working project",
-        "A program is a WebAssembly component of the world `caxton:agent`, or a core module that embeds that component type. It may import only `caxton:agent/*` and the part of WASI 0.2 that docs/limits.md lists, must export `caxton:agent/handler`, and must compile within the limits of the compile process.");
+        "A program is a WebAssembly component of the world `caxton:agent`, or a core module that embeds that component type. It may import only `caxton:agent/*` and the part of WASI 0.2 that docs/reference/limits.md lists, must export `caxton:agent/handler`, and must compile within the limits of the compile process.");
     /// The new version failed its trial.
     TRIAL_FAILED = ("CX0414", 422, "the new version failed its trial", "read the reason; if the agent exists, its log has more, and its previous version keeps running",
         "Before a new version replaces the current one, an instance is started and receives a health message (content type application/vnd.caxton.health+json). After a trap, a timeout or the answer `failure` the current version stays in use. The findings have the text of an exception.");

@@ -280,7 +280,7 @@ pub(super) fn jwt_of(from: &mut Resolver<'_>, jwt: JwtSettings) -> Option<Option
         })),
         Err(error) => {
             let message = format!("invalid issuer in `auth.jwt`: {error}");
-            from.contradiction(&[ISSUER, AUDIENCES], message, "see docs/jwt.md");
+            from.contradiction(&[ISSUER, AUDIENCES], message, "see docs/operating/jwt.md");
             None
         }
     }

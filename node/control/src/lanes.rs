@@ -1,4 +1,4 @@
-//! Messages between the gateways of two nodes, on lanes of the mesh (docs/spec/wire.md, section 9).
+//! Messages between the gateways of two nodes, on lanes of the mesh (docs/internals/formats/wire.md, section 9).
 //!
 //! This module knows how messages become bytes and which nodes can be reached. The gateways decide about the messages.
 //!

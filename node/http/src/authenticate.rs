@@ -1,5 +1,5 @@
 //! Authentication: an API key (`Authorization: Bearer cxk1_…`) or service token (`cxs1_…`), looked up by SHA-256 (RFC
-//! 6750, section 2.1); a JSON Web Token of a configured issuer (docs/jwt.md); or the client certificate of the
+//! 6750, section 2.1); a JSON Web Token of a configured issuer (docs/operating/jwt.md); or the client certificate of the
 //! connection. If a request carries both a certificate and a header, both must identify the same operator.
 //!
 //! This runs for every path, unknown ones included, except the two health probes. It runs before the body is read, so

@@ -56,7 +56,7 @@ enum First {
 
 /// Sends and receives the messages of a remote agent over a WebSocket.
 ///
-/// The first frame is `{"type": "hello", "token": SESSION_TOKEN}`. The others are specified in docs/spec/remote.md.
+/// The first frame is `{"type": "hello", "token": SESSION_TOKEN}`. The others are specified in docs/internals/formats/remote.md.
 #[utoipa::path(get, path = paths::SESSION_SOCKET, tag = "remote agents", security(()),
     params(("id" = String, Path, description = "Id of a session that is connected to this node")),
     responses((status = 101, description = "The connection is a WebSocket"),

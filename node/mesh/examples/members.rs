@@ -1,4 +1,4 @@
-//! A node of the mesh meets another implementation over QUIC, which was written only from docs/spec/wire.md: each
+//! A node of the mesh meets another implementation over QUIC, which was written only from docs/internals/formats/wire.md: each
 //! dials the other, both greet, both send requests. `.ci/peers` runs it; `tests/strangers/README.md`
 //! describes the program.
 //!
@@ -26,7 +26,7 @@ use papers::{DOMAIN, Fallible};
 
 /// How long the program may take to become a member.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// The certificate is not trusted (docs/spec/wire.md, section 7).
+/// The certificate is not trusted (docs/internals/formats/wire.md, section 7).
 const NOT_TRUSTED: u32 = 0x10;
 
 struct Quiet;

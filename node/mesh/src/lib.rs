@@ -14,7 +14,7 @@
 //! - `address`: forms of an address, and the order in which several are tried
 //! - `vitals`, `watch`: this process as others see it; counters and logs
 //!
-//! The bytes are specified in docs/spec/wire.md.
+//! The bytes are specified in docs/internals/formats/wire.md.
 
 #![forbid(unsafe_code)]
 

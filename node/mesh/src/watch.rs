@@ -106,7 +106,7 @@ impl Watch {
         }
     }
 
-    /// Refusals so far, by their code (docs/spec/wire.md, section 7).
+    /// Refusals so far, by their code (docs/internals/formats/wire.md, section 7).
     #[must_use]
     pub fn refusals(&self) -> BTreeMap<u32, u64> {
         self.refused

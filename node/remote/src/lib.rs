@@ -1,4 +1,4 @@
-//! Both ends of the protocol of remote agents (docs/spec/remote.md). This crate decides no right and stores nothing of a cluster: the
+//! Both ends of the protocol of remote agents (docs/internals/formats/remote.md). This crate decides no right and stores nothing of a cluster: the
 //! gateway asks a [`gateway::Cluster`].
 //!
 //! | module | responsibility |

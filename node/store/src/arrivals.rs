@@ -2,7 +2,7 @@
 //!
 //! A node sends a message again until it learns that the message was stored, also after days of absence. By then `sweep` may
 //! have deleted its id. Only the last messages of a node can be in that state, so their fingerprints are kept in a ring, in
-//! rows of `meta` (docs/spec/store.md).
+//! rows of `meta` (docs/internals/formats/store.md).
 
 use caxton_actors::{
     envelope::Envelope,

@@ -2,7 +2,7 @@
 //!
 //! A group writes only to `LoggedTable`s, which record each row, so an entry contains all changes of its group. Times
 //! and numbers were decided before, so applying the entries in order gives the same tables again. The format is described
-//! in `docs/spec/store.md`.
+//! in `docs/internals/formats/store.md`.
 
 use std::cell::RefCell;
 

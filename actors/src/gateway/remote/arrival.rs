@@ -2,7 +2,7 @@
 //!
 //! SECURITY: nothing that the other gateway decided is taken over. The sender must be an agent that runs on that node, its
 //! token is verified, policies and the receiver's terms are evaluated again, and limits are counted again. One fact is
-//! taken from the other node: which operator it authenticated (docs/threat-model.md).
+//! taken from the other node: which operator it authenticated (docs/reference/threat-model.md).
 
 use std::{collections::BTreeMap, fmt, future::ready, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Refusals as codes that gateways send to each other (docs/spec/wire.md, section 9).
+//! Refusals as codes that gateways send to each other (docs/internals/formats/wire.md, section 9).
 //!
 //! A code keeps its meaning for ever. Code 0 belongs to the mesh: the node does not serve messages yet, or no longer. Code 12
 //! belongs to the lanes, which use it for unknown tokens.

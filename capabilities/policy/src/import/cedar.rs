@@ -1,4 +1,4 @@
-//! Converts one rule of the YAML form to a Cedar policy (docs/policy.md).
+//! Converts one rule of the YAML form to a Cedar policy (docs/operating/policy.md).
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! The operations of the API and who may call them, written from `docs/policy.md` and the promises of the built-in
+//! The operations of the API and who may call them, written from `docs/operating/policy.md` and the promises of the built-in
 //! policies. The table does not use the policy engine, which is under test.
 //!
 //! Roles are letters: `a`dministrator, `p`roject-manager, agent-`d`esigner, `o`perator, `v`iewer.

@@ -253,7 +253,7 @@ pub struct PolicyApplied {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EvaluatePolicies {
-    /// The request, as `docs/policy.md` describes it: `principal`, `action`, `resource`, `context`.
+    /// The request, as `docs/operating/policy.md` describes it: `principal`, `action`, `resource`, `context`.
     #[schema(value_type = Object)]
     pub request: serde_json::Value,
     /// A draft to evaluate as if it were in force, in place of the document with the same name.

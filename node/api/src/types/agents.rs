@@ -76,7 +76,7 @@ pub struct Deployment {
     /// Permit a new version that needs more rights than the current one.
     #[serde(default)]
     pub grant: bool,
-    /// Manifest signed by the deployer, `cxm1.…` (docs/spec/manifest.md). Required unless
+    /// Manifest signed by the deployer, `cxm1.…` (docs/internals/formats/manifest.md). Required unless
     /// `security.require_signed_deployment` is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,

@@ -42,7 +42,7 @@ pub struct SendMessage {
     /// after that time, and `wait_ms` ends then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reply_by: Option<String>,
-    /// Signature of the sender, `cxp1.` and base64url, for agents that require one (docs/messages.md).
+    /// Signature of the sender, `cxp1.` and base64url, for agents that require one (docs/agents/messages.md).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
     /// Wait for the reply for up to this many milliseconds, at most 600,000; absent: do not wait.

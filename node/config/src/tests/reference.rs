@@ -1,13 +1,16 @@
-//! `docs/configuration.md` is generated from the example file and the names of variables.
+//! `docs/reference/configuration.md` is generated from the example file and the names of variables.
 
 use std::{fmt::Write as _, fs};
 
 use crate::{EXAMPLE, live::is_live, resolve::variable};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+const PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/configuration.md"
+);
 const HEAD: &str = "# Configuration reference
 
-Every setting of a node, generated from [config/node.yaml](../config/node.yaml). Flags override environment variables, and
+Every setting of a node, generated from [config/node.yaml](../../config/node.yaml). Flags override environment variables, and
 these override the file. [Settings](settings.md) explains encodings, secrets and certificates. Settings marked **live**
 take effect without a restart: `systemctl reload caxton`, or `kill -HUP`.
 ";
@@ -85,6 +88,6 @@ fn configuration_reference_matches_the_settings() {
     }
     assert!(
         fs::read_to_string(PAGE).unwrap_or_default() == made,
-        "docs/configuration.md is out of date: CAXTON_BLESS=1 cargo test -p caxton-config reference"
+        "docs/reference/configuration.md is out of date: CAXTON_BLESS=1 cargo test -p caxton-config reference"
     );
 }

@@ -38,7 +38,7 @@ pub const CA_FACT: &str = "ca";
 pub const DRAIN_FACT: &str = "draining";
 /// Fact with the mark of a node's cluster state.
 pub(super) const STATE_FACT: &str = "state";
-/// Fact with the rule for later versions that a node follows (docs/spec/wire.md, section 4).
+/// Fact with the rule for later versions that a node follows (docs/internals/formats/wire.md, section 4).
 const PROTOCOL: (&str, &str) = ("protocol", "3");
 /// How often a node updates its facts.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);

@@ -62,7 +62,7 @@ mod state_transfer;
 #[cfg(test)]
 pub(crate) mod testing;
 
-/// Decodes a message from a member. A later version may add fields at the end, which are ignored (docs/spec/wire.md, section
+/// Decodes a message from a member. A later version may add fields at the end, which are ignored (docs/internals/formats/wire.md, section
 /// 4).
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, postcard::Error> {
     postcard::take_from_bytes(bytes).map(|(value, _later)| value)

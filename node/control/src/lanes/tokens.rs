@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::frame::TokenReference;
 
-/// The code of a refusal because no message of the lane has carried a token that this one refers to (docs/spec/wire.md,
+/// The code of a refusal because no message of the lane has carried a token that this one refers to (docs/internals/formats/wire.md,
 /// section 9).
 pub(super) const UNKNOWN_TOKEN: u16 = 12;
 /// Tokens of a lane: with 16 KiB each, the longest take 1 MiB.

@@ -1,4 +1,4 @@
-//! The calls between members for the replicated state, as docs/spec/wire.md describes them.
+//! The calls between members for the replicated state, as docs/internals/formats/wire.md describes them.
 
 use std::sync::Arc;
 

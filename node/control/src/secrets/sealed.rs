@@ -1,4 +1,4 @@
-//! A sealed value: encrypted with a data key of its own, which a key-encryption key wraps (docs/spec/encryption.md).
+//! A sealed value: encrypted with a data key of its own, which a key-encryption key wraps (docs/internals/formats/encryption.md).
 //!
 //! Decision: a data key for each value, not one for each tenant. A row then opens by itself, whichever rows a restore or a merge of
 //! documents has kept. The price is 80 bytes a row, and one call of a PKCS#11 token for each secret that a node first uses.

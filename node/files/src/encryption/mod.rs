@@ -3,7 +3,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `kek`, `keyring` | the key-encryption key; the data keys, and the file in which they are wrapped |
-//! | `sectors` | the format of an encrypted file, which `docs/spec/encryption.md` defines |
+//! | `sectors` | the format of an encrypted file, which `docs/internals/formats/encryption.md` defines |
 //! | `shared` | an open file, which may be converted while it is used |
 //! | `vault` | an unlocked data folder; `protected`: the files in it that are encrypted |
 //! | `maintenance` | encrypts existing files, and rotates the data key |

@@ -1,4 +1,4 @@
-//! The bytes of calls between APIs: a value in the postcard encoding, followed by a part of a body (docs/spec/wire.md,
+//! The bytes of calls between APIs: a value in the postcard encoding, followed by a part of a body (docs/internals/formats/wire.md,
 //! section 4). Pure.
 
 use std::{fmt, net::IpAddr};

@@ -44,7 +44,7 @@ pub(super) fn register(app: &App, registry: &mut Registry) {
     }
     registry.register(
         "caxton_mesh_refused",
-        "Connections refused, by code (docs/spec/wire.md)",
+        "Connections refused, by code (docs/internals/formats/wire.md)",
         refused,
     );
     let (broken, shed) = watch.handshakes_lost();

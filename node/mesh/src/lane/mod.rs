@@ -9,7 +9,7 @@
 //! to the layer above.
 //!
 //! - `limits`: sizes, counts and times, with reasons
-//! - `frame`: the bytes (docs/spec/wire.md, section 8)
+//! - `frame`: the bytes (docs/internals/formats/wire.md, section 8)
 //! - `outflow`, `inflow`: messages under way, at the sender and the receiver (pure)
 //! - `sender`: a lane for the layer above; `driver`: its task
 //! - `receiver`: an incoming lane for the layer above; `serve`: its stream

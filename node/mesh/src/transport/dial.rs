@@ -42,7 +42,7 @@ pub enum DialError {
     RefusedUs {
         /// The dialled address.
         address: SocketAddr,
-        /// A code of docs/spec/wire.md, section 7.
+        /// A code of docs/internals/formats/wire.md, section 7.
         code: u32,
         /// Its own words.
         text: Arc<str>,

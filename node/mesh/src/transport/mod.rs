@@ -3,7 +3,7 @@
 //! - `hybrid`, `tls`: the TLS profile and the certificates that it accepts
 //! - `settings`: the settings of QUIC, with reasons
 //! - `congestion`: closing a connection whose window is full
-//! - `frame`, `io`: the bytes (docs/spec/wire.md)
+//! - `frame`, `io`: the bytes (docs/internals/formats/wire.md)
 //! - `table`, `crossing`: one connection for each peer, clones and simultaneous dials (pure)
 //! - `peer`, `bucket`: one connection and its requests
 //! - `endpoint`, `dial`, `greeting`: the socket: accepts, dials, exchanges greetings

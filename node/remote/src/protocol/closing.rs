@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn codes_are_those_of_the_specification() {
-        let specification = include_str!("../../../../docs/spec/remote.md");
+        let specification = include_str!("../../../../docs/internals/formats/remote.md");
         for (number, (code, name)) in CODES.into_iter().enumerate() {
             assert_eq!(code as usize, number);
             let start = format!("| {number} | `{name}` | ");

@@ -1,4 +1,4 @@
-//! What both ends share. The bytes are specified in docs/spec/remote.md.
+//! What both ends share. The bytes are specified in docs/internals/formats/remote.md.
 
 mod closing;
 mod control;

@@ -1,4 +1,4 @@
-//! The format of a batch, which `docs/spec/log.md` defines: a header, records, and a filling of `0xff`.
+//! The format of a batch, which `docs/internals/formats/log.md` defines: a header, records, and a filling of `0xff`.
 //!
 //! A header never crosses a sector of the disk, and a segment is filled with zeroes before it is used. So an incomplete
 //! write leaves sectors of zeroes, which distinguish it from damage.

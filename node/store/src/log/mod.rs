@@ -2,7 +2,7 @@
 //!
 //! - `queue`: callers and threads, which share flushes; `writer`: writes batches and begins segments; `spares`: prepares
 //!   segments; `tail`: what is remembered of a group; `opening`: reads and verifies segments.
-//! - `batch`: the format, which `docs/spec/log.md` defines; `disk`: the files.
+//! - `batch`: the format, which `docs/internals/formats/log.md` defines; `disk`: the files.
 //!
 //! The one idea to know first: a segment only grows, and the first batch of a new one states where each earlier one ends.
 //! So whatever a failure or a crash left behind that end is void, and nothing is ever written over it.

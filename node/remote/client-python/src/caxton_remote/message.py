@@ -1,4 +1,4 @@
-"""Messages, and their form on the socket (docs/spec/remote.md, "Messages")."""
+"""Messages, and their form on the socket (docs/internals/formats/remote.md, "Messages")."""
 
 from __future__ import annotations
 
