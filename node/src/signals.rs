@@ -1,4 +1,4 @@
-//! Signal handling of a running node; docs/operating/operations.md has the table for operators.
+//! Signal handling of a running node; docs/operating/service.md has the table for operators.
 //!
 //! Only SIGKILL ends the node without draining. The default action of most other signals would too, and would leave the
 //! keys of an ephemeral node on the disk.
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn manual_lists_each_signal() {
-        let manual = include_str!("../../docs/operating/operations.md");
+        let manual = include_str!("../../docs/operating/service.md");
         for (name, ..) in TABLE {
             let short = name.trim_start_matches("SIG");
             assert!(manual.contains(&format!("`{short}`")), "{name}");

@@ -33,12 +33,12 @@ pub enum OpenGroupError {
     Snapshot(#[from] SnapshotError),
     /// The snapshot of the member is lost, or older than its log.
     #[error(
-        "member {0} has a log without the matching snapshot; restore the whole data folder from one backup, or see \"A lost disk\" in docs/operating/operations.md"
+        "member {0} has a log without the matching snapshot; restore the whole data folder from one backup, or see \"A lost disk\" in docs/operating/recovery.md"
     )]
     SnapshotMissing(VoterId),
     /// The log of the member is lost.
     #[error(
-        "member {0} has a snapshot but no log; restore the whole data folder from one backup, or see \"A lost disk\" in docs/operating/operations.md"
+        "member {0} has a snapshot but no log; restore the whole data folder from one backup, or see \"A lost disk\" in docs/operating/recovery.md"
     )]
     LogMissing(VoterId),
     /// The files belong to another member.

@@ -138,7 +138,7 @@ fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
     let mut found = Vec::new();
     if lacks_majority(cluster) {
         let text = format!(
-            "{} reaches no majority of its cluster, so nothing can be changed here. If the others are lost for good, see \"A lost majority\" in docs/operating/operations.md",
+            "{} reaches no majority of its cluster, so nothing can be changed here. If the others are lost for good, see \"A lost majority\" in docs/operating/recovery.md",
             cluster.node
         );
         found.push(finding(

@@ -148,7 +148,7 @@ impl Kind {
             }
             Self::Contact => {
                 "check the network between the nodes and whether the others are running: without contact this node \
-                 refuses all requests. If DATA/state-unsaved exists, see \"A full disk\" in docs/operating/operations.md"
+                 refuses all requests. If DATA/state-unsaved exists, see \"A full disk\" in docs/operating/recovery.md"
             }
             Self::ApiKey => {
                 "find the key with caxton apikey list, and replace it with caxton apikey create"
