@@ -4,30 +4,47 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use crate::tidy::{ROOT, all_sources, crates::ALLOWED_DEPENDENCIES, files_below};
 
+/// The anchors that GitHub gives the headings of a page.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let headings = page.lines().filter(|line| line.starts_with('#'));
+    headings
+        .map(|heading| {
+            let words = heading.trim_start_matches('#').trim().to_lowercase();
+            let words = words.replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "");
+            words.replace(' ', "-")
+        })
+        .collect()
+}
+
 #[test]
-fn links_in_documents_point_to_existing_files() {
+fn links_in_documents_point_to_existing_files_and_headings() {
     let root = Path::new(ROOT);
-    let mut documents = vec![root.join("README.md"), root.join("CONTRIBUTING.md")];
+    let mut documents =
+        Vec::from(["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root.join(name)));
     files_below(&root.join("docs"), "md", &mut documents);
-    assert!(documents.len() > 2, "no documents in docs");
+    assert!(documents.len() > 3, "no documents in docs");
+    let mut broken = Vec::new();
     for document in documents {
         let text = fs::read_to_string(&document).unwrap();
-        for link in text
-            .split("](")
-            .skip(1)
-            .filter_map(|rest| rest.split(')').next())
-        {
-            let target = link.split('#').next().unwrap_or_default();
-            if target.is_empty() || target.contains("://") {
-                continue;
+        let links = text.split("](").skip(1);
+        let links = links.filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = match file {
+                "" => document.clone(),
+                file => document.with_file_name(file),
+            };
+            let has_anchor = |page: String| anchors(&page).contains(anchor);
+            let exists = match anchor {
+                "" => target.exists(),
+                _ => fs::read_to_string(target).is_ok_and(has_anchor),
+            };
+            if !exists {
+                broken.push(format!("{}: {link}", document.display()));
             }
-            assert!(
-                document.parent().unwrap().join(target).exists(),
-                "{} links to {target}, which does not exist",
-                document.display()
-            );
         }
     }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
 }
 
 #[test]
