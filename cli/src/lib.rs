@@ -308,14 +308,4 @@ mod tests {
             assert!(!wants_json(&words(line)), "{line}");
         }
     }
-
-    #[test]
-    fn help_succeeds_and_unknown_commands_are_usage_errors() {
-        let of = |line: &str| run(&words(line), Environment::default());
-        assert_eq!(of("caxton --version"), Exit::Ok);
-        assert_eq!(of("caxton agent --help"), Exit::Ok);
-        assert_eq!(of("caxton agnet list"), Exit::Usage);
-        assert_eq!(of("caxton agent list --limti 3"), Exit::Usage);
-        assert_eq!(of("caxton agent"), Exit::Usage);
-    }
 }

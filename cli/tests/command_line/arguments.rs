@@ -20,6 +20,17 @@ fn misspelt_commands_get_a_suggestion() {
 }
 
 #[test]
+fn help_succeeds_and_a_missing_command_is_a_usage_error() {
+    for (args, code) in [
+        (&["--version"][..], 0),
+        (&["agent", "--help"], 0),
+        (&["agent"], 2),
+    ] {
+        assert_eq!(Home::new().run(args).code, code, "{args:?}");
+    }
+}
+
+#[test]
 fn former_command_names_still_work() {
     let home = Home::with_absent_node();
     let run = |line: &str| home.run(&line.split(' ').collect::<Vec<_>>());
