@@ -29,8 +29,8 @@ node:
   # Labels of this node, such as `zone=a,disk=ssd`. `caxton agent deploy --label` selects nodes by them.
   #labels:
 
-  # PEM file: the node's own certificate, if you issue it with `caxton security gen-cert` (docs/reference/settings.md explains
-  # when it is used). Unset: the cluster issues the certificate.
+  # PEM file: the node's own certificate, if you issue it with `caxton security gen-cert` (docs/reference/settings.md
+  # explains when it is used). Unset: the cluster issues the certificate.
   #certificate_path:
 
   # PEM file: its private key. Only the node may read it.
@@ -71,8 +71,8 @@ api:
   # replaces their root: set `false` on all nodes if the CA's keys may have leaked.
   #classical_certificates: true
 
-  # Rate limits; docs/reference/limits.md explains what is counted. `none` is unlimited. `auto` is the number in brackets on a
-  # production node, and `none` on a development node, which is reachable only from its own machine.
+  # Rate limits; docs/reference/limits.md explains what is counted. `none` is unlimited. `auto` is the number in
+  # brackets on a production node, and `none` on a development node, which is reachable only from its own machine.
   limits:
     # Requests per minute with one credential of an operator, auto (100), none, or 1 to 1000000.
     #operator_per_minute: auto
@@ -106,8 +106,9 @@ api:
 
 # Authentication methods other than API keys.
 auth:
-  # JSON Web Tokens of one issuer; docs/operating/jwt.md explains which are valid. A token only identifies an operator of this
-  # cluster, by `sub`; roles and policies decide what the operator may do. Set issuer, audiences and keys together.
+  # JSON Web Tokens of one issuer; docs/operating/jwt.md explains which are valid. A token only identifies an operator
+  # of this cluster, by `sub`; roles and policies decide what the operator may do. Set issuer, audiences and keys
+  # together.
   jwt:
     # The issuer, exactly as in `iss`.
     #issuer:
@@ -188,7 +189,8 @@ mesh:
   # How often connections rotate their keys, 1s to 30d.
   #key_rotation_interval: 24h
 
-# The gateway for remote agents: QUIC connections from devices outside the cluster, on one UDP port (docs/agents/remote.md).
+# The gateway for remote agents: QUIC connections from devices outside the cluster, on one UDP port
+# (docs/agents/remote.md).
 remote:
   # IP address and port, or `off`. Unset: the IP address of `mesh.listen`, with port 4600 or the next free port.
   #listen:
@@ -243,7 +245,8 @@ security:
   # this node's data folder. With systemd: LoadCredential=, and the path below /run/credentials/caxton.service.
   #ca_passphrase_file:
 
-  # Whether only signed deployments are accepted and started (docs/internals/formats/manifest.md). `caxton agent deploy` signs them.
+  # Whether only signed deployments are accepted and started (docs/internals/formats/manifest.md). `caxton agent deploy`
+  # signs them.
   #require_signed_deployment: true
 
   # How long the node works without contact to a majority of the control nodes, 5s to 30d. A revocation can be withheld
