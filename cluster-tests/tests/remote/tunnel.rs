@@ -110,7 +110,7 @@ fn permitted_flows_pass_others_are_refused_and_revoked_ones_are_reset() -> Resul
                     .spawn()?,
             )
         };
-        let echo = "import socket\nlistener = socket.create_server(('10.20.0.9', 7000))\nwith listener.accept()[0] as peer:\n  while data := peer.recv(9): peer.sendall(data)";
+        let echo = "import contextlib, socket\nlistener = socket.create_server(('10.20.0.9', 7000))\nwith listener.accept()[0] as peer, contextlib.suppress(ConnectionResetError):\n  while data := peer.recv(9): peer.sendall(data)";
         let _servers = (
             server("iperf3|--server|--bind|10.20.0.9|--logfile|/dev/null")?,
             server(&format!("python3|-c|{echo}"))?,
