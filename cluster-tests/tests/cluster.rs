@@ -1,9 +1,9 @@
 //! Clusters of real processes on loopback: joining, membership, refusal and removal.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use caxton_cluster_tests::{CommandOutput, Home, NodeProcess};
+use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, polls};
 use caxton_testing::needs;
 use serde_json::Value;
 
@@ -39,8 +39,7 @@ fn eventually(home: &Home, context: &str, expected: &[(&str, &str)]) -> Result<(
         .map(|(name, state)| ((*name).to_owned(), (*state).to_owned()))
         .collect();
     let mut seen = Vec::new();
-    // Each poll starts a process, so this takes half a minute at least.
-    for _ in 0..600 {
+    for () in polls() {
         seen = members(home, context)?;
         if seen == expected {
             return Ok(());
@@ -439,6 +438,35 @@ fn removed_member_rejoins_with_a_new_token_and_keeps_its_agents() -> Result<()> 
         ensure!(node.stop()?.success());
     }
     Ok(())
+}
+
+#[test]
+fn member_that_lost_its_renewed_certificate_returns_after_an_emergency_rotation() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let first = home.start_node(&[])?;
+    let join = ["--join", &first.mesh_address()?];
+    let second = home.start_node(&join)?;
+    let both = [("node-1", "alive"), ("node-2", "alive")];
+    eventually(&home, "dev", &both)?;
+    // A file in place of its next folder: the CA certifies a new key, and the member cannot store the response.
+    let pki = Path::new(second.ready["data"].as_str().unwrap()).join("pki");
+    assert_eq!(fs::read_to_string(pki.join("member"))?, "member-1\n");
+    fs::write(pki.join("member-2"), "")?;
+    let rotate = [
+        "security",
+        "emergency-rotate",
+        "--reason",
+        "a test",
+        "--yes",
+    ];
+    home.run(rotate)?.expect(0)?;
+    eventually(&home, "dev", &[("node-1", "alive"), ("node-2", "down")])?;
+    ensure!(home.log()?.contains("pki/member-2"), "{}", home.log()?);
+
+    second.kill()?;
+    fs::remove_file(pki.join("member-2"))?;
+    let _second = home.start_node(&join)?;
+    eventually(&home, "dev", &both)
 }
 
 #[test]

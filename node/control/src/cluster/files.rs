@@ -32,6 +32,8 @@ const PKI: &str = "pki";
 const MARKER: &str = "member";
 /// Folder with the keys of a join that is not complete.
 const JOINING: &str = "joining";
+/// Folder with the keys of a renewal that is not complete. Its name makes it encrypted like the folder in use.
+const RENEWING: &str = "member-next";
 const MESH_KEY: &str = "mesh.key.pem";
 const MESH_CHAIN: &str = "mesh.crt.pem";
 const WEB_KEY: &str = "web.key.pem";
@@ -143,13 +145,26 @@ impl Keys {
     /// Reads the keys of an incomplete join, or creates new ones: a request that is repeated after a lost response must
     /// use the same keys.
     pub(crate) fn read_or_make(data: &Path) -> Result<Self, IdentityError> {
-        let folder = data.join(PKI).join(JOINING);
-        make_folder(&folder)?;
-        if let Some(keys) = Self::read(&folder)? {
+        Self::read_or_make_in(&data.join(PKI).join(JOINING))
+    }
+
+    /// The same for a renewal. The CA may have recorded these keys, and then readmits the member with no others.
+    pub(crate) fn read_or_make_next(data: &Path) -> Result<Self, IdentityError> {
+        Self::read_or_make_in(&data.join(PKI).join(RENEWING))
+    }
+
+    /// The keys of a renewal that is not complete, if there is one.
+    pub(crate) fn read_next(data: &Path) -> Result<Option<Self>, IdentityError> {
+        Self::read(&data.join(PKI).join(RENEWING))
+    }
+
+    fn read_or_make_in(folder: &Path) -> Result<Self, IdentityError> {
+        make_folder(folder)?;
+        if let Some(keys) = Self::read(folder)? {
             return Ok(keys);
         }
         let keys = Self::make()?;
-        keys.write(&folder)?;
+        keys.write(folder)?;
         Ok(keys)
     }
 
@@ -295,7 +310,10 @@ impl Membership {
         }
         state()?;
         durable::write(&pki.join(MARKER), format!("{name}\n").as_bytes(), 0o644)?;
-        for gone in old.into_iter().chain([pki.join(JOINING)]) {
+        for gone in old
+            .into_iter()
+            .chain([pki.join(JOINING), pki.join(RENEWING)])
+        {
             let _left_behind = fs::remove_dir_all(gone);
         }
         Ok(())

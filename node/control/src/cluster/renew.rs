@@ -138,7 +138,7 @@ pub(super) async fn renew_here(context: &MemberContext) -> Result<(), RenewError
 
 async fn renew_with(context: &MemberContext, ca: &PeerName) -> Result<(), RenewError> {
     let cluster = &*context.cluster;
-    let keys = Keys::make()?;
+    let keys = Keys::read_or_make_next(&cluster.data)?;
     let body = postcard::to_allocvec(&request(&keys)?)?;
     let answer = cluster.mesh.call(ca, RENEW, body, RENEW_TIMEOUT).await?;
     let granted: Admitted = decode(&answer)?;
@@ -220,17 +220,33 @@ async fn recover_at(context: &MemberContext, seeds: &[SocketAddr]) -> Result<boo
     Ok(true)
 }
 
-/// Requests certificates for this member's key, which proves its identity.
+/// Requests certificates for this member's key, which proves its identity. The CA accepts only the last key that it has
+/// certified: after a lost response that is the key of the incomplete renewal.
 pub(super) async fn renew_by_key(
     context: &MemberContext,
     entrance: Entrance<'_>,
 ) -> Result<(), RenewError> {
-    let cluster = &*context.cluster;
-    let held = Arc::clone(&cluster.state.borrow());
-    let membership = Membership::read(&cluster.data, context.environment.now())?;
+    let data = &context.cluster.data;
+    let membership = Membership::read(data, context.environment.now())?;
     let Some(Membership { keys, .. }) = membership else {
         return Err(RenewError::Nothing);
     };
+    let Err(error) = ask_join_service(context, entrance, keys).await else {
+        return Ok(());
+    };
+    match Keys::read_next(data)? {
+        Some(next) => ask_join_service(context, entrance, next).await,
+        None => Err(error),
+    }
+}
+
+async fn ask_join_service(
+    context: &MemberContext,
+    entrance: Entrance<'_>,
+    keys: Keys,
+) -> Result<(), RenewError> {
+    let cluster = &*context.cluster;
+    let held = Arc::clone(&cluster.state.borrow());
     let RenewRequest {
         mesh_request,
         web_request,
