@@ -60,6 +60,8 @@ async fn key_update_neither_loses_nor_duplicates_messages() {
         expected
     };
     let rekeying = async {
+        // A lane that is not open yet would begin on the next connection, and not be resumed.
+        until(|| a.net.watch.lanes().written > 0).await;
         for round in 1..=6 {
             // From either end; and twice the old connection ends at once, with what is on it.
             let old = a.net.table().link("b").unwrap();
