@@ -109,13 +109,18 @@ fn ensure_hidden(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the check `encryption` passes with a data key of at least this number.
+/// Waits until all files were encrypted with a data key of at least this number. On a slow machine the next rotation
+/// begins almost at once, which shows that too.
 async fn until_encrypted(home: &Home, key: u32) -> Result<()> {
     until("the files are encrypted", async || {
         let health = home.run(["api", "GET", "/health/ready"])?.text();
-        let number = health.split("is encrypted with data key ").nth(1);
-        let number = number.and_then(|rest| rest.split('"').next()?.parse::<u32>().ok());
-        Ok(number.filter(|number| *number >= key).map(drop))
+        let number_after = |words: &str| {
+            let rest = health.split(words).nth(1)?;
+            rest.split('"').next()?.parse::<u32>().ok()
+        };
+        let is_done = number_after("is encrypted with data key ") >= Some(key)
+            || number_after("encrypted again with data key ") > Some(key);
+        Ok(is_done.then_some(()))
     })
     .await
 }

@@ -172,8 +172,7 @@ async fn new_key_replaces_the_old_one_and_keeps_mailbox_and_settings() -> Result
 #[tokio::test]
 async fn certificate_is_renewed_in_time_and_after_it_has_expired_but_not_for_ever() -> Result<()> {
     let node = Single::start(&[("certificate_lifetime", "10s"), ("absence_max", "20s")])?;
-    let (mut away, lost, connected) = (
-        node.enrolled("away", "")?,
+    let (lost, connected) = (
         node.enrolled("lost", "")?,
         node.connected("connected").await?,
     );
@@ -184,6 +183,8 @@ async fn certificate_is_renewed_in_time_and_after_it_has_expired_but_not_for_eve
         before["session"]
     );
 
+    // Enrolled only now, so that nothing else counts against its `absence_max`.
+    let mut away = node.enrolled("away", "")?;
     let has_expired = async || {
         Ok(away
             .home
