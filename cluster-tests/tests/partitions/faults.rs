@@ -15,11 +15,13 @@ use tokio::time::Instant;
 
 use crate::partitions::on_site;
 
-/// Clusters that run at the same time. They mostly wait.
-const AT_ONCE: usize = 4;
-
 /// Faults of one seed.
 const FAULTS: usize = 3;
+
+/// Clusters that run at the same time. With less than about a core for each, nodes of the quick build lose their leases.
+fn at_once() -> usize {
+    thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 4))
+}
 
 /// Runs a job for each number, and returns all results or all errors.
 fn for_each<T: Send>(
@@ -32,7 +34,7 @@ fn for_each<T: Send>(
     let test = thread::current().name().unwrap_or_default().to_owned();
     let named = || thread::Builder::new().name(test.clone());
     thread::scope(|scope| {
-        for _ in 0..AT_ONCE {
+        for _ in 0..at_once() {
             scope.spawn(|| {
                 while let Some(number) = next() {
                     // A new thread, because each job leaves its own in another network namespace.
@@ -110,7 +112,7 @@ fn histories_under_random_faults_are_allowed() -> Result<()> {
 #[test]
 fn killed_nodes_lose_no_acknowledged_message() -> Result<()> {
     let kills = rounds::kills();
-    let each = kills.div_ceil(AT_ONCE as u64).clamp(10, 50);
+    let each = kills.div_ceil(at_once() as u64).clamp(10, 50);
     let runs = for_each((0..kills).step_by(usize::try_from(each)?), |first| {
         on_site(async |site| {
             site.operator(0)?.run("probe", "demo:echo").await?;
