@@ -168,11 +168,14 @@ impl Roster {
 
     /// Removes a member. Returns false if there is none with this name.
     pub(crate) fn remove(&mut self, now_ms: u64, name: &str, why: Departure) -> bool {
+        // SECURITY: not before any existing token, even if the clock was set back since its creation.
+        let created = self.tokens.values().map(|token| token.created_ms);
+        let removed_ms = created.fold(now_ms, u64::max);
         let row = self.names.get_mut(name);
         let Some(row) = row.filter(|row| row.removed_ms.is_none()) else {
             return false;
         };
-        row.removed_ms = Some(now_ms);
+        row.removed_ms = Some(removed_ms);
         row.has_left = why == Departure::Left;
         row.address = None;
         true

@@ -27,6 +27,25 @@ pub struct TokenRow {
 pub struct TooManyTokens;
 
 impl Roster {
+    /// After the clock was set back, dates removals before `now_ms`, so that a new token counts as later than they are.
+    ///
+    /// SECURITY: the existing tokens move too, so none of them becomes later than a removal.
+    fn backdate_removals(&mut self, now_ms: u64) {
+        if self
+            .names
+            .values()
+            .all(|row| row.removed_ms <= Some(now_ms))
+        {
+            return;
+        }
+        let before_ms = now_ms.saturating_sub(1);
+        let removals = self.names.values_mut().flat_map(|row| &mut row.removed_ms);
+        let creations = self.tokens.values_mut().map(|token| &mut token.created_ms);
+        for time_ms in removals.chain(creations) {
+            *time_ms = before_ms.min(*time_ms);
+        }
+    }
+
     /// Adds a token. If there are too many, expired ones are removed.
     pub(crate) fn add_token(
         &mut self,
@@ -40,6 +59,7 @@ impl Roster {
         if self.tokens.len() >= TOKENS_MAX {
             return Err(TooManyTokens);
         }
+        self.backdate_removals(now_ms);
         self.tokens.insert(id, row);
         Ok(())
     }

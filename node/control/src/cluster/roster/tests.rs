@@ -55,6 +55,32 @@ fn check(roster: &mut Roster, now: u64, token: (&str, &Digest), node: (&str, &Di
 }
 
 #[test]
+fn removed_name_needs_a_later_token_also_if_the_clock_was_set_back() {
+    for (earlier_ms, removed_ms, later_ms) in [(10, 90, 20), (80, 20, 30), (80, 90, 20)] {
+        let mut roster = roster(1);
+        check(&mut roster, 1, ("t", &SECRET), ("a", &KEY), "ok");
+        token_made(&mut roster, "earlier", earlier_ms, "admin");
+        assert!(roster.remove(removed_ms, "a", Departure::Removed));
+        check(
+            &mut roster,
+            40,
+            ("earlier", &SECRET),
+            ("a", &OTHER),
+            "removed",
+        );
+        token_made(&mut roster, "later", later_ms, "admin");
+        check(
+            &mut roster,
+            40,
+            ("earlier", &SECRET),
+            ("a", &OTHER),
+            "removed",
+        );
+        check(&mut roster, 40, ("later", &SECRET), ("a", &OTHER), "ok");
+    }
+}
+
+#[test]
 fn join_token_is_limited_in_uses_and_time() {
     let mut roster = roster(2);
     check(&mut roster, 1, ("t", &OTHER), ("a", &KEY), "unknown");
