@@ -344,7 +344,7 @@ impl AgentPort {
     /// Messages queued or being handled, and their limit.
     #[must_use]
     pub fn queued(&self) -> (usize, usize) {
-        (self.mailbox.queued(), self.mailbox.capacity())
+        (self.mailbox.occupied(), self.mailbox.capacity())
     }
 
     /// Whether its actor is running.

@@ -133,16 +133,16 @@ impl<M: Send + 'static> BoundedRef<M> {
         }
     }
 
-    /// As [`try_send`](Self::try_send), but uses the reserved slots if the others are occupied.
+    /// As [`try_send`](Self::try_send), but takes a reserved slot, and another one only if all those are occupied.
     ///
     /// Only for control messages of the runtime, whose number is bounded; never for messages that a tenant can cause.
     ///
     /// # Errors
-    /// As [`try_send`](Self::try_send), if the reserved slots are occupied too.
+    /// As [`try_send`](Self::try_send), if all slots of both kinds are occupied.
     pub fn try_send_control(&self, message: M) -> Result<(), TrySendError<M>> {
-        let permit = Arc::clone(&self.mailbox.places)
+        let permit = Arc::clone(&self.mailbox.reserve)
             .try_acquire_owned()
-            .or_else(|_| Arc::clone(&self.mailbox.reserve).try_acquire_owned());
+            .or_else(|_| Arc::clone(&self.mailbox.places).try_acquire_owned());
         match permit {
             Ok(permit) => self
                 .mailbox
@@ -178,6 +178,11 @@ impl<M: Send + 'static> BoundedRef<M> {
     /// Messages queued or being handled, including those in reserved slots.
     pub fn queued(&self) -> usize {
         self.mailbox.queued()
+    }
+
+    /// As [`Self::queued`], without the control messages, except that it is 0 only for an idle actor.
+    pub fn occupied(&self) -> usize {
+        self.mailbox.occupied().max(self.queued().min(1))
     }
 
     /// Slots for messages, without the reserved ones.
@@ -255,6 +260,11 @@ impl<M: Send + 'static> MailboxSlot<M> {
 }
 
 impl<M: Send + 'static> Mailbox<M> {
+    fn occupied(&self) -> usize {
+        self.capacity
+            .saturating_sub(self.places.available_permits())
+    }
+
     fn send(&self, admitted: Admitted<M>) -> Result<(), Gone<M>> {
         let actor = self.actor.load();
         let Some(actor) = actor.as_ref() else {
@@ -283,10 +293,7 @@ pub(super) trait Port: Send + Sync {
 
 impl<M: Send + 'static> Port for Mailbox<M> {
     fn queued(&self) -> usize {
-        let taken = self
-            .capacity
-            .saturating_sub(self.places.available_permits());
-        taken
+        self.occupied()
             + self
                 .reserved
                 .saturating_sub(self.reserve.available_permits())

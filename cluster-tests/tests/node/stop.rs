@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, net::TcpListener};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use caxton_api::types::Deployment;
 use caxton_cluster_tests::{
     Home, NodeProcess,
@@ -85,7 +85,7 @@ async fn second_stop_signal_forces_the_stop_and_reports_the_loss() -> Result<()>
         node.terminate()
     };
     let (answer, signals) = join(operator.ask(message(AGENT, "request", "!")), signals).await;
-    signals?;
+    signals.with_context(|| format!("the answer: {answer:?}"))?;
     assert!(
         answer.is_err(),
         "an unfinished message was answered: {answer:?}"

@@ -160,3 +160,21 @@ async fn restarted_actor_is_not_the_incarnation_before() {
     assert!(mailbox.is_running_as(mailbox.incarnation().unwrap()));
     tree.stop(GRACE).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn control_message_behind_a_slow_one_takes_no_slot_of_the_senders() {
+    let mailbox = BoundedRef::new(2, 2);
+    let children = vec![worker("w", &mailbox, &Diary::default())];
+    let tree = Supervisor::start(spec(Strategy::OneForOne, children))
+        .await
+        .unwrap();
+    let go_on = Arc::new(Notify::new());
+    send(&mailbox, WorkerCommand::Hold(Arc::clone(&go_on)));
+    let load = || WorkerCommand::Load(Arc::new(()));
+    assert!(mailbox.try_send_control(load()).is_ok());
+    assert_eq!((mailbox.occupied(), mailbox.queued()), (1, 2));
+    assert!(mailbox.try_send(load()).is_ok());
+    go_on.notify_one();
+    until(|| mailbox.queued() == 0).await;
+    tree.stop(GRACE).await;
+}
