@@ -95,6 +95,8 @@ async fn deploy(rig: &Rig, name: &str, servers: &[SocketAddr]) -> Result<Princip
         deployment
             .limits
             .insert("external_bytes_per_day".to_owned(), 1 << 40);
+        // A thousand of them start at once, also on a machine with few cores.
+        deployment.limits.insert("wall".to_owned(), 60_000);
     };
     rig.deploy_with(None, &agent, "script", rights).await?;
     Ok(Principal::Agent(agent))
