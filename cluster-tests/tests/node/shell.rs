@@ -13,6 +13,8 @@ use crate::node::BINARY;
 
 /// Seconds after which a line is ended, so that no test waits for ever.
 const TIMEOUT_S: &str = "120";
+/// The control sequence that clears the line of the cursor.
+const ERASE_LINE: &str = "\u{1b}[2K";
 
 /// Three nodes with the contexts `dev`, `node-2` and `node-3`, as a healthy cluster.
 pub(crate) fn three_nodes(home: &Home) -> Result<[NodeProcess; 3]> {
@@ -107,11 +109,15 @@ impl Terminal {
         Ok(input.write_all(keys.as_bytes())?)
     }
 
-    /// The exit code and the rest of the output.
+    /// The exit code and the rest of the output, without text that was erased: a slow response shows a spinner.
     pub(crate) fn end(mut self) -> Result<(i32, String)> {
         let mut rest = String::new();
         let output = self.0.stdout.as_mut().context("no output")?;
         output.read_to_string(&mut rest)?;
-        Ok((self.0.wait()?.code().unwrap_or(-1), rest.replace('\r', "")))
+        let lines = rest.split_inclusive('\n');
+        let kept: String = lines
+            .filter_map(|line| line.rsplit(ERASE_LINE).next())
+            .collect();
+        Ok((self.0.wait()?.code().unwrap_or(-1), kept.replace('\r', "")))
     }
 }
