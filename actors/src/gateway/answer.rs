@@ -162,11 +162,10 @@ impl Gateway {
             Route::Local(port) if port.awaiting.offer(envelope, false) => {}
             Route::Local(port) => {
                 let job = Job::new(Arc::clone(envelope), None, None, Instant::now());
-                if port
-                    .mailbox
-                    .try_send_control(AgentMessage::Deliver(Box::new(job)))
-                    .is_err()
-                {
+                // An answer is a message for the program: it is counted, and uses the reserve only in a full mailbox.
+                let sent = port.mailbox.try_send(AgentMessage::Deliver(Box::new(job)));
+                let sent = sent.or_else(|full| port.mailbox.try_send_control(full.into_message()));
+                if sent.is_err() {
                     let reason = "the sender's mailbox is full".to_owned();
                     self.record(
                         envelope,
