@@ -122,10 +122,10 @@ auth:
     # File with the issuer's key set (JWKS), writable only by its owner. It is read again when it changes.
     #keys_file:
 
-    # URL of the key set, instead of the file: https://HOST[:PORT]/PATH, without redirects and proxies.
+    # URL of the key set: https://HOST[:PORT]/PATH, without redirects. Without it and the file, it is discovered.
     #jwks_url:
 
-    # With `jwks_url`: PEM file with the only CAs that are trusted for that host.
+    # PEM file with the only CAs that are trusted for the issuer's hosts; without it, those of the system.
     #jwks_ca_file:
 
     # How often the key set is fetched, 1m to 1d. An unknown key in a token causes an earlier fetch, at most every 30 s.

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, fmt};
 
 use sha2::{Digest as _, Sha256};
 
-pub use secrets::SecretKind;
+pub use secrets::{SecretKind, mask};
 
 /// Variables of one deployment: their digests fit into a manifest.
 pub const VARIABLES_MAX: usize = 64;

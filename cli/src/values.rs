@@ -182,7 +182,7 @@ pub fn sanitize(text: &str, lines: bool) -> String {
 }
 
 /// Characters that change the reading direction, and so can disguise a text.
-fn is_direction_override(c: char) -> bool {
+pub(crate) fn is_direction_override(c: char) -> bool {
     matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

@@ -91,7 +91,7 @@ impl Operator {
             .call(
                 Request::new("POST".parse().map_err(bad)?, path).json(&Rollback {
                     version,
-                    force: false,
+                    ..Rollback::default()
                 })?,
             )
             .await

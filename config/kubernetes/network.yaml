@@ -21,7 +21,7 @@ spec:
   podSelector: {}
   policyTypes: [Ingress, Egress]
 ---
-# An audit receiver or an identity provider needs another egress rule.
+# Models, tools, HTTP requests of agents, collectors, audit receivers and identity providers need further egress rules.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -26,6 +26,8 @@ const PREFIXES: &[(&str, usize, &str)] = &[
     ("cxp1.", 16, "a capability token of Caxton"),
     ("cxis1.", 16, "a deployer key of Caxton"),
     ("cxik1_", 16, "an issuer key of Caxton"),
+    ("cxe1.", 16, "an enrolment token of Caxton"),
+    ("cxhs1.", 16, "a holder key of Caxton"),
     ("AKIA", 16, "an access key of AWS"),
     ("ghp_", 30, "a token of GitHub"),
     ("gho_", 30, "a token of GitHub"),
@@ -131,6 +133,29 @@ impl SecretKind {
         let found = kind(name, value);
         found.or_else(|| kind(name, &decoded(value)?)).map(Self)
     }
+}
+
+/// A text of a person in which each word with a recognized secret is replaced by `[redacted]`. For places that cannot
+/// forget, such as the audit log.
+#[must_use]
+pub fn mask(text: &str) -> String {
+    const REDACTED: &str = "[redacted]";
+    if has_private_key(text) {
+        return REDACTED.to_owned();
+    }
+    let mut before = "";
+    let words = text.split(' ').map(|word| {
+        let name = mem::replace(&mut before, word).trim_end_matches([':', '=']);
+        // A key can follow a dash or a full stop without a space.
+        let starts = word.match_indices(['-', '.', '_']).map(|(at, _)| at + 1);
+        let mut rests = [0]
+            .into_iter()
+            .chain(starts)
+            .filter_map(|at| word.get(at..));
+        let is_secret = rests.any(|rest| kind(name, rest).is_some());
+        if is_secret { REDACTED } else { word }
+    });
+    words.collect::<Vec<_>>().join(" ")
 }
 
 fn kind(name: &str, text: &str) -> Option<&'static str> {

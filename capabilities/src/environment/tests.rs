@@ -225,3 +225,26 @@ fn digests_are_those_of_the_values() {
     assert_eq!(digests["A"], crate::Digest::of(b"abc").0);
     assert_eq!(digests["B"], crate::Digest::of(b"").0);
 }
+
+#[test]
+fn credentials_in_a_text_are_masked() {
+    let key = format!("cxk1_{}", "0a1b".repeat(16));
+    for (text, masked) in [
+        (
+            format!("lost ({key}), see INC-7"),
+            "lost [redacted] see INC-7",
+        ),
+        (format!("stolen-{key}"), "[redacted]"),
+        (format!("cxe1.{}.id.secret", "0a".repeat(32)), "[redacted]"),
+        (
+            "password: x7Kp2mQ9vL4nR8sT1wZ5".to_owned(),
+            "password: [redacted]",
+        ),
+        ("at https://ada:pw@idp.example".to_owned(), "at [redacted]"),
+    ] {
+        assert_eq!(mask(&text), masked);
+    }
+    let plain =
+        "task-force says:  key cxk1_… of laptop-7 is lost, see https://wiki.example/2026-1184";
+    assert_eq!(mask(plain), plain);
+}

@@ -300,6 +300,9 @@ pub struct Rollback {
     /// Permit a version with another format of keys
     #[arg(long)]
     pub force: bool,
+    /// Permit rights that the current version lacks
+    #[arg(long)]
+    pub grant: bool,
 }
 
 /// `caxton agent freeze`. Without `--all` it shows the state, as scripts of earlier versions expect.

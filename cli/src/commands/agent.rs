@@ -252,8 +252,12 @@ async fn rollback(app: &App, args: Rollback) -> Result<Exit, CliError> {
     let request = Request::new(Method::POST, path).json(&RollbackTo {
         version: args.to,
         force: args.force,
+        grant: args.grant,
     })?;
     let answer = match client.call_or_empty(request).await {
+        Err(error) if error.why.iter().any(|why| why.contains("--grant")) => {
+            return Err(error.repeat_with("--grant"));
+        }
         Err(error) if error.why.iter().any(|why| why.contains("--force")) => {
             return Err(error.repeat_with("--force"));
         }

@@ -5,6 +5,7 @@ use std::path::Path;
 use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 
 use super::App;
+use super::files::{self, BODY_BYTES_MAX};
 use crate::{
     args::{Api, Method as Verb},
     client::{JSON, Request},
@@ -70,11 +71,8 @@ pub(super) async fn run(app: &App, args: Api) -> Result<Exit, CliError> {
 
 fn body(app: &App, data: &str) -> Result<Vec<u8>, CliError> {
     match data.strip_prefix('@') {
-        _ if data == "-" => app.terminal.read_input(),
-        Some(file) => std::fs::read(Path::new(file)).map_err(|error| {
-            let what = format!("{file} cannot be read");
-            CliError::new(&explain::INPUT, Exit::Usage, what).because(&error)
-        }),
+        _ if data == "-" => app.terminal.read_input(BODY_BYTES_MAX),
+        Some(file) => files::read(Path::new(file), BODY_BYTES_MAX),
         None => Ok(data.as_bytes().to_vec()),
     }
 }

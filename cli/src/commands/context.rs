@@ -158,7 +158,7 @@ fn add(app: &App, contexts: &Contexts, args: &ContextAdd) -> Result<(), CliError
         }
         None if certificate.is_some() => None,
         Some(path) if path.as_os_str() == "-" => {
-            let bytes = app.terminal.read_input()?;
+            let bytes = app.terminal.read_input(super::files::LINES_BYTES_MAX)?;
             let place = "standard input";
             let text = text::decode(&bytes).map_err(|error| {
                 let what = format!("the API key in {place} is not valid");

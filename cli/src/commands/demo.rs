@@ -4,7 +4,6 @@
 mod failover;
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -15,6 +14,7 @@ use caxton_api::{
 };
 use reqwest::Method;
 
+use super::files::{self, MESSAGE_BYTES_MAX};
 use super::{App, address, child, trace};
 use crate::{
     args::Demo,
@@ -113,9 +113,9 @@ fn read(app: &App, file: Option<&Path>) -> Result<String, CliError> {
         CliError::new(&explain::INPUT, Exit::Usage, what).because(why)
     };
     let bytes = if is_input {
-        app.terminal.read_input()?
+        app.terminal.read_input(MESSAGE_BYTES_MAX)?
     } else {
-        fs::read(path).map_err(|error| wrong(&error))?
+        files::read(path, MESSAGE_BYTES_MAX)?
     };
     let text = text::decode(&bytes).map_err(|error| wrong(&error))?;
     Ok(text.to_string())

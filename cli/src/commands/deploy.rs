@@ -5,7 +5,7 @@ pub(super) mod project;
 pub(crate) mod project_file;
 mod settings;
 
-use std::{fs, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use caxton_api::{
     codes, paths,
@@ -18,6 +18,7 @@ use self::{
     project::Project,
     settings::{Kept, Overrides},
 };
+use super::files::{self, BODY_BYTES_MAX};
 use super::{App, address, ids, suggest_named, suggested};
 use crate::{
     args::Deploy,
@@ -52,7 +53,7 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
     let client = app.client()?;
     let planned = plan(&args, &client.target().tenant)?;
     let overrides = Overrides::read(&args.settings)?;
-    let overrides = overrides.with_limits(&client).await?;
+    let overrides = overrides.with_limits(app, &client).await?;
     let mut prepared = Vec::with_capacity(planned.len());
     for one in &planned {
         prepared.push(prepare(app, &client, one, &args, &overrides).await?);
@@ -130,7 +131,7 @@ async fn prepare(
     let Some(project) = &one.project else {
         return Ok(None);
     };
-    let settings = settings::of_project(client, &project.file, overrides).await?;
+    let settings = settings::of_project(app, client, &project.file, overrides).await?;
     if !args.no_build {
         project.build(app, &shown(&one.agent), args.verbose).await?;
     }
@@ -379,11 +380,9 @@ impl Sender<'_> {
 fn read(app: &App, one: &Planned) -> Result<Vec<u8>, CliError> {
     let target = &one.target;
     if target == "-" {
-        return app.terminal.read_input();
+        return app.terminal.read_input(BODY_BYTES_MAX);
     }
-    fs::read(target).map_err(|error| {
-        let what = format!("`{target}` cannot be read");
-        let cannot = CliError::new(&explain::INPUT, Exit::Usage, what).because(&error);
+    files::read(Path::new(target), BODY_BYTES_MAX).map_err(|cannot| {
         match Path::new(target).extension() {
             _ if one.project.is_some() => cannot
                 .fix("correct `program` in caxton.toml: it is the file that the build creates"),

@@ -10,28 +10,46 @@ use std::{
 use crate::{error::CliError, exit::Exit, explain, node::text};
 
 /// Maximum size of files with keys, tokens and log heads, which have a few lines.
-pub(super) const LINES_BYTES_MAX: usize = 64 << 10;
+pub(crate) const LINES_BYTES_MAX: usize = 64 << 10;
+
+/// The largest message that a node can be set to accept.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
+/// The same for a program, and for the body of a request.
+pub(crate) const BODY_BYTES_MAX: usize = 256 << 20;
 
 /// Reads a file of at most `bytes_max`, even if it is a pipe or grows while it is read.
-pub(super) fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CliError> {
+pub(crate) fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CliError> {
     let read = || {
-        let most = u64::try_from(bytes_max).unwrap_or(u64::MAX);
         let file = fs::File::open(path)?;
-        // One allocation if the length is known: a growing buffer would leave copies of a key in memory.
         let length = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
-        let mut bytes = Vec::with_capacity(length.min(bytes_max).saturating_add(1));
-        file.take(most.saturating_add(1)).read_to_end(&mut bytes)?;
-        if bytes.len() > bytes_max {
-            let what = format!("the file has more than {bytes_max} bytes");
-            return Err(io::Error::other(what));
-        }
-        Ok(bytes)
+        read_bounded(file, length, bytes_max)
     };
     read().map_err(|error| unreadable(path, &error))
 }
 
+/// Reads at most `bytes_max` to their end. With the right `length` it allocates once: a growing buffer would leave copies of a
+/// key in memory.
+pub(crate) fn read_bounded(
+    from: impl io::Read,
+    length: usize,
+    bytes_max: usize,
+) -> io::Result<Vec<u8>> {
+    let too_large = || io::Error::other(format!("the file has more than {bytes_max} bytes"));
+    if length > bytes_max {
+        return Err(too_large());
+    }
+    let mut bytes = Vec::with_capacity(length.saturating_add(1));
+    let mut from = from.take(u64::try_from(bytes_max).unwrap_or(u64::MAX));
+    from.read_to_end(&mut bytes)?;
+    // Read apart, so that one more byte does not double the buffer.
+    if bytes.len() == bytes_max && io::copy(&mut from.into_inner().take(1), &mut io::sink())? > 0 {
+        return Err(too_large());
+    }
+    Ok(bytes)
+}
+
 /// Reads a text file in any common encoding, also with a size limit.
-pub(super) fn read_text(path: &Path, bytes_max: usize) -> Result<String, CliError> {
+pub(crate) fn read_text(path: &Path, bytes_max: usize) -> Result<String, CliError> {
     let text = text::decode(&read(path, bytes_max)?).map_err(|error| unreadable(path, &error))?;
     Ok(text.to_string())
 }
@@ -68,7 +86,7 @@ impl<'a> NewFile<'a> {
 }
 
 /// The error of a file that cannot be read.
-pub(super) fn unreadable(path: &Path, error: &dyn std::error::Error) -> CliError {
+pub(crate) fn unreadable(path: &Path, error: &dyn std::error::Error) -> CliError {
     let what = format!("`{}` cannot be read", path.display());
     CliError::new(&explain::INPUT, Exit::Usage, what).because(error)
 }

@@ -38,6 +38,21 @@ pub(super) fn resolve(
     Ok(limits)
 }
 
+/// A warning for each time that is written as a plain number, which people mean as seconds.
+pub(super) fn without_unit<'a>(
+    known: &'a [LimitInfo],
+    written: &'a [(String, String)],
+) -> impl Iterator<Item = String> + 'a {
+    written.iter().filter_map(|(name, value)| {
+        let limit = find(known, name, value).ok()?;
+        let plain = value.replace('_', "").parse::<u64>().ok()?;
+        (limit.unit == "milliseconds").then(|| {
+            let name = &limit.name;
+            format!("warning: limit `{name}` is {plain} milliseconds: write `{plain}ms`, or `{plain}s` for seconds")
+        })
+    })
+}
+
 /// Finds a limit by its name, with hyphens or underscores, or by its first words if they are unique. The error for an unknown
 /// name lists the limits that `value` fits.
 fn find<'a>(known: &'a [LimitInfo], written: &str, value: &str) -> Result<&'a LimitInfo, CliError> {

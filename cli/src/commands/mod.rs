@@ -24,7 +24,7 @@ mod device;
 pub mod doctor;
 mod enroll_token;
 mod external;
-mod files;
+pub(crate) mod files;
 mod freeze;
 mod group;
 mod help;

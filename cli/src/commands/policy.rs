@@ -187,7 +187,7 @@ fn documents(files: &[PathBuf]) -> Result<Vec<PolicyDocument>, CliError> {
 fn document(file: &Path) -> Result<PolicyDocument, CliError> {
     let is_cedar = file
         .extension()
-        .is_some_and(|extension| extension == "cedar");
+        .is_some_and(|extension| extension.eq_ignore_ascii_case("cedar"));
     if is_cedar {
         return Ok(PolicyDocument {
             name: stem(file)?,

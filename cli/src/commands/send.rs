@@ -2,7 +2,6 @@
 //! standard error.
 
 use std::{
-    fs,
     io::{self, Write as _},
     path::Path,
     time::Duration,
@@ -16,6 +15,7 @@ use caxton_api::{
 use caxton_capabilities::Principal;
 use reqwest::Method;
 
+use super::files::{self, MESSAGE_BYTES_MAX};
 use super::{
     App, address, suggest_agent, trace,
     waiting::{self, Input, WRITER_TIME},
@@ -102,11 +102,8 @@ fn unread_input(exit: Exit, what: &str) -> CliError {
 /// The bytes of a file, or of standard input for `-`.
 pub(super) fn read_content(app: &App, file: Option<&Path>) -> Result<Option<Vec<u8>>, CliError> {
     Ok(match file {
-        Some(path) if path.as_os_str() == "-" => Some(app.terminal.read_input()?),
-        Some(path) => Some(fs::read(path).map_err(|error| {
-            let what = format!("{} cannot be read", path.display());
-            CliError::new(&explain::INPUT, Exit::Usage, what).because(&error)
-        })?),
+        Some(path) if path.as_os_str() == "-" => Some(app.terminal.read_input(MESSAGE_BYTES_MAX)?),
+        Some(path) => Some(files::read(path, MESSAGE_BYTES_MAX)?),
         None => None,
     })
 }

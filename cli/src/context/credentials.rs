@@ -1,15 +1,19 @@
 //! Credentials for a node: API keys and client certificates, and the files from which they are read.
 
-use std::{fmt, fs, path::Path};
+use std::{fmt, path::Path};
 
 use serde::{Deserialize, Serialize};
 
+use crate::commands::files;
 use crate::{
     error::CliError,
     exit::Exit,
     explain,
     node::{secret_file, text},
 };
+
+/// The largest file with a key or with certificates. A bundle of all public CAs has 220 KB.
+const FILE_BYTES_MAX: usize = 4 << 20;
 
 /// A text that is never shown in debug output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +103,7 @@ pub fn read_text(path: &Path) -> Result<String, CliError> {
         let what = format!("{} cannot be read", path.display());
         CliError::new(&explain::INPUT, Exit::Usage, what).because(error)
     };
-    let bytes = fs::read(path).map_err(|error| unreadable(&error))?;
+    let bytes = files::read(path, FILE_BYTES_MAX)?;
     let text = text::decode(&bytes).map_err(|error| unreadable(&error))?;
     Ok(text.to_string())
 }

@@ -1,11 +1,11 @@
 //! JSON and YAML documents. Each has a version and a kind, so that scripts can reject unknown ones.
 
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet, fmt::Write as _};
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::{error::CliError, exit::Exit, explain, render::Shape};
+use crate::{error::CliError, exit::Exit, explain, render::Shape, values::is_direction_override};
 
 /// The version of every document.
 pub const API_VERSION: &str = "caxton/v1";
@@ -59,7 +59,25 @@ pub fn add_missing_nodes(list: &mut Value, missing_nodes: &BTreeSet<String>) {
 /// Formats indented JSON with a line end.
 #[must_use]
 pub fn json(value: &Value) -> String {
-    format!("{value:#}\n")
+    escape_controls(&format!("{value:#}\n")).into_owned()
+}
+
+/// Escapes the controls and direction overrides that JSON permits in a string. The value stays the same.
+pub(super) fn escape_controls(text: &str) -> Cow<'_, str> {
+    let is_control = |c: char| matches!(c, '\u{7f}'..='\u{9f}') || is_direction_override(c);
+    if !text.contains(is_control) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if is_control(c) {
+            // Writing into a string cannot fail.
+            let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+        } else {
+            escaped.push(c);
+        }
+    }
+    Cow::Owned(escaped)
 }
 
 /// Formats YAML.

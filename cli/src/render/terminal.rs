@@ -2,6 +2,7 @@
 //! output.
 
 use std::{
+    borrow::Cow,
     collections::BTreeSet,
     io::{self, IsTerminal, Read, Write},
     sync::{
@@ -16,6 +17,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::commands::files;
 use crate::{
     error::CliError,
     render::{
@@ -181,7 +183,15 @@ impl Terminal {
     /// # Errors
     /// It cannot be written.
     pub fn line(&self, text: &str) -> Result<(), CliError> {
-        self.write_unpaged(&format!("{text}\n"))
+        self.write_unpaged(&format!("{}\n", self.escaped(text)))
+    }
+
+    /// A document without characters that control a terminal. In YAML that can change a value, so files get it as it is.
+    fn escaped<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        if self.format.is_json() || (self.format == Format::Yaml && self.out_is_terminal()) {
+            return document::escape_controls(text);
+        }
+        Cow::Borrowed(text)
     }
 
     /// Writes a hint to standard error, except in JSON formats and with `--quiet`.
@@ -360,6 +370,7 @@ impl Terminal {
     /// # Errors
     /// It cannot be written.
     pub fn write(&self, text: &str) -> Result<(), CliError> {
+        let text = &*self.escaped(text);
         if let Some(pager) = self.pager.as_ref().filter(|_| self.filter.is_none())
             && pager.show(text, self.has_colours(), self.format == Format::Wide)
         {
@@ -433,11 +444,10 @@ impl Terminal {
     /// Reads standard input to its end.
     ///
     /// # Errors
-    /// It cannot be read.
-    pub fn read_input(&self) -> Result<Vec<u8>, CliError> {
-        let mut bytes = Vec::new();
-        input::reading(|| io::stdin().lock().read_to_end(&mut bytes))?;
-        Ok(bytes)
+    /// It cannot be read, or has more than `bytes_max`.
+    pub fn read_input(&self, bytes_max: usize) -> Result<Vec<u8>, CliError> {
+        input::reading(|| files::read_bounded(io::stdin().lock(), 0, bytes_max))
+            .map_err(|error| files::unreadable("standard input".as_ref(), &error))
     }
 }
 

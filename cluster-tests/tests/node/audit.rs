@@ -185,6 +185,8 @@ async fn operations_are_refused_while_the_audit_log_cannot_be_written() -> Resul
         client: home.client()?,
     };
     operator.run("first", "demo:echo").await?;
+    home.run(["operator", "set", "thief", "--role", "viewer"])?
+        .expect(0)?;
     // The folder as the node sees it: the disk is mounted in the node's namespace only.
     let seen = format!("/proc/{}/root{}", node.id(), folder.display());
     let filler = Path::new(&seen).join("filler");
@@ -212,7 +214,11 @@ async fn operations_are_refused_while_the_audit_log_cannot_be_written() -> Resul
     };
     let send = ["message", "send", "--to", "first", "--content", "x"];
     ensure!(refused_as_unaudited(home.run(send)?)?);
-    ensure!(refused_as_unaudited(home.run(["agent", "stop", "first"])?)?);
+    let delete = ["agent", "delete", "first", "--yes"];
+    ensure!(refused_as_unaudited(home.run(delete)?)?);
+    // An emergency action goes ahead, and its event waits.
+    home.run(["revoke", "operator", "thief", "--yes"])?
+        .expect(0)?;
     // Metrics remain available: monitoring needs them most now.
     home.run(["api", "get", "/metrics"])?.expect(0)?;
     // Listing all agents is not an audited event. None of the refused operations took effect.
@@ -239,6 +245,7 @@ async fn operations_are_refused_while_the_audit_log_cannot_be_written() -> Resul
     let events = fs::read_to_string(segment)?;
     let lost = accepted.iter().find(|trace| !events.contains(*trace));
     ensure!(lost.is_none(), "{lost:?} of {}", accepted.len());
+    ensure!(events.matches("operator.revoked").count() == 1, "{events}");
     let key = home.path().join("audit.pub");
     head(&home, &key)?;
     verify(&home, &seen, &key, &["--growing"])?.expect(0)?;

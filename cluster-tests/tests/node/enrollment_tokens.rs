@@ -102,7 +102,7 @@ fn runbooks_revoke_by_name_id_or_address_and_audit_the_reason() -> Result<()> {
             .lines()
             .filter(|line| line.contains("reason: compromised"))
             .count(),
-        4,
+        5,
         "{events}"
     );
     Ok(())

@@ -27,6 +27,8 @@ mod external;
 mod forwarding;
 mod full_disk;
 mod hostile;
+mod incidents;
+mod input;
 mod inspection;
 mod isolation;
 mod jwt;

@@ -216,8 +216,10 @@ pub enum JwtKeys {
     Url {
         /// The URL.
         url: JwksUrl,
-        /// PEM file with the CAs that may issue the certificate of that host.
-        ca: PathBuf,
+        /// Whether it is that of the issuer's configuration, which names the key set (OpenID Connect Discovery 1.0).
+        is_discovery: bool,
+        /// PEM file with the CAs that may issue the certificate of that host; none: those of the system.
+        ca: Option<PathBuf>,
         /// How often it is fetched.
         refresh: Duration,
     },
@@ -249,17 +251,14 @@ const KEYS_FILE: &str = "auth.jwt.keys_file";
 const JWKS_URL: &str = "auth.jwt.jwks_url";
 const JWKS_CA_FILE: &str = "auth.jwt.jwks_ca_file";
 
-/// An issuer, its audiences and its keys must be set together. The outer `None` means that a problem was reported.
+/// An issuer and its audiences must be set together. The outer `None` means that a problem was reported.
 pub(super) fn jwt_of(from: &mut Resolver<'_>, jwt: JwtSettings) -> Option<Option<Jwt>> {
     let wanted = [
         (ISSUER, !jwt.issuer.is_empty()),
         (AUDIENCES, !jwt.audiences.0.is_empty()),
-        (
-            KEYS_FILE,
-            jwt.keys_file.is_some() || !jwt.jwks_url.is_empty(),
-        ),
     ];
-    let is_bare = jwt.jwks_ca_file.is_none() && jwt.operators.is_empty();
+    let has_keys = jwt.keys_file.is_some() || !jwt.jwks_url.is_empty();
+    let is_bare = !has_keys && jwt.jwks_ca_file.is_none() && jwt.operators.is_empty();
     if is_bare && wanted.iter().all(|(_, is_given)| !is_given) {
         return Some(None);
     }
@@ -267,7 +266,7 @@ pub(super) fn jwt_of(from: &mut Resolver<'_>, jwt: JwtSettings) -> Option<Option
         from.contradiction(
             &[ISSUER, AUDIENCES, KEYS_FILE, JWKS_URL],
             format!("`{missing}` is missing"),
-            "set the issuer, its audiences, and its keys by `auth.jwt.keys_file` or `auth.jwt.jwks_url`",
+            "set the issuer and its audiences",
         );
         return None;
     }
@@ -288,23 +287,31 @@ pub(super) fn jwt_of(from: &mut Resolver<'_>, jwt: JwtSettings) -> Option<Option
 
 /// The single source of the keys.
 fn keys_of(from: &mut Resolver<'_>, jwt: &JwtSettings) -> Option<JwtKeys> {
-    let all = [KEYS_FILE, JWKS_URL, JWKS_CA_FILE];
-    let remedy = "set only `keys_file`, or `jwks_url` with `jwks_ca_file`";
+    let all = [ISSUER, KEYS_FILE, JWKS_URL, JWKS_CA_FILE];
+    let remedy =
+        "set `keys_file` or `jwks_url`, or neither for an issuer that publishes its configuration";
     let mut wrong = |message: String| {
         from.contradiction(&all, message, remedy);
         None
     };
     match (&jwt.keys_file, jwt.jwks_url.as_str(), &jwt.jwks_ca_file) {
         (Some(file), "", None) => Some(JwtKeys::File(file.clone())),
-        (None, url, Some(ca)) => match url.parse() {
-            Ok(url) => Some(JwtKeys::Url {
-                url,
-                ca: ca.clone(),
-                refresh: jwt.jwks_refresh,
-            }),
-            Err(why) => wrong(format!("`{JWKS_URL}` is invalid: {why}")),
-        },
-        (None, _, None) => wrong(format!("`{JWKS_CA_FILE}` is missing")),
+        (None, url, ca) => {
+            let (is_discovery, issuer) = (url.is_empty(), jwt.issuer.trim_end_matches('/'));
+            let configuration = format!("{issuer}/.well-known/openid-configuration");
+            match (if is_discovery { &configuration } else { url }).parse() {
+                Ok(url) => Some(JwtKeys::Url {
+                    url,
+                    is_discovery,
+                    ca: ca.clone(),
+                    refresh: jwt.jwks_refresh,
+                }),
+                Err(_) if is_discovery => wrong(format!(
+                    "`{KEYS_FILE}` is missing, and `{ISSUER}` is no `https` URL at which keys can be discovered"
+                )),
+                Err(why) => wrong(format!("`{JWKS_URL}` is invalid: {why}")),
+            }
+        }
         (Some(_), ..) => wrong(format!(
             "`{KEYS_FILE}` cannot be combined with `{JWKS_URL}` or `{JWKS_CA_FILE}`"
         )),

@@ -27,7 +27,7 @@ pub fn named_certificates(config: &Config) -> Vec<NamedCertificate<'_>> {
         ExportTo::File(_) => None,
     });
     let jwt = match config.jwt.as_ref().map(|jwt| &jwt.keys) {
-        Some(JwtKeys::Url { ca, .. }) => Some(ca),
+        Some(JwtKeys::Url { ca, .. }) => ca.as_ref(),
         Some(JwtKeys::File(_)) | None => None,
     };
     let named = [

@@ -231,11 +231,8 @@ pub(super) fn check(from: &mut Resolver<'_>, jwt: Option<&Jwt>, has_receiver: bo
             "add `api_key`; to revoke a key use `caxton revoke key`",
         )
     } else if methods.contains(&"jwt") && jwt.is_none() && !from.is_given("auth.jwt.issuer") {
-        let message = "`jwt` needs an issuer, its audiences and its keys".to_owned();
-        wrong(
-            message,
-            "set `auth.jwt.issuer`, `auth.jwt.audiences` and `auth.jwt.keys_file` or `auth.jwt.jwks_url`",
-        )
+        let message = "`jwt` needs an issuer and its audiences".to_owned();
+        wrong(message, "set `auth.jwt.issuer` and `auth.jwt.audiences`")
     } else if !methods.contains(&"jwt") && jwt.is_some() {
         let message =
             "an issuer of JSON Web Tokens is set, but `jwt` is not among the methods".to_owned();

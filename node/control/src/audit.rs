@@ -245,6 +245,15 @@ impl Audit {
         is_done.await.unwrap_or(Err(Unaudited::Closed))
     }
 
+    /// Records the event of an action that happens in any case. If the log does not take it now, it waits in memory.
+    pub async fn record_or_queue(&self, event: Event) {
+        if let Err(error) = self.record(event.clone()).await {
+            let kind = event.event_type.as_str();
+            tracing::error!(%error, kind, "an action could not be written to the audit log yet");
+            self.append(event);
+        }
+    }
+
     /// Records the event of a permitted message, which may then be accepted. The event is on disk within 100 ms, or a
     /// little later on a slow disk. If the node crashes before, the next start records the gap.
     ///

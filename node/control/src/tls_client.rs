@@ -1,4 +1,4 @@
-//! TLS connections to hosts outside the cluster, whose certificates must lead to a CA in a given file.
+//! TLS connections to hosts outside the cluster, whose certificates must lead to a CA in a given file or of the system.
 
 use std::{path::Path, sync::Arc};
 
@@ -45,6 +45,24 @@ pub fn connector(ca: &Path) -> Result<TlsConnector, ConnectorError> {
             .add(certificate)
             .map_err(|why| ConnectorError::File(why.to_string()))?;
     }
+    connector_with(roots)
+}
+
+/// A TLS client that trusts the CA certificates of the system, which are read now.
+///
+/// # Errors
+/// The system has none.
+pub(crate) fn system_connector() -> Result<TlsConnector, ConnectorError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if roots.is_empty() {
+        let why = "the system has none: install the package ca-certificates";
+        return Err(ConnectorError::File(why.to_owned()));
+    }
+    connector_with(roots)
+}
+
+fn connector_with(roots: RootCertStore) -> Result<TlsConnector, ConnectorError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -1,7 +1,7 @@
 //! Audit events for completed actions, in addition to the event for the policy decision.
 //!
-//! The decision is on disk before the action starts: an action that cannot be audited is refused. If the event for
-//! the completed action cannot be written, the node logs an error and nothing is undone.
+//! The decision is on disk before the action starts: an action that cannot be audited is refused, except in an
+//! emergency. If the event for the completed action cannot be written, it waits in memory and nothing is undone.
 
 use caxton_audit::{Ending, EventType};
 use caxton_control::{
@@ -78,9 +78,7 @@ impl Permitted<'_> {
     pub(super) async fn record_event(&self, caller: &Caller, kind: EventType, words: &str) {
         let (name, now) = (&self.about.name, self.environment.now());
         let event = request_events::completed(caller, self.requested(), kind, name, now);
-        let recorded = self.audit.record(event.ended(Ending::Success, words)).await;
-        if let Err(error) = recorded {
-            tracing::error!(%error, kind = kind.as_str(), words, "a completed action could not be written to the audit log");
-        }
+        let event = event.ended(Ending::Success, words);
+        self.audit.record_or_queue(event).await;
     }
 }

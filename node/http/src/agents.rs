@@ -204,7 +204,7 @@ async fn set_desired(
 #[utoipa::path(post, path = paths::AGENT_ROLLBACK, tag = "agents", request_body = Rollback,
     params(("tenant" = String, Path, description = "Name of the tenant"), ("agent" = String, Path, description = "Name of the agent"), DryRunQuery),
     responses((status = 200, description = "The result of the rollback", body = Deployed),
-        (status = 409, description = "A deployment of this agent is in progress, or it is a remote agent", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "A deployment of this agent is in progress, it is a remote agent, or the version has more rights and `grant` is absent", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The version failed its trial", body = Problem, content_type = "application/problem+json")))]
 pub(super) async fn roll_back_agent(
     State(plane): Shared,
@@ -238,8 +238,8 @@ pub(super) async fn roll_back_agent(
         &plane,
         &caller,
         &address,
-        rights(current),
-        rights(plan.record.current),
+        [rights(current), rights(plan.record.current)],
+        body.grant,
     )
     .await?;
     if dry_run {

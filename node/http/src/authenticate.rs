@@ -14,12 +14,13 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use caxton_api::{codes, paths};
+use caxton_capabilities::{PolicyAction, ResourceId};
 use caxton_control::access::service_tokens;
 use caxton_jwt::TOKEN_BYTES_MAX;
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    console::FromConsole,
+    console::{FromConsole, SignOuts},
     credentials::{Presented, identifier},
     dry_run,
     extract::{Caller, Peer, RequestTrace, UnauthenticatedRequest},
@@ -101,8 +102,11 @@ pub(super) async fn authenticate(
     let is_forged = presented.is_some()
         && shown == Ok(None)
         && caxton_console::is_cross_origin(request.uri(), request.headers());
+    let session = request.extensions().get::<SignOuts>();
     let known = if is_forged {
         Err("a client certificate does not authenticate the request of another site's page")
+    } else if session.is_some_and(|session| *session != SignOuts::now(&plane)) {
+        Err("all sessions were ended: sign in again")
     } else {
         shown
     };
@@ -152,6 +156,8 @@ pub(super) fn origin(plane: &HandlerContext, request: &Request) -> Unauthenticat
     let via = if is_console { " via console" } else { "" };
     let operation = format!("{} {}{mark}{via}", request.method(), request.uri().path());
     let trace = request.extensions().get().map(|RequestTrace(trace)| *trace);
+    let route = request.extensions().get().map(MatchedPath::as_str);
+    let is_emergency = Kind::of(request.method(), route) == Kind::Emergency;
     if let Some(by) = forwarded_by {
         return UnauthenticatedRequest {
             operation: format!("{operation} via {}", by.node),
@@ -159,6 +165,7 @@ pub(super) fn origin(plane: &HandlerContext, request: &Request) -> Unauthenticat
             trace,
             forwarded_by: Some(Arc::clone(by)),
             is_console,
+            is_emergency,
         };
     }
     let peer = request.extensions().get();
@@ -169,6 +176,7 @@ pub(super) fn origin(plane: &HandlerContext, request: &Request) -> Unauthenticat
         trace,
         forwarded_by: None,
         is_console,
+        is_emergency,
     }
 }
 
@@ -187,7 +195,13 @@ async fn known_caller(
     } else {
         Kind::of(request.method(), route)
     };
-    if let Err(soon) = plane.limits().request(&budget, kind, plane.now_ns()) {
+    // SECURITY: the reserve still bounds other callers, whose requests could fill the audit log.
+    let is_exempt = || {
+        kind == Kind::Emergency && plane.may_on(&caller, PolicyAction::Freeze, ResourceId::Cluster)
+    };
+    if let Err(soon) = plane.limits().request(&budget, kind, plane.now_ns())
+        && !is_exempt()
+    {
         return (Failure::from(soon).into_response(), vec![soon.standing()]);
     }
     // Also a node that only forwards a value has it in its memory.

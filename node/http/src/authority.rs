@@ -19,6 +19,7 @@ use caxton_control::{
 use caxton_files::full_disk::is_caused_by_full;
 
 use super::{
+    access::change_record,
     cluster::{is_the_ca, part},
     extract::{Caller, JsonBody, NoQuery, QueryParams},
     join_tokens::ca,
@@ -80,7 +81,9 @@ pub(super) async fn rotate_authority(
         (RotationKind::Intermediate, None) => Rotation::Intermediate,
         (RotationKind::Root, None) => Rotation::Root,
         (RotationKind::Retire, None) => Rotation::Retire,
-        (RotationKind::Emergency, Some(reason)) => Rotation::Emergency(reason),
+        (RotationKind::Emergency, Some(reason)) => {
+            Rotation::Emergency(change_record(&node, Some(reason))?.reason)
+        }
         (RotationKind::Emergency, None) => {
             return Err(Failure::invalid(
                 "`reason` is required for an emergency rotation",
@@ -96,7 +99,9 @@ pub(super) async fn rotate_authority(
         let plan = ca(&node).await?.plan_rotation(rotation).await;
         return plan.map(Outcome::Planned).map_err(|error| failed(&error));
     }
-    let begun = ca(&node).await?.rotate(rotation).await;
+    let words = rotation.to_string();
+    let record = node.record_event(&caller, rotation.event_type(), &words);
+    let begun = ca(&node).await?.rotate(rotation, record).await;
     let begun = begun.map_err(|error| failed(&error))?;
     Ok(Outcome::Done((StatusCode::ACCEPTED, Json(begun))))
 }

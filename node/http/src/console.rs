@@ -51,6 +51,16 @@ const OF_PROXIES: [HeaderName; 2] = [
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FromConsole;
 
+/// How often all sessions had been ended when a session began. Sessions with a key of their own end with that key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SignOuts(u64);
+
+impl SignOuts {
+    pub(super) fn now(plane: &HandlerContext) -> Self {
+        Self(plane.access().sign_outs)
+    }
+}
+
 /// The console and the parts of the node that signing in needs.
 #[derive(Debug)]
 pub(super) struct ConsoleService {
@@ -164,6 +174,7 @@ impl Node for Browser {
     fn certificate(&self) -> Option<Credential> {
         let mut credential = Credential::default();
         credential.extensions.insert(self.presented.clone()?);
+        credential.extensions.insert(SignOuts::now(&self.plane));
         Some(credential)
     }
 

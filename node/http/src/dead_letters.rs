@@ -209,7 +209,7 @@ pub(super) fn cursor(text: &str) -> Answer<DeadLetterCursor> {
     })
 }
 
-/// Shows a dead letter, with its content if the caller may operate its receiver.
+/// Shows a dead letter, with its content if the caller has `content-read` on its sender or receiver.
 #[utoipa::path(get, path = paths::DEAD_LETTER, tag = "dead letters",
     params(("message" = String, Path, description = "`msg_…`")),
     responses((status = 200, description = "The dead letter", body = DeadLetter),
@@ -222,15 +222,16 @@ pub(super) async fn get_dead_letter(
 ) -> Answer<Json<DeadLetter>> {
     let (node, id) = access_to(&plane, &caller, &text, REPLAYING).await?;
     let (_, letter) = letter(&node, id)?;
-    let may_operate = |agent: &Address| {
-        plane.may_on(
-            &caller,
-            PolicyAction::Operate,
-            ResourceId::Agent(agent.clone()),
-        )
+    let action = PolicyAction::ContentRead;
+    let parties = [&letter.envelope.receiver, &letter.envelope.sender];
+    let mut agents = parties.into_iter().filter_map(|party| party.as_agent());
+    let may_read =
+        |agent: &&Address| plane.may_on(&caller, action, ResourceId::Agent((*agent).clone()));
+    // The permit records who has read the content.
+    let sees_content = match agents.find(may_read) {
+        Some(agent) => plane.agent(&caller, action, agent).await.is_ok(),
+        None => false,
     };
-    let sees_content = may_operate_node(&plane, &caller)
-        || letter.envelope.receiver.as_agent().is_some_and(may_operate);
     let content = sees_content.then(|| convert::message(&letter.envelope));
     Ok(Json(DeadLetter {
         content,

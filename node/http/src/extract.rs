@@ -107,6 +107,8 @@ pub(super) struct UnauthenticatedRequest {
     pub(super) forwarded_by: Option<Arc<ForwardedBy>>,
     /// Whether the console of this node or of that member has made the request.
     pub(super) is_console: bool,
+    /// Whether the request stops something or revokes authority.
+    pub(super) is_emergency: bool,
 }
 
 impl UnauthenticatedRequest {
@@ -279,7 +281,9 @@ impl<T: DeserializeOwned + Default, const OPTIONAL: bool> FromRequest<Arc<Handle
             let encoded = config.messages.bytes_max.div_ceil(3).saturating_mul(4);
             bytes_max = bytes_max.max(encoded.saturating_add(MESSAGE_FRAME_BYTES));
         }
-        let json = is_type(request.headers(), "application/json");
+        // `curl -d` declares a form. SECURITY: a form of another site's page has no credential that the API accepts.
+        let is_form = is_type(request.headers(), "application/x-www-form-urlencoded") == Some(true);
+        let json = is_type(request.headers(), "application/json").map(|is_json| is_json || is_form);
         let (head, body) = request.into_parts();
         let bounds = Bounds {
             bytes_max,

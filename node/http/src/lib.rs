@@ -148,6 +148,7 @@ mod trace_search;
 mod trace_view;
 mod traces;
 mod traffic;
+mod unfinished;
 mod websocket;
 mod write_timeout;
 

@@ -227,6 +227,7 @@ async fn as_owner(
         groups: Arc::default(),
         origin: UnauthenticatedRequest {
             is_console: false,
+            is_emergency: false,
             operation: format!(
                 "{} {}{}",
                 request.method(),

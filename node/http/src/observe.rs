@@ -10,7 +10,7 @@ use axum::{
 };
 use caxton_api::{codes, paths};
 use caxton_capabilities::TraceId;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::Either};
 use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 
@@ -20,6 +20,7 @@ use super::{
     permit::HandlerContext,
     problem::Failure,
     request_timeout::{request_timeout, timed_out},
+    unfinished::must_finish,
 };
 
 /// W3C Trace Context, section 3.2.
@@ -49,9 +50,15 @@ pub(super) async fn observe(
     } else {
         tracing::info_span!("request", %trace)
     };
+    let is_change = must_finish(request.method(), &line.route);
     let handled = AssertUnwindSafe(next.run(request))
         .catch_unwind()
         .instrument(span);
+    let handled = if is_change {
+        Either::Left(plane.finishing(Box::pin(handled)))
+    } else {
+        Either::Right(handled)
+    };
     let answer = match timeout(limit, handled).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(panic)) => panicked(&*panic).into_response(),

@@ -27,6 +27,7 @@ use caxton_egress::SecretValue;
 use caxton_files::full_disk::SpaceCheck;
 use caxton_runtime::external::ValueError;
 use caxton_telemetry::{Alerts, Export};
+use futures_util::future::BoxFuture;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::Instant,
@@ -45,6 +46,7 @@ use super::{
     request_events,
     shareable::Shareable,
     signatures::Signatures,
+    unfinished::Finishing,
 };
 use crate::app::App;
 
@@ -188,10 +190,13 @@ impl HandlerContext {
             let recorded =
                 if is_message && self.app.config.audit_messages == MessageAudit::Background {
                     self.app.audit.record_message(event).await
+                } else if caller.origin.is_emergency && decided.is_ok() {
+                    self.app.audit.record_or_queue(event).await;
+                    Ok(())
                 } else {
                     self.app.audit.record(event).await
                 };
-            // SECURITY: an action that cannot be audited is refused. Denied requests are refused in any case.
+            // SECURITY: only an emergency action goes ahead of its event. Denied requests are refused in any case.
             if decided.is_ok() {
                 recorded?;
             }
@@ -204,6 +209,11 @@ impl HandlerContext {
             }),
             Err(refusal) => Err(self.refused(caller, &requested, &refusal)),
         }
+    }
+
+    /// Makes `work` continue if its caller stops waiting.
+    pub(super) fn finishing<T>(&self, work: BoxFuture<'static, T>) -> Finishing<T> {
+        Finishing::new(work, self.app.tasks.clone(), self.app.stop.clone())
     }
 
     /// The rule that permits the action, or the reason for the refusal.

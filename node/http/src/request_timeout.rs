@@ -46,7 +46,7 @@ pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str
 pub(super) fn timed_out(limit: Duration) -> Failure {
     let detail = format!(
         "the request took longer than {} s; it may still take effect",
-        limit.as_secs()
+        limit.as_secs_f32()
     );
     Failure::new(codes::NO_ANSWER, detail)
 }

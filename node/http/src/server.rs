@@ -11,10 +11,11 @@ use std::{convert::Infallible, net::SocketAddr, path::Path, sync::Arc, time::Dur
 use axum::{
     Router,
     body::Body,
-    http::{HeaderValue, Request, Response, header},
+    http::{HeaderValue, Request, Response, Uri, header},
     middleware::from_fn_with_state,
     routing::{get, post},
 };
+use caxton_api::paths;
 use caxton_console::{LOGIN_PATH, PREFIX};
 use caxton_control::access::jwks;
 use futures_util::future::BoxFuture;
@@ -219,7 +220,8 @@ impl Server {
         let limit = self.app.config.api.request_timeout;
         let tasks = self.tasks.clone();
         async move {
-            let (head, body) = request.into_parts();
+            let (mut head, body) = request.into_parts();
+            expand_admin_path(&mut head.uri);
             let body = Kept::new(body);
             let mut request = Request::from_parts(head, Body::new(body.clone()));
             request.extensions_mut().insert(Peer(peer));
@@ -235,6 +237,19 @@ impl Server {
             };
             Ok(exchange.until_read(answer))
         }
+    }
+}
+
+/// Runbooks write the paths below `/api/v1/admin/` without that prefix.
+fn expand_admin_path(uri: &mut Uri) {
+    let short = uri.path_and_query();
+    let Some(short) = short.filter(|short| short.path().starts_with("/admin/")) else {
+        return;
+    };
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = format!("{}{short}", paths::PREFIX).parse().ok();
+    if let Ok(long) = Uri::from_parts(parts) {
+        *uri = long;
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use caxton_actors::{gateway::SENDERS_MAX, ports::Accepts};
-use caxton_api::types;
+use caxton_api::{codes, types};
 use caxton_capabilities::{
     Action, Address, Contents, ExternalKind, Grant, Moment, Name, Pattern, PolicyAction, Rate,
     Refusal, ResourceId, Rights, TenantId, Widened, widening,
@@ -62,31 +62,38 @@ pub(super) async fn rights(
     Ok(texts)
 }
 
-/// SECURITY: a rollback must not return a secret, model, tool or server to an agent if the caller could not grant it.
+/// SECURITY: a rollback returns a right only on request, and a secret, model, tool or server only if the caller could
+/// grant it.
 ///
 /// # Errors
-/// The earlier version has such a right that the current one lacks.
+/// The earlier version has a right that the current one lacks, and one of these does not hold.
 pub(super) async fn check_returning(
     plane: &HandlerContext,
     caller: &Caller,
     agent: &Address,
-    current: &[String],
-    earlier: &[String],
+    [current, earlier]: [&[String]; 2],
+    is_granted: bool,
 ) -> Answer<()> {
     let parsed = |texts: &[String]| -> Vec<Grant> {
         texts.iter().filter_map(|text| text.parse().ok()).collect()
     };
-    let current = parsed(current);
-    for grant in parsed(earlier) {
+    let (current, mut returning) = (parsed(current), parsed(earlier));
+    returning.retain(|grant| !current.iter().any(|held| held.includes(grant)));
+    for grant in &returning {
         let is_external = matches!(
             grant.action,
             Action::Http | Action::Model | Action::Tool | Action::Secret
         );
-        if is_external && !current.iter().any(|held| held.includes(&grant)) {
-            check_grant(plane, caller, &agent.tenant, &grant).await?;
+        if is_external {
+            check_grant(plane, caller, &agent.tenant, grant).await?;
         }
     }
-    Ok(())
+    if is_granted || returning.is_empty() {
+        return Ok(());
+    }
+    let detail = "the earlier version has more rights than the current one: permit them with --grant, or `grant` in the body of a request";
+    let findings = returning.iter().map(|grant| format!("+ {grant}"));
+    Err(Failure::new(codes::CONFLICT, detail).findings(findings.collect()))
 }
 
 async fn check_grant(

@@ -55,7 +55,9 @@ impl Claims {
         let text = match self.all.get(claim)? {
             Json::Text(text) => Cow::Borrowed(text.as_str()),
             Json::Whole(number) => Cow::Owned(number.to_string()),
-            Json::List(_) | Json::Object(_) | Json::False | Json::Other => return None,
+            Json::List(_) | Json::Object(_) | Json::False | Json::Null | Json::Other => {
+                return None;
+            }
         };
         is_plain(&text, SUBJECT_BYTES_MAX).then_some(text)
     }
@@ -160,18 +162,22 @@ fn groups(claims: &Members) -> Result<Vec<String>, Refused> {
     // OpenID Connect Core, section 5.6.2: too many groups are replaced by a reference, which is not followed.
     let elsewhere = claims.get("_claim_names").is_some_and(|names| match names {
         Json::Object(names) => names.has("groups"),
-        Json::Text(_) | Json::Whole(_) | Json::List(_) | Json::False | Json::Other => true,
+        Json::Text(_) | Json::Whole(_) | Json::List(_) | Json::False | Json::Null | Json::Other => {
+            true
+        }
     });
     // Entra has its own flag for that, in tokens from the implicit flow.
     let elsewhere = elsewhere || claims.get("hasgroups").is_some_and(|flag| !is_false(flag));
     if elsewhere {
         return Err(Refused::GroupsElsewhere);
     }
-    let Some(value) = claims.get("groups") else {
-        return Ok(Vec::new());
+    let groups = match claims.get("groups") {
+        None | Some(Json::Null) => return Ok(Vec::new()),
+        // AD FS and IdentityServer send a single group without a list.
+        Some(Json::Text(only)) => Some(vec![only.as_str()]),
+        Some(list) => list.as_texts(),
     };
-    let groups = value
-        .as_texts()
+    let groups = groups
         .filter(|list| list.len() <= GROUPS_MAX)
         .filter(|list| list.iter().all(|name| is_plain(name, GROUP_BYTES_MAX)))
         .ok_or(Refused::Malformed("groups"))?;

@@ -21,7 +21,8 @@ pub(crate) enum Json {
     List(Vec<Self>),
     Object(Members),
     False,
-    /// `null`, `true`, or a number that is not whole, below zero or too large.
+    Null,
+    /// `true`, or a number that is not whole, below zero or too large.
     Other,
 }
 
@@ -121,7 +122,7 @@ impl<'de> Visitor<'de> for Reader {
     }
 
     fn visit_unit<E>(self) -> Result<Json, E> {
-        Ok(Json::Other)
+        Ok(Json::Null)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Json, A::Error> {

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 const REDACTED: &str = "[redacted]";
 /// The beginnings of keys and tokens: those of Caxton, and JSON Web Tokens.
-const SECRETS: [&str; 9] = [
-    "cxk1_", "cxs1_", "cxj1.", "cxt1.", "cxp1.", "cxis1.", "cxik1_", "cxhs1.", "eyJ",
+const SECRETS: [&str; 10] = [
+    "cxk1_", "cxs1_", "cxj1.", "cxe1.", "cxt1.", "cxp1.", "cxis1.", "cxik1_", "cxhs1.", "eyJ",
 ];
 /// Fields that are never collected: contents, variables, and the lines of the audit log, which repeat its other fields.
 const PRIVATE: [&str; 4] = ["content", "content_base64", "environment", "line"];

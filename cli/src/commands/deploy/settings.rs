@@ -12,6 +12,7 @@ use caxton_api::{
 use caxton_capabilities::{Address, Environment, environment::is_variable};
 
 use super::{env_file, project_file::ProjectFile};
+use crate::commands::App;
 use crate::{
     args::{Deploy, SettingFlags, TypedVariable},
     client::{Client, Request},
@@ -84,11 +85,15 @@ impl Overrides {
     ///
     /// # Errors
     /// As [`resolved`].
-    pub(crate) async fn with_limits(mut self, client: &Client) -> Result<Self, CliError> {
+    pub(crate) async fn with_limits(
+        mut self,
+        app: &App,
+        client: &Client,
+    ) -> Result<Self, CliError> {
         let mut written = self.flags.limits.clone();
         let memory = self.flags.memory.clone();
         written.extend(memory.map(|size| ("memory".to_owned(), size)));
-        self.limits = resolved(client, &written).await?;
+        self.limits = resolved(app, client, &written).await?;
         Ok(self)
     }
 
@@ -164,13 +169,17 @@ fn replaced(before: Option<Vec<String>>, flags: &[String]) -> Option<Vec<String>
 
 /// Converts limits as written to the units of the node.
 async fn resolved(
+    app: &App,
     client: &Client,
     written: &[(String, String)],
 ) -> Result<BTreeMap<String, u64>, CliError> {
     if written.is_empty() {
         return Ok(BTreeMap::new());
     }
-    limits::resolve(&known_limits(client).await?, written)
+    let known = known_limits(client).await?;
+    let resolved = limits::resolve(&known, written)?;
+    limits::without_unit(&known, written).for_each(|warning| app.terminal.hint(&warning));
+    Ok(resolved)
 }
 
 /// The settings of a project, with those that flags change.
@@ -178,12 +187,13 @@ async fn resolved(
 /// # Errors
 /// A limit is not valid, or there are too many variables.
 pub(super) async fn of_project(
+    app: &App,
     client: &Client,
     file: &ProjectFile,
     overrides: &Overrides,
 ) -> Result<Deployment, CliError> {
     overrides.apply(Deployment {
-        limits: resolved(client, &file.limits).await?,
+        limits: resolved(app, client, &file.limits).await?,
         protocols: file.protocols.clone(),
         services: file.services.clone(),
         rights: file.rights.clone(),

@@ -35,7 +35,7 @@ async fn designer_grants_models_and_urls_but_no_secrets() -> Result<()> {
         "caxton --api-key-file pam.key agent rollback one",
         "right `secret default#key`",
     )?;
-    site.sh("caxton agent rollback one; caxton --api-key-file pam.key agent rollback one --to 2")?;
+    site.sh("caxton agent rollback one --grant; caxton --api-key-file pam.key agent rollback one --to 2")?;
     site.refuses(
         "caxton --api-key-file dan.key secret grant key --to of-dan",
         "not permitted",

@@ -382,6 +382,9 @@ pub struct Rollback {
     /// Permit a version with another format of keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Permit rights that the current version lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub grant: bool,
 }
 
 /// Where an agent may run once it is no longer pinned.

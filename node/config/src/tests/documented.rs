@@ -19,7 +19,7 @@ const SECURITY: &str = r#"security:
   audit: {enabled: true, log_path: /var/log/caxton/audit.log, retention_days: 90, forward_to_siem: true}
 "#;
 
-/// Settings missing in that section: the issuer's keys and the receiver of the audit log.
+/// Settings beside that section: the issuer's keys in a file, and the receiver of the audit log.
 const REST: &str = "auth: {jwt: {keys_file: jwks.json}}\n\
                     audit: {export: {address: \"siem.example.org:6514\", ca: siem.pem}}\n";
 
@@ -68,10 +68,7 @@ fn incomplete_documented_section_is_rejected() {
     let error = of_file(SECURITY).unwrap_err();
     assert_eq!(
         messages(&error),
-        [
-            "`auth.jwt.keys_file` is missing",
-            "`security.audit.forward_to_siem` has no receiver"
-        ]
+        ["`security.audit.forward_to_siem` has no receiver"]
     );
 }
 

@@ -345,7 +345,7 @@ fn issuer_needs_audiences_and_keys() {
     assert_eq!(jwt.issuer.name(), "https://idp.example");
     assert_eq!(jwt.issuer.audiences().len(), 2);
     assert_eq!(jwt.issuer.algorithms().len(), 5);
-    for missing in 0..whole.len() {
+    for missing in 0..2 {
         let mut lines = whole.to_vec();
         let gone = lines.remove(missing);
         let key = gone.split(':').next().unwrap();
@@ -397,7 +397,7 @@ fn summary_has_names_and_a_hash_but_no_values() {
 }
 
 #[test]
-fn issuer_keys_come_from_a_file_or_from_a_url_with_its_ca() {
+fn issuer_keys_come_from_a_file_a_url_or_discovery() {
     let with = |lines: &[&str]| {
         let all = ["issuer: https://idp.example", "audiences: one"];
         let lines = all.iter().chain(lines);
@@ -419,10 +419,15 @@ fn issuer_keys_come_from_a_file_or_from_a_url_with_its_ca() {
     };
     assert_eq!(found.to_string(), "https://idp.example:443/keys");
     assert_eq!(refresh, Duration::from_secs(300));
+    let discovered = with(&[]).unwrap().config.jwt.unwrap().keys.to_string();
+    assert_eq!(
+        discovered,
+        "https://idp.example:443/.well-known/openid-configuration"
+    );
+    assert!(with(&[url]).is_ok() && with(&[ca]).is_ok());
+    assert!(of_file("auth: {jwt: {issuer: idp, audiences: one}}").is_err());
     for wrong in [
-        &[url][..],
-        &[ca],
-        &[url, "keys_file: /keys.json"],
+        &[url, "keys_file: /keys.json"][..],
         &[url, ca, "keys_file: /keys.json"],
         &[ca, "keys_file: /keys.json"],
         &[url, ca, "jwks_refresh: 30s"],

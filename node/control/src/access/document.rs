@@ -7,12 +7,12 @@
 //! - `groups`: the groups of agents
 //! - `policies`: policy documents
 //! - `revocations`: revoked tokens, agents and versions
+//! - `room`: the size of the document
 //! - `secrets`: sealed secrets, their bindings and grants
 //! - `external`: models, servers of tools and webhooks
 //! - `standing`: the form that decisions are based on
 //!
-//! A change is applied as a whole or not at all. Every list is bounded, because the document travels between nodes in
-//! the signed cluster state, which has at most 4 MiB. A change that would exceed that is refused.
+//! A change is applied as a whole or not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +25,7 @@ mod logins;
 mod operators;
 mod policies;
 mod revocations;
+mod room;
 mod secrets;
 mod standing;
 mod tenants;
@@ -74,6 +75,13 @@ pub struct Access {
     /// The groups of each agent that has any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<Address, BTreeSet<Name>>,
+    /// How often all sessions of the console were ended. A session ends when this changes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub sign_outs: u64,
+}
+
+const fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// The change was refused. The document is unchanged.

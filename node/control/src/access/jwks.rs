@@ -1,6 +1,6 @@
-//! Fetches the key set of an issuer of JSON Web Tokens over HTTPS from the configured address: one request on a
-//! connection of its own, HTTP/1.1, bounded in bytes and time, without redirects or a proxy. A token cannot influence
-//! the address.
+//! Fetches the key set of an issuer of JSON Web Tokens over HTTPS, from the configured address or the one that the
+//! issuer's configuration names: each request on a connection of its own, HTTP/1.1, bounded in bytes and time, without
+//! redirects or a proxy. A token cannot influence the address.
 //!
 //! A background task fetches, so no request waits for it: every `auth.jwt.jwks_refresh`, and when a token names an
 //! unknown key, but at most once in 30 seconds.
@@ -9,7 +9,7 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use caxton_actors::ports::unix_ms;
-use caxton_config::JwksUrl;
+use caxton_config::{JwksUrl, JwtKeys};
 use caxton_jwt::KEY_SET_BYTES_MAX;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Empty, Limited};
@@ -24,7 +24,7 @@ use tokio::{
 use super::jwt::Logins;
 use crate::{
     environment::Environment,
-    tls_client::{ConnectorError, connector},
+    tls_client::{ConnectorError, connector, system_connector},
 };
 
 /// Timeout of one fetch.
@@ -40,6 +40,10 @@ const HEADERS_MAX: usize = 64;
 pub(crate) enum FetchError {
     #[error("`{path}`: {why}")]
     Ca { path: PathBuf, why: ConnectorError },
+    #[error(transparent)]
+    SystemCa(ConnectorError),
+    #[error("the issuer's configuration is not usable: {0}")]
+    Discovery(&'static str),
     #[error("the host name is not valid: {0}")]
     Host(#[from] InvalidDnsNameError),
     #[error("the host cannot be reached or is not trusted: {0}")]
@@ -60,32 +64,45 @@ pub(crate) enum FetchError {
 #[derive(Debug)]
 struct KeySetSource<'a> {
     url: &'a JwksUrl,
-    /// PEM file with the CA certificates. It is read for each fetch, so it can be replaced.
-    ca: &'a PathBuf,
+    /// The issuer, if `url` is that of its configuration.
+    discovers: Option<&'a str>,
+    /// PEM file with the CA certificates; none: those of the system. It is read for each fetch, so it can be replaced.
+    ca: Option<&'a PathBuf>,
     timeout_after: Duration,
 }
 
 impl KeySetSource<'_> {
     async fn fetch(&self) -> Result<Bytes, FetchError> {
-        let fetched = timeout(self.timeout_after, self.exchange()).await;
+        let body = self.get(self.url).await?;
+        match self.discovers {
+            Some(issuer) => self.get(&key_set_url(&body, issuer)?).await,
+            None => Ok(body),
+        }
+    }
+
+    async fn get(&self, url: &JwksUrl) -> Result<Bytes, FetchError> {
+        let fetched = timeout(self.timeout_after, self.exchange(url)).await;
         fetched.unwrap_or(Err(FetchError::Slow))
     }
 
-    async fn exchange(&self) -> Result<Bytes, FetchError> {
-        let tls = connector(self.ca).map_err(|why| FetchError::Ca {
-            path: self.ca.clone(),
-            why,
-        })?;
-        let name = ServerName::try_from(self.url.host.clone())?;
-        let socket = TcpStream::connect((self.url.host.as_str(), self.url.port)).await?;
+    async fn exchange(&self, url: &JwksUrl) -> Result<Bytes, FetchError> {
+        let tls = match self.ca {
+            Some(ca) => connector(ca).map_err(|why| FetchError::Ca {
+                path: ca.clone(),
+                why,
+            })?,
+            None => system_connector().map_err(FetchError::SystemCa)?,
+        };
+        let name = ServerName::try_from(url.host.clone())?;
+        let socket = TcpStream::connect((url.host.as_str(), url.port)).await?;
         let stream = tls.connect(name, socket).await?;
         let (mut sender, connection) = http1::Builder::new()
             .max_buf_size(HEAD_BYTES_MAX)
             .max_headers(HEADERS_MAX)
             .handshake(TokioIo::new(stream))
             .await?;
-        let request = Request::get(&self.url.path)
-            .header(header::HOST, self.url.authority())
+        let request = Request::get(&url.path)
+            .header(header::HOST, url.authority())
             .header(header::ACCEPT, "application/json")
             .body(Empty::<Bytes>::new())?;
         let response = async {
@@ -106,17 +123,42 @@ impl KeySetSource<'_> {
     }
 }
 
+/// The address of the key set in an issuer's configuration.
+fn key_set_url(configuration: &[u8], issuer: &str) -> Result<JwksUrl, FetchError> {
+    #[derive(serde::Deserialize)]
+    struct Configuration {
+        issuer: String,
+        jwks_uri: String,
+    }
+    let found: Configuration = serde_json::from_slice(configuration)
+        .map_err(|_shape| FetchError::Discovery("it lacks `issuer` or `jwks_uri`"))?;
+    // SECURITY: OpenID Connect Discovery 1.0, section 4.3.
+    if found.issuer != issuer {
+        return Err(FetchError::Discovery("it names another issuer"));
+    }
+    let url = found.jwks_uri.parse();
+    url.map_err(|_form| FetchError::Discovery("`jwks_uri` is no `https` URL"))
+}
+
 /// Fetches the key set periodically; returns at once if the keys come from a file.
 ///
 /// # Cancel safety
 /// May be dropped at any time.
 pub async fn follow(logins: Arc<Logins>, environment: Arc<Environment>) {
-    let Some((url, ca, refresh)) = logins.address() else {
+    let (issuer, keys) = logins.source();
+    let JwtKeys::Url {
+        url,
+        is_discovery,
+        ca,
+        refresh,
+    } = keys
+    else {
         return;
     };
     let source = KeySetSource {
         url,
-        ca,
+        discovers: is_discovery.then_some(issuer),
+        ca: ca.as_ref(),
         timeout_after: FETCH_TIMEOUT,
     };
     loop {

@@ -135,13 +135,9 @@ impl Logins {
         logins
     }
 
-    /// The address of the key set, the CA file for its host and the refresh interval; none if the keys come from a
-    /// file.
-    pub(crate) fn address(&self) -> Option<(&JwksUrl, &PathBuf, Duration)> {
-        match &self.keys {
-            JwtKeys::File(_) => None,
-            JwtKeys::Url { url, ca, refresh } => Some((url, ca, *refresh)),
-        }
+    /// The name of the issuer, and where its keys come from.
+    pub(crate) fn source(&self) -> (&str, &JwtKeys) {
+        (self.issuer.name(), &self.keys)
     }
 
     /// Whether there are keys to verify tokens with, and until when they are valid.

@@ -54,6 +54,7 @@ pub(crate) fn merged(base: &Access, ours: &Access, theirs: &Access) -> Access {
         tools: rows!(tools),
         hooks: rows!(hooks),
         groups: groups(base, ours, theirs),
+        sign_outs: ours.sign_outs.max(theirs.sign_outs),
         frozen: row(&base.frozen, &ours.frozen, &theirs.frozen).clone(),
     };
     keep_displaced_keys(&mut merged, ours);

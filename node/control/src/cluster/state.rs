@@ -24,8 +24,9 @@ use lists::{lacks, supersedes};
 
 /// The context of the signature.
 pub(crate) const CONTEXT: &str = "cluster state";
-/// 4 MiB: a bundle with two roots has 58 KB, a full revocation list 406 KB, 1,024 names 64 KB.
-pub(crate) const STATE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// 4.5 MiB, the largest replicated row: a bundle with two roots has 58 KB, a full revocation list 406 KB, 1,024 names
+/// 64 KB. The rest is for the access document.
+pub(crate) const STATE_BYTES_MAX: usize = (9 << 20) / 2;
 
 /// The signed contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

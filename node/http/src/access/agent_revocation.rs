@@ -1,4 +1,4 @@
-//! The revocation of an agent by its id or name, with the paths and bodies of existing runbooks.
+//! The revocation of an agent or a user by id or name, with the paths and bodies of existing runbooks.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use caxton_api::{
     codes, paths,
     types::{AccessRevocation, Incident, NewAccessRevocation, Problem},
 };
-use caxton_capabilities::{Address, AgentId, PolicyAction, ResourceId};
+use caxton_capabilities::{Address, AgentId, Name, PolicyAction, ResourceId};
 use caxton_control::replicated::{AGENTS, AgentRow};
 
 use super::revocations::{is_in_directory, revoke};
@@ -43,9 +43,11 @@ pub(crate) async fn revoke_agent(
     revoke(State(plane), caller, query, JsonBody(new)).await
 }
 
-/// Revokes an agent: another path for `/agents/{id}/revoke`, which existing runbooks use.
+/// Revokes an operator with all keys, certificates and sessions, or else an agent.
+///
+/// If no operator has the name, this is `/agents/{id}/revoke`. The path also works without its prefix.
 #[utoipa::path(post, path = paths::ADMIN_BLOCK_USER, tag = "access", request_body = Incident,
-    params(("user_id" = String, Path, description = "Id of the agent, `TENANT/AGENT` with the slash as `%2F`, or a name that only one tenant uses"), DryRunQuery),
+    params(("user_id" = String, Path, description = "Name of the operator; or the id of the agent, `TENANT/AGENT` with the slash as `%2F`, or a name that only one tenant uses"), DryRunQuery),
     responses((status = 200, description = "The revocation", body = AccessRevocation),
         (status = 409, description = "Several agents have that name, or the access document is read-only on this node", body = Problem, content_type = "application/problem+json")))]
 pub(crate) async fn block_user(
@@ -55,7 +57,16 @@ pub(crate) async fn block_user(
     query: QueryParams<DryRunQuery>,
     body: JsonBody<Incident, true>,
 ) -> Answer<Outcome<Json<AccessRevocation>>> {
-    revoke_agent(plane, caller, id, query, body).await
+    let name = id.0.parse::<Name>();
+    if !name.is_ok_and(|name| plane.access().operators.contains_key(&name)) {
+        return revoke_agent(plane, caller, id, query, body).await;
+    }
+    let new = NewAccessRevocation {
+        operator: Some(id.0),
+        reason: body.0.reason,
+        ..NewAccessRevocation::default()
+    };
+    revoke(plane, caller, query, JsonBody(new)).await
 }
 
 /// The agent that an address, an id or a name stands for.

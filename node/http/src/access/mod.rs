@@ -13,7 +13,7 @@ pub(super) mod tenants;
 pub(super) mod tokens;
 
 use caxton_actors::ports::unix_ms;
-use caxton_capabilities::{Name, Principal};
+use caxton_capabilities::{Name, Principal, environment::mask};
 use caxton_control::access::document::ChangeRecord;
 
 use super::{
@@ -25,7 +25,7 @@ use super::{
 /// Longest reason, in characters.
 const REASON_CHARS_MAX: usize = 200;
 
-/// The record of a change by the permitted caller: who, when and why.
+/// The record of a change by the permitted caller: who, when and why. Credentials in the reason are masked.
 pub(super) fn change_record(node: &Permitted<'_>, reason: Option<String>) -> Answer<ChangeRecord> {
     let reason = reason.unwrap_or_default();
     let is_line = !reason.chars().any(char::is_control);
@@ -36,7 +36,7 @@ pub(super) fn change_record(node: &Permitted<'_>, reason: Option<String>) -> Ans
     Ok(ChangeRecord {
         by: node.principal().to_string(),
         at_ms: unix_ms(node.environment.now()),
-        reason,
+        reason: mask(&reason),
     })
 }
 

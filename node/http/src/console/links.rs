@@ -14,6 +14,7 @@ use caxton_api::{
 use caxton_console::Credential;
 use zeroize::Zeroizing;
 
+use super::SignOuts;
 use crate::{
     authenticate::key,
     convert::rfc3339_ms,
@@ -61,6 +62,7 @@ pub(crate) async fn create_console_link(
         ..Credential::default()
     };
     presented.and_then(|Extension(presented)| credential.extensions.insert(presented));
+    credential.extensions.insert(SignOuts::now(&plane));
     let now_ms = plane.console.app.environment.expiry_ms();
     let (path, expires_ms) =
         plane

@@ -140,6 +140,7 @@ fn key_of_a_session_creates_no_credentials() {
                 trace: None,
                 forwarded_by: None,
                 is_console: true,
+                is_emergency: false,
             },
         }
     };

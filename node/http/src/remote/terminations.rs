@@ -9,7 +9,7 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
-use caxton_control::access::document::ChangeRecord;
+use caxton_control::access::document::{Access, ChangeRecord};
 use caxton_devices::{Confirmation, Scope};
 use futures_util::future::join;
 use tokio::time::timeout;
@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     access::{change_record, with_reason},
+    action_events::ActionEvent,
     convert::{count, words},
     dry_run::{DryRunQuery, Outcome, planned},
     extract::{Caller, JsonBody, PathParam, QueryParams, name},
@@ -132,7 +133,9 @@ pub(crate) async fn terminate_all_sessions(
     Ok(terminated(sessions, &confirmed))
 }
 
-/// Terminates all sessions: another path for `/sessions/terminate-all`, which existing runbooks use.
+/// Terminates all sessions of devices, and without a tenant also all sessions of the console.
+///
+/// The path also works without its prefix.
 #[utoipa::path(post, path = paths::ADMIN_REVOKE_ALL_SESSIONS, tag = "remote agents", request_body = TerminateAll, params(DryRunQuery),
     responses((status = 200, description = "The sessions have ended", body = Terminated),
         (status = 409, description = "This node is in no cluster", body = Problem, content_type = "application/problem+json"),
@@ -143,6 +146,20 @@ pub(crate) async fn revoke_all_sessions(
     query: QueryParams<DryRunQuery>,
     body: JsonBody<TerminateAll, true>,
 ) -> Answer<Outcome<Json<Terminated>>> {
+    if body.0.tenant.is_none() && !query.0.dry_run {
+        let node = (plane.permit(&caller, PolicyAction::Freeze, ResourceId::Cluster)).await?;
+        let record = change_record(&node, body.0.reason.clone())?;
+        let words = with_reason("all sessions of the console".to_owned(), &record);
+        let event = ActionEvent {
+            words: &words,
+            ..EventType::SessionsTerminated.into()
+        };
+        let change = |access: &mut Access| {
+            access.sign_out_all(&record);
+            Ok(())
+        };
+        node.change(&caller, event, change).await?;
+    }
     terminate_all_sessions(plane, caller, query, body).await
 }
 

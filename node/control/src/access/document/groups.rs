@@ -13,9 +13,6 @@ const GROUPS_MAX: usize = 16;
 const AGENTS_MAX: usize = 20_000;
 /// Size of all memberships in the encoded document: 52 bytes for each of [`AGENTS_MAX`] agents.
 const BYTES_MAX: usize = 1 << 20;
-/// Size of the whole document up to which memberships are added. The signed cluster state has at most 4 MiB, with
-/// certificates and revocation lists, and memberships must not take the room that revocations need.
-const DOCUMENT_BYTES_MAX: usize = 3 << 20;
 
 impl Access {
     /// Replaces the groups of an agent. An empty set removes the agent from all groups.
@@ -58,7 +55,6 @@ impl Access {
         let others = self.groups.iter().filter(|(other, _)| *other != agent);
         let rows = others.chain([(agent, groups)]);
         let bytes = rows.clone().map(|(agent, groups)| row_bytes(agent, groups));
-        let document_bytes = self.encode().len() + row_bytes(agent, groups);
         let limits = [
             ("groups of one agent", groups.len(), GROUPS_MAX),
             ("agents with groups", rows.count(), AGENTS_MAX),
@@ -67,11 +63,6 @@ impl Access {
                 "bytes of group memberships",
                 1 + bytes.sum::<usize>(),
                 BYTES_MAX,
-            ),
-            (
-                "bytes in the access document",
-                document_bytes,
-                DOCUMENT_BYTES_MAX,
             ),
         ];
         match limits.into_iter().find(|(_, used, max)| used > max) {
@@ -172,20 +163,6 @@ mod tests {
         access.groups.insert(agent(refused + 1), groups.clone());
         let left = access.remove_from_group(groups.first().unwrap(), &agent(0));
         assert_eq!(left, Ok(()));
-    }
-
-    #[test]
-    fn memberships_leave_room_for_revocations() {
-        let (mut access, staff) = (Access::default(), name("staff"));
-        access.add_to_group(&staff, &agent(1)).unwrap();
-        access.frozen = Some(ChangeRecord {
-            by: "operator:admin".to_owned(),
-            at_ms: 1,
-            reason: "x".repeat(DOCUMENT_BYTES_MAX),
-        });
-        let added = access.add_to_group(&staff, &agent(2));
-        assert!(is_full(added, DOCUMENT_BYTES_MAX));
-        assert_eq!(access.remove_from_group(&staff, &agent(1)), Ok(()));
     }
 
     #[test]

@@ -39,6 +39,14 @@ impl Access {
         }
     }
 
+    /// Ends the sessions of the console of all operators.
+    pub fn sign_out_all(&mut self, record: &ChangeRecord) {
+        self.sign_outs = self.sign_outs.saturating_add(1);
+        for key in self.keys.values_mut().filter(|key| key.login.is_some()) {
+            key.revoked.get_or_insert_with(|| record.clone());
+        }
+    }
+
     /// The password of an operator, to count attempts.
     pub fn password_mut(&mut self, name: &Name) -> Result<&mut PasswordRow, ChangeError> {
         let password = self

@@ -2,17 +2,11 @@
 
 use caxton_capabilities::{Address, TokenId};
 
-use super::{Access, ChangeError, ChangeRecord, bounded, unknown};
-
-/// For each kind of revocation.
-const REVOKED_MAX: usize = 8_192;
+use super::{Access, ChangeError, ChangeRecord, unknown};
 
 impl Access {
     /// Revokes a capability token and all tokens derived from it.
     pub fn revoke_token(&mut self, id: TokenId, record: ChangeRecord) -> Result<(), ChangeError> {
-        if !self.tokens.contains_key(&id) {
-            bounded(&self.tokens, "revoked tokens", REVOKED_MAX)?;
-        }
         self.tokens.entry(id).or_insert(record);
         Ok(())
     }
@@ -23,9 +17,6 @@ impl Access {
         agent: &Address,
         record: ChangeRecord,
     ) -> Result<(), ChangeError> {
-        if !self.agents.contains_key(agent) {
-            bounded(&self.agents, "revoked agents", REVOKED_MAX)?;
-        }
         self.agents.entry(agent.clone()).or_insert(record);
         Ok(())
     }
@@ -45,9 +36,6 @@ impl Access {
         record: ChangeRecord,
     ) -> Result<(), ChangeError> {
         let key = format!("{agent}@{number}");
-        if !self.deployments.contains_key(&key) {
-            bounded(&self.deployments, "revoked deployments", REVOKED_MAX)?;
-        }
         self.deployments.entry(key).or_insert(record);
         Ok(())
     }

@@ -81,7 +81,8 @@ impl Server {
     fn source<'a>(&'a self, ca: &'a PathBuf) -> KeySetSource<'a> {
         KeySetSource {
             url: &self.url,
-            ca,
+            discovers: None,
+            ca: Some(ca),
             // Builds on the same machine slow the tests down.
             timeout_after: 12 * FETCH_TIMEOUT,
         }
@@ -93,7 +94,8 @@ impl Server {
         let issuer = Issuer::try_new("https://idp.example".into(), audiences, algorithms);
         let keys = JwtKeys::Url {
             url: self.url.clone(),
-            ca: self.ca(),
+            is_discovery: false,
+            ca: Some(self.ca()),
             refresh: Duration::from_secs(600),
         };
         Logins::open(Jwt {
@@ -262,4 +264,32 @@ async fn only_a_jwt_with_an_unknown_key_triggers_a_fetch() {
     }
     assert!(is_wanted().await);
     assert!(!is_wanted().await, "a flood asks once");
+}
+
+#[tokio::test]
+async fn keys_are_discovered_only_in_the_configuration_of_the_same_issuer() {
+    let server = Server::start().await;
+    let (ca, keys) = (server.ca(), server.url.to_string());
+    let source = KeySetSource {
+        discovers: Some("https://idp.example"),
+        ..server.source(&ca)
+    };
+    let publish = async |issuer: &str, keys: &str| {
+        let configuration = format!(r#"{{"issuer": "{issuer}", "jwks_uri": "{keys}", "x": 1}}"#);
+        server.answers.send(ok(&configuration)).await.unwrap();
+    };
+    for (issuer, keys) in [
+        ("https://other.example", keys.as_str()),
+        ("https://idp.example", &keys.replace("https", "http")),
+    ] {
+        publish(issuer, keys).await;
+        let refused = source.fetch().await;
+        assert!(
+            matches!(refused, Err(FetchError::Discovery(_))),
+            "{refused:?}"
+        );
+    }
+    publish("https://idp.example", &keys).await;
+    server.answers.send(ok("the keys")).await.unwrap();
+    assert_eq!(source.fetch().await.unwrap(), "the keys");
 }

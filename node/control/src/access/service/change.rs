@@ -121,6 +121,7 @@ impl AccessService {
         let before = self.in_force();
         let mut next = Access::clone(&before.access);
         change(&mut next)?;
+        next.fit(&before.access)?;
         if next.policies != before.access.policies {
             self.check_policies(by, &next).await?;
         }
@@ -143,6 +144,7 @@ impl AccessService {
         if next == *before.access {
             return Ok((answer, None));
         }
+        next.fit(&before.access)?;
         next.epoch = unix_ms(self.parts.environment.now()).max(before.access.epoch + 1);
         let new_policies = if next.policies == before.access.policies {
             None

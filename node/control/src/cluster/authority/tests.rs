@@ -57,7 +57,7 @@ async fn next_leader_continues_with_everything_that_was_committed() {
     let former = authority(placement.clone()).await;
     let ca = former.ca().unwrap();
     let token = ca.token_create(DAY, 1, "admin").await.unwrap().token;
-    ca.rotate(Rotation::Intermediate).await.unwrap();
+    ca.rotate(Rotation::Intermediate, async {}).await.unwrap();
     let request = CertificateRequest::of_own(&P384Key::generate().unwrap());
     let chain = ca.issue_operator(request, "ann".to_owned(), DAY).await;
     let serial = Serial::of(&chain.unwrap()[0]).unwrap().to_string();
@@ -73,7 +73,7 @@ async fn next_leader_continues_with_everything_that_was_committed() {
         1,
         "it knows the certificates of the former CA"
     );
-    next.rotate(Rotation::Retire).await.unwrap();
+    next.rotate(Rotation::Retire, async {}).await.unwrap();
 
     // The former leader has not noticed the election.
     assert!(ca.token_revoke(token.id()).await.is_err());

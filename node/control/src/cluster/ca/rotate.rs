@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    fmt,
     sync::{MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
@@ -38,6 +39,27 @@ pub enum Rotation {
     Retire,
 }
 
+impl Rotation {
+    /// The type of its audit event.
+    pub const fn event_type(&self) -> EventType {
+        match self {
+            Self::Intermediate | Self::Root | Self::Emergency(_) => EventType::CertificateRotated,
+            Self::Retire => EventType::CertificateRevoked,
+        }
+    }
+}
+
+impl fmt::Display for Rotation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Intermediate => f.write_str("new intermediate"),
+            Self::Root => f.write_str("new root"),
+            Self::Emergency(reason) => write!(f, "emergency, reason: {reason}"),
+            Self::Retire => f.write_str("older authorities retired"),
+        }
+    }
+}
+
 /// How long a rotation has been in progress, as far as this process knows.
 #[derive(Debug, Default)]
 pub(super) struct RotationProgress {
@@ -47,17 +69,15 @@ pub(super) struct RotationProgress {
 }
 
 impl Ca {
-    /// Starts a rotation and publishes it.
-    pub async fn rotate(&self, rotation: Rotation) -> Result<CaReport, CaServiceError> {
+    /// Starts a rotation and publishes it. `record` runs in between: the rotation takes effect even if publishing fails.
+    pub async fn rotate(
+        &self,
+        rotation: Rotation,
+        record: impl Future<Output = ()>,
+    ) -> Result<CaReport, CaServiceError> {
         self.check_clock()?;
         let roster = self.roster.lock().await;
-        let (shown, removed) = (format!("{rotation:?}"), roster.names(true));
-        let kind = match &rotation {
-            Rotation::Intermediate | Rotation::Root | Rotation::Emergency(_) => {
-                EventType::CertificateRotated
-            }
-            Rotation::Retire => EventType::CertificateRevoked,
-        };
+        let (shown, removed) = (rotation.to_string(), roster.names(true));
         let report = self
             .work(move |folder, now| {
                 match rotation {
@@ -70,8 +90,8 @@ impl Ca {
             })
             .await?;
         *self.progress() = RotationProgress::default();
+        record.await;
         self.publish_state(&roster).await?;
-        self.record_event(kind, "rotate", AUTHORITY, &shown);
         tracing::warn!(
             rotation = shown,
             "the cluster's certificate authority was changed"

@@ -134,9 +134,9 @@ async fn restored_ca_retires_the_root_that_members_have_retired() {
     let founder = Founder::new(data.path(), "acme.example", "node-1");
     found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
     let ca = open(data.path(), Vec::new()).await;
-    ca.rotate(Rotation::Root).await.unwrap();
+    ca.rotate(Rotation::Root, async {}).await.unwrap();
     copy(data.path(), backup.path());
-    ca.rotate(Rotation::Retire).await.unwrap();
+    ca.rotate(Rotation::Retire, async {}).await.unwrap();
     let later = ca.published().bytes.clone();
     let restored = open(backup.path(), vec![later.clone()]).await;
     let (published, now) = (restored.published(), Environment::new().now());
