@@ -48,6 +48,8 @@ pub enum Step {
     ExpectNoneDown(usize, usize),
     /// Waits until a machine reports this cluster state: `healthy`, `degraded`, `minority` or `isolated`.
     ExpectState(usize, &'static str),
+    /// Polls a machine this many times: every partition must have a leader.
+    ExpectLeaders(usize, usize),
     /// Runs an operator's command on a machine, which must succeed.
     Run(usize, Vec<&'static str>),
 }
@@ -370,6 +372,13 @@ impl Cluster {
                 }
                 anyhow::bail!("{} reports {status}", name(*machine));
             }
+            Step::ExpectLeaders(machine, looks) => polls().take(*looks).try_for_each(|()| {
+                let status = self.json(*machine, &["cluster", "status"])?;
+                let leaderless = status.get("partitions_without_leader");
+                let leaderless = leaderless.and_then(Value::as_array).map_or(0, Vec::len);
+                ensure!(leaderless == 0, "{} reports {status}", name(*machine));
+                Ok(())
+            }),
             Step::Run(machine, words) => self.run(*machine, words).map(|_outcome| ()),
         }
     }

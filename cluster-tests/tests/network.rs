@@ -13,8 +13,8 @@ use caxton_cluster_tests::{
     scenario::{
         SLOW, Scenario,
         Step::{
-            ExpectMembers, ExpectNoneDown, ExpectState, Faults, Kill, Pause, Resume, Run,
-            ShiftClock, Start,
+            ExpectLeaders, ExpectMembers, ExpectNoneDown, ExpectState, Faults, Kill, Pause, Resume,
+            Run, ShiftClock, Start,
         },
     },
 };
@@ -107,6 +107,31 @@ fn lossy_slow_and_one_way_links_mark_no_member_down() -> Result<()> {
     ];
     play(
         "loss, duplicates, delay with reordering, a one-way cut",
+        3,
+        steps,
+    )
+}
+
+#[test]
+fn cluster_works_at_a_round_trip_of_300_ms() -> Result<()> {
+    let latency = Latency {
+        ms: 150,
+        jitter_ms: 0,
+    };
+    let send = "message send --to echo --content x --wait --idempotency-key one";
+    let mut steps = vec![
+        ExpectState(0, "healthy"),
+        Run(0, vec!["agent", "deploy", "demo:echo"]),
+        ExpectState(0, "healthy"),
+    ];
+    steps.extend((0..3).map(|machine| Faults(machine, vec![NetworkFault::Delay(latency)])));
+    steps.extend([
+        ExpectLeaders(0, 20),
+        Run(0, vec!["operator", "set", "ada", "--role", "viewer"]),
+        Run(0, send.split(' ').collect()),
+    ]);
+    play(
+        "heartbeats that are answered after the next is due",
         3,
         steps,
     )

@@ -61,8 +61,8 @@ use crate::{
     naming::named,
     open_store::open_store,
     parts::{
-        StartNodeError, access_service, agents_max, compiler, data_folder, engine, history,
-        identity, listen, mesh_socket, prepare_clock, store_options, workers,
+        StartNodeError, access_service, agents_max, compiler, data_folder, engine, guard_upgrade,
+        history, identity, listen, mesh_socket, prepare_clock, store_options, workers,
     },
     ready::{Ready, ready},
     remote::Remote,
@@ -103,11 +103,13 @@ impl Node {
         drop(early);
         let folder = data_folder(&config, &environment)?;
         let scratch = config.node.ephemeral.then(|| Scratch::new(&folder));
+        guard_upgrade(&config, &folder, &environment).await?;
         let vault = encryption::begin(&config.encryption, &folder, environment.now())?;
         clocks::watch::restore(&folder, &environment);
 
         let store = open_store(&folder, store_options(&config), &environment).await?;
         let store = Arc::new(store);
+        cluster::upgrade::record(&folder);
         remove_drafts(&folder);
         let orphans = store.bury_orphans(unix_ms(environment.now())).await;
         if let Ok(agents @ 1..) = orphans {

@@ -23,6 +23,7 @@ use caxton_control::{
         provided_certificate,
         socket::MeshSocket,
         start::StartClusterError,
+        upgrade::{self, UpgradeError},
     },
     environment::Environment,
     identity::{Identity, IdentityError},
@@ -123,6 +124,9 @@ pub enum StartNodeError {
     /// The disk is too full to join a cluster.
     #[error("no space left on the data disk: a node needs {} in `{}` to join a cluster", show_bytes(DISK_FULL_BYTES), .0.display())]
     NoRoom(PathBuf),
+    /// The cluster still runs an earlier version.
+    #[error(transparent)]
+    Upgrade(#[from] UpgradeError),
     /// The node did not join the cluster.
     #[error(transparent)]
     Join(#[from] JoinClusterError),
@@ -197,6 +201,20 @@ pub(crate) fn data_folder(
             source,
         })?;
     Ok(folder)
+}
+
+/// Refuses to use a data folder for the first time while members of its cluster run an earlier version. Nothing may write
+/// to the folder before this.
+pub(crate) async fn guard_upgrade(
+    config: &Config,
+    folder: &Path,
+    environment: &Environment,
+) -> Result<(), StartNodeError> {
+    if upgrade::is_done(folder) {
+        return Ok(());
+    }
+    let _unlocked = crate::encryption::unlock(&config.encryption, folder)?;
+    Ok(upgrade::check(config, folder, environment.now()).await?)
 }
 
 /// Loads the traces and logs of earlier processes, and continues their files.

@@ -56,6 +56,7 @@ mod stream;
 mod terminal;
 mod timers;
 mod topics;
+mod upgrade;
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, NodeProcess, operator::Operator};

@@ -38,7 +38,6 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("node/egress", &["caxton-capabilities"]),
     ("node/consensus", &["caxton-files", "caxton-store"]),
-    ("node/consensus/histogram", &[]),
     (
         "node/control",
         &[

@@ -72,13 +72,14 @@ pub(crate) fn config(
         max_in_snapshot_log_to_keep: 0,
         // A member that returns from a network split would otherwise depose a working leader.
         enable_pre_vote: Some(true),
-        // SAFETY of data: a restarted leader would lead again in its old term and give the ids of entries that it lost,
-        // but that may be committed elsewhere, to new ones.
+        // A restarted leader would ask for an election at once, before the lease that it has granted is over.
         enable_leader_restore: Some(false),
         // A follower whose log became shorter has lost its disk. Accepting it under its old id loses entries. `Instance` has an exception.
         allow_log_reversion: Some(false),
-        // `Instance` turns the clock on when a second member comes: a group of one costs nothing while idle.
+        // `Group` turns both timers on when a second member comes: a group of one costs nothing while idle. A `Replica`
+        // never does, because the node's clock decides about its heartbeats and elections.
         enable_tick: false,
+        enable_elect: false,
         ..Config::default()
     };
     config.validate()
@@ -95,6 +96,7 @@ mod tests {
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.allow_log_reversion, Some(false));
         assert_eq!(config.enable_pre_vote, Some(true));
+        assert!(!config.enable_elect && !config.enable_tick);
         assert_eq!(config.snapshot_policy, SnapshotPolicy::Never);
         assert!(config.install_snapshot_timeout >= 60_000);
     }

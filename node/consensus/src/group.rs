@@ -394,6 +394,7 @@ impl Inner {
             let needs_clock = status.needs_clock(self.parts.settings.id);
             if needs_clock != has_clock {
                 instance.raft.runtime_config().tick(needs_clock);
+                instance.raft.runtime_config().elect(needs_clock);
                 has_clock = needs_clock;
             }
             // Heartbeats change nothing on a follower, so they wake no task.

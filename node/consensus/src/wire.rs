@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::engine::{Engine, LogId, Proposal, SnapshotMeta, Vote};
 
-/// Raised with each change of these types, the engine's included. Members of different versions refuse each other.
+/// The first byte. A change of these types, the engine's included, needs a new version of the cluster.
 const VERSION: u8 = 1;
 
 /// An entry is at most 4 MiB, and a request has one entry or 1 MiB of them.

@@ -205,7 +205,8 @@ pub(crate) fn client_hello(bytes: &[u8]) -> bool {
     );
     let protocol = server.alpn_protocol();
     assert!(
-        protocol.is_none_or(|protocol| protocol == ALPN_MESH || protocol == ALPN_JOIN),
+        protocol
+            .is_none_or(|protocol| [ALPN_MESH, ALPN_JOIN, tls::ALPN_JOIN_0_1].contains(&protocol)),
         "{protocol:?}"
     );
     true

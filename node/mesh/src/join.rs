@@ -17,7 +17,7 @@ mod token;
 
 use std::time::Duration;
 
-pub use client::{Entrance, JoinError, join, refresh, renew};
+pub use client::{Entrance, JoinError, earlier_members, join, refresh, renew};
 pub(crate) use messages::JoinServiceRequest;
 pub use messages::{Admitted, JoinAnswer, JoinRequest, Renewal};
 pub use service::Door;

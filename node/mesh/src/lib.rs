@@ -10,6 +10,7 @@
 //! - `handoff`: keeps the tasks that a message passes on one thread
 //! - `join`: becoming a member with a token
 //! - `membership`: who is a member and alive: gossip raises suspicion, SWIM decides
+//! - `version`: which releases work in one cluster
 //! - `trust`: roots and revocations, replaced at run time
 //! - `address`: forms of an address, and the order in which several are tried
 //! - `vitals`, `watch`: this process as others see it; counters and logs
@@ -40,6 +41,7 @@ mod test_authority;
 mod testing;
 mod transport;
 mod trust;
+mod version;
 mod vitals;
 mod watch;
 

@@ -14,7 +14,7 @@ use crate::{
     membership::{Facts, Membership, SharedView, has_room},
     transport::{
         endpoint::{self, Net},
-        frame::{Hello, Reply, Request, VERSION},
+        frame::{Hello, Reply, Request},
         refusal::shown,
         tls::Expected,
     },
@@ -95,7 +95,7 @@ impl Mesh {
     pub fn start(config: MeshConfig) -> Result<Self, OpenMeshError> {
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let hello = Hello {
-            version: VERSION,
+            version: crate::version::VERSION,
             cluster: cluster_id(&config.cluster),
             generation: config.generation,
             boot: config.boot,

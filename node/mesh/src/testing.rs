@@ -21,7 +21,7 @@ use crate::{
     test_authority::new_authority,
     transport::{
         endpoint::{Inlets, Net, Parts},
-        frame::{Hello, VERSION},
+        frame::Hello,
     },
     vitals::Vitals,
 };
@@ -160,7 +160,7 @@ pub(crate) fn hello(generation: u64) -> Hello {
     let mut boot = [0; 16];
     aws_lc_rs::rand::fill(&mut boot).unwrap();
     Hello {
-        version: VERSION,
+        version: crate::version::VERSION,
         cluster: [1; 32],
         generation,
         boot,

@@ -115,7 +115,7 @@ fn config() -> Result<Config, OpenReplicaError> {
         // Only `Replica::purge` knows what the store has saved.
         max_in_snapshot_log_to_keep: u64::MAX,
         // A member that returns is tried again soon, because the group may have no majority without it.
-        backoff: "100ms".to_owned(),
+        backoff: Some("100ms".to_owned()),
         ..config
     })
 }

@@ -342,7 +342,7 @@ impl Membership {
     }
 
     /// The node's credentials in the mesh.
-    pub(crate) fn credentials(&self) -> Result<Credentials, IdentityError> {
+    pub fn credentials(&self) -> Result<Credentials, IdentityError> {
         let chain = self.state.bundle.chain_to_send(&self.mesh_chain);
         Credentials::new(chain, &self.keys.mesh)
             .map_err(|error| IdentityError::Issue(error.to_string()))

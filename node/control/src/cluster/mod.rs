@@ -18,6 +18,7 @@
 //! - `clock_difference`: how far the clock of a member is ahead
 //! - `addresses`: the addresses of other members; `socket`: this node's own
 //! - `drain`: the drain mode; `readiness`: the health checks that fail on a member
+//! - `upgrade`: the first start of this version on a data folder
 //! - `start`: opens the mesh; `leave`: leaves the cluster for good
 //! - `context`: the services that background tasks use
 //! - `maintenance`: the background tasks of a member; `renew`: renews the node's certificates; `api_addresses`: keeps
@@ -61,6 +62,7 @@ pub mod state_sync;
 mod state_transfer;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod upgrade;
 
 /// Decodes a message from a member. A later version may add fields at the end, which are ignored (docs/internals/formats/wire.md, section
 /// 4).

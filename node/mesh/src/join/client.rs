@@ -29,6 +29,8 @@ use crate::{
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Members asked at the same time: each costs a socket and a post-quantum handshake.
 const REFRESHES_MAX: usize = 8;
+/// The same for the question for the version, which mostly goes to stopped nodes.
+const VERSION_PROBES_MAX: usize = 64;
 /// Redirections that are followed: from a member to one with the CA.
 const ELSEWHERE_MAX: usize = 8;
 
@@ -49,6 +51,11 @@ pub enum JoinError {
         /// Why it is not of the cluster.
         refusal: Refusal,
     },
+    /// The member runs a release that does not work with this one. Nothing was sent.
+    #[error(
+        "{0} runs Caxton 0.1, which does not work in one cluster with this version: upgrade the cluster first"
+    )]
+    EarlierVersion(SocketAddr),
     /// The cluster refused the request.
     #[error("{address} refused: {reason}")]
     Refused {
@@ -245,15 +252,40 @@ async fn reach(
     let nobody = Arc::new(Trust::new(Vec::new()));
     let expected = Expected::UnderRoot(root);
     let crypto = tls::client(None, &nobody, expected, Arc::clone(&verdict));
-    connect(&endpoint, address, crypto)
-        .await
-        .map_err(|error| match verdict.get() {
-            Some(refusal) => AskError::Final(JoinError::OtherCluster {
-                address,
-                refusal: refusal.clone(),
-            }),
-            None => AskError::Silent(error.to_string().into()),
-        })
+    let connection =
+        connect(&endpoint, address, crypto)
+            .await
+            .map_err(|error| match verdict.get() {
+                Some(refusal) => AskError::Final(JoinError::OtherCluster {
+                    address,
+                    refusal: refusal.clone(),
+                }),
+                None => AskError::Silent(error.to_string().into()),
+            })?;
+    if tls::protocol(&connection).as_deref() == Some(tls::ALPN_JOIN_0_1) {
+        connection.close(VarInt::from_u32(0), b"");
+        return Err(AskError::Final(JoinError::EarlierVersion(address)));
+    }
+    Ok(connection)
+}
+
+/// The addresses among `seeds` at which a member runs Caxton 0.1. Its chain must be under one of `roots`. Addresses that
+/// do not answer delay the result by seconds.
+pub async fn earlier_members(seeds: &[SocketAddr], roots: &[[u8; 32]]) -> Vec<SocketAddr> {
+    let ask = async |seed: SocketAddr| {
+        for root in roots {
+            match timeout(REFRESH_TIMEOUT, reach(seed, None, *root)).await {
+                Ok(Err(AskError::Final(JoinError::EarlierVersion(_)))) => return Some(seed),
+                Ok(Err(AskError::Final(_other_root))) => {}
+                Ok(Ok(_) | Err(AskError::Silent(_))) | Err(_) => break,
+            }
+        }
+        None
+    };
+    let asked = stream::iter(seeds.to_vec())
+        .map(ask)
+        .buffered(VERSION_PROBES_MAX);
+    asked.filter_map(std::future::ready).collect().await
 }
 
 /// Sends one request and reads its answer, or returns why there is none.

@@ -9,10 +9,7 @@ use std::{
 };
 
 use caxton_pki::{CertificateSummary, Purpose};
-use quinn::{
-    AsyncUdpSocket, Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, VarInt,
-    crypto::rustls::HandshakeData,
-};
+use quinn::{AsyncUdpSocket, Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, VarInt};
 use tokio::{
     sync::{Semaphore, mpsc, watch},
     time::{Instant, timeout},
@@ -26,7 +23,7 @@ use super::{
     refusal::{Refusal, shown},
     serve, settings,
     table::Table,
-    tls::{self, ALPN_JOIN, ALPN_MESH, CertificateFinding, Own},
+    tls::{self, ALPN_JOIN, ALPN_JOIN_0_1, ALPN_MESH, CertificateFinding, Own},
 };
 use crate::{
     Credentials, PeerName, Service,
@@ -261,11 +258,7 @@ impl Net {
                 return;
             }
         };
-        let protocol = connection
-            .handshake_data()
-            .and_then(|data| data.downcast::<HandshakeData>().ok())
-            .and_then(|data| data.protocol);
-        match (protocol.as_deref(), &self.door) {
+        match (tls::protocol(&connection).as_deref(), &self.door) {
             (Some(ALPN_MESH), _) => {
                 let limit = settings::GREETING_TIMEOUT + settings::CLONE_PROBE_TIMEOUT;
                 match timeout(limit, self.greeted(&connection, edition)).await {
@@ -289,6 +282,11 @@ impl Net {
                         .close(VarInt::from_u32(0x1d), b"too many joins at once; try again");
                 };
                 crate::join::receive(&connection, door.as_ref(), &self.watch).await;
+            }
+            (Some(ALPN_JOIN_0_1), _) => {
+                let refusal = Refusal::Version { version: 1 };
+                self.refused(Direction::In, address, None, &refusal);
+                close(&connection, &refusal);
             }
             (Some(_) | None, _) => connection.close(VarInt::from_u32(0x01), b"unknown protocol"),
         }
@@ -388,9 +386,11 @@ impl Net {
 }
 
 pub(super) fn close(connection: &Connection, refusal: &Refusal) {
-    // Only the operator of the other node can mend this, and its certificate was verified.
+    // Only the operator of the other node can mend these. The version is public; for the others its certificate was verified.
     let reason = match refusal {
-        Refusal::Stale { .. } | Refusal::Cloned { .. } => refusal.to_string(),
+        Refusal::Stale { .. } | Refusal::Cloned { .. } | Refusal::Version { .. } => {
+            refusal.to_string()
+        }
         _ => "refused".to_owned(),
     };
     super::congestion::close(connection, refusal.code(), &reason);

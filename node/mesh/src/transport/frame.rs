@@ -8,9 +8,6 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-/// The version of this build. Of two nodes the later one uses the version of the earlier, or refuses it.
-pub(crate) const VERSION: u16 = 1;
-
 /// A greeting has about 100 bytes; the rest is room for what later versions add.
 pub(crate) const HELLO_BYTES_MAX: usize = 4 * 1024;
 /// One message of gossip: chitchat writes at most 65,507.
@@ -52,7 +49,7 @@ impl StreamKind {
 /// The greeting of one end of a connection. Its name is in its certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
-    /// [`VERSION`].
+    /// [`crate::version::VERSION`].
     pub(crate) version: u16,
     /// SHA-256 over the cluster's name and its first root.
     pub(crate) cluster: [u8; 32],

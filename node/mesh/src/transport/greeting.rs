@@ -10,16 +10,19 @@ use tokio::time::{Instant, timeout};
 use super::{
     dial::{DialError, Dialling},
     endpoint::{Event, Net},
-    frame::{
-        HELLO_BYTES_MAX, Hello, HelloReply, Life, Reply, Request, StreamKind, VERSION, decode,
-    },
+    frame::{HELLO_BYTES_MAX, Hello, HelloReply, Life, Reply, Request, StreamKind, decode},
     io::{Outgoing, begin, read, read_bytes, write},
     peer::{Handshake, Peer},
     refusal::{Refusal, shown},
     settings,
     table::Admission,
 };
-use crate::{PeerName, address::canonical, watch::Direction};
+use crate::{
+    PeerName,
+    address::canonical,
+    version::{self, VERSION},
+    watch::Direction,
+};
 
 impl Net {
     /// Receives the greeting of a peer that connected to this node, and answers it. A refusal is logged
@@ -68,11 +71,7 @@ impl Net {
 
     /// Asks the table, and the process that currently uses the name, if there is one.
     async fn admit(&self, name: &PeerName, hello: &Hello, dialled: bool) -> Result<(), Refusal> {
-        if hello.version < VERSION {
-            return Err(Refusal::Version {
-                version: hello.version,
-            });
-        }
+        version::check(hello.version)?;
         let admission = self
             .table()
             .admit(name, hello, dialled, false, Instant::now());

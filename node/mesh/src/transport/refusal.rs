@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use caxton_pki::{Role, VerifyChainError};
 
-use crate::PeerName;
+use crate::{PeerName, version::remedy};
 
 /// Why a peer was refused. The peer is at fault, or an attacker on the network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,7 +40,7 @@ pub enum Refusal {
     #[error("the nodes belong to different clusters")]
     WrongCluster,
     /// Its version of the protocol is not supported.
-    #[error("unsupported version {version} of the mesh protocol")]
+    #[error("unsupported version {version} of the mesh protocol{}", remedy(*version))]
     Version {
         /// Its version.
         version: u16,

@@ -18,7 +18,10 @@ mod verifier;
 
 use std::sync::Arc;
 
-use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use quinn::{
+    Connection,
+    crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig},
+};
 use rustls::{
     ClientConfig, ServerConfig,
     client::{KeyShareSelection, KeyShareSelector, Resumption},
@@ -36,10 +39,10 @@ pub use credentials::{Credentials, CredentialsError};
 pub use verifier::CertificateFinding;
 pub(crate) use verifier::Expected;
 
+pub(crate) use crate::version::{ALPN_JOIN, ALPN_JOIN_0_1};
+
 /// Between members.
 pub(crate) const ALPN_MESH: &[u8] = b"caxton-mesh/1";
-/// Between a member and a joining node.
-pub(crate) const ALPN_JOIN: &[u8] = b"caxton-join/1";
 /// The server name of a dial; it identifies nobody.
 pub(crate) const SERVER_NAME: &str = "mesh.caxton.internal";
 
@@ -101,7 +104,9 @@ fn server_with(
         .expect("the profile has a suite and groups for TLS 1.3")
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = vec![ALPN_MESH.to_vec(), ALPN_JOIN.to_vec()];
+    config.alpn_protocols = [ALPN_MESH, ALPN_JOIN, ALPN_JOIN_0_1]
+        .map(<[u8]>::to_vec)
+        .into();
     // Prefers the mesh protocol when a peer offers both.
     config.ignore_client_order = true;
     config.send_tls13_tickets = 0;
@@ -155,12 +160,20 @@ fn client_with(
         Some(own) => builder.with_client_cert_resolver(Arc::clone(own) as Arc<_>),
         None => builder.with_no_client_auth(),
     };
-    let protocol = if own.is_some() { ALPN_MESH } else { ALPN_JOIN };
-    config.alpn_protocols = vec![protocol.to_vec()];
+    config.alpn_protocols = match own {
+        Some(_) => vec![ALPN_MESH.to_vec()],
+        None => vec![ALPN_JOIN.to_vec(), ALPN_JOIN_0_1.to_vec()],
+    };
     config.kx_selector = &FirstGroup;
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
     config
+}
+
+/// The protocol that a connection has negotiated.
+pub(crate) fn protocol(connection: &Connection) -> Option<Vec<u8>> {
+    let data = connection.handshake_data()?;
+    data.downcast::<HandshakeData>().ok()?.protocol
 }
 
 /// A configuration of the profile, for QUIC.

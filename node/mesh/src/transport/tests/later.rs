@@ -43,7 +43,7 @@ async fn peer_of_a_later_version_is_accepted_and_stays_connected() {
         .unwrap();
     send.finish().unwrap();
     let reply = read(&mut receive, REPLY_BYTES_MAX).await.unwrap();
-    assert!(matches!(reply, HelloReply::Welcome(hello) if hello.version == 1));
+    assert!(matches!(reply, HelloReply::Welcome(hello) if hello.version == 2));
 
     let ping = Request::Ping { suspected: None };
     let alive = ask(&connection, &with_more(&ping)).await;

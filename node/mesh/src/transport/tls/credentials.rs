@@ -20,7 +20,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use super::ALPN_JOIN;
+use super::{ALPN_JOIN, ALPN_JOIN_0_1};
 use crate::trust::Trust;
 
 /// A chain and a key do not form credentials.
@@ -165,9 +165,9 @@ pub(super) struct WithRoot {
 impl ResolvesServerCert for WithRoot {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let own = Arc::clone(&self.own.current.load().certified);
-        let joins = hello
-            .alpn()
-            .is_some_and(|mut protocols| protocols.any(|protocol| protocol == ALPN_JOIN));
+        let joins = hello.alpn().is_some_and(|mut protocols| {
+            protocols.any(|protocol| [ALPN_JOIN, ALPN_JOIN_0_1].contains(&protocol))
+        });
         if !joins {
             return Some(own);
         }

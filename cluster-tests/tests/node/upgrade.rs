@@ -1,0 +1,183 @@
+//! From 0.1 to this version: a rolling upgrade stops at its first node, and a stopped cluster opens with all its data.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::UNIX_EPOCH,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use caxton_cluster_tests::{Home, clock::home_with_clock, polls};
+use caxton_control::{cluster::files::Membership, environment::Environment};
+use caxton_mesh::{Trust, quic_server};
+
+use crate::node::{BINARY, shell::succeed};
+
+/// The home of a stopped `caxton dev up --nodes 3` of commit 53b059bf, without the members' addresses, and its backup.
+const RELEASED: &[u8] = include_bytes!("../released/53b059bf.tar.zst");
+/// Shortly after that cluster was stopped. Its certificates expire, so its nodes run at this time.
+const RELEASED_UNIX_S: i64 = 1_798_599_600;
+const NODES: &str = ".local/share/caxton/dev";
+
+fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            found.extend(files(&path)?);
+        } else if path.is_file() {
+            found.insert(path.clone(), fs::read(path)?);
+        }
+    }
+    Ok(found)
+}
+
+/// Answers handshakes as a member of 0.1 does, with the certificate in `data`.
+fn member_of_0_1(data: &Path, address: &str) -> Result<quinn::Endpoint> {
+    let membership = Membership::read(data, Environment::new().now())?.context("no member")?;
+    let trust = Arc::new(Trust::new(membership.state.bundle.mesh_roots().to_vec()));
+    let (mut tls, _refusal) = membership.credentials()?.answering(&trust);
+    tls.alpn_protocols = vec![b"caxton-mesh/1".to_vec(), b"caxton-join/1".to_vec()];
+    let config = quinn::ServerConfig::with_crypto(Arc::new(quic_server(tls)));
+    Ok(quinn::Endpoint::server(config, address.parse()?)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let first = home.start_node(&[])?;
+    let address = first.mesh_address()?;
+    home.start_node(&["--join", &address])?.stop()?;
+    succeed(
+        &home,
+        "umask 077; caxton token create --join -q --context dev >token",
+    )?;
+    first.stop()?;
+    let data = home.path().join(NODES).join("node-2");
+    fs::remove_file(data.join("version"))?;
+    let before = files(&data)?;
+
+    let old = member_of_0_1(&home.path().join(NODES).join("node-1"), &address)?;
+    let (endpoint, tasks) = (old.clone(), tokio::runtime::Handle::current());
+    tasks.spawn(async move {
+        let mut connections = Vec::new();
+        while let Some(incoming) = endpoint.accept().await {
+            connections.push(incoming.await);
+        }
+    });
+    let elsewhere = ["--mesh-listen", "127.0.0.1:0"];
+    let start = |more: &[&str]| home.start_node(&[&elsewhere, more].concat());
+    let refused = start(&["--name", "node-2"]).unwrap_err().to_string();
+    assert!(
+        refused.contains(&format!("Caxton 0.1 runs at {address}")),
+        "{refused}"
+    );
+    assert!(files(&data)? == before, "the data folder has changed");
+
+    let token = home.path().join("token").display().to_string();
+    let joining = ["--name", "new", "--join", &address, "--token-file", &token];
+    let refused = start(&joining).unwrap_err().to_string();
+    assert!(refused.contains("upgrade the cluster first"), "{refused}");
+
+    old.set_server_config(None);
+    start(&["--name", "node-2"])?;
+    assert!(data.join("version").exists());
+    Ok(())
+}
+
+/// A home with the files of the released cluster, at their time.
+fn released_home() -> Result<Option<Home>> {
+    let Some((home, shift)) = home_with_clock(BINARY)? else {
+        return Ok(None);
+    };
+    let now = Environment::new().now().duration_since(UNIX_EPOCH)?;
+    shift(&format!(
+        "{:+}",
+        RELEASED_UNIX_S - i64::try_from(now.as_secs())?
+    ))?;
+    let mut archive = tar::Archive::new(zstd::Decoder::new(RELEASED)?);
+    archive.set_preserve_permissions(true);
+    archive.unpack(home.path())?;
+    Ok(Some(home))
+}
+
+/// Waits until the output of a command has this text.
+fn expect(home: &Home, command: &str, text: &str) -> Result<()> {
+    let words = || command.split(' ').chain(["--context", "dev"]);
+    let is_found = polls().any(|()| home.run(words()).is_ok_and(|ran| ran.text().contains(text)));
+    ensure!(
+        is_found,
+        "`{command}` lacks `{text}`: {:?}",
+        home.run(words())?
+    );
+    Ok(())
+}
+
+fn expect_released_agents(home: &Home) -> Result<()> {
+    for (command, text) in [
+        ("kv get tally tally/apples", "3"),
+        ("kv get ledger tally/apples", "2"),
+        ("kv get pinned tally/apples", "4"),
+        ("kv get tally tally/apples --tenant acme", "1"),
+        ("kv get script greeting", "grüß dich"),
+        ("agent show script -o json", "new-year"),
+        (
+            "message dead-letters list -o json",
+            "msg_01mb2da8s9e00b8aacb0e64zbp",
+        ),
+        ("operator list -o json", "night-shift"),
+        ("policy list", "messages"),
+        // Five messages wait for it.
+        ("agent start waiting -o json", "waiting"),
+        ("kv get waiting tally/apples", "6"),
+    ] {
+        expect(home, command, text)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn cluster_of_0_1_opens_with_all_its_data() -> Result<()> {
+    let Some(home) = released_home()? else {
+        return Ok(());
+    };
+    let first = home.start_node(&[])?;
+    let address = first.mesh_address()?;
+    let start = |name: &str| home.start_node(&["--name", name, "--join", &address]);
+    let _others = [start("node-2")?, start("node-3")?];
+    expect(&home, "cluster status -o json --jq .state", "healthy")?;
+    expect_released_agents(&home)?;
+    let whoami = |key: &str| {
+        let key = home.path().join(key).display().to_string();
+        home.run(["whoami", "--context", "dev", "--api-key-file", &key])
+    };
+    whoami("laptop.key")?.expect(0)?;
+    assert!(whoami("stolen.key")?.stderr.contains("CX0401"));
+    home.run(["audit", "verify", "--context", "dev"])?
+        .expect(0)?;
+    Ok(())
+}
+
+#[test]
+fn backup_of_0_1_is_restored() -> Result<()> {
+    let Some(home) = released_home()? else {
+        return Ok(());
+    };
+    for node in ["node-1", "node-2", "node-3"] {
+        fs::remove_dir_all(home.path().join(NODES).join(node))?;
+    }
+    let _node = home.start_node(&[])?;
+    let path = |name: &str| home.path().join(name).display().to_string();
+    let (backup, passphrase) = (path("cluster.backup"), path("cluster.passphrase"));
+    home.run([
+        "restore",
+        &backup,
+        "--passphrase-file",
+        &passphrase,
+        "--anywhere",
+    ])?
+    .expect(0)?;
+    expect_released_agents(&home)
+}
