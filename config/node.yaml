@@ -417,8 +417,12 @@ store:
   # Undeliverable messages that are kept, 0 to 10000000. The oldest is deleted first.
   #dead_letters_max: 10000
 
-  # How long message ids are remembered, so that duplicates are not delivered, 1m to 30d.
+  # How long idempotency keys and other message ids are remembered, so that duplicates are not delivered, 1m to 30d.
   #dedupe_window: 24h
+
+  # Disk space for the idempotency keys of one partition, or of the pinned agents, at 320 bytes each: 64KiB to 16TiB.
+  # Beyond it new keys are refused. `auto` holds 1,000 a second for the window: 26GiB for a day.
+  #idempotency_bytes_max: auto
 
 encryption:
   # File with the key-encryption key, outside the data folder: 64 hexadecimal digits, as `openssl rand -hex 32` prints

@@ -22,6 +22,46 @@ use crate::{
     ports::{ProgramFailure, RefusedMessage},
 };
 
+/// An answer of the runtime to `asked`.
+fn answer_of_node(asked: &Envelope, id: MessageId, performative: Performative, kind: &'static str, reason: &str) -> Envelope {
+ Envelope {
+ id,
+            performative,
+            sender: Principal::Node,
+            receiver: asked.sender.clone(),
+            conversation: asked.conversation,
+            protocol: asked.protocol,
+            reply_with: None,
+            in_reply_to: Some(asked.label()),
+            reply_by: None,
+            content_type: "application/json".into(),
+            content: answer_content(kind, reason, &asked.receiver)
+                .into_bytes()
+                .into(),
+            delivery: Delivery::AtMostOnce,
+            tokens: Vec::new(),
+            behalf: Vec::new(),
+            handed_on: None,
+            callers: Vec::new(),
+            trace: TraceParent {
+                trace: asked.trace.trace,
+                span: span_of(asked.id),
+            },
+}
+}
+
+impl crate::ports::DeadLetter {
+    /// The node's answer to this message. It is the same whenever it is made.
+    #[must_use]
+    pub fn failure(&self, kind: &'static str) -> Envelope {
+        let asked = self.envelope.id.uuid().into_bytes();
+        let random = asked.last_chunk().copied().unwrap_or_default();
+        let id = uuid::Builder::from_unix_timestamp_millis(self.at_ms, &random);
+        let id = MessageId::from_uuid(id.into_uuid());
+        answer_of_node(&self.envelope, id, Performative::Failure, kind, &self.reason)
+    }
+}
+
 impl Gateway {
     /// Sends the runtime's answer to `asked`, if its sender may wait for one.
     pub(crate) fn answer_for(
@@ -75,30 +115,8 @@ impl Gateway {
         if last_words || matches!(asked.sender, Principal::Node) || asked.topic().is_some() {
             return None;
         }
-        Some(Arc::new(Envelope {
-            id: self.0.parts.ids.message(),
-            performative,
-            sender: Principal::Node,
-            receiver: asked.sender.clone(),
-            conversation: asked.conversation,
-            protocol: asked.protocol,
-            reply_with: None,
-            in_reply_to: Some(asked.label()),
-            reply_by: None,
-            content_type: "application/json".into(),
-            content: answer_content(kind, reason, &asked.receiver)
-                .into_bytes()
-                .into(),
-            delivery: Delivery::AtMostOnce,
-            tokens: Vec::new(),
-            behalf: Vec::new(),
-            handed_on: None,
-            callers: Vec::new(),
-            trace: TraceParent {
-                trace: asked.trace.trace,
-                span: span_of(asked.id),
-            },
-        }))
+        let id = self.0.parts.ids.message();
+        Some(Arc::new(answer_of_node(asked, id, performative, kind, reason)))
     }
 
     /// The reason of a program's fault, for the sender of the message. It can name the program's functions: only agents of

@@ -272,6 +272,9 @@ impl Gateway {
     pub async fn queue(&self, message: NewMessage) -> Result<Accepted, Refusal> {
         match self.prepare_new(message) {
             Ok(prepared) => self.commit(prepared).await,
+            Err((unsent, refusal @ Refusal::UnknownReceiver(_))) => {
+                Ok(Box::pin(self.sent_to_removed(&unsent, refusal)).await?.0)
+            }
             Err((unsent, refusal)) => self.accepted_before(&unsent, refusal),
         }
     }
@@ -319,6 +322,10 @@ impl Gateway {
             Err((asked, refusal @ Refusal::Busy { .. })) => {
                 let accepted = self.accepted_before(&asked, refusal)?;
                 let answer = self.reply_to_repeated(&accepted, &asked, deadline).await?;
+                (asked, accepted, answer)
+            }
+            Err((asked, refusal @ Refusal::UnknownReceiver(_))) => {
+                let (accepted, answer) = Box::pin(self.sent_to_removed(&asked, refusal)).await?;
                 (asked, accepted, answer)
             }
             Err((_unsent, refusal)) => return Err(refusal.into()),

@@ -135,7 +135,8 @@ impl Gateway {
     }
 
     /// Whether `agent` runs on another node that is not down.
-    pub(super) fn is_on_running_node(&self, agent: &Address) -> bool {
+    #[must_use]
+    pub fn is_on_running_node(&self, agent: &Address) -> bool {
         match self.target_of(agent) {
             Some(Target::Node(node)) => self
                 .others()

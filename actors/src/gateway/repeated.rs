@@ -114,6 +114,25 @@ impl Gateway {
         })
     }
 
+    /// The request that `unsent` repeats, although its receiver is unknown now, and its reply if there is one.
+    ///
+    /// # Errors
+    /// The refusal, if no such request was accepted before.
+    pub(super) async fn sent_to_removed(
+        &self,
+        unsent: &Arc<Envelope>,
+        refusal: Refusal,
+    ) -> Result<(Accepted, Option<Arc<Envelope>>), Refusal> {
+        match self.accepted_before(unsent, refusal) {
+            Ok(accepted) => {
+                let first = self.parts().ledger.keyed_request(accepted.id);
+                let first = first.map_err(Refusal::NotDurable)?;
+                Ok((accepted, first.and_then(|first| first.reply)))
+            }
+            Err(refusal) => self.request_of_removed(unsent).await.ok_or(refusal),
+        }
+    }
+
     /// Whether another node may have a later reply than the stored one: the request has failed there, and may have been
     /// replayed since.
     #[must_use]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use uuid::{Builder, Variant};
 use caxton_capabilities::{AgentId, ConversationId, Digest, MessageId, Name, Principal, TraceId};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,9 @@ pub enum LedgerError {
         /// The limit.
         max: u64,
     },
+    /// The ledger cannot remember another idempotency key.
+    #[error("the space for idempotency keys is full; the message was not accepted")]
+    KeysFull,
     /// The agent was removed.
     #[error("the agent was removed")]
     AgentRemoved,
@@ -134,6 +138,8 @@ pub struct KeyedRequest {
     pub content: Digest,
     /// The first reply, if there was one.
     pub reply: Option<Arc<Envelope>>,
+    /// Whether no reply is stored, and none will be.
+    pub is_reply_lost: bool,
 }
 
 /// Whether a message was sent with an idempotency key. The ids of such messages are made from the key: they are the
@@ -143,10 +149,18 @@ pub fn has_idempotency_key(message: MessageId) -> bool {
     message.uuid().get_version_num() == 8
 }
 
-/// The id of a request whose reply the ledger stores, as for an idempotency key. It keeps its order in time.
+/// Whether a client chose the key of a message. The ledger keeps such an id for its whole window.
+#[must_use]
+pub fn has_client_key(message: MessageId) -> bool {
+    has_idempotency_key(message) && message.uuid().get_variant() == Variant::RFC4122
+}
+
+/// The id of a request whose reply the ledger stores, as for an idempotency key. It keeps its order in time, and has
+/// another variant than the key of a client.
 #[must_use]
 pub fn with_stored_reply(id: MessageId) -> MessageId {
-    MessageId::from_uuid(uuid::Builder::from_custom_bytes(id.uuid().into_bytes()).into_uuid())
+    let custom = Builder::from_custom_bytes(id.uuid().into_bytes());
+    MessageId::from_uuid(custom.with_variant(Variant::Future).into_uuid())
 }
 
 /// A message that could not be delivered or handled.

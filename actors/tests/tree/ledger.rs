@@ -84,6 +84,7 @@ impl Content {
                     receiver: envelope.receiver.clone(),
                     content: Digest::of(&envelope.content),
                     reply: None,
+                    is_reply_lost: false,
                 };
                 self.requests.insert(envelope.id, request);
             }

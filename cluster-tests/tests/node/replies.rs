@@ -6,11 +6,12 @@ use caxton_api::{
     types::{Accepts, Deployment, SendMessage, Sent},
 };
 use caxton_cluster_tests::{
+    Home,
     guest::journal,
     operator::{Operator, durable, until},
 };
 
-use crate::node::stored_node;
+use crate::node::{BINARY, shell::{run, succeed, three_nodes}, stored_node};
 
 const AGENT: &str = "journal";
 
@@ -151,5 +152,51 @@ async fn waiting_client_receives_a_failure_when_the_agent_is_removed() -> Result
     let answer = sent?.answer.context("no reply")?;
     assert_eq!(answer.performative, "failure");
     assert_eq!(operator.dead_letters().await?.len(), 1);
+    Ok(())
+}
+
+#[test]
+fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let _nodes = three_nodes(&home)?;
+    for placement in ["--pinned", ""] {
+        let send = |key: &str| {
+            format!("caxton message send --to echo --content {key} --idempotency-key {key}{placement} -o json")
+        };
+        let (answered, waiting) = (send("answered"), send("waiting"));
+        succeed(
+            &home,
+            &format!(
+                "set -e; caxton agent deploy demo:echo {placement}; {answered} --wait
+                 caxton agent stop echo; {waiting}; caxton agent delete echo --yes"
+            ),
+        )?;
+        for (line, expected) in [(answered, "answered"), (waiting, "agent-removed")] {
+            let again = run(&home, &format!("{line} --wait --timeout 100s"))?;
+            assert!(again.text().contains(expected) || again.stderr.contains(expected), "{placement}: {again:?}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_keys_are_refused_when_their_space_is_full() -> Result<()> {
+    let mut home = Home::new(BINARY)?;
+    home.set("CAXTON_STORE_IDEMPOTENCY_BYTES_MAX", "64KiB");
+    let _node = home.start_node(&["--ephemeral"])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    operator.run(AGENT, "demo:echo").await?;
+    let request = request();
+    for number in 0..(64 << 10) / 320 {
+        operator.send(&request, Some(&number.to_string())).await?;
+    }
+    let refused = operator.send(&request, Some("new")).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("store.idempotency_bytes_max"), "{refused:?}");
+    assert!(operator.send(&request, Some("0")).await?.duplicate);
+    operator.send(&request, None).await?;
+    let metrics = home.run(["api", "get", "/metrics"])?.expect(0)?.text();
+    assert!(metrics.contains("caxton_idempotency_bytes 65280\n"), "{metrics}");
     Ok(())
 }

@@ -201,6 +201,10 @@ pub(super) async fn send_here(
         }
         return Ok((StatusCode::ACCEPTED, sent));
     };
+    let is_removed = || {
+        let gateway = &node.tree.gateway;
+        gateway.routes().get(&receiver).is_none() && !gateway.is_on_running_node(&receiver)
+    };
     match node.tree.gateway.request(outgoing, wait).await {
         Ok((accepted, answer)) => {
             refuse_other(&node, &accepted, keyed.as_ref())?;
@@ -216,10 +220,10 @@ pub(super) async fn send_here(
             ))
         }
         Err(RequestError::Refused(refusal)) => Err(refused(refusal)),
-        // The partition has handled the first request, and no longer stores its reply.
+        // The first request was handled. Its reply is no longer stored, or its agent was removed without one.
         Err(RequestError::NoAnswer {
             accepted, waited, ..
-        }) if accepted.duplicate && accepted.partition.is_some() && waited < wait => {
+        }) if accepted.duplicate && waited < wait && (accepted.partition.is_some() || is_removed()) => {
             Ok((StatusCode::ACCEPTED, sent(&accepted)))
         }
         Err(error @ (RequestError::NoAnswer { .. } | RequestError::NodeStopped { .. })) => {
@@ -305,6 +309,9 @@ fn earlier(node: &Permitted<'_>, id: MessageId, keyed: &KeyedMessage) -> Answer<
         });
     };
     keyed.check(&request)?;
+    if request.is_reply_lost {
+        return Ok(Earlier::Forgotten);
+    }
     let gateway = &node.tree.gateway;
     let is_final = |reply: &Arc<Envelope>| !gateway.may_be_replaced(reply, &keyed.receiver);
     let Some(reply) = request.reply.filter(is_final) else {

@@ -1,6 +1,6 @@
 //! The last durable messages that each other node has sent, however old they are.
 //!
-//! A node sends a message again until it learns that the message was stored, also after days of absence. By then `sweep` may
+//! A node sends a message again until it learns that the message was stored, also after days of absence. By then `expiry` may
 //! have deleted its id. Only the last messages of a node can be in that state, so their fingerprints are kept in a ring, in
 //! rows of `meta` (docs/internals/formats/store.md).
 
@@ -83,7 +83,7 @@ impl Group<'_> {
             None => None,
         };
         self.take_from_own_outbox(new)?;
-        let acceptance = self.accept(new)?;
+        let acceptance = self.accept_acknowledged(new)?;
         if let Some(oldest) = oldest {
             self.meta.remove(&arrival.row(&oldest))?;
         }

@@ -169,6 +169,14 @@ impl StoredLedger {
         }
     }
 
+    /// The disk space that its idempotency keys count as.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn idempotency_bytes(&self) -> Result<u64, LedgerError> {
+        Ok(self.read(|reader| reader.key_count())? * crate::KEY_DISK_BYTES)
+    }
+
     /// Deletes the dead letter of a message and returns it; `None` if the message has none.
     pub fn take_dead_letter(
         &self,

@@ -18,7 +18,7 @@ use super::{
     medium::{LOG_FOLDER, Medium, Verify},
     recent::create_tables,
     tables::{
-        FORMAT, FORMAT_WITHOUT_LOG, META, META_DROPPED, META_FORMAT, META_GROUPS, META_ID,
+        FORMAT, FORMAT_WITHOUT_LOG, FORMAT_WITHOUT_QUEUES, META, META_DROPPED, META_FORMAT, META_GROUPS, META_ID,
         META_NEXT_SEQUENCE, META_REQUEST_BYTES, RowError, StoreId, decode, encode,
     },
     transaction::Counters,
@@ -167,6 +167,17 @@ pub(super) fn adopt_log(database: &Database, id: &StoreId) -> Result<(), Storage
     write_meta(database, &rows)
 }
 
+/// Closes a store of an earlier format to the versions that wrote it.
+pub(super) fn raise_format(database: &Database) -> Result<(), StorageError> {
+    let txn = database.begin_read().map_err(storage)?;
+    let row = txn.open_table(META).map_err(storage)?.get(META_FORMAT)?;
+    if row.is_some_and(|row| decode("meta", row.value()) == Ok(FORMAT)) {
+        return Ok(());
+    }
+    drop(txn);
+    write_meta(database, &[(META_FORMAT, encode(&FORMAT))])
+}
+
 /// Creates missing tables and writes rows of [`META`], in one durable transaction.
 fn write_meta(
     database: &Database,
@@ -265,7 +276,7 @@ fn read_state(database: &Database) -> Result<State, DatabaseError> {
         Ok(Some(decode("meta", row.value()).map_err(damaged)?))
     };
     let id = match number(META_FORMAT)? {
-        Some(found) if found == u64::from(FORMAT) => {
+        Some(found) if [FORMAT, FORMAT_WITHOUT_QUEUES].map(u64::from).contains(&found) => {
             let row = meta.get(META_ID)?;
             let row = row.ok_or_else(|| damaged(RowError::Damaged { table: "meta" }))?;
             Some(decode("meta", row.value()).map_err(damaged)?)

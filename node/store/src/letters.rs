@@ -65,13 +65,14 @@ impl Group<'_> {
 
     /// Records that there is no space for the dead letter of a message.
     fn drop_message(&mut self, id: &IdKey) -> Applied<()> {
-        let row = encode(&MessageRow::Dropped {
-            at_ms: self.now_ms,
-            sequence: self.take_sequence(),
-        })?;
-        self.messages.insert(id, row.as_slice())?;
+        self.mark_dropped(id)?;
         self.counters.dropped += 1;
         Ok(())
+    }
+
+    fn mark_dropped(&mut self, id: &IdKey) -> Applied<()> {
+        let (at_ms, sequence) = (self.now_ms, self.take_sequence());
+        self.put_settled(id, MessageRow::Dropped { at_ms, sequence })
     }
 
     fn letter(&self, id: &IdKey) -> Applied<Option<(PairKey, DeadLetter)>> {
@@ -90,12 +91,8 @@ impl Group<'_> {
         let Some((key, letter)) = self.letter(id)? else {
             return Ok(None);
         };
-        let row = encode(&MessageRow::Dropped {
-            at_ms: self.now_ms,
-            sequence: self.take_sequence(),
-        })?;
         self.dead.remove(&key)?;
-        self.messages.insert(id, row.as_slice())?;
+        self.mark_dropped(id)?;
         Ok(Some(letter))
     }
 
@@ -110,11 +107,7 @@ impl Group<'_> {
         }
         let mut purged = 0;
         for (id, at_ms) in found {
-            let row = encode(&MessageRow::Dropped {
-                at_ms: self.now_ms,
-                sequence: self.take_sequence(),
-            })?;
-            self.messages.insert(&id, row.as_slice())?;
+            self.mark_dropped(&id)?;
             if self.dead.remove(&dead_key(at_ms, &id))?.is_some() {
                 purged += 1;
             }
@@ -142,10 +135,10 @@ impl Group<'_> {
             envelope.id = self.id_after(id);
         }
         let new_id = *envelope.id.uuid().as_bytes();
-        let passed_on = encode(&MessageRow::Done {
+        let passed_on = MessageRow::Done {
             at_ms: self.now_ms,
             sequence: self.counters.next_sequence,
-        })?;
+        };
         let is_renamed = new_id != *id;
         let sequence = self.counters.next_sequence + u64::from(is_renamed);
         let row = encode(&MessageRow::Pending {
@@ -157,7 +150,7 @@ impl Group<'_> {
         let body = encode(&envelope)?;
         self.dead.remove(&key)?;
         if is_renamed {
-            self.messages.insert(id, passed_on.as_slice())?;
+            self.put_settled(id, passed_on)?;
             self.take_sequence();
         }
         self.messages.insert(&new_id, row.as_slice())?;

@@ -8,7 +8,7 @@
 //! - [`log`]: what makes a group durable; `changes`: the rows of a group as an entry of the log; `replay`: applies entries
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `letters`: the changes of each operation to them;
-//!   `sweep`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
+//!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
 //! - `requests`: requests with an idempotency key and their replies; `arrivals`: the last messages of other nodes.
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has two versions.
 //! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
@@ -39,6 +39,7 @@ mod check;
 mod checksums;
 pub mod copies;
 mod dead_letters;
+mod expiry;
 mod export;
 mod file;
 mod flush;
@@ -71,7 +72,6 @@ mod requests;
 mod reserve;
 mod saved_checksums;
 mod store;
-mod sweep;
 mod tables;
 mod transaction;
 mod writer;
@@ -84,6 +84,7 @@ mod tests;
 pub use caxton_actors::ports::PartitionId;
 pub use check::{Report, check};
 pub use dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed};
+pub use expiry::KEY_DISK_BYTES;
 pub use export::{ExportError, Row, export};
 pub use file::{DATABASE_FILE, OpenStoreError};
 pub use handle::StoredLedger;

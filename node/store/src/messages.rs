@@ -12,6 +12,12 @@ const MESSAGES_NAME: &str = "messages";
 impl Group<'_> {
     /// Stores a message, once for each id.
     pub(super) fn accept(&mut self, new: &StoredMessage) -> Applied<Acceptance> {
+        self.refuse_new_key(new)?;
+        self.accept_acknowledged(new)
+    }
+
+    /// The same for a message that another ledger has acknowledged, whose key is never refused.
+    pub(super) fn accept_acknowledged(&mut self, new: &StoredMessage) -> Applied<Acceptance> {
         self.refuse_on_full_disk()?;
         self.refuse_removed(&new.agent)?;
         self.take_in(new)
@@ -50,6 +56,10 @@ impl Group<'_> {
     pub(super) fn settle(&mut self, settlement: &SettlementRow) -> Applied<Vec<Acceptance>> {
         self.refuse_on_full_disk()?;
         self.refuse_removed(&settlement.agent)?;
+        // A remote agent chooses keys too.
+        for new in &settlement.outgoing {
+            self.refuse_new_key(new)?;
+        }
         let letters = self.letters_for_removed(&settlement.outgoing)?;
         let usage = self.usage_after(&settlement.agent, &settlement.writes)?;
         let before = Acceptance {
@@ -111,6 +121,7 @@ impl Group<'_> {
         })?;
         let Some(known) = self.messages.insert(id, &done)? else {
             // The message was never accepted here. This row prevents that from now on.
+            self.settled_now.push(*id);
             self.take_sequence();
             return Ok(true);
         };
@@ -121,6 +132,7 @@ impl Group<'_> {
                 ..
             }) if of == *agent => {
                 self.pending.remove(&pending_key(agent, sequence))?;
+                self.settled_now.push(*id);
                 self.take_sequence();
                 Ok(true)
             }

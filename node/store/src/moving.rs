@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     agent_row::{decode_agent, encode_agent},
     arrivals::ARRIVED,
+    expiry::is_client_key,
     handle::StoredLedger,
     ledger::{new_message, refused},
     letters::letter_row,
@@ -32,6 +33,9 @@ use super::{
 
 /// The rows of staged agents start with this.
 const STAGED: &str = "staged/";
+
+/// The sequence of a message that another ledger has settled, and whose idempotency key was imported.
+const IMPORTED: u64 = 0;
 
 /// Bytes of rows that one transaction deletes or buries.
 const PART_BYTES: usize = 4 << 20;
@@ -358,7 +362,8 @@ impl Group<'_> {
                     .iter()
                     .map(|letter| letter_row(message_key(letter.envelope.id), letter));
                 for letter in rows.collect::<Result<Vec<_>, _>>()? {
-                    if self.messages.get(&letter.id)?.is_none() {
+                    let known = self.message(&letter.id)?;
+                    if matches!(known, None | Some(MessageRow::Done { sequence: IMPORTED, .. })) {
                         self.put_letter(&letter)?;
                     }
                 }
@@ -418,6 +423,11 @@ impl Group<'_> {
             .iter()
             .map(|(id, row)| Ok((id, decode("requests", row)?)));
         for (id, row) in rows.collect::<Applied<Vec<(_, RequestRow)>>>()? {
+            // Messages that are not settled yet, and dead letters, replace this row.
+            if is_client_key(id) && self.messages.get(id)?.is_none() {
+                let (at_ms, sequence) = (self.now_ms, IMPORTED);
+                self.put_settled(id, MessageRow::Done { at_ms, sequence })?;
+            }
             self.remember(id, &row)?;
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{arrivals::ARRIVALS_MAX, transaction::Bounds};
+use super::{arrivals::ARRIVALS_MAX, expiry::KEY_DISK_BYTES, transaction::Bounds};
 
 /// Limits of a store, which bound its disk space and memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,10 +13,12 @@ pub struct Options {
     pub dead_letters_max: u64,
     /// How long the id of a settled message is remembered.
     pub tombstone_window: Duration,
-    /// Maximum number of such ids, at about 40 bytes of disk each.
+    /// Maximum number of such ids, at about 60 bytes of disk each. Idempotency keys do not count.
     pub tombstones_max: u64,
-    /// Size of the remembered requests with an idempotency key and their replies. They are kept for
-    /// `tombstone_window`; above this size the oldest are deleted earlier.
+    /// Disk space for the idempotency keys of one ledger. None is deleted within the window: new ones are refused.
+    pub key_bytes_max: u64,
+    /// Size of the stored replies with their requests. They are kept for `tombstone_window`; above this size the oldest
+    /// are deleted earlier.
     pub request_bytes_max: u64,
     /// Page cache of the database.
     pub cache_bytes: usize,
@@ -34,6 +36,7 @@ impl Default for Options {
             dead_letters_max: 10_000,
             tombstone_window: Duration::from_secs(24 * 60 * 60),
             tombstones_max: 1_000_000,
+            key_bytes_max: 86_400_000 * KEY_DISK_BYTES,
             request_bytes_max: 256 << 20,
             cache_bytes: 24 << 20,
             verified_bytes_max: 256 << 20,
@@ -50,12 +53,14 @@ impl Options {
             tombstones_max: self.tombstones_max,
             tombstone_window_ms: u64::try_from(self.tombstone_window.as_millis())
                 .unwrap_or(u64::MAX),
+            keys_max: self.key_bytes_max / KEY_DISK_BYTES,
             request_bytes_max: self.request_bytes_max,
             arrivals_max: ARRIVALS_MAX,
         }
     }
 
-    /// The same for one partition. A node has up to 64 and more of them, so each remembers an eighth.
+    /// The same for one partition. A node has up to 64 and more of them, so each remembers an eighth. One agent
+    /// can receive all keyed requests, so their bound stays.
     pub(super) fn partition_bounds(&self) -> Bounds {
         const SHARE: u64 = 8;
         let whole = self.bounds();

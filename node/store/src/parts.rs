@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
 
+use uuid::Uuid;
 use caxton_actors::{
     envelope::Envelope,
     gateway::from_outbox,
@@ -143,6 +144,10 @@ impl StoredLedger {
             |tables| &tables.requests,
             |id: IdKey, row| {
                 let request: RequestRow = decode("requests", row).map_err(LedgerError::from)?;
+                // It is still in an outbox, and would be taken for a duplicate of itself.
+                if !self.has_received(MessageId::from_uuid(Uuid::from_bytes(id)))? {
+                    return Ok(());
+                }
                 match request
                     .receiver()
                     .as_agent()

@@ -12,6 +12,8 @@ use caxton_capabilities::{AgentId, MessageId};
 use redb::StorageError;
 
 use super::{
+    expiry::{KEYS, Queue},
+    letters::REMOVED_KIND,
     dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter},
     file::damage,
     handle::Source,
@@ -178,7 +180,28 @@ impl Reader<'_> {
             return Ok(None);
         };
         let row: RequestRow = decode("requests", row.value())?;
-        Ok(Some(row.request()?))
+        let mut found = row.request()?;
+        if found.reply.is_none() {
+            match self.message(request)? {
+                // No reaction has ended it, so no answer was stored.
+                Some(MessageRow::Dead { .. }) => {
+                    let letter = self.dead_letter(request)?;
+                    let letter = letter.filter(|letter| &*letter.kind == REMOVED_KIND);
+                    found.reply = letter.map(|letter| Arc::new(letter.failure(REMOVED_KIND)));
+                    found.is_reply_lost &= found.reply.is_none();
+                }
+                Some(MessageRow::Dropped { .. }) => found.is_reply_lost = true,
+                Some(MessageRow::Pending { .. } | MessageRow::Done { .. }) | None => {}
+            }
+        }
+        Ok(Some(found))
+    }
+
+    /// The number of idempotency keys of settled messages.
+    pub(super) fn key_count(&self) -> Result<u64, ReadError> {
+        let found = self.select(|tables| tables.meta.lookup(KEYS.to_owned()))?;
+        let queue = found.row()?.map(|row| decode::<Queue>("meta", row.value()));
+        Ok(queue.transpose()?.unwrap_or_default().len)
     }
 
     /// A key of `agent`.

@@ -40,6 +40,7 @@ pub(super) fn open(path: &Path, medium: &dyn Medium) -> Result<(Complete, Log), 
     let found = file::open(path, medium, Verify::Everything)?;
     if let Some(id) = found.id {
         let log = existing_log(path, medium)?;
+        file::raise_format(&found.database).map_err(|error| explain(path, error.into()))?;
         return Ok((complete(path, found, &id, &log)?, log));
     }
     let log = add_log(path, medium, &found.database, found.counters.groups)?;

@@ -1,7 +1,8 @@
 //! Requests with an idempotency key: where they belong, and their first reply, for callers that repeat them.
 //!
 //! They are kept as long as the ids of settled messages, but at most [`Bounds`](super::transaction::Bounds)
-//! `request_bytes_max` of them: then the oldest are deleted.
+//! `request_bytes_max` of them: then the oldest are deleted. Of a request with a client's key only the reply is deleted
+//! then. The rest tells a repetition from another message with the same key, and goes with the key (`expiry`).
 
 use std::sync::Arc;
 
@@ -10,14 +11,14 @@ use caxton_capabilities::{ConversationId, Digest, Principal, TraceId};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    expiry::{AHEAD_MS, BATCH_ROWS, is_client_key},
     recent::Order,
-    sweep::BATCH_ROWS,
     tables::{IdKey, PairKey, RowError, dead_key, decode, encode, raw, split_dead_key},
     transaction::{Applied, Group},
 };
 
-/// Requests that are further in the future are from a clock that was ahead.
-const AHEAD_MS: u64 = 60_000;
+/// Stands in the place of a deleted reply. No envelope begins with it.
+const DELETED: u8 = 0;
 
 /// The row of a request.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -29,7 +30,7 @@ pub(super) struct RequestRow {
     trace: TraceId,
     receiver: Principal,
     content: Digest,
-    /// The encoded envelope of the first reply; empty before it.
+    /// The encoded envelope of the first reply; empty before it, and [`DELETED`] after it.
     reply: Vec<u8>,
 }
 
@@ -59,9 +60,14 @@ impl RequestRow {
         &self.receiver
     }
 
+    fn is_reply_deleted(&self) -> bool {
+        self.reply == [DELETED]
+    }
+
     pub(super) fn request(self) -> Result<KeyedRequest, RowError> {
+        let is_reply_lost = self.is_reply_deleted();
         let reply: Option<Arc<Envelope>> = match self.reply.as_slice() {
-            [] => None,
+            [] | [DELETED] => None,
             reply => Some(Arc::new(decode("requests", reply)?)),
         };
         Ok(KeyedRequest {
@@ -70,6 +76,7 @@ impl RequestRow {
             receiver: self.receiver,
             content: self.content,
             reply,
+            is_reply_lost,
         })
     }
 }
@@ -81,8 +88,10 @@ impl Group<'_> {
             at_ms: self.now_ms,
             ..request.clone()
         };
-        self.request_times
-            .insert(&dead_key(row.at_ms, id), [].as_slice())?;
+        if !row.is_reply_deleted() {
+            self.request_times
+                .insert(&dead_key(row.at_ms, id), [].as_slice())?;
+        }
         self.put_request(id, &row)?;
         self.drop_excess_requests()
     }
@@ -106,6 +115,10 @@ impl Group<'_> {
     /// Deletes the reply to a request that is delivered again.
     pub(super) fn forget_reply(&mut self, id: &IdKey) -> Applied<()> {
         match self.remembered(id)? {
+            Some(row) if row.is_reply_deleted() => {
+                let reply = Vec::new();
+                self.remember(id, &RequestRow { reply, ..row })
+            }
             Some(row) => {
                 let reply = Vec::new();
                 self.put_request(id, &RequestRow { reply, ..row })
@@ -117,12 +130,10 @@ impl Group<'_> {
     /// Deletes requests that are older than `horizon_ms`.
     pub(super) fn drop_old_requests(&mut self, horizon_ms: u64) -> Applied<()> {
         for _ in 0..BATCH_ROWS {
-            let Some(oldest) = self.request_times.first(Order::Ascending)? else {
+            let oldest = self.request_times.first(Order::Ascending)?;
+            let Some(oldest) = oldest.filter(|key| split_dead_key(key).0 < horizon_ms) else {
                 break;
             };
-            if split_dead_key(&oldest).0 >= horizon_ms {
-                break;
-            }
             self.request_times.remove(&oldest)?;
             self.forget_request(&oldest)?;
         }
@@ -187,7 +198,16 @@ impl Group<'_> {
         if self.remembered_ms(&id)?.is_some_and(|newer| newer != at_ms) {
             return Ok(());
         }
-        if let Some(row) = self.requests.remove(&id)? {
+        let is_key_kept = is_client_key(&id) && self.messages.get(&id)?.is_some();
+        if is_key_kept && let Some(row) = self.remembered(&id)? {
+            let reply = vec![DELETED];
+            return self.put_request(&id, &RequestRow { reply, ..row });
+        }
+        self.remove_request(&id)
+    }
+
+    pub(super) fn remove_request(&mut self, id: &IdKey) -> Applied<()> {
+        if let Some(row) = self.requests.remove(id)? {
             let bytes = size(row.value());
             self.counters.request_bytes = self.counters.request_bytes.saturating_sub(bytes);
         }
@@ -195,9 +215,14 @@ impl Group<'_> {
     }
 }
 
-/// The size of a row with its keys.
+/// The size of a row with its keys. One whose reply was deleted counts as a part of its idempotency key instead.
 fn size(row: &[u8]) -> u64 {
     /// The keys of both tables.
     const KEYS: usize = 16 + 24;
+    // The reply is the last field: its length, and that byte.
+    let is_deleted = |row: RequestRow| row.is_reply_deleted();
+    if row.ends_with(&[1, DELETED]) && decode("requests", row).is_ok_and(is_deleted) {
+        return 0;
+    }
     u64::try_from(row.len() + KEYS).unwrap_or(u64::MAX)
 }

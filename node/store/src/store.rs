@@ -28,7 +28,6 @@ use super::{
     queue::{Command, Gate, WAITING_MAX},
     removed::Removed,
     replay,
-    sweep::Cursor,
     writer::{Access, FreePages, Shared, Unsaved, Writer},
 };
 
@@ -154,8 +153,6 @@ impl Store {
             bounds: options.bounds(),
             counters,
             removed: Removed::default(),
-            aged: Cursor::default(),
-            excess: Cursor::default(),
             pause: None,
             damage: None,
             is_from_reserve: false,

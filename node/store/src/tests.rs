@@ -20,7 +20,7 @@ use super::{
     recent::OpenDatabase,
     removed::Removed,
     requests::RequestRow,
-    sweep::{BATCH_ROWS, Cursor},
+    expiry::BATCH_ROWS,
     tables::{MessageRow, RowError, agent_key, decode, encode, message_key},
     transaction::{Bounds, Counters, Group, MarkRow, SettlementRow, StoredMessage},
 };
@@ -71,6 +71,7 @@ const BOUNDS: Bounds = Bounds {
     dead_letters_max: 10,
     tombstones_max: u64::MAX,
     tombstone_window_ms: 100,
+    keys_max: 2,
     request_bytes_max: 1_000,
 };
 
@@ -88,13 +89,15 @@ pub(super) fn at<T>(
     now_ms: u64,
     work: impl FnOnce(&mut Group<'_>) -> T,
 ) -> T {
-    let counters = Counters {
-        next_sequence: 1,
-        ..Counters::default()
+    let number = |name: &str| {
+        let row = open.tables.meta.get(&name.to_owned())?;
+        Ok(row.map(|row| decode("meta", row.value()).unwrap()))
     };
+    let counters = crate::file::read_counters(number).unwrap();
     let (changes, removed) = (Changes::with_capacity(0), Removed::default());
     let mut group = Group::new(&open.tables, &changes, &removed, counters, BOUNDS, now_ms);
     let answer = work(&mut group);
+    group.expire().unwrap();
     let written = group.finish(counters).unwrap().written;
     open.tables.add(written);
     answer
@@ -130,17 +133,14 @@ fn only_old_tombstones_are_deleted() {
     at(&mut database, 1_050, |group| {
         group.settle(&done(young.id)).unwrap()
     });
-    let cursor = at(&mut database, 1_101, |group| {
-        group.sweep_aged(Cursor::default()).unwrap()
-    });
-    assert!(cursor.is_at_start());
+    at(&mut database, 1_101, |_| ());
     at(&mut database, 1_101, |group| {
         assert_eq!(group.message(&message_key(old.id)).unwrap(), None);
         assert_eq!(
             group.message(&message_key(young.id)).unwrap(),
             Some(MessageRow::Done {
                 at_ms: 1_050,
-                sequence: 1
+                sequence: 3
             })
         );
         assert!(matches!(
@@ -205,7 +205,7 @@ fn request_that_is_accepted_again_is_remembered_for_the_whole_window() {
     }
     let mut is_known_at = |now_ms| {
         at(&mut database, now_ms, |group| {
-            group.sweep_aged(Cursor::default()).unwrap();
+            group.expire().unwrap();
             is_remembered(group, 1)
         })
     };
@@ -213,26 +213,67 @@ fn request_that_is_accepted_again_is_remembered_for_the_whole_window() {
     assert!(!is_known_at(1_191));
 }
 
+fn is_known(database: &mut OpenDatabase, now_ms: u64, id: MessageId) -> bool {
+    at(database, now_ms, |_| ());
+    at(database, now_ms, |group| group.message(&message_key(id)).unwrap()).is_some()
+}
+
 #[test]
-fn sweep_continues_after_its_last_batch() {
+fn settled_messages_of_format_5_expire() {
     let mut database = database();
     let rows = BATCH_ROWS as u128 + 10;
     at(&mut database, 1_000, |group| {
         for number in 0..rows {
             group.settle(&done(message(number).id)).unwrap();
         }
+        // As that format left them: in no queue.
+        group.settled_now.clear();
     });
-    let cursor = at(&mut database, 2_000, |group| {
-        group.sweep_aged(Cursor::default()).unwrap()
+    at(&mut database, 1_000, |group| {
+        group.meta.remove(&"queued".to_owned()).unwrap();
     });
-    assert!(!cursor.is_at_start());
-    let last = message_key(message(rows - 1).id);
-    assert!(at(&mut database, 2_000, |group| group.message(&last).unwrap()).is_some());
-    let cursor = at(&mut database, 2_000, |group| {
-        group.sweep_aged(cursor).unwrap()
-    });
-    assert!(cursor.is_at_start());
-    assert!(at(&mut database, 2_000, |group| group.message(&last).unwrap()).is_none());
+    assert!(is_known(&mut database, 1_000, message(rows - 1).id));
+    at(&mut database, 2_000, |_| ());
+    for number in [0, rows - 1] {
+        assert!(!is_known(&mut database, 2_000, message(number).id));
+    }
+}
+
+fn keyed(number: u8) -> StoredMessage {
+    let id = MessageId::from_uuid(uuid::Builder::from_custom_bytes([number; 16]).into_uuid());
+    let asked = Envelope { id, ..message(1) };
+    crate::ledger::new_message(agent(0), &asked).unwrap()
+}
+
+#[test]
+fn full_ledger_refuses_new_keys_until_old_ones_expire() {
+    let mut database = database();
+    let mut send = |now_ms, number| {
+        at(&mut database, now_ms, |group| {
+            let new = keyed(number);
+            let is_duplicate = group.accept(&new).ok()?.duplicate;
+            let id = MessageId::from_uuid(Uuid::from_bytes(new.id));
+            group.settle(&done(id)).unwrap();
+            Some(is_duplicate)
+        })
+    };
+    assert_eq!([send(1_000, 1), send(1_050, 2)], [Some(false); 2]);
+    assert_eq!([send(1_100, 3), send(1_100, 1)], [None, Some(true)]);
+    assert_eq!([send(1_101, 3), send(1_101, 3)], [None, Some(false)]);
+    assert_eq!(send(1_101, 2), Some(true));
+}
+
+#[test]
+fn id_of_a_clock_that_was_ahead_is_kept_for_a_window_and_holds_back_no_others() {
+    let mut database = database();
+    for (now_ms, number) in [(3_600_000, 1), (1_000, 2)] {
+        at(&mut database, now_ms, |group| group.settle(&done(message(number).id)).unwrap());
+    }
+    for (now_ms, expected) in [(1_100, true), (1_101, false)] {
+        for number in [1, 2] {
+            assert_eq!(is_known(&mut database, now_ms, message(number).id), expected);
+        }
+    }
 }
 
 #[test]

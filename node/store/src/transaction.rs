@@ -1,7 +1,7 @@
 //! One write transaction: its tables, counters and limits, and the rows that operations pass to it.
 //!
 //! The operations are in `messages`, `agent_keys`, `letters`, `removed` and `requests`, and the deletion of old rows is in
-//! `sweep`. Threads, channels and commits are in `writer`.
+//! `expiry`. Threads, channels and commits are in `writer`.
 //!
 //! INVARIANT: an operation returns [`Failure::Operation`] only before its first write, so that a failed operation has
 //! no effect on the transaction that it shares with others.
@@ -129,6 +129,8 @@ pub(crate) struct Bounds {
     pub(super) dead_letters_max: u64,
     pub(super) tombstones_max: u64,
     pub(super) tombstone_window_ms: u64,
+    /// Idempotency keys of settled messages.
+    pub(super) keys_max: u64,
     pub(super) request_bytes_max: u64,
     /// The last messages of each outbox that are recognized after any time.
     pub(super) arrivals_max: u64,
@@ -141,6 +143,7 @@ impl Bounds {
         dead_letters_max: 0,
         tombstones_max: 0,
         tombstone_window_ms: 0,
+        keys_max: 0,
         request_bytes_max: 0,
         arrivals_max: 1,
     };
@@ -162,6 +165,10 @@ pub(super) struct Group<'txn> {
     pub(super) removed_now: Vec<IdKey>,
     /// Agents that have returned to the ledger in this group.
     pub(super) returned_now: Vec<IdKey>,
+    /// Messages that this group has settled.
+    pub(super) settled_now: Vec<IdKey>,
+    /// The sequence of this group's first change.
+    pub(super) first_sequence: u64,
     pub(super) counters: Counters,
     pub(super) bounds: Bounds,
     pub(super) now_ms: u64,
@@ -198,6 +205,8 @@ impl<'txn> Group<'txn> {
             removed,
             removed_now: Vec::new(),
             returned_now: Vec::new(),
+            settled_now: Vec::new(),
+            first_sequence: counters.next_sequence,
             counters,
             bounds,
             now_ms,

@@ -32,7 +32,6 @@ use super::{
     queue::{Command, Gate, Job},
     recent::{OpenDatabase, Tables},
     removed::Removed,
-    sweep::Cursor,
     transaction::{Bounds, Counters, Failure, Group, GroupResult},
 };
 use recovery::{refusal, unwritable};
@@ -120,10 +119,6 @@ pub(super) struct Writer {
     pub(super) bounds: Bounds,
     pub(super) counters: Counters,
     pub(super) removed: Removed,
-    /// Position of the sweep by age, which runs while nothing waits.
-    pub(super) aged: Cursor,
-    /// Position of the sweep by number, which runs in the groups.
-    pub(super) excess: Cursor,
     /// The end of the current pause, and the length of the next.
     pub(super) pause: Option<(Instant, Duration)>,
     /// The last damage that was logged.
@@ -147,8 +142,7 @@ impl Writer {
             if !jobs.is_empty() {
                 self.perform(&mut jobs);
             } else if open && now() >= next_sweep {
-                self.sweep();
-                if self.aged.is_at_start() {
+                if !self.sweep() {
                     next_sweep = now() + SWEEP_EVERY;
                 }
             }
@@ -221,23 +215,11 @@ impl Writer {
         }
     }
 
-    /// Deletes a batch of old rows. Nobody waits for the result, so a failure is reported by the next operation.
-    fn sweep(&mut self) {
-        let cursor = self.aged;
-        let mut next = Cursor::default();
-        let swept = self.commit(|group| match group.sweep_aged(cursor) {
-            Ok(reached) => {
-                next = reached;
-                Ok(())
-            }
-            Err(Failure::Group(error)) => Err(error),
-            Err(Failure::Operation(_)) => Ok(()),
-        });
-        self.aged = if swept.is_ok() {
-            next
-        } else {
-            Cursor::default()
-        };
+    /// Deletes a batch of old rows, and returns whether more are due. Nobody waits for the result, so a failure is
+    /// reported by the next operation.
+    fn sweep(&mut self) -> bool {
+        let groups = self.counters.groups;
+        self.commit(|_group| Ok(())).is_ok() && self.counters.groups != groups
     }
 
     /// Runs a transaction that may use the reserve of a full disk, in which operations of agents are refused. The store
@@ -279,14 +261,12 @@ impl Writer {
     fn settle(&mut self, done: Option<Transacted>) {
         if let Some(Transacted {
             outcome,
-            excess,
             entry_bytes,
         }) = done
         {
             self.shared
                 .change_tables(|tables| tables.add(outcome.written));
             self.counters = outcome.counters;
-            self.excess = excess;
             self.entry_bytes = entry_bytes.min(GROUP_BYTES_MAX);
             self.unsaved.add(entry_bytes);
             self.use_free_pages(entry_bytes);
@@ -333,11 +313,7 @@ impl Writer {
         );
         group.reserve = self.is_from_reserve.then_some(RESERVE_LETTER_BYTES_MAX);
         work(&mut group)?;
-        let excess = if group.changed {
-            group.sweep_excess(self.excess)?
-        } else {
-            self.excess
-        };
+        group.expire()?;
         let outcome = group.finish(counters)?;
         if !outcome.changed {
             return Ok(None);
@@ -352,7 +328,6 @@ impl Writer {
         self.log.commit(vec![entry]).map_err(Refusal::Log)?;
         Ok(Some(Transacted {
             outcome,
-            excess,
             entry_bytes,
         }))
     }
@@ -369,7 +344,6 @@ fn now() -> Instant {
 /// The result of a transaction that is durable.
 struct Transacted {
     outcome: GroupResult,
-    excess: Cursor,
     /// Its size in the log.
     entry_bytes: usize,
 }

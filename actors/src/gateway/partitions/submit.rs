@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use caxton_capabilities::{Name, Principal};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -34,6 +35,9 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_m
 
 /// How often a waiting request asks for its reply although the leader is the same: a connection may have lost it.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+
+/// How long a stored reply may take after the answer that its request is known.
+const REPLY_WITHIN: Duration = Duration::from_secs(1);
 
 /// Why an attempt did not succeed.
 enum Failed {
@@ -105,6 +109,29 @@ impl Gateway {
                 outage: self.outage(&asked.receiver),
             }),
         }
+    }
+
+    /// An earlier request with the key of `asked`, whose agent has been removed since, and its reply if there is one. The
+    /// directory no longer names the agent's partition, so all are asked.
+    pub(in crate::gateway) async fn request_of_removed(
+        &self,
+        asked: &Arc<Envelope>,
+    ) -> Option<(Accepted, Option<Arc<Envelope>>)> {
+        let submission = Submission::Repeated(RepeatedRequest::of(asked)?);
+        let (mut ticket, deadline) = (self.ticket(asked)?, Instant::now() + ASK_EVERY);
+        let partitions: Vec<_> = self.0.partitions.slots.load().keys().copied().collect();
+        let ask = |partition| Box::pin(self.at_leader(partition, asked, &submission, false, deadline));
+        let mut answers: FuturesUnordered<_> = partitions.into_iter().map(ask).collect();
+        let accepted = loop {
+            if let Ok(accepted) = answers.next().await? {
+                break accepted;
+            }
+        };
+        // A stored reply is sent before that answer, but not on the same stream.
+        let reply = timeout_at(Instant::now() + REPLY_WITHIN, ticket.answer()).await;
+        let reply = reply.ok().flatten();
+        let is_of_receiver = |reply: &Arc<Envelope>| [&asked.receiver, &Principal::Node].contains(&&reply.sender);
+        reply.as_ref().is_none_or(is_of_receiver).then_some((accepted, reply))
     }
 
     /// Tells each new leader that this node waits for a reply. Returns if the partition has forgotten the request.

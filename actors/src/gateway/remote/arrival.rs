@@ -273,6 +273,10 @@ impl Gateway {
         if first.content != repeated.content || receiver.is_some_and(|to| *to != first.receiver) {
             return Err(Refusal::KeyReused);
         }
+        // A message is recognized again by its id. A client that only waits for the reply should stop.
+        if first.is_reply_lost && receiver.is_none() {
+            return Ok(None);
+        }
         let operator = &repeated.operator;
         let origin = Origin {
             node: from.clone(),

@@ -30,6 +30,7 @@ const KEY_REUSED: u16 = 15;
 const DEPOSED: u16 = 16;
 const FORGOTTEN: u16 = 17;
 const EARLY: u16 = 18;
+const KEYS_FULL: u16 = 19;
 
 impl NotDelivered {
     /// The refusal as the gateway that sent the message receives it.
@@ -135,6 +136,7 @@ impl Refusal {
             Self::KeyReused => KEY_REUSED,
             Self::Forgotten => FORGOTTEN,
             Self::NotDurable(LedgerError::Deposed) => DEPOSED,
+            Self::NotDurable(LedgerError::KeysFull) => KEYS_FULL,
             Self::UnknownReceiver(_) => UNKNOWN_RECEIVER,
             Self::Stopped(_) => STOPPED,
             Self::Busy { with, .. } => match with {
@@ -197,6 +199,7 @@ impl Refusal {
             MOVED => Self::Moved(receiver.clone()),
             KEY_REUSED => Self::KeyReused,
             FORGOTTEN => Self::Forgotten,
+            KEYS_FULL => Self::NotDurable(LedgerError::KeysFull),
             DEPOSED => Self::NotDurable(LedgerError::Deposed),
             0 | UNAVAILABLE => return None,
             // Later versions may have further reasons, which are final like this one.

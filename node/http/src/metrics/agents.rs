@@ -114,6 +114,18 @@ fn messages(app: &App, registry: &mut Registry) {
                 .unwrap_or(0),
         ),
     );
+    let ledgers = app.ledgers();
+    let used = ledgers.iter().filter_map(|ledger| ledger.idempotency_bytes().ok());
+    registry.register(
+        "caxton_idempotency_bytes",
+        "Disk space of the idempotency keys in the fullest ledger that this node writes",
+        gauge_of(used.max().unwrap_or(0)),
+    );
+    registry.register(
+        "caxton_idempotency_bytes_max",
+        "Its limit, at which requests with new keys are refused",
+        gauge_of(app.config.store.idempotency_bytes()),
+    );
     if let Some(partitions) = &app.partitions {
         let (copies, led) = (
             partitions.service.layout().copies_on(&app.about.name),

@@ -24,7 +24,6 @@ use crate::{
     queue::{Gate, Job, WAITING_MAX},
     recent::Tables,
     removed::Removed,
-    sweep::Cursor,
     tables::decode,
     transaction::{Bounds, Failure, Group, GroupResult},
 };
@@ -41,7 +40,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// Bytes of dead letters that one entry can write to the reserve of a full disk.
 const RESERVE_LETTER_BYTES_MAX: usize = 1 << 20;
 
-/// How often old rows of settled messages are deleted.
+/// How often an idle ledger deletes old rows of settled messages.
 const SWEEP_EVERY: Duration = Duration::from_secs(600);
 
 /// Commits the entries of one leadership.
@@ -127,8 +126,6 @@ impl CopyRows {
             clock,
             bounds: options.partition_bounds(),
             removed: Removed::default(),
-            aged: Cursor::default(),
-            excess: Cursor::default(),
         };
         (
             StoredLedger(Source::Partition(leading)),
@@ -143,10 +140,6 @@ struct Writer {
     clock: Arc<dyn Clock>,
     bounds: Bounds,
     removed: Removed,
-    /// Position of the sweep by age, which runs while nothing waits.
-    aged: Cursor,
-    /// Position of the sweep by number, which runs with the operations.
-    excess: Cursor,
 }
 
 impl Writer {
@@ -161,10 +154,10 @@ impl Writer {
             };
             let (place, is_sweep) = (shared.rounds.join().await, first.is_none());
             self.take(first, &mut jobs);
-            let Ok((entry, result)) = self.transact(&mut jobs, is_sweep) else {
+            let Ok((entry, result)) = self.transact(&mut jobs) else {
                 return;
             };
-            if is_sweep && self.aged.is_at_start() {
+            if is_sweep && !result.changed {
                 next_sweep = Instant::now() + SWEEP_EVERY;
             }
             let replication = &self.leading.replication;
@@ -207,9 +200,8 @@ impl Writer {
 
     /// The entry with the changes of these jobs; empty if there are none. The rows are unchanged.
     fn transact(
-        &mut self,
+        &self,
         jobs: &mut [Box<dyn Job>],
-        is_sweep: bool,
     ) -> Result<(Vec<u8>, GroupResult), CopyError> {
         let leading = Arc::clone(&self.leading);
         leading.rows.shared.guarded(|| {
@@ -237,11 +229,7 @@ impl Writer {
             let is_short = leading.replication.is_disk_short();
             group.reserve = is_short.then_some(RESERVE_LETTER_BYTES_MAX);
             jobs.iter_mut().try_for_each(|job| job.apply(&mut group))?;
-            if is_sweep {
-                self.aged = group.sweep_aged(self.aged).map_err(failed)?;
-            } else if group.changed {
-                self.excess = group.sweep_excess(self.excess).map_err(failed)?;
-            }
+            group.expire().map_err(failed)?;
             let result = group.finish(counters).map_err(failed)?;
             let entry = if result.changed {
                 changes.into_entry()

@@ -15,7 +15,6 @@ use crate::{
     file::{OpenStoreError, damage},
     log::LogError,
     replay,
-    sweep::Cursor,
 };
 
 /// The longest pause after repeated failures; each pause is twice as long as the one before.
@@ -131,8 +130,6 @@ impl Writer {
             Ok(complete) => {
                 self.counters = complete.counters;
                 self.unsaved.reopened(complete.unsaved);
-                self.excess = Cursor::default();
-                self.aged = Cursor::default();
                 self.shared.set_access(Access::Open(complete.open));
                 Ok(())
             }

@@ -124,3 +124,47 @@ async fn oldest_requests_are_deleted_above_the_size_limit() {
     assert!((1..10).contains(&kept), "{kept} replies in 1,000 bytes");
     assert!(remembered(50) && !remembered(1));
 }
+
+#[tokio::test]
+async fn key_outlives_its_reply_and_any_number_of_other_ids() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options {
+        request_bytes_max: 1_000,
+        tombstones_max: 5,
+        ..Options::default()
+    };
+    let store = open_with(folder.path(), options);
+    // Hashes are below and above the ids that begin with a time.
+    let keys = || (0..=255).step_by(5).map(keyed);
+    for (number, asked) in (1_000..).zip(keys()) {
+        store.accept(agent(0), Arc::clone(&asked)).await.unwrap();
+        answer(&store, &asked, 7, Mark::Done(asked.id)).await;
+        let other = settlement(0, Mark::Done(message(number).id));
+        store.settle(other).await.unwrap();
+    }
+    for asked in keys() {
+        assert!(store.keyed_request(asked.id).unwrap().is_some());
+        assert!(store.accept(agent(0), asked).await.unwrap().duplicate);
+    }
+    assert!(store.keyed_request(keyed(0).id).unwrap().unwrap().is_reply_lost);
+    assert_eq!(store.idempotency_bytes().unwrap(), 52 * caxton_store::KEY_DISK_BYTES);
+    drop(store);
+    assert!(check(folder.path()).unwrap().is_sound());
+}
+
+#[tokio::test]
+async fn hashed_ids_are_deleted_in_the_order_of_their_settlement() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options {
+        tombstones_max: 2,
+        ..Options::default()
+    };
+    let store = open_with(folder.path(), options);
+    let ids = [0x90, 0xf0, 0x10, 0x00]
+        .map(|byte| MessageId::from_uuid(Builder::from_sha1_bytes([byte; 16]).into_uuid()));
+    for id in ids {
+        store.settle(settlement(0, Mark::Done(id))).await.unwrap();
+    }
+    let is_known = ids.map(|id| store.has_received(id).unwrap());
+    assert_eq!(is_known, [false, false, true, true]);
+}
