@@ -512,7 +512,8 @@ trace:
 # The audit log, which is always kept on this node's disk.
 audit:
   # When the event of a permitted message sent through the API is written: `before` the message is accepted, or in the
-  # `background` within 100 ms. After a crash the log names the time for which events of messages may be missing.
+  # `background` within 100 ms. `summary` writes a count and a hash for each sender, receiver and second instead. After
+  # a crash the log names the time for which events of messages may be missing.
   #messages: background
 
   # Days after which the text of an event is erased, 1 to 3650. `auto`: 90 for events of agents, 365 for others.

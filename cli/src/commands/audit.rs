@@ -4,7 +4,7 @@ use std::{fs, io::BufReader, path::Path};
 
 use caxton_api::{
     paths,
-    types::{AuditCosignature, AuditHead, AuditLine, AuditProof},
+    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, Page},
 };
 use caxton_audit::{
     Integrity, KeyKind, Report, SignedCheckpoint, Terms, VerifierKey, VerifyExportError,
@@ -152,30 +152,43 @@ fn included_in(proof: &AuditProof, sequence: u64, key: &VerifierKey) -> Option<u
     is_included(&leaf, sequence, head.size, &head.root, &hashes).then_some(head.size)
 }
 
-/// Exports the log, always as NDJSON, because `audit verify` reads that. With a file for the head, the export has exactly
-/// the lines that the head covers.
+/// Lines that an export reads at once.
+const EXPORT_PAGE: usize = 1_000;
+
+/// Exports the log, always as NDJSON, because `audit verify` reads that. It has exactly the lines that the head covers.
 async fn export(app: &App, file: Option<&Path>) -> Result<Exit, CliError> {
     let client = app.client()?;
-    let mut most = usize::MAX;
+    let head: AuditHead = client.call(Request::get(paths::AUDIT_HEAD)).await?;
     if let Some(file) = file {
-        let head: AuditHead = client.call(Request::get(paths::AUDIT_HEAD)).await?;
-        most = usize::try_from(head.size).unwrap_or(usize::MAX);
-        fs::write(file, head.note).map_err(|error| {
+        fs::write(file, &head.note).map_err(|error| {
             let what = format!("`{}` cannot be written", file.display());
             CliError::new(&explain::OUTPUT, Exit::Failed, what).because(&error)
         })?;
     }
-    let request = Request::get(paths::AUDIT_EVENTS);
-    let lines: Vec<AuditLine> = client.list(request, most).await?;
-    for line in lines {
-        let (sequence, leaf) = (line.sequence, line.leaf);
-        let exported = match (line.line, line.erased_by) {
-            (Some(line), _) => json!({ "sequence": sequence, "leaf": leaf, "line": line }),
-            (None, by) => json!({ "sequence": sequence, "leaf": leaf, "erased_by": by }),
-        };
-        app.terminal.line(&exported.to_string())?;
+    // Page by page, because a log can be larger than the memory.
+    let mut after = None;
+    loop {
+        let request = Request::get(paths::AUDIT_EVENTS).query("limit", EXPORT_PAGE).query_if("cursor", after);
+        let page: Page<AuditLine> = client.call(request).await?;
+        for line in page.items.into_iter().take_while(|line| line.sequence < head.size) {
+            let (sequence, leaf) = (line.sequence, line.leaf);
+            let mut exported = match (line.line, line.erased_by) {
+                (Some(line), _) => json!({ "sequence": sequence, "leaf": leaf, "line": line }),
+                (None, by) => json!({ "sequence": sequence, "leaf": leaf, "erased_by": by }),
+            };
+            if let Some(fields) = exported.as_object_mut().filter(|_| sequence == head.deleted && sequence > 0) {
+                fields.insert("peaks".to_owned(), json!(head.peaks));
+            }
+            app.terminal.line(&exported.to_string())?;
+            if sequence + 1 == head.size {
+                return Ok(Exit::Ok);
+            }
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(Exit::Ok);
+        }
     }
-    Ok(Exit::Ok)
 }
 
 fn check(app: &App, args: &VerifyAudit) -> Result<Exit, CliError> {
@@ -287,6 +300,10 @@ fn report_result(app: &App, report: &Report) -> Result<Exit, CliError> {
             }
         };
         app.terminal.line(&summary)?;
+        if report.deleted > 0 {
+            let count = report.deleted;
+            app.terminal.line(&format!("! retention has deleted the first {count} of them"))?;
+        }
         if report.uncovered > 0 {
             let count = report.uncovered;
             app.terminal.line(&format!(

@@ -94,3 +94,26 @@ async fn messages_can_be_configured_to_wait_for_their_audit_events() -> Result<(
     ensure!(!log.with_file_name("audit.background").exists());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn summaries_count_every_message_also_at_a_stop() -> Result<()> {
+    let mut home = Home::new(BINARY)?;
+    home.set("CAXTON_AUDIT_MESSAGES", "summary");
+    let node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    operator.run("echo", "demo:echo").await?;
+    let log = folder(&home)?;
+    accept_in_background(&operator, &log).await?;
+    for _ in 0..100 {
+        operator.ask(message("echo", "request", "x")).await?;
+    }
+    ensure!(node.stop()?.success());
+    let events = written(&log)?;
+    let sent = || events.lines().filter(|line| line.contains(r#""action":"send "#));
+    let count = |line: &str| line.split_once("count=")?.1.split(' ').next()?.parse().ok();
+    assert_eq!(sent().map(|line| count(line).unwrap_or(1)).sum::<u64>(), 102);
+    assert!(sent().count() < 102);
+    Ok(())
+}

@@ -16,13 +16,15 @@
 //! - `witness`: [`Witness`], which cosigns only extensions of what it has seen; `cosigned`: [`Cosigned`], the
 //!   cosignatures of a log
 //! - `segment`, `walk`: lines in files; `reader`: [`Reader`], a cursor for exporters
-//! - `log`: [`Log`], appending, opening after a crash, erasing old text
+//! - `log`: [`Log`], appending, opening after a crash; [`Upkeep`], compressing and erasing old segments; `base`: where a
+//!   log begins after that
 //! - `verify`: [`verify()`] and [`verify_export`], and their findings
 //! - `export`: NDJSON, OCSF and syslog; `flood`: [`Flood`], repeated denials
 //! - `recorder`: [`Recorder`], a log that recovers from disk failures and reports repairs
 
 #![forbid(unsafe_code)]
 
+mod base;
 mod checkpoint;
 mod cosigned;
 mod event;
@@ -42,6 +44,7 @@ mod verify;
 mod walk;
 mod witness;
 
+pub use base::Base;
 pub use checkpoint::{Checkpoint, CheckpointError, Origin, ParseOriginError, SignedCheckpoint};
 pub use cosigned::{Cosigned, KeepCosignatureError};
 pub use event::{
@@ -54,7 +57,7 @@ pub use flood::{Flood, SOURCES_MAX};
 pub use key::{AuditKey, AuditKeyError, KeyKind, VerifierKey};
 pub use log::{
     AppendError, Appended, BATCH_BYTES_MAX, BATCH_EVENTS_MAX, ExpireError, Expired, Log,
-    OpenLogError, Opened, Repair, SEGMENT_BYTES,
+    OpenLogError, Opened, Repair, Request, SEGMENT_BYTES, Serve, Upkeep,
 };
 pub use merkle::{
     Frontier, HASH_BYTES, Hash, PROOF_HASHES_MAX, ParseHashError, Prover, empty_root,

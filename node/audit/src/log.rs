@@ -5,6 +5,8 @@
 //! | file | what | durable |
 //! |---|---|---|
 //! | `segment-<first>.log` | lines; format in `segment.rs` | before a batch is acknowledged |
+//! | `segment-<first>.log.gz` | the same, once the segment is closed | before that file is removed |
+//! | `base` | where the log begins, if segments were deleted | before they are |
 //! | `checkpoints` | a signed note for each batch, each followed by an empty line | before it is acknowledged, after its lines |
 //! | `tree` | nodes of the Merkle tree, 32 bytes each; can be rebuilt from the lines | at each new segment |
 //! | `cosigned` | the newest checkpoint that each witness cosigned; format in `cosigned.rs` | when it is replaced |
@@ -17,6 +19,7 @@
 //! failed flush the content of the disk is unknown, and a second flush could falsely succeed: the log accepts
 //! nothing more until it is reopened, which reads what is there.
 
+mod archive;
 pub(crate) mod disk;
 mod open;
 pub(crate) mod records;
@@ -28,8 +31,8 @@ use std::{
 };
 
 pub use open::{OpenLogError, Opened, Repair};
-pub(crate) use retention::Tally;
-pub use retention::{ExpireError, Expired};
+pub(crate) use retention::{SEGMENT, Tally};
+pub use retention::{ExpireError, Expired, Request, Serve, Upkeep};
 
 use crate::{
     checkpoint::{Checkpoint, Origin, SignedCheckpoint},

@@ -148,6 +148,10 @@ impl Frontier {
         self.size
     }
 
+    pub(crate) fn peaks(&self) -> &[Hash] {
+        &self.peaks
+    }
+
     /// Appends a leaf; `store` is given each node that becomes complete, in the order of [`stored_index`].
     pub fn push(&mut self, leaf: Hash, mut store: impl FnMut(Hash)) {
         store(leaf);

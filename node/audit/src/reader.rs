@@ -7,6 +7,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 use crate::{
+    base::Base,
     log::TREE,
     merkle::{HASH_BYTES, Hash, Prover},
     segment::{Line, SegmentError, as_u64},
@@ -92,11 +93,12 @@ impl From<WalkError> for ReadLogError {
 }
 
 impl Reader {
-    /// A reader whose first line is `from`.
+    /// A reader whose first line is `from`, or the first that was not deleted.
     ///
     /// # Errors
     /// The folder cannot be read.
     pub fn open(folder: &Path, from: u64) -> Result<Self, ReadLogError> {
+        let from = from.max(Base::read(folder).map_err(ReadLogError::Folder)?.first);
         Ok(Self {
             walk: Walk::open(folder, from)?,
             from,

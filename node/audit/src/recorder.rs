@@ -9,7 +9,7 @@ use crate::{
     checkpoint::SignedCheckpoint,
     event::{Ending, Event, EventType, Timestamp},
     flood::Flood,
-    log::{AppendError, ExpireError, Expired, Log, Opened, Repair},
+    log::{AppendError, ExpireError, Log, Opened, Repair, Request},
     reader::Reader,
 };
 
@@ -47,9 +47,6 @@ pub enum RecordError {
     /// It did not take them.
     #[error("the audit log could not be written")]
     Append(#[from] AppendError),
-    /// Old text was not erased.
-    #[error("expired text could not be erased from the audit log")]
-    Expire(#[from] ExpireError),
 }
 
 /// A log, and the events that are still to be written to it.
@@ -143,25 +140,22 @@ impl Recorder {
         }
     }
 
-    /// Erases the text that is past its retention period at `now`; `None` where the clock is not trusted
-    /// ([`may_erase`]).
+    /// Does what the upkeep of the log needs of it.
     ///
     /// # Errors
-    /// When the text was not erased completely. The log is reopened, which completes the erasure.
-    pub fn expire(
-        &mut self,
-        now: Timestamp,
-        uptime_ms: i64,
-    ) -> Result<Option<Expired>, RecordError> {
-        if !may_erase(self.newest, uptime_ms, now) {
-            return Ok(None);
-        }
-        let actor = self.node.clone();
-        let expired = self.open(now)?.expire(now, &actor);
-        if expired.is_err() {
+    /// As [`Log::serve`], or the log cannot be opened.
+    pub fn serve(&mut self, now: Timestamp, request: Request) -> Result<u64, ExpireError> {
+        let served = self.open(now).map_err(std::io::Error::other)?.serve(request);
+        if matches!(served, Err(ExpireError::Event(AppendError::Unknown(_) | AppendError::Poisoned))) {
             self.log = None;
         }
-        Ok(Some(expired?))
+        served
+    }
+
+    /// [`Log::open_segment`]; `None` while the log is not open.
+    #[must_use]
+    pub fn open_segment(&self) -> Option<u64> {
+        self.log.as_ref().map(Log::open_segment)
     }
 
     /// The time of the newest event from before this start; the time of the start if there was none.

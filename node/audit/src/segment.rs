@@ -6,9 +6,12 @@
 
 use std::{
     fs,
-    io::{self, BufRead, Read},
+    io::{self, BufRead, BufReader, Read},
     path::Path,
 };
+
+use caxton_files::{Access, DataFile};
+use flate2::bufread::GzDecoder;
 
 use crate::{
     event::LINE_BYTES_MAX,
@@ -21,8 +24,8 @@ const HEADER: &str = "# caxton-audit/1 ";
 const DIGITS: usize = 20;
 /// The start of a tombstone; an event's line begins with `{`.
 const ERASED: &[u8] = b"x ";
-/// Segments of one folder: at 64 MiB each, 4 TiB of lines.
-pub(crate) const SEGMENTS_MAX: usize = 65_536;
+/// Files of segments in one folder: at 64 MiB each, the lines of ten years at 1,000 events a second.
+pub(crate) const SEGMENTS_MAX: usize = 1 << 22;
 
 /// A line of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,11 +111,65 @@ pub(crate) fn file_name(first: u64) -> String {
     format!("segment-{first:0DIGITS$}.log")
 }
 
+/// The name of a closed segment after it was compressed.
+pub(crate) fn archive_name(first: u64) -> String {
+    format!("{}.gz", file_name(first))
+}
+
+/// The content of a segment's file.
+pub(crate) enum Source {
+    Plain(DataFile),
+    Archive(Box<GzDecoder<BufReader<DataFile>>>),
+}
+
+impl std::fmt::Debug for Source {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Source(..)")
+    }
+}
+
+impl Read for Source {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Self::Plain(file) => file.read(out),
+            Self::Archive(archive) => archive.read(out).map_err(|error| {
+                let is_of_disk = error.raw_os_error().is_some() || caxton_files::encryption::damaged_at(&error).is_some();
+                if is_of_disk { error } else { io::Error::other(DamagedArchive) }
+            }),
+        }
+    }
+}
+
+/// The bytes of an archive are not those that were written.
+#[derive(Debug, thiserror::Error)]
+#[error("the compressed segment is damaged")]
+pub(crate) struct DamagedArchive;
+
+/// Opens a segment. Its archive counts if there is one, because text is erased there first.
+pub(crate) fn open_file(folder: &Path, first: u64) -> io::Result<BufReader<Source>> {
+    let open = |name: String| DataFile::open(&folder.join(name), Access::Read);
+    let archive = || {
+        let file = BufReader::with_capacity(64 << 10, open(archive_name(first))?);
+        Ok(Source::Archive(Box::new(GzDecoder::new(file))))
+    };
+    let is_missing = |opened: &io::Result<Source>| matches!(opened, Err(error) if error.kind() == io::ErrorKind::NotFound);
+    let mut opened = archive();
+    if is_missing(&opened) {
+        opened = open(file_name(first)).map(Source::Plain);
+    }
+    // It may have been compressed between the two.
+    if is_missing(&opened) {
+        opened = archive();
+    }
+    Ok(BufReader::with_capacity(64 << 10, opened?))
+}
+
 pub(crate) fn header(first: u64) -> String {
     format!("{HEADER}{first:0DIGITS$}\n")
 }
 
 fn first_of(name: &str) -> Option<u64> {
+    let name = name.strip_suffix(".gz").unwrap_or(name);
     let digits = name.strip_prefix("segment-")?.strip_suffix(".log")?;
     digits
         .parse()
@@ -133,6 +190,7 @@ pub(crate) fn list(folder: &Path) -> io::Result<Vec<u64>> {
         firsts.push(first);
     }
     firsts.sort_unstable();
+    firsts.dedup();
     Ok(firsts)
 }
 

@@ -23,6 +23,7 @@ pub use export::{VerifyExportError, verify_export};
 pub use report::{Finding, Integrity, Report, What};
 
 use crate::{
+    base::Base,
     checkpoint::{CheckpointError, SignedCheckpoint},
     cosigned::COSIGNED_BYTES_MAX,
     key::VerifierKey,
@@ -95,9 +96,18 @@ pub fn verify(folder: &Path, terms: &Terms<'_>) -> io::Result<Report> {
         );
         return Ok(report);
     }
+    let base = match Base::read(folder) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            report.add(What::Deleted, None, &error.to_string());
+            return Ok(report);
+        }
+        base => base?,
+    };
     let mut kept = cosigned_notes(&cosigned, terms, &mut report);
+    kept.retain(|note| note.checkpoint().size >= base.first);
     let older = terms.older;
     kept.extend(older.and_then(|note| open(note, terms, "the older checkpoint", &mut report)));
+    refuse_expired(kept.iter().map(Point::from), &base, &mut report);
     let beyond = kept.iter().map(|note| note.checkpoint().size).max();
     if beyond > newest {
         let detail = format!(
@@ -122,7 +132,11 @@ pub fn verify(folder: &Path, terms: &Terms<'_>) -> io::Result<Report> {
             );
         }
     }
-    points.retain(|point| Some(point.size) <= newest);
+    points.retain(|point| point.size >= base.first && Some(point.size) <= newest);
+    if points.is_empty() {
+        report.add(What::Deleted, newest, "the log begins after its last checkpoint");
+        return Ok(report);
+    }
     if report
         .findings
         .iter()
@@ -135,9 +149,22 @@ pub fn verify(folder: &Path, terms: &Terms<'_>) -> io::Result<Report> {
             terms.growing,
             &mut report,
         )
-        .run()?;
+        .run(&base)?;
     }
     Ok(report)
+}
+
+/// Reports a kept checkpoint that covers only deleted lines.
+///
+/// SECURITY: it cannot be compared, and the holder of the key could delete the lines in which two histories differ.
+fn refuse_expired(mut kept: impl Iterator<Item = Point>, base: &Base, report: &mut Report) {
+    if let Some(point) = kept.find(|point| point.size < base.first) {
+        let detail = format!(
+            "the older checkpoint ends before line `{}`, up to which the log was deleted: use a later one",
+            base.first
+        );
+        report.add(What::Expired, Some(point.size), &detail);
+    }
 }
 
 /// The checkpoints of a file; malformed ones are reported.

@@ -5,9 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use caxton_files::{Access, DataFile};
-
-use crate::segment::{Lines, SegmentError, file_name, list};
+use crate::segment::{Lines, SegmentError, Source, list, open_file};
 
 /// The place and the reason at which reading stopped.
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +30,7 @@ pub(crate) struct Walk {
     /// Segments that were not begun, the next one last.
     later: Vec<u64>,
     /// The segment that is read, with its first sequence.
-    current: Option<(u64, Lines<BufReader<DataFile>>)>,
+    current: Option<(u64, Lines<BufReader<Source>>)>,
     next: u64,
 }
 
@@ -43,7 +41,7 @@ impl Walk {
         let begun = later.partition_point(|first| *first <= from);
         later.drain(..begun.saturating_sub(1));
         let next = if begun == 0 {
-            0
+            from
         } else {
             later.first().copied().unwrap_or(0)
         };
@@ -120,9 +118,8 @@ impl Walk {
             sequence: first,
             source,
         };
-        let file = DataFile::open(&self.folder.join(file_name(first)), Access::Read)
-            .map_err(|error| failed(error.into()))?;
-        let lines = Lines::open(BufReader::with_capacity(64 << 10, file), first).map_err(failed)?;
+        let file = open_file(&self.folder, first).map_err(|error| failed(error.into()))?;
+        let lines = Lines::open(file, first).map_err(failed)?;
         self.current = Some((first, lines));
         Ok(true)
     }

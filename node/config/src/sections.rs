@@ -577,6 +577,8 @@ words! {
         Before = "before",
         /// Within 100 ms after the message is accepted.
         Background = "background",
+        /// As a count and a hash for each sender, receiver and second.
+        Summary = "summary",
     }
 }
 

@@ -8,20 +8,23 @@
 pub mod export;
 pub(crate) mod files;
 pub mod follower;
+mod growth;
 mod messages;
 pub mod observer;
 mod queue;
+mod summaries;
+mod upkeep;
 mod writer;
 
 use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
         mpsc::{SyncSender, TrySendError, sync_channel},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use caxton_actors::ports::unix_ms;
@@ -32,6 +35,8 @@ use caxton_audit::{
 use caxton_config::{self, ExportForm, ExportTo};
 use export::{Exporter, Receiver, StartExportError, Target};
 use files::AuditFiles;
+use growth::Growth;
+use upkeep::UpkeepThread;
 use messages::{Gap, MessageEvents};
 use queue::PendingEvents;
 use tokio::sync::{oneshot, watch};
@@ -93,8 +98,8 @@ enum LogCommand {
     Record(Box<Event>, oneshot::Sender<Result<(), Unaudited>>),
     /// Without acknowledgement.
     Append(Box<Event>),
-    /// Events of messages wait to be written.
-    WriteMessages,
+    /// Events of messages wait to be written, or a request of the upkeep to be served.
+    Wake,
     /// Events of messages are to be written in the background.
     AcceptMessages,
     Close,
@@ -112,7 +117,16 @@ pub struct Audit {
     verifier: VerifierKey,
     witness: AuditKey,
     gap_s: AtomicU64,
+    begun: Instant,
+    growth: Mutex<Growth>,
     ended: watch::Receiver<()>,
+}
+
+impl Drop for Audit {
+    /// The upkeep has a sender too, so the writer would not notice otherwise.
+    fn drop(&mut self) {
+        let _closed_already = self.commands.send(LogCommand::Close);
+    }
 }
 
 impl fmt::Debug for Audit {
@@ -169,12 +183,16 @@ impl Audit {
             verifier: log.verifier(),
             witness: log_files.witness()?,
             gap_s: AtomicU64::new(0),
+            begun: Environment::instant(),
+            growth: Mutex::new(Growth::new(log.size(), owner.retention_days)),
             ended,
         });
         let window_ms = i64::try_from(FLOOD_WINDOW.as_millis()).unwrap_or(i64::MAX);
         let started = now(environment);
         let reopen: Reopen = Box::new(move || Ok(log_files.open()?));
         let is_empty = log.size() == 0;
+        let upkeep = UpkeepThread::start(&log, node, audit.commands.clone());
+        let upkeep = upkeep.map_err(|_no_thread| Unaudited::Closed)?;
         let recorder = Recorder::new(node, log, &opened, started, window_ms, reopen);
         let newest = if is_empty {
             Timestamp::from_millis(0)
@@ -188,6 +206,8 @@ impl Audit {
             recorder,
             begun: Environment::instant(),
             erasing: Schedule::new(),
+            upkeep,
+            compressed_before: 0,
             checkpoint,
             pending,
             messages: BackgroundMessages::new(messages),
@@ -269,7 +289,7 @@ impl Audit {
         match self.messages.push(event) {
             Ok(is_first) => {
                 if is_first {
-                    self.notify(LogCommand::WriteMessages);
+                    self.notify(LogCommand::Wake);
                 }
                 Ok(())
             }
@@ -280,6 +300,28 @@ impl Audit {
                 self.record(*event).await
             }
         }
+    }
+
+    /// [`Self::record_message`], but the message is only counted in an event for its second.
+    ///
+    /// # Errors
+    /// As that.
+    pub async fn summarize_message(&self, event: Event) -> Result<(), Unaudited> {
+        if self.pending.has_failed() {
+            return self.record(event).await;
+        }
+        match self.messages.summarize(event) {
+            Ok(()) => Ok(()),
+            Err(event) => self.record_message(*event).await,
+        }
+    }
+
+    /// The disk space that the log takes in addition after a month at its current rate.
+    pub fn month_bytes(&self) -> u64 {
+        let deleted = caxton_audit::Base::read(&self.folder).map_or(0, |base| base.first);
+        let (uptime, size) = (Environment::instant() - self.begun, self.checkpoint().checkpoint().size);
+        let mut growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
+        growth.month_bytes(uptime, deleted, size)
     }
 
     /// Wakes the writer. A full queue keeps it awake, so the command may be dropped.

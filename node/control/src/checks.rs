@@ -179,7 +179,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
             "programs run in a worker process for each tenant",
         )
     }));
-    checks.push(audit_log(facts.is_audit_writable, facts.audit_queue));
+    checks.push(audit_log(facts));
     checks.extend(Kind::ALL.iter().filter_map(|kind| {
         let own = facts.validities.iter().filter(|one| one.kind == *kind);
         kind.check(&own.collect::<Vec<_>>(), facts.now)
@@ -234,8 +234,8 @@ fn disk(space: Space) -> Check {
     }
 }
 
-fn audit_log(is_writable: bool, queue: Fill) -> Check {
-    let name = "audit-log";
+fn audit_log(facts: &Facts) -> Check {
+    let (name, is_writable, queue) = ("audit-log", facts.is_audit_writable, facts.audit_queue);
     let Fill { used, max } = queue;
     if !is_writable {
         let text = "the audit log could not write the last event: actions that must be audited are refused";
@@ -248,6 +248,13 @@ fn audit_log(is_writable: bool, queue: Fill) -> Check {
             name,
             text,
             "the disk is too slow for the number of audit events: send fewer requests, or use a faster disk",
+        )
+    } else if let Some(disk) = facts.disk.filter(|disk| facts.audit_month_bytes > disk.free.max(DISK_LOW_BYTES)) {
+        let (needed, free) = (bytes(facts.audit_month_bytes), bytes(disk.free));
+        Check::warn(
+            name,
+            format!("at its current rate the audit log fills the disk within a month: it needs {needed}, and {free} are free"),
+            "set audit.messages to summary, lower audit.retention_days, or use a larger disk",
         )
     } else {
         Check::pass(name, text)

@@ -217,9 +217,10 @@ pub(super) async fn get_audit_proof(
         .ok()
         .filter(|sequence| *sequence < size)
         .ok_or_else(unknown)?;
+    let deleted = || Failure::not_found(format!("event {sequence} was deleted at the end of its retention period"));
     let read = move || {
         let record =
-            Reader::open(audit.folder(), sequence).and_then(|mut reader| reader.next(size));
+            Reader::open(audit.folder(), sequence).and_then(|mut reader| reader.next(sequence + 1));
         Ok::<_, std::io::Error>((
             record.map_err(std::io::Error::other)?,
             inclusion(audit.folder(), sequence, size)?,
@@ -232,7 +233,7 @@ pub(super) async fn get_audit_proof(
     Ok(Json(AuditProof {
         event: AuditLine {
             node: Some(name),
-            ..shape(&record.ok_or_else(unknown)?)
+            ..shape(&record.ok_or_else(deleted)?)
         },
         hashes: hashes.iter().map(ToString::to_string).collect(),
         note: signed.note(),
@@ -242,9 +243,11 @@ pub(super) async fn get_audit_proof(
 
 async fn head(node: &Permitted<'_>) -> Answer<Json<AuditHead>> {
     let audit = Arc::clone(&node.audit);
-    let read = move || Cosigned::open(audit.folder(), audit.verifier());
-    let cosigned = tokio::task::spawn_blocking(read).await;
-    let cosigned = cosigned
+    let read = move || {
+        let base = caxton_audit::Base::read(audit.folder())?;
+        Cosigned::open(audit.folder(), audit.verifier()).map(|cosigned| (base, cosigned))
+    };
+    let (base, cosigned) = tokio::task::spawn_blocking(read).await
         .map_err(|error| Failure::internal("reading the cosignatures was interrupted", &error))?
         .map_err(|error| Failure::internal("the cosignatures cannot be read", &error))?;
     let cosigned = cosigned.iter().map(|(witness, note)| AuditCosignature {
@@ -263,5 +266,7 @@ async fn head(node: &Permitted<'_>) -> Answer<Json<AuditHead>> {
         folder: node.audit.folder().display().to_string(),
         witness_key: node.audit.witness().verifier().to_string(),
         cosigned: cosigned.collect(),
+        deleted: base.first,
+        peaks: base.peaks.iter().map(ToString::to_string).collect(),
     }))
 }

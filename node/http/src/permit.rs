@@ -190,6 +190,8 @@ impl HandlerContext {
             let recorded =
                 if is_message && self.app.config.audit_messages == MessageAudit::Background {
                     self.app.audit.record_message(event).await
+                } else if is_message && self.app.config.audit_messages == MessageAudit::Summary {
+                    self.app.audit.summarize_message(event).await
                 } else if caller.origin.is_emergency && decided.is_ok() {
                     self.app.audit.record_or_queue(event).await;
                     Ok(())

@@ -71,6 +71,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
                 .is_none_or(|all| all.service.trouble().is_none()),
         is_audit_writable: app.audit.is_writable(),
         audit_queue: app.audit.queue(),
+        audit_month_bytes: app.audit.month_bytes(),
         disk: space(Path::new(&app.about.data)),
         dead_letters: dead_letters.map(|used| Fill {
             used,

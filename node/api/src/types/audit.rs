@@ -74,6 +74,12 @@ pub struct AuditHead {
     pub witness_key: String,
     /// Cosignatures of other members, by name of the witness.
     pub cosigned: Vec<AuditCosignature>,
+    /// Records at the beginning that retention has deleted. They count in `size`.
+    #[serde(default)]
+    pub deleted: u64,
+    /// The roots of the complete subtrees of the deleted records, the largest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peaks: Vec<String>,
 }
 
 /// The newest checkpoint that a witness cosigned.

@@ -37,7 +37,7 @@ pub enum Retention {
     Days90,
     /// 365 days: what an auditor asks for a year later.
     Year1,
-    /// Forever: the record of which other lines were erased.
+    /// As long as its segment: the record of which other lines were erased.
     Kept,
 }
 

@@ -6,13 +6,14 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    base::Base,
     merkle::Hash,
     reader::Record,
     segment::{Line, SegmentError},
 };
 
 /// Longest line of an export: a stored line with each byte escaped, and the other fields.
-pub const EXPORT_LINE_BYTES_MAX: usize = 2 * crate::event::LINE_BYTES_MAX + 256;
+pub const EXPORT_LINE_BYTES_MAX: usize = 2 * crate::event::LINE_BYTES_MAX + 4_096;
 
 /// One line of an export.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +29,9 @@ pub struct Exported {
     /// The event that records its erasure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erased_by: Option<u64>,
+    /// In the first line of a log whose earlier lines were deleted: [`Base::peaks`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peaks: Vec<Hash>,
 }
 
 impl Exported {
@@ -49,7 +53,14 @@ impl Exported {
             leaf,
             line,
             erased_by,
+            peaks: Vec::new(),
         })
+    }
+
+    /// The beginning of the log, if this line has it.
+    pub(crate) fn base(&self) -> Option<Base> {
+        let (first, peaks) = (self.sequence, self.peaks.clone());
+        Some(Base { first, peaks }).filter(Base::is_complete)
     }
 
     /// The stored line.

@@ -131,7 +131,23 @@ pub(crate) struct AppendFile {
     disk: Disk,
 }
 
+impl io::Write for AppendFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.append(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 impl AppendFile {
+    /// Writes before the end.
+    pub(crate) fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.disk.ask(Call::Rewrite)?;
+        self.file.write_all_at(bytes, at)
+    }
+
     pub(crate) fn len(&self) -> u64 {
         self.len
     }

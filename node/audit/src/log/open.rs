@@ -22,9 +22,10 @@ use super::{
     read_node, records,
 };
 use crate::{
+    base::Base,
     checkpoint::{Checkpoint, CheckpointError, Origin, SignedCheckpoint},
     event::Event,
-    key::{AuditKey, KeyKind},
+    key::{AuditKey, KeyKind, VerifierKey},
     merkle::{Frontier, HASH_BYTES, empty_root, leaf_hash, stored_count},
     segment::{Line, as_u64, file_name, header, list},
     verify::{Finding, Terms, What, verify},
@@ -240,8 +241,11 @@ impl Log {
 
     /// Makes the nodes of the tree again, from a line whose segment begins with it.
     fn rebuild_tree(&mut self, base: u64) -> Result<(), OpenLogError> {
-        let mut frontier = Frontier::load(base, |at| read_node(&self.tree, at))?;
         self.tree.truncate(tree_bytes(base))?;
+        for (at, peak) in Base::read(&self.folder)?.nodes() {
+            self.tree.write_at(&peak.0, at * as_u64(HASH_BYTES))?;
+        }
+        let mut frontier = Frontier::load(base, |at| read_node(&self.tree, at))?;
         let mut walk = Walk::open(&self.folder, base).map_err(unreadable)?;
         let mut nodes = Vec::new();
         while walk.position() < self.size() {
@@ -350,6 +354,14 @@ fn newest(
     Ok((latest, file.len() - as_u64(partial.len()), partial.to_vec()))
 }
 
+/// The number of lines under the last checkpoint of a log that may be open.
+pub(super) fn signed_size(folder: &Path, key: &VerifierKey) -> io::Result<u64> {
+    let bytes = fs::read(folder.join(CHECKPOINTS))?;
+    let (notes, _being_written) = records::split(&bytes);
+    let note = notes.last().copied().unwrap_or_default();
+    Ok(SignedCheckpoint::open(note, key).map_err(io::Error::other)?.checkpoint().size)
+}
+
 /// The acknowledged lines and the first sequence of the last segment, which is all that is read when the tree is whole.
 fn find(
     folder: &Path,
@@ -362,8 +374,10 @@ fn find(
         .copied()
         .filter(|first| *first <= latest.checkpoint().size);
     if let Some(first) = last {
-        for base in [first, 0] {
-            if let Some(found) = read_lines(folder, tree, latest.checkpoint(), base, first)? {
+        let stored = Frontier::load(first, |at| read_node(tree, at)).ok();
+        let base = Base::read(folder).ok().map(|base| base.frontier());
+        for start in [stored, base].into_iter().flatten() {
+            if let Some(found) = read_lines(folder, tree, latest.checkpoint(), start, first)? {
                 return Ok((first, found));
             }
         }
@@ -386,23 +400,22 @@ fn find(
     ))
 }
 
-/// The lines from `base` to the checkpoint, when they and the tree before them come to its root.
+/// The lines from `frontier` to the checkpoint, when they come to its root.
 fn read_lines(
     folder: &Path,
     tree: &AppendFile,
     checkpoint: &Checkpoint,
-    base: u64,
+    mut frontier: Frontier,
     last: u64,
 ) -> io::Result<Option<Found>> {
-    let Ok(mut frontier) = Frontier::load(base, |at| read_node(tree, at)) else {
-        return Ok(None);
-    };
+    let base = frontier.size();
+    let stored = Frontier::load(base, |at| read_node(tree, at));
+    let mut tree_differs = !stored.is_ok_and(|stored| stored == frontier);
     let Ok(mut walk) = Walk::open(folder, base) else {
         return Ok(None);
     };
     let mut stored = BufReader::with_capacity(64 << 10, File::open(folder.join(TREE))?);
     stored.seek(SeekFrom::Start(tree_bytes(base)))?;
-    let mut tree_differs = false;
     while frontier.size() < checkpoint.size {
         let Ok(Some(bytes)) = walk.next_bytes() else {
             return Ok(None);

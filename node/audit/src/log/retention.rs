@@ -1,73 +1,98 @@
-//! Erasing the text of lines that are past their age. Their hashes stay, so the tree and every proof stay too.
+//! Removes what is past its age, beside the thread that appends. A run reads only what is due.
 //!
-//! A run is first an event in the log: how many lines, and a digest over which. Then segments are replaced one by
-//! one, with tombstones that name the event. So text that goes without such an event is found by the
-//! verifier, and a run that a crash cut off is finished when the log is opened. What exporters did not fetch
-//! in time is gone; their cursors meet tombstones.
+//! | the segment's text is due | what happens | what stays |
+//! |---|---|---|
+//! | in part | those lines become tombstones | their hashes, and so every proof |
+//! | wholly, as is that of all before it | the segment is deleted | a [`Base`], and every proof for later lines |
+//!
+//! Each such step is first an event in the log, and is then carried out. So the verifier finds text that goes without an
+//! event, and a step that a crash cut off is finished later. What exporters did not fetch in time is gone.
 
 use std::{
-    fs,
-    io::{self, BufReader},
-    path::Path,
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File, OpenOptions},
+    io,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
-use caxton_files::{Access, DataFile};
+use rustix::fs::{FallocateFlags, fallocate};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AppendError, Log};
+use super::{
+    AppendError, Log, TREE,
+    archive::{Times, stamp},
+    disk::Disk,
+};
 use crate::{
-    event::{Event, EventType, Timestamp},
-    merkle::Hash,
+    base::{BASE, Base},
+    cosigned::Cosigned,
+    event::{Event, EventType, Retention, Text, Timestamp},
+    key::VerifierKey,
+    merkle::{HASH_BYTES, Hash, Prover, is_consistent, stored_count},
     reader::Reader,
-    segment::{Line, Lines, SegmentError, file_name, header, list},
-    walk::{Walk, WalkError},
+    segment::{Line, archive_name, as_u64, file_name, list},
 };
 
 const INTENT: &str = "retention";
-/// Bytes of a segment written at a time.
-const CHUNK_BYTES: usize = 256 << 10;
+/// A segment with a line of this age is closed, because only closed ones are erased. No retention period is shorter.
+const OPEN_MS_MAX: i64 = 24 * 60 * 60 * 1_000;
 
-/// A run of erasing that was done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a run has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expired {
-    /// The number of lines whose text was erased.
+    /// Lines whose text was erased.
     pub lines: u64,
-    /// The event that records the erasure; `None` when nothing was erased.
-    pub event: Option<u64>,
+    /// Lines that were deleted with their segments.
+    pub deleted: u64,
+    /// Lines that were read, each time that they were.
+    pub read: u64,
 }
 
-/// A run of erasing did not end. Opening the log finishes it, if its event was acknowledged.
+/// A run did not end. The next one, or opening the log, finishes a step whose event was acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum ExpireError {
     /// A file cannot be read or replaced.
     #[error("the log's segments cannot be replaced")]
     Io(#[from] io::Error),
     /// A line is not what it was when it was written; nothing is erased from a damaged log.
-    #[error("line `{sequence}` cannot be read")]
+    #[error("the log is damaged at or before line `{sequence}`")]
     Line {
         /// The line's sequence.
         sequence: u64,
     },
-    /// The event of the run was not acknowledged.
+    /// The event of a step was not acknowledged.
     #[error("the retention event could not be written")]
     Event(#[from] AppendError),
+    /// The log is being closed.
+    #[error("the log is closed")]
+    Stopped,
 }
 
-/// The plan of an erasure, on disk while it is in progress.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+/// A step, on disk while it is in progress.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Intent {
-    /// The sequence of its event; earlier lines are checked.
+    /// The sequence of its event.
     run: u64,
     /// The time of its event, from which ages are counted.
     now: Timestamp,
     /// The age of any text that goes, in milliseconds, in place of that of its class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     age_ms: Option<i64>,
+    /// The segment in which it erases. Version 0.1 erased in all with one step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    segment: Option<u64>,
+    /// Set if it deletes segments instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    base: Option<Base>,
 }
 
-/// Which lines a run erased: their number, and a digest over them.
+/// Which lines a step erased: their number, and a digest over them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) lines: u64,
@@ -91,195 +116,330 @@ impl Tally {
     }
 }
 
+/// In the event, the first line of the segment follows the summary, behind this.
+pub(crate) const SEGMENT: &str = " segment=";
+
 impl Intent {
-    fn covers(self, event: &Event) -> bool {
-        let age = event.event_type.retention().age_ms();
-        age.is_some_and(|of_class| {
-            let age = self.age_ms.unwrap_or(of_class);
-            event.timestamp.as_millis().saturating_add(age) <= self.now.as_millis()
-        })
+    /// The time up to which text of this class is due.
+    fn due_ms(&self, class: Retention) -> Option<i64> {
+        let age = self.age_ms.unwrap_or(class.age_ms()?);
+        class.age_ms().map(|_| self.now.as_millis().saturating_sub(age))
     }
 
-    /// The tombstone for a line, when its text is to go.
-    fn tombstone(self, sequence: u64, bytes: &[u8]) -> Result<Option<Line>, ExpireError> {
-        let broken = ExpireError::Line { sequence };
-        match Line::parse(bytes) {
-            Ok(line @ Line::Text(_)) => match Event::from_line(bytes) {
-                Ok(event) => Ok(self.covers(&event).then(|| Line::Erased {
-                    leaf: line.leaf(),
-                    run: self.run,
-                })),
-                Err(_) => Err(broken),
-            },
-            Ok(Line::Erased { .. }) => Ok(None),
-            Err(_) => Err(broken),
-        }
+    fn all_due_ms(&self) -> [i64; 2] {
+        [Retention::Days90, Retention::Year1].map(|class| self.due_ms(class).unwrap_or(i64::MIN))
+    }
+
+    fn covers(&self, line: &Line) -> bool {
+        let Line::Text(bytes) = line else {
+            return false;
+        };
+        stamp(bytes).is_some_and(|(at_ms, class)| self.due_ms(class).is_some_and(|due| at_ms <= due))
     }
 }
 
-fn stopped(error: WalkError) -> ExpireError {
-    match error {
-        WalkError::Folder(source)
-        | WalkError::Segment {
-            source: SegmentError::Read(source),
-            ..
-        } => source.into(),
-        WalkError::Gap { sequence } | WalkError::Segment { sequence, .. } => {
-            ExpireError::Line { sequence }
-        }
-    }
+/// What a run needs of the open log. [`Log::serve`] does it in some milliseconds.
+#[derive(Debug)]
+pub struct Request(Wanted);
+
+#[derive(Debug)]
+enum Wanted {
+    /// The first line of the open segment.
+    OpenSegment,
+    /// The same, after that segment was closed.
+    Roll,
+    /// The sequence of this step's event.
+    Record { intent: Intent, actor: String, reason: String },
 }
+
+/// Passes a request to the open log.
+pub type Serve<'a> = &'a mut dyn FnMut(Request) -> Result<u64, ExpireError>;
 
 impl Log {
-    /// Erases text at this age, in milliseconds, whatever its class; `None` uses the retention period of each
-    /// class. Retention events are kept forever.
+    /// Erases text at this age, in milliseconds, whatever its class; `None` uses the retention period of each class.
     pub fn set_text_age(&mut self, age_ms: Option<i64>) {
         self.text_age_ms = age_ms;
     }
 
-    /// Erases the text of lines that are past the retention period of their class at `now`, and records it as
-    /// an event by `actor`.
+    /// The first line of the segment that grows. Earlier segments can be compressed.
+    #[must_use]
+    pub const fn open_segment(&self) -> u64 {
+        self.first
+    }
+
+    /// The upkeep of this log's closed segments, for another thread. It stops soon after `is_stopped` is set.
+    #[must_use]
+    pub fn upkeep(&self, is_stopped: Arc<AtomicBool>) -> Upkeep {
+        Upkeep {
+            disk: self.disk.clone(),
+            folder: self.folder.clone(),
+            key: self.verifier(),
+            text_age_ms: self.text_age_ms,
+            times: BTreeMap::new(),
+            lines_read: 0,
+            is_stopped,
+        }
+    }
+
+    /// [`Upkeep::expire`] on this thread.
     ///
     /// # Errors
-    /// When a file cannot be replaced, a line cannot be read, or the event is not acknowledged.
+    /// As that.
     pub fn expire(&mut self, now: Timestamp, actor: &str) -> Result<Expired, ExpireError> {
+        self.upkeep(Arc::default()).expire(now, actor, &mut |request| self.serve(request))
+    }
+
+    /// Does what a run needs of the open log.
+    ///
+    /// # Errors
+    /// The log cannot be written, or lines that are to be deleted are not those that it has signed.
+    pub fn serve(&mut self, Request(wanted): Request) -> Result<u64, ExpireError> {
         if self.poisoned {
             return Err(AppendError::Poisoned.into());
         }
-        self.finish_retention()?;
-        let intent = Intent {
-            run: self.size(),
-            now,
-            age_ms: self.text_age_ms,
+        let (intent, actor, reason) = match wanted {
+            Wanted::OpenSegment => return Ok(self.first),
+            Wanted::Roll => return Ok(self.roll().map(|()| self.first)?),
+            Wanted::Record { intent, actor, reason } => (intent, actor, reason),
         };
-        let tally = self.tally(intent)?;
-        if tally.lines == 0 {
-            return Ok(Expired {
-                lines: 0,
-                event: None,
-            });
+        let run = self.size();
+        // SECURITY: the deletion would hide that lines were changed, for example to look old.
+        if let Some(base) = &intent.base {
+            let (old, proof) = (base.frontier().root(), self.consistency(base.first, run)?);
+            if !is_consistent(base.first, &old, run, &self.frontier.root(), &proof) {
+                return Err(ExpireError::Line { sequence: base.first });
+            }
         }
-        self.roll()?; // Only closed segments are replaced.
-        let text = serde_json::to_vec(&intent).map_err(io::Error::other)?;
+        let action = if intent.base.is_some() { "audit.delete" } else { "audit.erase" };
+        let kind = EventType::AuditRetention;
+        let mut event = Event::new(intent.now, kind, &actor, action, self.origin.as_str());
+        event.outcome.reason = Some(Text::escape(&reason));
+        let text = serde_json::to_vec(&Intent { run, ..intent }).map_err(io::Error::other)?;
         self.disk.replace(&self.folder, INTENT, &text)?;
-        let mut event = Event::new(
-            now,
-            EventType::AuditRetention,
-            actor,
-            "audit.erase",
-            self.origin.as_str(),
-        );
-        event.outcome.reason = Some(crate::event::Text::escape(&tally.summary()));
-        self.append(&[event])?;
-        self.erase(intent)?;
-        Ok(Expired {
-            lines: tally.lines,
-            event: Some(intent.run),
+        Ok(self.append(&[event])?.first)
+    }
+
+    /// Finishes a step that was cut off, unless a run is under way.
+    pub(super) fn finish_retention(&self) -> io::Result<()> {
+        let lock = File::open(&self.folder)?;
+        if lock.try_lock().is_err() {
+            return Ok(());
+        }
+        let finished = self.upkeep(Arc::default()).finish();
+        lock.unlock()?;
+        finished.map_err(io::Error::other)
+    }
+}
+
+/// Compresses, erases and deletes the closed segments of a log.
+#[derive(Debug)]
+pub struct Upkeep {
+    pub(super) disk: Disk,
+    pub(super) folder: PathBuf,
+    key: VerifierKey,
+    text_age_ms: Option<i64>,
+    /// Of the segments that are compressed, as far as they were seen.
+    pub(super) times: BTreeMap<u64, Times>,
+    pub(super) lines_read: u64,
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl Upkeep {
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Runs `work` under the lock of the folder: a log that is opened again meanwhile must not finish the same step.
+    fn locked<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, ExpireError>) -> Result<T, ExpireError> {
+        let lock = File::open(&self.folder)?;
+        lock.lock()?;
+        let result = self.finish().and_then(|()| work(self));
+        lock.unlock()?;
+        result
+    }
+
+    fn closed(&self, open: u64) -> io::Result<Vec<u64>> {
+        let mut firsts = list(&self.folder)?;
+        firsts.retain(|first| *first < open);
+        Ok(firsts)
+    }
+
+    /// Compresses the segments before the one that begins at line `open`.
+    ///
+    /// # Errors
+    /// A segment cannot be read or replaced, and stays as it is.
+    pub fn compress(&mut self, open: u64) -> Result<(), ExpireError> {
+        self.locked(|this| {
+            let closed = this.closed(open)?;
+            closed.into_iter().try_for_each(|first| this.times(first).map(drop))
         })
     }
 
-    fn tally(&self, intent: Intent) -> Result<Tally, ExpireError> {
-        let mut walk = Walk::open(&self.folder, 0).map_err(stopped)?;
-        let mut tally = Tally::default();
-        while walk.position() < intent.run {
-            let sequence = walk.position();
-            let bytes = walk
-                .next_bytes()
-                .map_err(stopped)?
-                .ok_or(ExpireError::Line { sequence })?;
-            if let Some(line) = intent.tombstone(sequence, &bytes)? {
-                tally.add(sequence, &line.leaf());
+    /// Removes what is past its retention period at `now`, and records that in events by `actor`.
+    ///
+    /// # Errors
+    /// A file cannot be replaced, a line cannot be read, or an event is not acknowledged.
+    pub fn expire(&mut self, now: Timestamp, actor: &str, serve: Serve<'_>) -> Result<Expired, ExpireError> {
+        let intent = Intent {
+            run: 0,
+            now,
+            age_ms: self.text_age_ms,
+            segment: None,
+            base: None,
+        };
+        self.lines_read = 0;
+        self.locked(|this| {
+            let mut open = serve(Request(Wanted::OpenSegment))?;
+            let first = this.line(open).and_then(|line| stamp(&line.to_bytes()));
+            if first.is_some_and(|(at_ms, _)| at_ms <= now.as_millis() - OPEN_MS_MAX) {
+                open = serve(Request(Wanted::Roll))?;
             }
+            let mut step = |this: &mut Self, intent, reason| {
+                let actor = actor.to_owned();
+                serve(Request(Wanted::Record { intent, actor, reason }))?;
+                this.finish()
+            };
+            let mut expired = Expired::default();
+            let before = Base::read(&this.folder)?;
+            let base = this.next_base(&before, open, &intent)?;
+            if base != before {
+                expired.deleted = base.first - before.first;
+                let (reason, base) = (base.summary(), Some(base));
+                step(this, Intent { base, ..intent.clone() }, reason)?;
+            }
+            for first in this.closed(open)? {
+                let tally = this.tally(first, &intent)?;
+                if tally.lines > 0 {
+                    let (reason, segment) = (format!("{}{SEGMENT}{first}", tally.summary()), Some(first));
+                    step(this, Intent { segment, ..intent.clone() }, reason)?;
+                    expired.lines += tally.lines;
+                }
+            }
+            Ok(Expired { read: this.lines_read, ..expired })
+        })
+    }
+
+    fn line(&self, sequence: u64) -> Option<Line> {
+        let mut reader = Reader::open(&self.folder, sequence).ok()?;
+        Some(reader.next(sequence + 1).ok()??.line)
+    }
+
+    /// The beginning of the log without the oldest segments, whose text is all due.
+    fn next_base(&mut self, base: &Base, open: u64, intent: &Intent) -> Result<Base, ExpireError> {
+        let (mut frontier, due_ms) = (base.frontier(), intent.all_due_ms());
+        for first in self.closed(open)? {
+            if first != frontier.size() || !self.times(first)?.is_all_due(due_ms) {
+                break;
+            }
+            let (mut next, mut times) = (frontier.clone(), Times::NONE);
+            self.each_line(first, |sequence, line| {
+                next.push(line.leaf(), |_| {});
+                times.add(sequence, &line)
+            })?;
+            if !times.is_all_due(due_ms) {
+                break;
+            }
+            frontier = next;
+        }
+        Ok(Base::of(&frontier))
+    }
+
+    fn tally(&mut self, first: u64, intent: &Intent) -> Result<Tally, ExpireError> {
+        let mut tally = Tally::default();
+        if self.times(first)?.is_any_due(intent.all_due_ms()) {
+            self.each_line(first, |sequence, line| {
+                if intent.covers(&line) {
+                    tally.add(sequence, &line.leaf());
+                }
+                Ok(())
+            })?;
         }
         Ok(tally)
     }
 
-    /// Replaces each closed segment that has something to erase, then forgets the intent.
-    fn erase(&self, intent: Intent) -> Result<(), ExpireError> {
-        for first in list(&self.folder)?
-            .into_iter()
-            .filter(|first| *first < intent.run)
-        {
-            self.erase_in(first, intent)?;
-        }
-        self.disk.remove(&self.folder.join(INTENT))?;
-        Ok(self.disk.sync_folder(&self.folder)?)
-    }
-
-    /// Replaces a segment line by line: it is too large to fit into memory twice.
-    fn erase_in(&self, first: u64, intent: Intent) -> Result<(), ExpireError> {
-        if !self.each_line(first, |sequence, line| {
-            intent.tombstone(sequence, line).map(|made| made.is_some())
-        })? {
-            return Ok(());
-        }
-        let path = self.folder.join(file_name(first));
-        let fresh = self.folder.join(format!("{}.new", file_name(first)));
-        let mut file = self.disk.open(&fresh, true)?;
-        let mut made = header(first).into_bytes();
-        self.each_line(first, |sequence, line| {
-            let tombstone = intent.tombstone(sequence, line)?;
-            made.extend_from_slice(
-                &tombstone.map_or_else(|| line.to_vec(), |line| line.to_bytes()),
-            );
-            made.push(b'\n');
-            if made.len() >= CHUNK_BYTES {
-                file.append(&made)?;
-                made.clear();
-            }
-            Ok(false)
-        })?;
-        file.append(&made)?;
-        file.sync()?;
-        self.disk.rename(&fresh, &path)?;
-        Ok(self.disk.sync_folder(&self.folder)?)
-    }
-
-    /// Calls a function for the lines of a segment until it stops; returns whether it did.
-    fn each_line(
-        &self,
-        first: u64,
-        mut look: impl FnMut(u64, &[u8]) -> Result<bool, ExpireError>,
-    ) -> Result<bool, ExpireError> {
-        let broken = |sequence| ExpireError::Line { sequence };
-        let source = BufReader::new(DataFile::open(
-            &self.folder.join(file_name(first)),
-            Access::Read,
-        )?);
-        let mut lines = Lines::open(source, first).map_err(|_not_a_segment| broken(first))?;
-        for sequence in first.. {
-            match lines.next_bytes().map_err(|_not_a_line| broken(sequence))? {
-                Some(bytes) if look(sequence, &bytes)? => return Ok(true),
-                Some(_) => {}
-                None => break,
-            }
-        }
-        Ok(false)
-    }
-
-    /// Whether the event of a run is in the log.
-    fn is_recorded(&self, intent: Intent) -> io::Result<bool> {
-        let mut reader = Reader::open(&self.folder, intent.run).map_err(io::Error::other)?;
-        let record = reader.next(self.size()).map_err(io::Error::other)?;
-        let event = record.and_then(|record| Event::from_line(&record.line.to_bytes()).ok());
-        Ok(event.is_some_and(|event| {
-            event.event_type == EventType::AuditRetention && event.timestamp == intent.now
-        }))
-    }
-
-    /// Ends a run that was cut off; one whose event was not acknowledged did not happen.
-    pub(super) fn finish_retention(&mut self) -> io::Result<()> {
-        let path: &Path = &self.folder.join(INTENT);
-        let text = match fs::read(path) {
-            Ok(text) => text,
+    /// Carries out the step on the disk, if there is one. One whose event was not acknowledged did not happen.
+    fn finish(&mut self) -> Result<(), ExpireError> {
+        let path = self.folder.join(INTENT);
+        let text = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(error),
+            text => text?,
         };
         let intent: Intent = serde_json::from_slice(&text).map_err(io::Error::other)?;
         // SECURITY: an attacker who can write a file here must not be able to erase text without an event.
-        if !self.is_recorded(intent)? {
-            return self.disk.remove(path);
+        if self.is_recorded(&intent)? {
+            match &intent.base {
+                Some(base) => self.delete_before(base)?,
+                None => self.erase(&intent)?,
+            }
         }
-        self.erase(intent).map_err(io::Error::other)
+        self.disk.remove(&path)?;
+        Ok(self.disk.sync_folder(&self.folder)?)
+    }
+
+    /// Whether the event of a step is in the log, under a checkpoint.
+    fn is_recorded(&self, intent: &Intent) -> io::Result<bool> {
+        let size = super::open::signed_size(&self.folder, &self.key)?;
+        let mut reader = Reader::open(&self.folder, intent.run).map_err(io::Error::other)?;
+        let record = reader.next(size).map_err(io::Error::other)?;
+        let event = record.and_then(|record| Event::from_line(&record.line.to_bytes()).ok());
+        Ok(event.is_some_and(|event| {
+            let reason = event.outcome.reason.as_ref().map(Text::as_str);
+            event.event_type == EventType::AuditRetention
+                && event.timestamp == intent.now
+                && (intent.base.as_ref()).is_none_or(|base| reason == Some(base.summary().as_str()))
+        }))
+    }
+
+    fn erase(&mut self, intent: &Intent) -> Result<(), ExpireError> {
+        let firsts = match intent.segment {
+            Some(first) => vec![first],
+            None => self.closed(intent.run)?,
+        };
+        for first in firsts {
+            if self.times(first)?.is_any_due(intent.all_due_ms()) {
+                self.rewrite(first, |_, line| {
+                    if !intent.covers(&line) {
+                        return line;
+                    }
+                    let (leaf, run) = (line.leaf(), intent.run);
+                    Line::Erased { leaf, run }
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn delete_before(&mut self, base: &Base) -> Result<(), ExpireError> {
+        let text = serde_json::to_vec(base).map_err(io::Error::other)?;
+        self.disk.replace(&self.folder, BASE, &text)?;
+        for first in self.closed(base.first)? {
+            self.disk.remove(&self.folder.join(archive_name(first)))?;
+            self.disk.remove(&self.folder.join(file_name(first)))?;
+            self.times.remove(&first);
+        }
+        Ok(self.free_tree(base)?)
+    }
+
+    /// Frees the disk space of the tree's nodes before `base`. The peaks stay, and the nodes with which the log proves its
+    /// consistency to a witness that has been away since before it.
+    fn free_tree(&self, base: &Base) -> io::Result<()> {
+        let mut kept: BTreeSet<u64> = base.nodes().map(|(at, _)| at).collect();
+        for (_, cosigned) in Cosigned::open(&self.folder, &self.key)?.iter() {
+            let mut prover = Prover(|at| {
+                kept.insert(at);
+                Ok::<_, io::Error>(Hash([0; HASH_BYTES]))
+            });
+            prover.consistency(cosigned.checkpoint().size, base.first.next_power_of_two())?;
+        }
+        let tree = OpenOptions::new().write(true).open(self.folder.join(TREE))?;
+        let (mut from, end, node) = (0, stored_count(base.first), as_u64(HASH_BYTES));
+        for at in kept.range(..end).copied().chain([end]) {
+            let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            if at > from && fallocate(&tree, hole, from * node, (at - from) * node).is_err() {
+                break; // The file system has no holes, and the nodes keep their space.
+            }
+            from = at + 1;
+        }
+        Ok(())
     }
 }

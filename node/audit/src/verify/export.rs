@@ -11,7 +11,6 @@ use super::{
 use crate::{
     checkpoint::SignedCheckpoint,
     export::ndjson::{EXPORT_LINE_BYTES_MAX, Exported},
-    merkle::Frontier,
     segment::{Line, as_u64},
 };
 
@@ -29,7 +28,7 @@ pub enum VerifyExportError {
     },
 }
 
-/// Verifies an export from line 0 on, which `checkpoint` must cover to its end. With [`Terms::growing`],
+/// Verifies an export from the first line of its log on, which `checkpoint` must cover to its end. With [`Terms::growing`],
 /// later lines may follow; the report counts them as not covered.
 ///
 /// # Errors
@@ -60,7 +59,10 @@ pub fn verify_export(
             "an older checkpoint covers more lines",
         );
     }
-    let (mut frontier, mut runs) = (Frontier::default(), Runs::default());
+    let mut ahead = next(&mut export, 0)?;
+    let base = ahead.as_ref().and_then(|(first, _)| first.base()).unwrap_or_default();
+    super::refuse_expired(older.into_iter().chain([point]), &base, &mut report);
+    let (mut frontier, mut runs) = (base.frontier(), Runs::after(&base, &mut report));
     let mut covered = None;
     loop {
         let sequence = frontier.size();
@@ -74,7 +76,7 @@ pub fn verify_export(
                 "the older checkpoint has a different root at this size",
             );
         }
-        let Some((exported, line)) = next(&mut export, sequence)? else {
+        let Some((exported, line)) = ahead else {
             break;
         };
         if exported.sequence != sequence {
@@ -100,6 +102,7 @@ pub fn verify_export(
         }
         runs.line(sequence, &line, &mut report);
         frontier.push(line.leaf(), |_| {});
+        ahead = next(&mut export, sequence + 1 - base.first)?;
     }
     runs.end(None, &mut report);
     let size = frontier.size();

@@ -19,8 +19,9 @@ use super::{
     runs::Runs,
 };
 use crate::{
+    base::Base,
     merkle::{Frontier, HASH_BYTES, Hash, leaf_hash, stored_count, stored_index},
-    segment::{Line, SegmentError, as_u64, file_name},
+    segment::{DamagedArchive, Line, SegmentError, as_u64, file_name},
     walk::{Walk, WalkError},
 };
 
@@ -74,11 +75,16 @@ impl<'a> Lines<'a> {
     }
 
     /// Reads all lines, unless those before a checkpoint are not those that were signed.
-    pub(crate) fn run(mut self) -> io::Result<()> {
-        let mut walk = match Walk::open(self.folder, 0) {
-            Ok(walk) => walk,
-            Err(error) => return self.stop(error, 0),
+    pub(crate) fn run(mut self, base: &Base) -> io::Result<()> {
+        let mut walk = match Walk::open(self.folder, base.first) {
+            Ok(walk) if walk.position() == base.first => walk,
+            Ok(_) => return self.stop(WalkError::Gap { sequence: base.first }, base.first),
+            Err(error) => return self.stop(error, base.first),
         };
+        (self.frontier, self.runs) = (base.frontier(), Runs::after(base, self.report));
+        if let Some(tree) = &mut self.tree {
+            tree.seek(SeekFrom::Start(stored_count(base.first) * as_u64(HASH_BYTES)))?;
+        }
         let mut stopped = None;
         let mut wrong = None;
         for point in self.points {
@@ -318,7 +324,7 @@ impl<'a> Lines<'a> {
                 source: SegmentError::Read(source),
                 sequence,
                 ..
-            } if damaged_at(&source).is_some() => (What::Edited, sequence, source.to_string()),
+            } if damaged_at(&source).is_some() || source.get_ref().is_some_and(|cause| cause.is::<DamagedArchive>()) => (What::Edited, sequence, source.to_string()),
             WalkError::Folder(source)
             | WalkError::Segment {
                 source: SegmentError::Read(source),

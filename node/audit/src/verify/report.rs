@@ -56,12 +56,14 @@ pub enum What {
     RolledBack,
     /// Fewer witnesses than asked for have cosigned.
     Witnesses,
+    /// A kept checkpoint covers only lines that retention has deleted.
+    Expired,
 }
 
 impl What {
     fn standing(self) -> Integrity {
         match self {
-            Self::OtherKey | Self::Forked | Self::RolledBack | Self::Witnesses => {
+            Self::OtherKey | Self::Forked | Self::RolledBack | Self::Witnesses | Self::Expired => {
                 Integrity::Refused
             }
             Self::Edited
@@ -123,6 +125,9 @@ pub struct Report {
     pub uncovered: u64,
     /// The number of lines whose text was erased.
     pub erased: u64,
+    /// Lines at the beginning that retention has deleted. They count in `lines`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub deleted: u64,
     /// Witnesses that cosigned.
     pub cosigned_by: Vec<String>,
     /// Requested witnesses that did not.

@@ -111,7 +111,15 @@ impl Subject {
     /// Changes the lines of a segment, its header left as it is.
     pub(crate) fn rewrite(&self, segment: usize, change: impl FnOnce(&mut Vec<String>)) {
         let path = &self.segments()[segment];
-        let text = fs::read_to_string(path).unwrap();
+        let (text, plain) = match path.extension() {
+            Some(extension) if extension == "gz" => {
+                let archive = flate2::read::GzDecoder::new(fs::File::open(path).unwrap());
+                let text = std::io::read_to_string(archive).unwrap();
+                fs::remove_file(path).unwrap();
+                (text, path.with_extension(""))
+            }
+            _ => (fs::read_to_string(path).unwrap(), path.clone()),
+        };
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         let head = lines.remove(0);
         change(&mut lines);
@@ -119,6 +127,6 @@ impl Subject {
             .chain(lines)
             .map(|line| line + "\n")
             .collect();
-        fs::write(path, made).unwrap();
+        fs::write(plain, made).unwrap();
     }
 }

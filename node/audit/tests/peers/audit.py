@@ -1,5 +1,6 @@
 """aics-tlog, PyCA cryptography, a syslog parser and the OCSF schema on our audit log; README.md says what each must say."""
 
+import gzip
 import hashlib
 import json
 import pathlib
@@ -30,8 +31,9 @@ def vkey(name):
 def stored_lines():
     """All lines in the order of the segments' names, whose numbers must fit."""
     lines = []
-    for path in sorted(LOG.glob("segment-*.log")):
-        head, *rest = path.read_bytes().split(b"\n")
+    for path in sorted(LOG.glob("segment-*.log*")):
+        stored = path.read_bytes()
+        head, *rest = (gzip.decompress(stored) if path.suffix == ".gz" else stored).split(b"\n")
         must(head == b"# caxton-audit/1 %020d" % len(lines) and rest.pop() == b"", f"{path.name} begins where it says")
         lines += rest
     return lines

@@ -19,14 +19,16 @@ use std::{
 use caxton_audit::{BATCH_BYTES_MAX, Event, LINE_BYTES_MAX, Timestamp};
 use caxton_files::{FileError, durable};
 
-/// The longest line of such an event: its names are bounded, and it has no reason.
-const EVENT_BYTES_MAX: usize = 1_536;
+use super::summaries::Summaries;
+
+/// The longest line of such an event: its names are bounded, and its reason is at most a count and a hash.
+const EVENT_BYTES_MAX: usize = 1_664;
 /// Repairs that the recorder may add to a batch.
 const REPAIRS_MAX: usize = 16;
 /// The marker in the data folder, with the time since which messages are accepted before their events are on disk.
 const MARKER: &str = "audit.background";
-/// An event has the time of its request, and enters the queue or the log a little later.
-const DELAY_MS: i64 = 1_000;
+/// An event has the time of its request, and enters the queue or the log a little later: a summary up to two seconds.
+const DELAY_MS: i64 = 3_000;
 
 /// How many of these events fit into a batch with `others` events of any length.
 pub(super) const fn batch_max(others: usize) -> usize {
@@ -44,6 +46,7 @@ pub(super) struct MessageEvents {
 #[derive(Debug, Default)]
 struct Queue {
     events: VecDeque<Event>,
+    summaries: Summaries,
     /// Whether the marker is on disk and the log is open.
     is_accepting: bool,
 }
@@ -113,6 +116,25 @@ impl MessageEvents {
         Ok(queue.events.len() == 1)
     }
 
+    /// Counts an event in the summary of its second.
+    ///
+    /// # Errors
+    /// The event itself, if it cannot wait.
+    pub(super) fn summarize(&self, event: Event) -> Result<(), Box<Event>> {
+        let mut queue = self.lock();
+        if !queue.is_accepting || queue.events.len() + queue.summaries.len() >= super::WAITING_MAX {
+            return Err(Box::new(event));
+        }
+        queue.summaries.add(event);
+        Ok(())
+    }
+
+    /// Queues the summaries whose second has ended.
+    pub(super) fn end_summaries(&self, now: Timestamp) {
+        let Queue { events, summaries, .. } = &mut *self.lock();
+        events.extend(summaries.take_ended(now.as_millis()));
+    }
+
     /// Whether events may wait here.
     pub(super) fn is_accepting(&self) -> bool {
         self.lock().is_accepting
@@ -156,7 +178,7 @@ impl MessageEvents {
     /// As [`Self::close`], but only if no event waits. Returns whether it is closed.
     pub(super) fn close_if_empty(&self) -> bool {
         let mut queue = self.lock();
-        if queue.events.is_empty() {
+        if queue.events.is_empty() && queue.summaries.len() == 0 {
             queue.is_accepting = false;
         }
         !queue.is_accepting
@@ -293,10 +315,10 @@ mod tests {
             assert_eq!(gap.to, at(now));
             gap.from.as_millis()
         };
-        assert_eq!(from(20_000, 90_000), 49_000);
-        assert_eq!(from(70_000, 90_000), 69_000);
+        assert_eq!(from(20_000, 90_000), 47_000);
+        assert_eq!(from(70_000, 90_000), 67_000);
         fs::write(data.path().join(MARKER), "no time").unwrap();
-        assert_eq!(from(70_000, 90_000), 69_000);
+        assert_eq!(from(70_000, 90_000), 67_000);
     }
 
     #[test]
@@ -306,20 +328,20 @@ mod tests {
         events.open(at(50_000)).unwrap();
         let gap = |newest, now| events.gap(at(newest), at(now)).unwrap().unwrap();
         assert_eq!(gap(70_000, 90_000).ahead_from, None);
-        assert_eq!(gap(70_000, 90_001).seconds(), 22);
+        assert_eq!(gap(70_000, 90_001).seconds(), 24);
         let times = |gap: Gap| (gap.from, gap.to, gap.ahead_from);
         // The node crashed by the former clock.
         assert_eq!(
             times(gap(70_000, 60_000)),
-            (at(59_000), at(60_000), Some(at(69_000)))
+            (at(57_000), at(60_000), Some(at(67_000)))
         );
         // It ran on after the clock was set back.
         assert_eq!(
             times(gap(20_000, 30_000)),
-            (at(19_000), at(30_000), Some(at(49_000)))
+            (at(17_000), at(30_000), Some(at(47_000)))
         );
         let text = gap(70_000, 60_000).to_string();
-        let end = format!("events after {} may be missing too", at(69_000));
+        let end = format!("events after {} may be missing too", at(67_000));
         assert!(text.ends_with(&end), "{text}");
     }
 }

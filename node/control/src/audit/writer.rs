@@ -12,7 +12,7 @@ use std::{
 };
 
 use caxton_audit::{
-    Ending, Event, EventType, RecordError, Recorder, Severity, SignedCheckpoint, Timestamp,
+    Ending, Event, EventType, RecordError, Recorder, Severity, SignedCheckpoint, Timestamp, may_erase,
 };
 use caxton_files::full_disk::is_caused_by_full;
 use tokio::sync::{oneshot, watch};
@@ -22,6 +22,7 @@ use super::{
     messages::{MessageEvents, batch_max},
     now,
     queue::PendingEvents,
+    upkeep::{Job, UpkeepThread},
 };
 use crate::environment::Environment;
 
@@ -37,8 +38,7 @@ const IDLE: Duration = Duration::from_secs(60);
 /// How often it is checked whether a window of counted denials has ended.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long after the start old text is first erased, and how often after that. It takes some seconds for a large log,
-/// and callers that record events wait meanwhile.
+/// How long after the start old text is first erased, and how often after that.
 const ERASE_AFTER: Duration = Duration::from_secs(60 * 60);
 const ERASE_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -48,6 +48,9 @@ pub(super) struct Writer {
     /// By the monotonic clock.
     pub(super) begun: Instant,
     pub(super) erasing: Schedule,
+    pub(super) upkeep: UpkeepThread,
+    /// The upkeep was asked to compress the segments before this line.
+    pub(super) compressed_before: u64,
     pub(super) checkpoint: watch::Sender<Arc<SignedCheckpoint>>,
     pub(super) pending: Arc<PendingEvents>,
     pub(super) messages: BackgroundMessages,
@@ -194,6 +197,7 @@ impl Writer {
                 // What is added from now on would not be written.
                 self.messages.events.close();
             }
+            self.messages.events.end_summaries(until);
             let is_due = !is_open || self.messages.is_due(Environment::instant());
             let is_written = is_due || !batch.events.is_empty();
             let written = if is_written {
@@ -222,13 +226,14 @@ impl Writer {
             if is_open {
                 self.messages.update_marker(Environment::instant(), moment);
                 if is_complete {
-                    self.erase(moment);
+                    self.serve_upkeep(moment);
                 }
             }
         }
         if self.messages.is_marked && self.messages.events.len() == 0 {
             self.messages.remove_marker();
         }
+        self.upkeep.stop();
     }
 
     /// Writes the events of messages that wait, and then `events`, in the same batch if possible.
@@ -282,7 +287,7 @@ impl Writer {
                 batch.unawaited += u64::from(event.outcome.result == Ending::Success);
                 event
             }
-            LogCommand::WriteMessages => return true,
+            LogCommand::Wake => return true,
             LogCommand::AcceptMessages => {
                 self.messages.is_marker_wanted = true;
                 return true;
@@ -322,24 +327,28 @@ impl Writer {
         }
     }
 
-    /// Erases text that has reached its maximum age, once a day.
-    fn erase(&mut self, moment: Timestamp) {
+    /// Answers the upkeep, and starts it: for each closed segment, and once a day for what has reached its maximum age.
+    fn serve_upkeep(&mut self, moment: Timestamp) {
+        if let Ok((request, answer)) = self.upkeep.request() {
+            let _stopped = answer.send(self.recorder.serve(moment, request));
+            let _published = self.report(Ok(()), "");
+        }
+        let open = self.recorder.open_segment().unwrap_or(0);
+        if open > self.compressed_before && self.upkeep.begin(Job::Compress(open)) {
+            self.compressed_before = open;
+        }
         let uptime = Environment::instant().duration_since(self.begun);
         if !self.erasing.is_due(uptime) {
             return;
         }
         let uptime_ms = i64::try_from(uptime.as_millis()).unwrap_or(i64::MAX);
-        let erased = self.recorder.expire(moment, uptime_ms);
-        match &erased {
-            Ok(Some(done)) => {
-                tracing::info!(lines = done.lines, "old text was erased from the audit log")
-            }
-            Ok(None) => tracing::warn!(
+        if !may_erase(self.recorder.newest_before_start(), uptime_ms, moment) {
+            tracing::warn!(
                 "no old text was erased from the audit log: the node was off for more than a day, or its clock is wrong; the next start erases"
-            ),
-            Err(_reported_below) => {}
+            );
+        } else if !self.upkeep.begin(Job::Expire(moment)) {
+            self.erasing = Schedule(uptime);
         }
-        let _reported = self.report(erased.map(drop), "old text is kept until it can be erased");
     }
 
     /// Publishes the newest checkpoint, and logs an error if the events could not be written.

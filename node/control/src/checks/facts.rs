@@ -33,6 +33,8 @@ pub struct Facts {
     pub is_store_writable: bool,
     pub is_audit_writable: bool,
     pub audit_queue: Fill,
+    /// The disk space that the audit log takes in addition after a month at its current rate.
+    pub audit_month_bytes: u64,
     /// None if the system does not report it.
     pub disk: Option<Space>,
     /// None if the store cannot be read.

@@ -30,6 +30,7 @@ pub(crate) fn healthy() -> Facts {
         frozen_since: None,
         is_store_writable: true,
         is_audit_writable: true,
+        audit_month_bytes: 49 * GIB,
         audit_queue: Fill {
             used: 1,
             max: 4_096,
@@ -329,4 +330,11 @@ fn node_with_a_revoked_certificate_is_not_ready() {
     });
     assert_eq!(check.outcome, CheckStatus::Fail);
     assert!(check.text.contains("was revoked"), "{}", check.text);
+}
+
+#[test]
+fn audit_log_that_fills_the_disk_within_a_month_warns() {
+    let found = found(|facts| facts.audit_month_bytes = 51 * GIB);
+    let text = "audit-log: warn: at its current rate the audit log fills the disk within a month: it needs 51.0 GiB, and 50.0 GiB are free";
+    assert_eq!(found, [text]);
 }

@@ -102,6 +102,7 @@ mod tests {
             frozen_since: None,
             is_store_writable: true,
             is_audit_writable: true,
+            audit_month_bytes: 0,
             audit_queue: Fill {
                 used: 1,
                 max: 4_096,
