@@ -23,7 +23,7 @@ pub use agents::{
 };
 pub use ledger::{
     Acceptance, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,
-    has_client_key, has_idempotency_key, with_stored_reply,
+    has_client_key, has_idempotency_key, time_for, with_stored_reply,
 };
 pub use partitions::{COMMON_OUTBOX, Carried, CarriedMessage, Leaders, PartitionId, Submission};
 pub use programs::{

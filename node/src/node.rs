@@ -278,6 +278,8 @@ impl Node {
         };
         let mut devices = None;
         let tree = Tree::start(parts, |gateway| {
+            let limits = Arc::clone(&wasm);
+            gateway.limit_receivers(move |version| (!version.is_remote()).then(|| limits.message_bytes(&version.limits)));
             if let Some(remote) = &remote {
                 remote.connect(gateway);
             }

@@ -97,7 +97,11 @@ pub(super) struct Inner {
     pub(super) tasks: TaskTracker,
     canaries: broadcast::Sender<(Address, CanaryResult)>,
     totals: Totals,
+    pub(super) receiver_limit: std::sync::OnceLock<ReceiverLimit>,
 }
+
+/// The size of the largest message that a version can receive; `None` without a limit of its own.
+pub(super) type ReceiverLimit = Box<dyn Fn(&crate::ports::Version) -> Option<usize> + Send + Sync>;
 
 /// Every message of the node passes through it. Cheap to clone; survives restarts of the gateway's actor.
 #[derive(Clone)]
@@ -132,6 +136,7 @@ impl Gateway {
             is_draining: AtomicBool::new(false),
             remote: Remote::new(),
             labelled: Labelled::new(),
+            receiver_limit: std::sync::OnceLock::new(),
             tasks: TaskTracker::new(),
             canaries: broadcast::Sender::new(CANARY_RESULTS_MAX),
             totals: Totals::default(),

@@ -66,6 +66,9 @@ pub enum Refusal {
         /// The limit.
         max: usize,
     },
+    /// The message is larger than its receiver can read, or than its node accepts.
+    #[error("{0}")]
+    TooLargeForReceiver(std::sync::Arc<str>),
     /// The message cannot be stored.
     #[error(transparent)]
     NotDurable(LedgerError),
@@ -144,7 +147,7 @@ impl Refusal {
             Self::UnknownReceiver(_) => "unknown-receiver",
             Self::Stopped(_) => "stopped",
             Self::Busy { .. } => Self::BUSY,
-            Self::TooLarge { .. } => "too-large",
+            Self::TooLarge { .. } | Self::TooLargeForReceiver(_) => "too-large",
             Self::NotDurable(_) => "not-durable",
             Self::Draining => "draining",
             Self::Unreachable { .. }

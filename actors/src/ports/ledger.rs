@@ -149,6 +149,12 @@ pub fn has_idempotency_key(message: MessageId) -> bool {
     message.uuid().get_version_num() == 8
 }
 
+/// The time that a request of this size gets in addition, to be sent and stored by all copies: a second for each MiB.
+#[must_use]
+pub const fn time_for(bytes: usize) -> std::time::Duration {
+    std::time::Duration::from_secs((bytes >> 20) as u64)
+}
+
 /// Whether a client chose the key of a message. The ledger keeps such an id for its whole window.
 #[must_use]
 pub fn has_client_key(message: MessageId) -> bool {

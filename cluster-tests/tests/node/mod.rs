@@ -32,6 +32,7 @@ mod input;
 mod inspection;
 mod isolation;
 mod jwt;
+mod large_messages;
 mod logs;
 mod mcp;
 mod message_audit;

@@ -23,8 +23,8 @@ use crate::{
     problem::Answer,
 };
 
-/// The largest step: 2 MiB and one part, or the access document.
-const STEP_BYTES_MAX: usize = 32 << 20;
+/// The largest step: 2 MiB and one part, which can end with a message of 64 MiB.
+const STEP_BYTES_MAX: usize = 72 << 20;
 
 /// The schema of a binary body.
 #[derive(utoipa::ToSchema)]

@@ -546,7 +546,7 @@ fn refused(refusal: Refusal) -> AgentError {
             AgentError::Denied(text)
         }
         Refusal::UnknownReceiver(_) => AgentError::NotFound(text),
-        Refusal::TooLarge { .. } => AgentError::Quota(text),
+        Refusal::TooLarge { .. } | Refusal::TooLargeForReceiver(_) => AgentError::Quota(text),
         Refusal::Stopped(_)
         | Refusal::Busy { .. }
         | Refusal::NotDurable(_)

@@ -22,7 +22,7 @@ use crate::{
     ports::{
         LedgerError, PartitionId, Submission,
         remote::{NotDelivered, RepeatedRequest},
-        with_stored_reply,
+        time_for, with_stored_reply,
     },
 };
 
@@ -70,7 +70,7 @@ impl Gateway {
     ) -> Result<Accepted, Refusal> {
         let is_signed = message.is_signed;
         let envelope = Arc::new(self.stamped(message, self.now()));
-        let deadline = Instant::now() + ACCEPTED_WITHIN;
+        let deadline = Instant::now() + ACCEPTED_WITHIN + time_for(envelope.content.len());
         self.submit(partition, &envelope, is_signed, deadline).await
     }
 
@@ -88,7 +88,7 @@ impl Gateway {
         let ticket = self.ticket(&asked);
         // Before the message is sent, so that no later leader is missed.
         let leaders = self.slot(partition).leader.subscribe();
-        let deadline = begun + ACCEPTED_WITHIN;
+        let deadline = begun + ACCEPTED_WITHIN + time_for(asked.content.len());
         let accepted = self.submit(partition, &asked, is_signed, deadline).await?;
         let answer = match ticket {
             Some(mut ticket) => tokio::select! {

@@ -146,7 +146,7 @@ impl Refusal {
                 BusyWith::Quota => QUOTA,
                 BusyWith::Restarting => RESTARTING,
             },
-            Self::TooLarge { .. } => TOO_LARGE,
+            Self::TooLarge { .. } | Self::TooLargeForReceiver(_) => TOO_LARGE,
             Self::NotDurable(_) => NOT_DURABLE,
             Self::Draining
             | Self::Unreachable { .. }
@@ -199,6 +199,7 @@ impl Refusal {
             MOVED => Self::Moved(receiver.clone()),
             KEY_REUSED => Self::KeyReused,
             FORGOTTEN => Self::Forgotten,
+            TOO_LARGE => Self::TooLargeForReceiver(text.into()),
             KEYS_FULL => Self::NotDurable(LedgerError::KeysFull),
             DEPOSED => Self::NotDurable(LedgerError::Deposed),
             0 | UNAVAILABLE => return None,

@@ -40,7 +40,7 @@ use crate::{
 /// How long a node may take to answer. Then its items are missing.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest response of a node: a page of 1,000 lines of 64 KiB each has as much.
-pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 96 << 20;
 
 /// The parameters of lists that matter here.
 #[derive(Debug, Default, Deserialize)]

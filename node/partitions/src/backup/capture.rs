@@ -43,7 +43,7 @@ pub(crate) enum CaptureCall {
     /// The answer is a list of [`Source`].
     View(u64),
     Resume(u64),
-    /// The next rows of a view; none after the last.
+    /// The next chunk of the rows of a view; an empty answer after the last. See [`Chunks`].
     Rows(u64, Option<PartitionId>),
     End(u64),
 }
@@ -55,8 +55,42 @@ type Source = (Option<PartitionId>, BTreeSet<Digest>);
 pub(crate) struct Capture {
     id: u64,
     pause: Option<OutboxPause>,
-    views: BTreeMap<Option<PartitionId>, RowParts>,
+    views: BTreeMap<Option<PartitionId>, Chunks>,
     used: Instant,
+}
+
+/// The rows of a view in answers that fit a call, whatever the size of a row. Each answer ends with a byte that is
+/// [`Chunks::LAST`] if it completes a part.
+struct Chunks {
+    parts: RowParts,
+    part: Vec<u8>,
+    sent: usize,
+}
+
+impl Chunks {
+    const BYTES_MAX: usize = 4 << 20;
+    const LAST: u8 = 1;
+
+    const fn new(view: StoredLedger) -> Self {
+        Self {
+            parts: RowParts::new(view),
+            part: Vec::new(),
+            sent: 0,
+        }
+    }
+
+    /// Blocks.
+    fn next(&mut self) -> Result<Option<Vec<u8>>, LedgerError> {
+        if self.sent == self.part.len() {
+            (self.part, self.sent) = (self.parts.next_part()?.unwrap_or_default(), 0);
+        }
+        let rest = self.part.get(self.sent..).unwrap_or_default();
+        let Some(chunk) = rest.chunks(Self::BYTES_MAX).next() else {
+            return Ok(None);
+        };
+        self.sent += chunk.len();
+        Ok(Some([chunk, &[u8::from(chunk.len() == rest.len())]].concat()))
+    }
 }
 
 const EXPIRED: &str = "the backup took too long, or another one has begun";
@@ -118,7 +152,7 @@ impl Partitions {
                     match view.and_then(|view| Ok((view.used_programs()?, view))) {
                         Ok((programs, view)) => {
                             sources.push((ledger.partition(), programs.into_iter().collect()));
-                            views.insert(ledger.partition(), RowParts::new(view));
+                            views.insert(ledger.partition(), Chunks::new(view));
                         }
                         Err(LedgerError::Deposed) => {}
                         Err(error) => return Err(error.to_string()),
@@ -132,7 +166,7 @@ impl Partitions {
             CaptureCall::Resume(id) => drop(self.with_capture(id, |capture| capture.pause.take())?),
             CaptureCall::Rows(id, source) => {
                 let mut view = self.with_capture(id, |capture| capture.views.remove(&source))?;
-                let read = spawn_blocking(move || view.next_part().map(|rows| (rows, view))).await;
+                let read = spawn_blocking(move || view.next().map(|rows| (rows, view))).await;
                 let (rows, view) = read
                     .map_err(|error| error.to_string())?
                     .map_err(|error| error.to_string())?;
@@ -333,12 +367,16 @@ impl Partitions {
                 })
             });
             send(Item::Ledger(origin).with(&[])).await?;
+            let mut rows = Vec::new();
             loop {
-                let rows = self.ask(&node, CaptureCall::Rows(id, source)).await?;
-                if rows.is_empty() {
+                let answer = self.ask(&node, CaptureCall::Rows(id, source)).await?;
+                let Some((end, chunk)) = answer.split_last() else {
                     break;
+                };
+                rows.extend_from_slice(chunk);
+                if *end == Chunks::LAST {
+                    send(Item::Rows.with(&std::mem::take(&mut rows))).await?;
                 }
-                send(Item::Rows.with(&rows)).await?;
             }
             for program in programs.into_iter().filter(|program| sent.insert(*program)) {
                 // The trial restore names the agents that lack their program.

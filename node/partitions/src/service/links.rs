@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use caxton_actors::ports::time_for;
 use caxton_capabilities::Name;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
@@ -123,7 +124,8 @@ impl Links {
         let mut bundle = Vec::new();
         wire::push(&mut bundle, &[&item]);
         drop(item);
-        let answers = self.cluster.call(to, bundle, urgency.limit()).await?;
+        let limit = urgency.limit() + time_for(bundle.len());
+        let answers = self.cluster.call(to, bundle, limit).await?;
         answer(wire::items(&answers).unwrap_or_default().first())
     }
 
