@@ -82,7 +82,7 @@ pub enum Refusal {
     #[error("the node does not lead the partition of the receiver")]
     Moved(Principal),
     /// No node has committed the message in time. Unlike other refusals, this one may have had an effect.
-    #[error("`{receiver}` cannot be reached: no node leads its partition {partition} now{}", if *may_be_stored { "; the message may have been stored" } else { "" })]
+    #[error("`{receiver}` cannot be reached: this node reaches no leader of its partition {partition} now{}", if *may_be_stored { "; the message may have been stored" } else { "" })]
     NoLeader {
         /// The receiver.
         receiver: Principal,

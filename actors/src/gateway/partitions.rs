@@ -28,6 +28,8 @@ pub(super) struct Slot {
     id: PartitionId,
     /// The node that leads. Also notifies when the home on this node is opened.
     leader: watch::Sender<Option<Name>>,
+    /// When that changed last.
+    since: Mutex<tokio::time::Instant>,
     home: ArcSwapOption<Home>,
     transit: Mutex<Transit>,
 }
@@ -72,6 +74,7 @@ impl Gateway {
             let slot = Arc::new(Slot {
                 id,
                 leader: watch::Sender::new(None),
+                since: Mutex::new(tokio::time::Instant::now()),
                 home: ArcSwapOption::empty(),
                 transit: Mutex::default(),
             });
@@ -91,8 +94,17 @@ impl Gateway {
             is_other
         });
         if is_changed {
+            *self.slot(partition).since.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = tokio::time::Instant::now();
             self.0.partitions.changed.send_replace(());
         }
+    }
+
+    /// For how long this node has known no leader of a partition; `None` while it knows one.
+    #[must_use]
+    pub fn time_without_leader(&self, partition: PartitionId) -> Option<std::time::Duration> {
+        let slot = self.slot(partition);
+        let is_led = slot.leader.borrow().is_some();
+        (!is_led).then(|| slot.since.lock().unwrap_or_else(std::sync::PoisonError::into_inner).elapsed())
     }
 
     /// The node that leads a partition, as far as this one knows.

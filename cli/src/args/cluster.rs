@@ -90,8 +90,11 @@ messages that only the lost copies had are lost, although they were acknowledged
         #[arg(long)]
         undo: bool,
     },
-    /// Remove the context's node from the cluster permanently, and stop it
+    /// Remove a running node from the cluster permanently, and stop it
     Leave {
+        /// The member; default: the node of the context
+        #[arg(value_name = "MEMBER")]
+        member: Option<String>,
         /// Skip the confirmation
         #[arg(short, long)]
         yes: bool,

@@ -98,6 +98,9 @@ pub struct CreateToken {
         conflicts_with = "issuer_key_file"
     )]
     pub uses: u32,
+    /// Host name by which clients call a node that joins; `{node}` stands for its name; repeatable
+    #[arg(long = "host", value_name = "NAME", conflicts_with = "issuer_key_file")]
+    pub hosts: Vec<String>,
     /// Create a capability token, signed with the private key in this file
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "join", requires = "domain")]
     pub issuer_key_file: Option<PathBuf>,

@@ -38,7 +38,7 @@ const NOTICED: Duration = Duration::from_millis(200);
 const REPORTED: Duration = Duration::from_secs(10);
 /// Maximum time that a command waits because of request limits.
 const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(60);
-/// Maximum size of a response: a page of 1,000 items of 64 KiB each. No node sends more.
+/// Maximum size of a response: a message of 64 MiB in base 64. No node sends more.
 const BODY_BYTES_MAX: usize = 96 << 20;
 /// `application/json`.
 pub const JSON: &str = "application/json";

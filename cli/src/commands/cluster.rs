@@ -46,7 +46,7 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
         ClusterCommand::Status { watching, .. } => {
             watched(app, watching, async |app| {
                 let status = status(&client).await?;
-                app.terminal.item(&shapes::CLUSTER, &status)?;
+                show(app, &status)?;
                 if status.state != "healthy" {
                     let (why, fix) = cause(&status);
                     let fix = app.invocation.on_same_node(&fix);
@@ -130,7 +130,7 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
         }
         ClusterCommand::Recover { yes } => recover(app, &client, yes).await,
         ClusterCommand::Drain { member, undo } => drain(app, &client, member, undo).await,
-        ClusterCommand::Leave { yes } => leave(app, &client, yes).await,
+        ClusterCommand::Leave { member, yes } => leave(app, &client, member, yes).await,
         ClusterCommand::Watch | ClusterCommand::Members { changes: true, .. } => {
             let events = client.stream(Request::get(paths::MEMBERS_STREAM)).await?;
             app.terminal
@@ -253,21 +253,45 @@ fn departure(member: &str) -> String {
     format!("removes {member} from the cluster permanently, with its agents")
 }
 
-/// Lets the node of the context leave, and waits until it has drained.
-async fn leave(app: &App, client: &Client, yes: bool) -> Result<Exit, CliError> {
-    let node = status(client).await?.node;
+/// Lets another node leave. Its response is lost if its connections close first, so the members are asked then.
+async fn leave_elsewhere(app: &App, client: &Client, node: &str, question: Question<'_>) -> Result<Exit, CliError> {
+    let request = Request::new(Method::POST, paths::fill(paths::NODE_LEAVE, &[node]));
+    let has_left = async || match client.call::<Member>(Request::get(paths::fill(paths::MEMBER, &[node]))).await {
+        Ok(member) => member.state == "left",
+        Err(error) => error.exit == Exit::NotFound,
+    };
+    let answer = match question.send(app, client, request.endless()).await {
+        Ok(answer) => answer,
+        Err(error) if error.exit == Exit::NotFound => {
+            return Err(suggest_named(client, paths::MEMBERS, node, error, LIST).await);
+        }
+        Err(error) if [Exit::TimedOut, Exit::Unreachable].contains(&error.exit) => {
+            tokio::time::sleep(LOOK_EVERY).await;
+            if !has_left().await {
+                return Err(error);
+            }
+            serde_json::Value::Null
+        }
+        Err(error) => return Err(error),
+    };
+    outcome(app, &answer, &format!("{node} leaves the cluster and stops"))?;
+    Ok(Exit::Ok)
+}
+
+/// Lets a node leave. If it is that of the context, waits until it has drained.
+async fn leave(app: &App, client: &Client, member: Option<String>, yes: bool) -> Result<Exit, CliError> {
+    let own = status(client).await?.node;
+    let node = member.unwrap_or_else(|| own.clone());
     let question = Question {
         effect: &departure(&node),
         answer: &node,
         yes,
     };
-    let answer = question
-        .send(
-            app,
-            client,
-            Request::new(Method::POST, paths::CLUSTER_LEAVE).endless(),
-        )
-        .await?;
+    if node != own {
+        return leave_elsewhere(app, client, &node, question).await;
+    }
+    let request = Request::new(Method::POST, paths::fill(paths::NODE_LEAVE, &[&node]));
+    let answer = question.send(app, client, request.endless()).await?;
     let progress = app.terminal.progress();
     progress.step(&format!("  {node} has left, and drains"));
     let stopped = async {
@@ -286,6 +310,20 @@ async fn leave(app: &App, client: &Client, yes: bool) -> Result<Exit, CliError> 
     Ok(Exit::Ok)
 }
 
+/// Prints the status. The narrow table omits what only a developer needs, and what has its usual value.
+fn show(app: &App, status: &ClusterStatus) -> Result<(), CliError> {
+    let mut shown = crate::render::document::value(status)?;
+    if let Some(fields) = shown.as_object_mut().filter(|_| app.terminal.format == crate::render::Format::Table) {
+        let usually_none = ["suspect", "down", "refused", "is_draining", "partitions_degraded", "pinned_agents"];
+        fields.retain(|name, value| {
+            let is_none = *value == 0 || *value == false;
+            !["is_ca", "local_health", "gossip_restarts"].contains(&name.as_str())
+                && !(is_none && usually_none.contains(&name.as_str()))
+        });
+    }
+    app.terminal.item(&shapes::CLUSTER, &shown)
+}
+
 async fn status(client: &Client) -> Result<ClusterStatus, CliError> {
     client.call(Request::get(paths::CLUSTER)).await
 }
@@ -299,7 +337,7 @@ async fn wait(app: &App, client: &Client, timeout: Duration) -> Result<Exit, Cli
         match &last {
             Ok(status) if status.state == "healthy" => {
                 drop(progress);
-                app.terminal.item(&shapes::CLUSTER, status)?;
+                show(app, status)?;
                 return Ok(Exit::Ok);
             }
             Ok(status) => progress.step(&format!("  {}", cause(status).0)),
@@ -327,13 +365,20 @@ pub(super) fn cause(status: &ClusterStatus) -> (String, String) {
         "minority" => "without a majority",
         state => state,
     };
+    if let Some(problem) = status.problems.first() {
+        let why = format!("the cluster is {state}: {}", sanitize(problem, false));
+        return (why, "caxton doctor".to_owned());
+    }
     if !status.partitions_without_leader.is_empty() {
         let stopped = status.partitions_without_leader.len();
         let why = format!(
             "the cluster is {state}: {stopped} of {} partitions have no leader, and their agents do not run",
             status.partitions
         );
-        let fix = if status.needs_recovery {
+        // A recovery needs the control group.
+        let fix = if status.leader.is_none() && status.state != "degraded" {
+            "caxton doctor"
+        } else if status.needs_recovery {
             "caxton cluster recover --dry-run"
         } else {
             "caxton cluster partitions"

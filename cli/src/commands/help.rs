@@ -51,7 +51,12 @@ A production cluster. All nodes share one file, /etc/caxton/node.yaml:
 
   node: { mode: production }
   api: { listen: 0.0.0.0:8443 }
-  mesh: { listen: 0.0.0.0:7946, join: 'node-1.acme.example:7946' }
+  mesh:
+    listen: 0.0.0.0:7946
+    join:
+      - node-1.acme.example:7946
+      - node-2.acme.example:7946
+      - node-3.acme.example:7946
   security: { ca_passphrase_file: /etc/caxton/ca-passphrase }
 
 1. On the first machine, create the CA's passphrase and the cluster, and start

@@ -278,7 +278,7 @@ async fn watched(
     if app.terminal.format == Format::Json && app.terminal.filter.is_none() {
         app.terminal.format = Format::Ndjson;
     }
-    app.terminal.pager = None;
+    (app.terminal.pager, app.terminal.is_watching) = (None, true);
     let redraw = app.terminal.format.is_human() && app.terminal.out_is_terminal();
     loop {
         if redraw {

@@ -75,6 +75,7 @@ async fn create(app: &App, args: CreateToken) -> Result<Exit, CliError> {
     let new = NewJoinToken {
         ttl_s: Some(args.ttl.as_secs()),
         uses: Some(args.uses.into()),
+        hosts: args.hosts,
     };
     let request = Request::new(Method::POST, paths::JOIN_TOKENS).json(&new)?;
     let made = with_creator(app.client()?.call(request).await?);

@@ -80,6 +80,8 @@ pub struct Terminal {
     pub no_input: bool,
     /// Whether progress and hints are hidden.
     pub quiet: bool,
+    /// Whether the command repeats its output, and so goes on while nodes do not answer.
+    pub is_watching: bool,
     /// The filter of `--jq`.
     pub filter: Option<Arc<Filter>>,
     /// The pager for long text.
@@ -99,6 +101,7 @@ impl Terminal {
             format,
             no_input,
             quiet,
+            is_watching: false,
             filter: None,
             pager: None,
             color,
@@ -226,6 +229,11 @@ impl Terminal {
         self.is_truncated.store(true, Ordering::Relaxed);
     }
 
+    /// The nodes whose items the next list lacks.
+    pub fn missing_nodes(&self) -> BTreeSet<String> {
+        self.missing_nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     fn take_missing_nodes(&self) -> BTreeSet<String> {
         let noted = self.missing_nodes.lock();
         std::mem::take(&mut *noted.unwrap_or_else(PoisonError::into_inner))
@@ -292,6 +300,12 @@ impl Terminal {
             .map(document::value)
             .collect::<Result<Vec<_>, _>>()?;
         let missing_nodes = self.take_missing_nodes();
+        if items.is_empty() && !missing_nodes.is_empty() && !self.is_watching {
+            let nodes = Vec::from_iter(missing_nodes).join(", ");
+            let what = format!("it is not known whether there are {}", shape.plural);
+            let unknown = CliError::new(&crate::explain::NO_NODE, crate::exit::Exit::Unreachable, what);
+            return Err(unknown.why(format!("no answer from {nodes}")).command("caxton cluster status"));
+        }
         let is_truncated = self.is_truncated.swap(false, Ordering::Relaxed);
         let whole = |items| {
             let mut list = document::list(shape, items);
@@ -304,7 +318,7 @@ impl Terminal {
         let text = match self.format {
             Format::Table | Format::Wide => {
                 if items.is_empty() {
-                    self.hint(&format!("no {}", shape.plural));
+                    self.hint(&format!("no {}{}", shape.plural, if missing_nodes.is_empty() { "" } else { " are known" }));
                     return Ok(());
                 }
                 let wide = self.format == Format::Wide;

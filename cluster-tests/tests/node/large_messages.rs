@@ -19,7 +19,7 @@ fn wait_for(home: &Home, line: &str, expected: &str) -> Result<()> {
 #[test]
 fn largest_messages_survive_forwarding_unpin_refill_backup_and_restore() -> Result<()> {
     // No program can read more than 16 MiB, so a larger message is stored only as a dead letter.
-    let (readable, stored) = if caxton_testing::is_full() { (16, 64) } else { (8, 8) };
+    let (readable, stored) = caxton_testing::rounds::few_or_all((8, 8), (16, 64));
     let mut home = Home::new(BINARY)?;
     home.set("CAXTON_MESSAGES_BYTES_MAX", format!("{stored}MiB"));
     let [first, _second, third] = three_nodes(&home)?;

@@ -21,6 +21,8 @@ pub const NODE: &str = "/api/v1/nodes/{node}";
 pub const NODE_RELOAD: &str = "/api/v1/nodes/{node}/reload";
 /// `POST` drains a node, `DELETE` ends that.
 pub const NODE_DRAIN: &str = "/api/v1/nodes/{node}/drain";
+/// A node leaves its cluster.
+pub const NODE_LEAVE: &str = "/api/v1/nodes/{node}/leave";
 /// `GET`: the checks of all nodes.
 pub const CHECKS: &str = "/api/v1/checks";
 /// `GET`: the recent work of all nodes and their busiest agents.

@@ -69,7 +69,7 @@ pub struct Page<T> {
     /// Cursor for the next page, passed as `cursor`; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// Nodes of the cluster that did not answer: their items are missing.
+    /// Nodes of the cluster that did not answer, or the leader of a partition that has none: their items are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_nodes: Vec<String>,
 }

@@ -6,6 +6,7 @@
 //! secrets ...... whether this node can use the secrets of tenants
 //! tools ........ descriptions of tools that wait for approval
 //! encryption ... encryption at rest: what is not encrypted yet, and the rotation of its key
+//! protections .. whether all members encrypt and isolate as this one does
 //! facts ........ the observed state of the running node, which the management API collects
 //! validity ..... what expires: certificates, revocation lists, policies, keys
 //! ```
@@ -17,6 +18,8 @@
 
 pub mod connections;
 mod encryption;
+mod protections;
+pub use protections::{Protection, Protections};
 mod secrets;
 pub use secrets::SecretCounts;
 pub mod facts;
@@ -144,6 +147,8 @@ pub struct OtherMembers {
     pub(crate) known: usize,
     /// Those with a connection to this node.
     pub(crate) connected: usize,
+    /// Those that are alive, but are reached only through others.
+    pub(crate) cut_off: usize,
     /// This node was removed from the cluster.
     pub(crate) is_removed: bool,
     /// This node's certificate was revoked. That is the only sign of its removal once another node has its name.
@@ -166,19 +171,21 @@ pub struct ControlGroup {
     pub(crate) has_wrong_passphrase: bool,
 }
 
+impl ControlGroup {
+    /// Whether so many of them are down that none can be elected.
+    pub const fn lacks_majority(&self) -> bool {
+        self.members > 1 && 2 * self.running <= self.members && (self.members > 2 || self.without_leader.is_some())
+    }
+}
+
 /// Runs all checks, always in the same order.
 pub fn judge(facts: &Facts) -> Vec<Check> {
     let mut checks = vec![lifecycle(facts.phase), store(facts.is_store_writable)];
     checks.extend(facts.disk.map(disk));
-    checks.extend(facts.encryption.as_ref().map(encryption::check));
+    checks.extend(protections::encryption(facts));
     checks.extend(facts.secrets.map(secrets::check));
     checks.extend(secrets::check_tools(facts.changed_tools));
-    checks.extend(facts.has_workers.then(|| {
-        Check::pass(
-            "workers",
-            "programs run in a worker process for each tenant",
-        )
-    }));
+    checks.extend(protections::workers(facts));
     checks.push(audit_log(facts));
     checks.extend(Kind::ALL.iter().filter_map(|kind| {
         let own = facts.validities.iter().filter(|one| one.kind == *kind);
@@ -190,8 +197,10 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     }));
     checks.extend(facts.other_members.map(members));
     checks.extend(facts.control_group.map(control_group));
+    checks.extend(facts.partitions.and_then(partitions));
+    checks.extend(facts.contradicting_clocks.map(clock));
     checks.push(drain(facts.is_draining));
-    checks.push(freeze(facts.is_frozen, facts.frozen_since));
+    checks.push(freeze(facts));
     checks.extend(facts.dead_letters.map(dead_letters));
     checks
 }
@@ -265,6 +274,7 @@ fn members(other_members: OtherMembers) -> Check {
     let OtherMembers {
         known,
         connected,
+        cut_off,
         is_removed,
         is_revoked,
     } = other_members;
@@ -294,6 +304,11 @@ fn members(other_members: OtherMembers) -> Check {
              addresses have changed, set mesh.join to one of them and restart the node; if they refuse this node, its log \
              names the reason",
         ),
+        _ if cut_off > 0 => Check::warn(
+            name,
+            format!("no connection to {cut_off} of {known} other members, which others reach: their agents cannot be called from here"),
+            "permit UDP between these nodes in both directions; caxton doctor names them",
+        ),
         _ => Check::pass(
             name,
             format!("connected to {connected} of {known} other members"),
@@ -305,19 +320,19 @@ fn control_group(group: ControlGroup) -> Check {
     let ControlGroup {
         without_leader,
         members,
-        running,
+        running: _,
         signers,
         running_signers,
         has_wrong_passphrase,
     } = group;
     let name = "control-group";
-    let lacks_majority = members > 2 && 2 * running <= members;
-    if lacks_majority || without_leader.is_some_and(|time| time >= ELECTION_MAX) {
+    if group.lacks_majority() || without_leader.is_some_and(|time| time >= ELECTION_MAX) {
         Check::warn(
             name,
             "no node leads the cluster: nothing can be changed, issued or revoked",
             "start the control nodes that are down, or restore their data folders from a backup; caxton cluster members \
-             -o wide shows them",
+             -o wide shows them. If they are gone for good: stop the others, run caxton backup FILE --data DATA --partial \
+             on each, and restore these files into a new cluster",
         )
     } else if has_wrong_passphrase {
         Check::warn(
@@ -350,6 +365,34 @@ fn control_group(group: ControlGroup) -> Check {
     }
 }
 
+/// The partitions with agents, as this node sees them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PartitionCounts {
+    pub all: usize,
+    /// Those of which it has reached no leader for longer than an election takes.
+    pub unreached: usize,
+    /// Whether it also runs pinned agents.
+    pub has_pinned_agents: bool,
+}
+
+fn partitions(counts: PartitionCounts) -> Option<Check> {
+    let (name, PartitionCounts { all, unreached, has_pinned_agents }) = ("partitions", counts);
+    let text = format!("this node reaches the leaders of {} of {all} partitions with agents", all - unreached);
+    let remedy = "start the nodes that are down, or connect them to this one; caxton cluster partitions shows them";
+    (all > 0).then(|| match unreached {
+        0 => Check::pass(name, text),
+        _ if unreached < all || has_pinned_agents => Check::warn(name, text, remedy),
+        _ => Check::fail(name, text, remedy),
+    })
+}
+
+/// Of two clocks either may be the wrong one, so one contradiction takes no node out of service.
+fn clock(members: usize) -> Check {
+    let text = format!("the clocks of {} contradict this node's", caxton_api::types::counted(members, "other member"));
+    let check = if members > 1 { Check::fail } else { Check::warn };
+    check("clock", text, "synchronize the clock of each machine with a time server; caxton doctor shows the difference")
+}
+
 fn drain(is_draining: bool) -> Check {
     if is_draining {
         Check::warn(
@@ -362,11 +405,11 @@ fn drain(is_draining: bool) -> Check {
     }
 }
 
-fn freeze(is_frozen: bool, since: Option<SystemTime>) -> Check {
-    if !is_frozen {
+fn freeze(facts: &Facts) -> Check {
+    if !facts.is_frozen {
         return Check::pass("freeze", "programs run");
     }
-    let since = since.map(|since| format!(" since {}", date(since)));
+    let since = facts.frozen_since.map(|since| format!(" since {}", date(since)));
     Check::warn(
         "freeze",
         format!(

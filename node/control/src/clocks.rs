@@ -46,6 +46,13 @@ pub struct Disagreement {
     members: usize,
 }
 
+impl Disagreement {
+    /// The number of members whose clocks contradict this node's.
+    pub const fn members(&self) -> usize {
+        self.members
+    }
+}
+
 impl std::error::Error for Disagreement {}
 
 impl fmt::Display for Disagreement {

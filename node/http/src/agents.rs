@@ -34,8 +34,6 @@ use crate::dry_run::{DryRunQuery, Outcome, planned, unchanged};
 
 /// States of an agent.
 const STATES: [&str; 5] = ["running", "starting", "restarting", "stopped", "failed"];
-/// Waiting messages that a dry run counts: each is read with its content.
-const COUNTED_MAX: usize = 50;
 
 /// Filters for agents.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -307,9 +305,8 @@ fn removal(node: &Permitted<'_>, record: &AgentRecord) -> Answer<String> {
         0 => counted(ledger.usage(record.id)?.keys, "stored key"),
         timers => format!("{} besides its stored keys", counted(timers, "timer")),
     };
-    let waiting = match ledger.pending(record.id, 0, COUNTED_MAX)?.len() {
+    let waiting = match ledger.waiting_count(record.id)? {
         0 => "no durable message waits".to_owned(),
-        COUNTED_MAX => format!("{COUNTED_MAX} or more durable messages become dead letters"),
         1 => "1 durable message becomes a dead letter".to_owned(),
         waiting => format!("{waiting} durable messages become dead letters"),
     };

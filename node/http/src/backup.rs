@@ -76,9 +76,10 @@ pub(super) async fn restore(
         Restored::Answer(bytes) => answer = bytes,
         Restored::Access(document) => {
             let words = "operators, tenants, policies, revocations, and any secrets, models, tools and webhooks of a backup";
+            // It can add an administrator, which raises an alert.
             let event = ActionEvent {
                 words,
-                ..EventType::ResourceUpdated.into()
+                ..EventType::OperatorUpdated.into()
             };
             let adopt = |access: &mut caxton_control::access::document::Access| {
                 access.adopt(*document);
@@ -87,9 +88,21 @@ pub(super) async fn restore(
             node.change(&caller, event, adopt).await?;
         }
         Restored::Finished(agents) => {
-            let words = format!("{} restored", counted(agents, "agent"));
-            node.record_event(&caller, EventType::ResourceCreated, &words)
-                .await;
+            // The reason of an event has 512 bytes, and an address up to 128.
+            let mut names = agents.iter().map(ToString::to_string).peekable();
+            let mut words = format!("{} restored", counted(agents.len(), "agent"));
+            loop {
+                let mut separator = ": ";
+                while let Some(name) = names.next_if(|name| words.len() + name.len() < 480) {
+                    words.extend([separator, &name]);
+                    separator = ", ";
+                }
+                node.record_event(&caller, EventType::ResourceCreated, &words).await;
+                if names.peek().is_none() {
+                    break;
+                }
+                "also restored".clone_into(&mut words);
+            }
         }
     }
     Ok(([(header::CONTENT_TYPE, OCTETS)], answer).into_response())

@@ -11,7 +11,7 @@ use caxton_api::{
 use caxton_capabilities::{Name, PolicyAction, ResourceId};
 use caxton_control::cluster::{
     maintenance::{CA_FACT, DRAIN_FACT},
-    readiness::failing_checks,
+    readiness::{degrading_checks, failing_checks},
     roster::Departure,
     start::Cluster,
 };
@@ -89,10 +89,18 @@ pub(super) async fn get_cluster(
         .filter(|member| !failing_checks(&member.facts).is_empty())
         .map(|member| member.name.to_string())
         .collect();
+    let mut problems: Vec<String> = crate::obstacles::cut_off(cluster)
+        .iter()
+        .map(|member| format!("{} has no connection to {member}", node.about.name))
+        .collect();
+    for member in view.of(MemberState::Alive) {
+        let warning = degrading_checks(&member.facts).into_iter();
+        problems.extend(warning.map(|check| format!("the check `{check}` does not pass on {}", member.name)));
+    }
     let mut health = partitions(&node)?.health().await;
     health.retain(Health::is_in_use);
     let are_all_ready =
-        are_all_alive && not_ready.is_empty() && health.iter().all(Health::is_complete);
+        are_all_alive && not_ready.is_empty() && problems.is_empty() && health.iter().all(Health::is_complete);
     let (leaderless, led): (Vec<_>, Vec<_>) = health
         .iter()
         .partition(|partition| partition.leader.is_none());
@@ -115,6 +123,7 @@ pub(super) async fn get_cluster(
         suspect: count(suspect),
         down: count(down),
         not_ready,
+        problems,
         mesh_address: cluster.mesh.advertised().to_string(),
         ca_fingerprint: node.identity.roots().fingerprint,
         is_ca: cluster.ca().is_some(),
@@ -212,7 +221,7 @@ pub(super) async fn remove_member(
         .count()
     {
         let detail = format!(
-            "without `{}`, {} would have no majority: run caxton cluster leave on that node, which moves its copies first",
+            "without `{}`, {} would have no majority: run caxton cluster leave with its name, which moves its copies first",
             shown(&name),
             counted(needed, "partition")
         );
@@ -279,8 +288,9 @@ fn departure(node: &Permitted<'_>, cluster: &Cluster, name: &str) -> String {
         .filter(|member| *member.name != *name);
     let shrinks = if group.len() >= 3 && group.contains_key(name) && others.count() < group.len() {
         format!(
-            "; the control group shrinks to {}",
-            counted(group.len() - 2, "node")
+            "; the control group shrinks to {}{}",
+            counted(group.len() - 2, "node"),
+            if group.len() == 3 { ", and the cluster no longer survives the failure of a node" } else { "" }
         )
     } else {
         String::new()
@@ -364,16 +374,40 @@ pub(super) async fn leave_cluster(
     let node = plane
         .permit(&caller, PolicyAction::ClusterAdmin, ResourceId::Cluster)
         .await?;
-    let cluster = part(&node)?;
+    leave(&node, dry_run).await
+}
+
+/// Removes a running node from its cluster permanently.
+///
+/// As `POST /cluster/leave` on that node. Its connections close when it has left, so the response can be lost.
+#[utoipa::path(post, path = paths::NODE_LEAVE, tag = "cluster",
+    params(("node" = String, Path, description = "Name of the node"), DryRunQuery),
+    responses((status = 202, description = "The node is leaving"),
+        (status = 409, description = "The node is the CA, the CA does not respond, the cluster would lose its majority, or durable messages wait for another node", body = Problem, content_type = "application/problem+json")))]
+pub(super) async fn leave_named_node(
+    State(plane): Shared,
+    caller: Caller,
+    PathParam(name): PathParam,
+    QueryParams(DryRunQuery { dry_run }): QueryParams<DryRunQuery>,
+) -> Answer<Outcome<StatusCode>> {
+    let node = plane
+        .permit(&caller, PolicyAction::ClusterAdmin, ResourceId::Cluster)
+        .await?;
+    crate::nodes::require_own(&node, &name)?;
+    leave(&node, dry_run).await
+}
+
+async fn leave(node: &Permitted<'_>, dry_run: bool) -> Answer<Outcome<StatusCode>> {
+    let cluster = part(node)?;
     if !cluster.is_replaceable() {
         return Err(is_the_ca());
     }
     refuse_loss_of_majority(cluster, node.about.name.as_str())?;
-    refuse_loss_of_messages(&node, cluster)?;
-    let partitions = partitions(&node)?;
+    refuse_loss_of_messages(node, cluster)?;
+    let partitions = partitions(node)?;
     partitions.check_evacuation()?;
     if dry_run {
-        return planned(departure(&node, cluster, node.about.name.as_str()));
+        return planned(departure(node, cluster, node.about.name.as_str()));
     }
     partitions.evacuate().await?;
     if let Err(reason) = cluster.leave().await {

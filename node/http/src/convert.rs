@@ -89,11 +89,12 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
     let state = agent_state(app, record, port.as_deref());
     let read = |counter: fn(&AgentPort) -> u64| port.as_deref().map_or(0, counter);
     let (mailbox, mailbox_max) = port.as_ref().map_or((0, 0), |port| port.queued());
-    let mailbox = mailbox + port.as_deref().map_or(0, AgentPort::waiting_for_device);
+    let waiting = app.waiting(record.partition, record.id);
     let version = record.current_version();
     let nothing = BTreeMap::new();
     let trust = app.tree.trust.now();
     let suspended = trust.standing().stops(&record.address, record.current);
+    let suspended = suspended.or_else(|| app.access.frozen_here().map(|_| "its node is frozen locally"));
     types::Agent {
         id: record.id.to_string(),
         tenant: record.address.tenant.to_string(),
@@ -110,7 +111,8 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         created_at: rfc3339_ms(record.created_ms),
         deployed_at: rfc3339_ms(version.map_or(record.created_ms, |version| version.deployed_ms)),
         node: app.about.name.to_string(),
-        mailbox: count(mailbox),
+        mailbox: count(mailbox).max(waiting),
+        waiting,
         mailbox_max: count(mailbox_max),
         handled: read(|port| port.status.handled.load(Ordering::Relaxed)),
         failed: read(|port| port.status.failed.load(Ordering::Relaxed)),

@@ -96,6 +96,11 @@ impl Permitted<'_> {
 /// The number of selected agents in the whole cluster, in words. `is_selected` also receives the node to which the agent
 /// is pinned.
 pub(super) fn agents(node: &App, is_selected: impl Fn(&Address, Option<&Name>) -> bool) -> String {
+    counted(agent_count(node, is_selected), "agent")
+}
+
+/// The same as a number.
+pub(super) fn agent_count(node: &App, is_selected: impl Fn(&Address, Option<&Name>) -> bool) -> usize {
     let own = &node.about.name;
     let mut pinned = (node.cluster.as_ref()).map_or_else(Vec::new, |cluster| {
         directory::placements(&cluster.control, &cluster.state().borrow())
@@ -109,8 +114,5 @@ pub(super) fn agents(node: &App, is_selected: impl Fn(&Address, Option<&Name>) -
         .iter()
         .filter(|(agent, member)| is_selected(agent, Some(member)));
     let placed = node.partitions.iter().flat_map(|all| all.agents_of(None));
-    counted(
-        here.count() + elsewhere.count() + placed.filter(|agent| is_selected(agent, None)).count(),
-        "agent",
-    )
+    here.count() + elsewhere.count() + placed.filter(|agent| is_selected(agent, None)).count()
 }

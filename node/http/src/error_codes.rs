@@ -208,7 +208,7 @@ impl From<RegistryError> for Failure {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
             RegistryError::Stopped(reason) => forbidden(text, &WhyDenied::Standing(reason)),
-            RegistryError::OverQuota(_) => Self::new(codes::BUSY, text).retry_after(QUOTA_RETRY_S),
+            RegistryError::OverQuota(over) => Self::quota(text, &over.tenant),
             RegistryError::NotIssued(_) => Self::invalid(text),
             RegistryError::Trial(fault) => {
                 let exception = fault.exception.unwrap_or_default();

@@ -28,6 +28,9 @@ const TTL_BOUNDS_S: std::ops::RangeInclusive<u64> = 60..=30 * 24 * 3_600;
 /// Permitted numbers of nodes that can join with one token.
 const USES_BOUNDS: std::ops::RangeInclusive<u32> = 1..=1_000;
 
+/// Host names of one token.
+const HOSTS_MAX: usize = 8;
+
 /// The CA, which runs on the node that leads.
 pub(super) async fn ca(node: &Permitted<'_>) -> Answer<Arc<Ca>> {
     let cluster = part(node)?;
@@ -76,6 +79,10 @@ pub(super) async fn make_join_token(
         .ok()
         .filter(|uses| USES_BOUNDS.contains(uses))
         .ok_or_else(|| Failure::invalid("`uses` must be 1 to 1000"))?;
+    let is_name = |host: &String| caxton_pki::ServerName::try_from(host.replace("{node}", "node-1")).is_ok();
+    if new.hosts.len() > HOSTS_MAX || !new.hosts.iter().all(is_name) {
+        return Err(Failure::invalid(format!("`hosts` must be at most {HOSTS_MAX} host names, such as `{{node}}.acme.example`")));
+    }
     let ca = ca(&node).await?;
     if dry_run {
         let nodes = counted(uses, "node");
@@ -85,7 +92,7 @@ pub(super) async fn make_join_token(
     }
     let made_by = node.principal().to_string();
     let made = ca
-        .token_create(Duration::from_secs(ttl_s), uses, &made_by)
+        .token_create(Duration::from_secs(ttl_s), uses, &made_by, new.hosts)
         .await
         .map_err(|error| Failure::new(caxton_api::codes::BUSY, error.to_string()))?;
     let token = JoinToken {

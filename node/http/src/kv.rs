@@ -23,7 +23,6 @@ use serde::Deserialize;
 use super::{
     agents::agent_record,
     convert::count,
-    error_codes::QUOTA_RETRY_S,
     extract::{AgentPath, Caller, JsonBody, QueryParams, shown},
     new_message::content,
     page::{limit, page},
@@ -349,9 +348,9 @@ fn check_quota(node: &Permitted<'_>, tenant: &TenantId, more: u64) -> Answer<()>
         return Ok(());
     }
     let detail = format!(
-        "storage quota of tenant `{tenant}` reached: {most} bytes; delete keys or raise it: caxton tenant quota {tenant}"
+        "storage quota of tenant `{tenant}` reached: {most} bytes"
     );
-    Err(Failure::new(codes::BUSY, detail).retry_after(QUOTA_RETRY_S))
+    Err(Failure::quota(detail, tenant))
 }
 
 fn check_written(written: KvWritten, key: &str) -> Answer<()> {

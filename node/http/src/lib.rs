@@ -115,6 +115,7 @@ mod metrics;
 mod new_message;
 mod nodes;
 mod observe;
+mod obstacles;
 #[cfg(test)]
 mod openapi;
 pub mod outbound;

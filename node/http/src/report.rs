@@ -10,8 +10,8 @@ use std::{
 use caxton_control::{
     access::jwt::{KeysHeld, Logins},
     checks::{
-        Check, CheckStatus, Facts, Fill, Kind, Validity,
-        facts::{control_group, of_expiry, of_keys, of_state, other_members, space},
+        Check, CheckStatus, Facts, Fill, Kind, PartitionCounts, Validity,
+        facts::{control_group, of_expiry, of_keys, of_state, other_members, protections, space},
         judge,
     },
 };
@@ -81,6 +81,15 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
         control_group: app.cluster.as_deref().and_then(control_group),
         validities,
         has_workers: app.config.isolation == caxton_config::Isolation::Process,
+        protections: app.cluster.as_deref().map(protections).unwrap_or_default(),
+        partitions: app.partitions.as_ref().map(|all| {
+            let (all, unreached) = all.unreached();
+            let ports = app.tree.gateway.routes().all();
+            let has_pinned_agents = ports.iter().any(|port| port.home.partition().is_none());
+            PartitionCounts { all, unreached, has_pinned_agents }
+        }),
+        contradicting_clocks: app.environment.clock_disagreement().map(|found| found.members()),
+        is_frozen_locally: app.access.frozen_here().is_some(),
         secrets: app.external.secret_counts(),
         changed_tools: app.external.changed_tool_count(),
         encryption: app.vault.as_ref().map(|vault| vault.status()),
@@ -98,7 +107,7 @@ pub(crate) async fn report(app: Arc<App>, plane: Arc<crate::permit::HandlerConte
         let facts = observe(&app, logins.as_deref());
         let checks = judge(&facts);
         if let Some(cluster) = &app.cluster {
-            cluster.failing_checks.update(&checks);
+            cluster.failing_checks.update(&checks, &facts);
         }
         (checks, facts.now)
     };

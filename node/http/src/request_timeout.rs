@@ -29,6 +29,7 @@ pub(super) fn request_timeout(configured: Duration, method: &Method, route: &str
         | paths::AGENT_UNPIN
         | paths::RESTORE
         | paths::CLUSTER_LEAVE
+        | paths::NODE_LEAVE
         | paths::AGENT_START
         | paths::AGENT_STOP
         | paths::AGENT_SUBSCRIPTIONS

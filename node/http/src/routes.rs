@@ -115,7 +115,7 @@ operations! {
     cluster => [get_cluster, list_members, stream_members, get_member, remove_member],
     partitions => [list_partitions, recover],
     backup => [take_backup, restore],
-    cluster => [leave_cluster],
+    cluster => [leave_cluster, leave_named_node],
     drain => [drain_node, undrain_node, drain_named_node, undrain_named_node],
     audit => [list_audit],
     audit::stream => [stream_audit],

@@ -50,7 +50,7 @@ pub enum PartitionError {
 impl PartitionError {
     pub fn no_leader(partition: PartitionId) -> Self {
         Self::Unavailable(format!(
-            "partition {partition} has no leader: an election takes seconds; if this lasts, start the nodes with its copies (caxton cluster partitions)"
+            "this node reaches no leader of partition {partition}: an election takes seconds; if this lasts, start the nodes with its copies (caxton cluster partitions)"
         ))
     }
 }

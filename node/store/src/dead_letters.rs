@@ -169,6 +169,14 @@ impl StoredLedger {
         }
     }
 
+    /// The number of durable messages that an agent has not handled yet, counted up to 100,000 or 512 MiB.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn waiting_count(&self, agent: caxton_capabilities::AgentId) -> Result<u64, LedgerError> {
+        self.read(|reader| reader.waiting_count(agent))
+    }
+
     /// The disk space that its idempotency keys count as.
     ///
     /// # Errors

@@ -148,6 +148,23 @@ impl Reader<'_> {
         Ok(found)
     }
 
+    /// The number of unsettled messages of `agent`, up to a limit that bounds the time.
+    pub(super) fn waiting_count(&self, agent: AgentId) -> Result<u64, ReadError> {
+        const ROWS_MAX: usize = 100_000;
+        const BYTES_MAX: usize = 512 << 20;
+        let agent = agent_key(agent);
+        let keys = (Bound::Included(pending_key(&agent, 0)), Bound::Included(pending_key(&agent, u64::MAX)));
+        let waiting = self.select(|tables| tables.pending.excerpt(keys, Order::Ascending, ROWS_MAX))?;
+        let (mut count, mut bytes) = (0, 0);
+        for row in waiting.rows()? {
+            (count, bytes) = (count + 1, bytes + row?.1.value().len());
+            if bytes > BYTES_MAX {
+                break;
+            }
+        }
+        Ok(count)
+    }
+
     /// The sequence of the last unsettled message of `agent`; 0 if it has none.
     pub(super) fn last_pending(&self, agent: AgentId) -> Result<u64, ReadError> {
         let agent = agent_key(agent);

@@ -37,7 +37,7 @@ const BYTES_MAX: usize = 16 << 20;
 /// What a waiting message counts besides its content, which limits their number to 16,384.
 const MESSAGE_BYTES: usize = 1_024;
 
-const NO_LEADER: &str = "no node leads it now";
+const NO_LEADER: &str = "this node reaches no leader of it now";
 
 /// A message with the receiver of its result.
 struct Travelling {

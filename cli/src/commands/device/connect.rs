@@ -61,8 +61,10 @@ pub(super) async fn run(app: &App, args: Connect) -> Result<Exit, CliError> {
         }
     };
     let is_quiet = app.terminal.quiet;
+    let has_failed = std::sync::atomic::AtomicBool::new(false);
     let notify = |notice| {
         let text = match notice {
+            Notice::StdioFailed => return has_failed.store(true, std::sync::atomic::Ordering::Relaxed),
             Notice::Ready => {
                 notify_ready();
                 format!("programs connect to {socket}")
@@ -81,7 +83,7 @@ pub(super) async fn run(app: &App, args: Connect) -> Result<Exit, CliError> {
         }
     };
     device::connect(options, system_time, &notify, stop).await?;
-    Ok(Exit::Ok)
+    Ok(if has_failed.into_inner() { Exit::Failed } else { Exit::Ok })
 }
 
 pub(super) async fn status(app: &App, settings: &Settings) -> Result<Exit, CliError> {

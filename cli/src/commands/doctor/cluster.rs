@@ -58,7 +58,12 @@ fn membership(status: &ClusterStatus, members: &[Member]) -> Check {
         .iter()
         .filter(|member| matches!(member.state.as_str(), "suspect" | "down"));
     found.extend(absent.map(|member| format!("; {} is {}", member.name, member.state)));
-    let advice = "start the members that are down, and delete those that are lost for good";
+    // Without a leader nothing can be deleted.
+    let advice = if status.leader.is_some() {
+        "start the members that are down, and delete those that are lost for good"
+    } else {
+        "start the members that are down. If they are gone for good: stop the others, run `caxton backup FILE --data DATA --partial` on each, and restore these files into a new cluster"
+    };
     // The cluster works, and may be electing a leader or catching up with a new member.
     let check = if status.state == "degraded" && status.down == 0 && !status.needs_recovery {
         Check::warn

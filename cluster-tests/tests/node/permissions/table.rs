@@ -373,6 +373,7 @@ fn cluster() -> Vec<Row> {
         row("POST", paths::CLUSTER_LEAVE, Whole, all).breaks(),
         row("POST", paths::CLUSTER_DRAIN, Whole, operates).breaks(),
         row("DELETE", paths::CLUSTER_DRAIN, Whole, operates),
+        row("POST", paths::NODE_LEAVE, member, all).breaks(),
         row("POST", paths::NODE_DRAIN, member, operates).breaks(),
         row("DELETE", paths::NODE_DRAIN, member, operates),
         row("GET", paths::AUTHORITY, Whole, looks),

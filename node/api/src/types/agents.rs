@@ -260,8 +260,11 @@ pub struct Agent {
     pub deployed_at: String,
     /// The node on which the agent runs.
     pub node: String,
-    /// Messages in the mailbox.
+    /// Messages that the agent has not handled yet: those in its mailbox, or `waiting` if that is more.
     pub mailbox: u64,
+    /// Durable messages that it has not handled yet, counted up to 100,000 or 512 MiB.
+    #[serde(default)]
+    pub waiting: u64,
     /// Capacity of the mailbox.
     pub mailbox_max: u64,
     /// Messages handled since the agent started.

@@ -25,6 +25,9 @@ pub struct ClusterStatus {
     /// Members that are alive, but on which a health check fails.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_ready: Vec<String>,
+    /// Further reasons why the cluster is not healthy: a cut link, a wrong clock, a local freeze, an audit log that cannot be written.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
     /// Address at which other nodes connect to this one.
     pub mesh_address: String,
     /// SHA-256 of the root certificate of the mesh.
@@ -140,6 +143,10 @@ pub struct NewJoinToken {
     )]
     #[schema(minimum = 1, maximum = 1000)]
     pub uses: Option<u64>,
+    /// Host names by which clients call the nodes that join with the token. `{node}` stands for the name of each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 8)]
+    pub hosts: Vec<String>,
 }
 
 /// A join token.

@@ -130,7 +130,7 @@ pub struct AgentLoad {
     /// The number of its current version.
     #[serde(default)]
     pub version: u64,
-    /// Messages in the mailbox.
+    /// Messages in the mailbox, or the durable ones that wait if they are more.
     pub mailbox: u64,
     /// Capacity of the mailbox.
     pub mailbox_max: u64,

@@ -9,11 +9,12 @@ use caxton_config::{Config, named_certificates};
 use caxton_mesh::membership::State;
 use caxton_pki::{CertificateDer, CertificateSummary};
 
-use super::{ControlGroup, Fill, Kind, OtherMembers, Phase, Space, Validity};
+use super::{ControlGroup, Fill, Kind, OtherMembers, Phase, Protection, Protections, Space, Validity};
 use crate::{
     access::document::Access,
     cluster::{
         expiry::{Expiry, Subject},
+        readiness::has_protection,
         start::Cluster,
         state::SignedState,
     },
@@ -48,6 +49,13 @@ pub struct Facts {
     pub is_without_jwt_keys: bool,
     /// Whether programs run in worker processes.
     pub has_workers: bool,
+    pub protections: Protections,
+    /// None on a node without a cluster.
+    pub partitions: Option<super::PartitionCounts>,
+    /// The number of members whose clocks contradict this node's; none if its clock is not in doubt.
+    pub contradicting_clocks: Option<usize>,
+    /// Whether only this node was frozen, without the cluster.
+    pub is_frozen_locally: bool,
     /// None if the data folder is not encrypted.
     pub encryption: Option<caxton_files::encryption::Status>,
     /// `None` if the cluster has no secrets.
@@ -89,8 +97,23 @@ pub fn other_members(cluster: &Cluster) -> OtherMembers {
     OtherMembers {
         known: others().count(),
         connected: others().filter(|member| member.is_connected).count(),
+        cut_off: others().filter(|member| member.state == State::Alive && member.is_relayed).count(),
         is_removed: (cluster.state().borrow().state.removed.iter()).any(|name| name == own),
         is_revoked: cluster.is_revoked(),
+    }
+}
+
+pub fn protections(cluster: &Cluster) -> Protections {
+    let view = cluster.mesh.view().borrow().clone();
+    let count = |name: &str| {
+        let others = view.members.iter().filter(|member| !member.is_own && member.state != State::Left);
+        let reported: Vec<bool> = others.filter_map(|member| has_protection(&member.facts, name)).collect();
+        let with = reported.iter().filter(|has| **has).count();
+        Protection { with, without: reported.len() - with }
+    };
+    Protections {
+        encryption: count("encryption"),
+        workers: count("workers"),
     }
 }
 

@@ -48,6 +48,8 @@ pub enum JoinClusterError {
     TokenText(WordError),
     #[error("`{seed}` cannot be resolved: {reason}")]
     Seed { seed: String, reason: String },
+    #[error("`{seeds}` is this node's own address: name the other members in mesh.join, or with --join")]
+    OwnAddress { seeds: String },
     /// The cluster could not be reached, or refused the node.
     #[error(transparent)]
     Join(#[from] JoinError),
@@ -274,7 +276,12 @@ impl Applicant<'_> {
             CertificateRequest::encode(&keys.mesh).map_err(failed)?,
             CertificateRequest::encode(&keys.web).map_err(failed)?,
         );
-        let seeds = self.socket.places(self.data);
+        let mut seeds = self.socket.places(self.data);
+        seeds.retain(|seed| !self.socket.is_own(*seed));
+        if seeds.is_empty() {
+            let seeds = self.config.mesh.join.0.join(", ");
+            return Err(JoinClusterError::OwnAddress { seeds });
+        }
         let entrance = Entrance {
             seeds: &seeds,
             source: self.socket.api_address(self.config),

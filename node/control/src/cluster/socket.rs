@@ -49,6 +49,15 @@ impl MeshSocket {
         })
     }
 
+    /// Whether packets to this address arrive at this socket.
+    pub(super) fn is_own(&self, address: SocketAddr) -> bool {
+        let is_bound = |bound: SocketAddr| {
+            let is_here = || UdpSocket::bind((address.ip(), 0)).is_ok();
+            bound.port() == address.port() && (bound.ip() == address.ip() || (bound.ip().is_unspecified() && is_here()))
+        };
+        canonical(address) == self.advertise || self.socket.local_addr().is_ok_and(is_bound)
+    }
+
     /// The known addresses of members, those of `mesh.join` first.
     pub(super) fn places(&self, data: &Path) -> Vec<SocketAddr> {
         addresses::with_remembered(self.configured.clone(), data)

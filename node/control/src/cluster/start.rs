@@ -411,6 +411,14 @@ fn passphrase(
 }
 
 impl Cluster {
+    /// The address at which other machines reach a socket of this node: that of the mesh, if it listens on all.
+    pub fn reachable(&self, mut address: std::net::SocketAddr) -> std::net::SocketAddr {
+        if address.ip().is_unspecified() {
+            address.set_ip(self.mesh.advertised().ip());
+        }
+        address
+    }
+
     /// The newest cluster state, and its changes.
     pub fn state(&self) -> watch::Receiver<Arc<SignedState>> {
         self.state.clone()

@@ -242,7 +242,7 @@ fn shape(
     }
 }
 
-/// Current use of the tenant on this node.
+/// The agents of the tenant in the whole cluster, and their use of this node.
 fn usage(tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
     let ports = node.tree.gateway.routes().all();
     let own = || ports.iter().filter(|port| port.address.tenant == *tenant);
@@ -252,7 +252,7 @@ fn usage(tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
     });
     let kept = own().map(|port| node.stored_bytes(port).unwrap_or(0)).sum();
     BTreeMap::from([
-        ("agents".to_owned(), count(own().count())),
+        ("agents".to_owned(), count(dry_run::agent_count(node, |agent, _| agent.tenant == *tenant))),
         ("memory_bytes".to_owned(), memory.sum()),
         ("storage_bytes".to_owned(), kept),
     ])

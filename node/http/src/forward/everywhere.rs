@@ -39,7 +39,7 @@ use crate::{
 
 /// How long a node may take to answer. Then its items are missing.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest response of a node: a page of 1,000 lines of 64 KiB each has as much.
+/// Largest response of a node: a message of 64 MiB in base 64.
 pub(super) const RESPONSE_BYTES_MAX: usize = 96 << 20;
 
 /// The parameters of lists that matter here.

@@ -139,7 +139,7 @@ impl From<SendError> for Failure {
 
 /// The error while no node leads.
 pub(super) fn no_leader() -> Failure {
-    let detail = "no node leads the cluster now, so nothing was changed: an election takes seconds; if this lasts, start the control nodes that are down (caxton cluster members -o wide)";
+    let detail = "this node reaches no leader of the cluster now, so nothing was changed";
     Failure::new(codes::NOT_READY, detail).retry_after(RETRY_AFTER_S)
 }
 

@@ -48,6 +48,7 @@ const PLACES: &[(&str, Method, Responder)] = &[
     (paths::NODES, GET, NODES),
     (paths::NODE, GET, Responder::Node),
     (paths::NODE_RELOAD, POST, Responder::Node),
+    (paths::NODE_LEAVE, POST, Responder::Node),
     (paths::NODE_DRAIN, POST, Responder::Node),
     (paths::NODE_DRAIN, DELETE, Responder::Node),
     (paths::CHECKS, GET, NODES),

@@ -121,7 +121,11 @@ mod tests {
             secrets: None,
             changed_tools: 0,
             is_without_jwt_keys: false,
-            has_workers: false,
+            protections: Default::default(),
+        partitions: None,
+        contradicting_clocks: None,
+        is_frozen_locally: false,
+        has_workers: false,
             encryption: None,
         }
     }

@@ -59,7 +59,7 @@ pub enum Restored {
     /// The caller must add the document of another cluster to this one's.
     Access(Box<Access>),
     /// This many agents run.
-    Finished(usize),
+    Finished(Vec<Address>),
 }
 
 fn unplaced(agent: &Address, error: PartitionError) -> PartitionError {
@@ -160,7 +160,7 @@ impl Partitions {
         Ok(entries)
     }
 
-    async fn finish_restore(self: &Arc<Self>, mut entries: &[u8]) -> Result<usize, PartitionError> {
+    async fn finish_restore(self: &Arc<Self>, mut entries: &[u8]) -> Result<Vec<Address>, PartitionError> {
         let (mut change, mut agents) = (Change::default(), BTreeSet::new());
         while !entries.is_empty() {
             let ((agent, entry), rest): ((Address, Vec<u8>), _) =
@@ -195,6 +195,6 @@ impl Partitions {
             )
             .await?;
         }
-        Ok(agents.len())
+        Ok(agents.into_iter().map(|(_, agent)| agent).collect())
     }
 }

@@ -63,14 +63,14 @@ pub(super) enum Input {
     Ended(ProgramId),
 }
 
-/// Passes the lines of one program in both directions, until its sender is dropped.
+/// Passes the lines of one program in both directions, until its sender is dropped. Returns whether one was an error.
 pub(super) async fn serve(
     program: ProgramId,
     reader: impl AsyncRead + Unpin,
     mut writer: impl AsyncWrite + Unpin,
     inputs: mpsc::Sender<Input>,
-) {
-    let (sender, mut lines) = Outlet::new();
+) -> bool {
+    let ((sender, mut lines), mut has_failed) = (Outlet::new(), false);
     let read = async {
         inputs.send(Input::Joined(program, sender)).await?;
         let mut reader = BufReader::new(reader);
@@ -91,6 +91,7 @@ pub(super) async fn serve(
     };
     let write = async {
         while let Some((line, _room)) = lines.recv().await {
+            has_failed |= line.starts_with(br#"{"type":"error""#);
             // The lines of a program that has gone are still read.
             if writer.write_all(&line).await.is_ok() {
                 let _gone = writer.flush().await;
@@ -105,6 +106,7 @@ pub(super) async fn serve(
         () = read => {}
         () = write => {}
     }
+    has_failed
 }
 
 /// The socket for programs. Dropping it removes its file.

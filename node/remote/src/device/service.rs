@@ -54,6 +54,8 @@ pub struct ConnectOptions {
 /// Something that the owner of the device should see.
 #[derive(Clone, Debug)]
 pub enum Notice {
+    /// The program on the standard streams has ended, and a request of it has failed.
+    StdioFailed,
     /// Programs can connect.
     Ready,
     Info(String),
@@ -174,7 +176,9 @@ pub async fn connect(
     let ended = tokio_util::sync::CancellationToken::new();
     let serve = async {
         tokio::select! {
-            () = service.exchange.run(&socket, service.options.stdio) => {}
+            has_failed = service.exchange.run(&socket, service.options.stdio) => if has_failed {
+                notify(Notice::StdioFailed);
+            },
             () = stop => {}
         }
         ended.cancel();

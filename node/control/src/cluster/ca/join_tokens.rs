@@ -34,6 +34,7 @@ impl Ca {
         lifetime: Duration,
         uses: u32,
         made_by: &str,
+        hosts: Vec<String>,
     ) -> Result<TokenMade, CaServiceError> {
         let root = self.newest_root().ok_or(CaServiceError::State)?;
         let token = JoinToken::generate(root);
@@ -46,6 +47,7 @@ impl Ca {
             uses,
             uses_left: uses,
             made_by: made_by.to_owned(),
+            hosts,
         };
         let mut roster = self.roster.lock().await;
         let mut next = roster.clone();
@@ -67,7 +69,7 @@ impl Ca {
             return Ok(token);
         }
         let (lifetime, uses) = (NEIGHBOUR_TOKEN_LIFETIME, NEIGHBOURS_MAX);
-        let token = self.token_create(lifetime, uses, NEIGHBOURS).await?.token;
+        let token = self.token_create(lifetime, uses, NEIGHBOURS, Vec::new()).await?.token;
         let line = Zeroizing::new(format!("{}\n", *token.expose()));
         durable::write(&file, line.as_bytes(), 0o600).map_err(IdentityError::from)?;
         Ok(token)
@@ -152,7 +154,7 @@ mod tests {
             next.add_token(0, id, row).unwrap();
             ca.replace_roster(&mut roster, next).await.unwrap();
         }
-        let others = ca.token_create(day, 1, "operator:admin").await.unwrap();
+        let others = ca.token_create(day, 1, "operator:admin", Vec::new()).await.unwrap();
         let first = ca.neighbour_token().await.unwrap();
         assert_eq!(ca.neighbour_token().await.unwrap(), first);
         assert_eq!(ca.roster().tokens.len(), 2);

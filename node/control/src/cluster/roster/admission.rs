@@ -91,10 +91,14 @@ impl Roster {
         if !self.names.contains_key(name) && self.names.len() >= NAMES_MAX {
             return Err(AdmissionRefused::Full);
         }
+        let hosts: Vec<_> = row.hosts.iter().map(|host| host.replace("{node}", name)).collect();
         if let Some(row) = self.tokens.get_mut(token) {
             row.uses_left -= 1;
         }
         self.assign(now_ms, name, key, Some(token.to_owned()));
+        if let Some(row) = self.names.get_mut(name).filter(|_| !hosts.is_empty()) {
+            row.hosts = hosts;
+        }
         Ok(())
     }
 

@@ -20,6 +20,9 @@ pub struct TokenRow {
     pub uses_left: u32,
     /// The operator who created it.
     pub made_by: String,
+    /// Host names for the HTTPS certificates of the nodes that join with it. `{node}` stands for the name of each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

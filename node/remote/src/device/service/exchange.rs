@@ -200,8 +200,8 @@ impl Exchange {
         });
     }
 
-    /// Serves programs, until the one on the standard streams has ended.
-    pub(super) async fn run(&self, socket: &Socket, has_stdio: bool) {
+    /// Serves programs, until the one on the standard streams has ended. Returns whether a request of that one has failed.
+    pub(super) async fn run(&self, socket: &Socket, has_stdio: bool) -> bool {
         let (inputs, mut received) = mpsc::channel(16);
         let (mut tasks, mut last_program) = (JoinSet::new(), STDIO);
         let stdio = programs::serve(
@@ -215,7 +215,7 @@ impl Exchange {
         loop {
             let has_room = locked(&self.state).board.has_room();
             tokio::select! {
-                () = &mut stdio, if has_stdio => return,
+                has_failed = &mut stdio, if has_stdio => return has_failed,
                 Some(input) = received.recv(), if has_room => self.take(input),
                 () = self.has_room.notified() => {}
                 Some((stream, place)) = socket.accept() => {

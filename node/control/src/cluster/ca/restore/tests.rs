@@ -102,7 +102,7 @@ async fn restored_ca_merges_a_state_that_a_member_sends_back() {
         !ca.published().covers(&later, now),
         "it does not know better"
     );
-    ca.token_create(DAY, 1, "admin").await.unwrap();
+    ca.token_create(DAY, 1, "admin", Vec::new()).await.unwrap();
     assert!(!ca.offer(&later, now).unwrap());
     let offered = ca.take_offered().expect("it is behind");
     let offered = ca.published().verified(&offered, now).unwrap();
