@@ -306,9 +306,9 @@ agents:
   # The period in which crashes are counted, 1s to 1h.
   #restart_period: 10s
 
-  # The priority of a reaction after its first 2 ms. With `idle` it never delays a short reaction, but beside other
-  # busy processes it gets almost no processor time and can exceed `wall`. With `normal` it shares the cores, and can
-  # delay short reactions by milliseconds. `auto` is `idle` on a production node and `normal` on a development node.
+  # The priority of a reaction after its first 2 ms. With `idle` it delays no short reaction; while no core is idle,
+  # long reactions share one thread at normal priority. With `normal` they share all cores, and can delay short
+  # reactions by milliseconds. `auto` is `idle` on a production node and `normal` on a development node.
   #long_reaction_priority: auto
 
 # Default limits of a program. A deployment may set lower ones.
@@ -328,7 +328,8 @@ limits:
   # Tables in one component, 1 to 64. Each reserves table_elements x 8 bytes of address space.
   #tables: 64
 
-  # Wall-clock time for one message, 1ms to 1m. The agent's other messages wait meanwhile.
+  # Time that a program may run and sleep for one message, 1ms to 1m. The agent's other messages wait meanwhile.
+  # Waiting for a core does not count, up to 60 s, or 8 s with process isolation.
   #wall: 5s
 
   # CPU time for one message, 1ms to 30s; not above wall.
@@ -477,6 +478,13 @@ egress:
 
   # File with CA certificates that are trusted besides those of the system.
   #ca_file:
+
+  # The proxy for HTTPS to servers without a private address, such as `http://proxy.example.com:3128`. It must refuse
+  # private addresses itself. `HTTPS_PROXY` is not read.
+  #proxy:
+
+  # File with `USER:PASSWORD` for the proxy.
+  #proxy_credentials_file:
 
   # Calls at the same time, 1 to 65536. Further ones fail as `busy`.
   #calls_max: 4096

@@ -33,9 +33,8 @@ pub const KEY_FILE: &str = "deployer.key";
 /// The prefix of the file's contents, the same as for any issuer key.
 const PREFIX: &str = "cxis1.";
 
-/// The default timeout of a deployment. A program with an interpreter takes seconds to compile, and many times as long on a
-/// busy machine.
-pub(crate) const DEPLOY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(180);
+/// Longer than any `compile.wall_max`: the node ends the request itself.
+pub(crate) const DEPLOY_TIMEOUT: std::time::Duration = std::time::Duration::from_mins(80);
 
 /// Signs `deployment` with the user's key and deploys the agent. `imports` are those of the program, if they are known.
 ///

@@ -9,6 +9,7 @@ Name: caxton
 Version: %{caxton_version}
 Release: 1
 Summary: %{caxton_summary}
+Recommends: ca-certificates
 License: Apache-2.0 AND Apache-2.0 WITH LLVM-exception AND BSD-2-Clause AND BSD-3-Clause AND ISC AND MIT AND Python-2.0 AND Unicode-3.0 AND Zlib
 URL: %{caxton_url}
 Packager: %{caxton_maintainer}

@@ -1,8 +1,8 @@
 //! Measures the processor time of reactions.
 //!
 //! It uses real time, not the runtime's: a program uses processor time even if a test pauses tokio's
-//! clock. At normal priority a poll is timed by the monotonic clock (25 ns to read); on the slow lane, where
-//! the thread may be suspended for other work, by the thread's processor clock.
+//! clock. The first poll, which is the only one of most reactions, is timed by the monotonic clock (25 ns to read); later ones
+//! by the thread's processor clock, which stands still while the thread waits for a core.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
@@ -92,7 +92,7 @@ impl PollClock {
     }
 
     /// Switches to the thread's processor clock. Must not be called within a poll.
-    pub(crate) fn change_to_slow_lane(&self) {
+    pub(crate) fn use_thread_clock(&self) {
         self.slow.store(true, Relaxed);
     }
 

@@ -92,6 +92,10 @@ impl ExternalEvent {
     }
 }
 
+/// The host calls that a model's piece returns to its program: to read it, and to pass it on. The model decides how many pieces
+/// there are, and `external_bytes` bounds them.
+pub(crate) const CALLS_OF_PIECE: u32 = 2;
+
 impl ExternalCall {
     /// Checks the size of the call against the limit `external_bytes`.
     ///
@@ -264,7 +268,10 @@ impl models::Host for State {
     async fn next_piece(&mut self, id: u32) -> Result<Result<models::Piece, models::ModelError>> {
         self.charge()?;
         Ok(match self.next_event(id).await? {
-            ExternalEvent::Text(text) => Ok(models::Piece::Text(text)),
+            ExternalEvent::Text(text) => {
+                self.calls = self.calls.saturating_sub(CALLS_OF_PIECE);
+                Ok(models::Piece::Text(text))
+            }
             ExternalEvent::Completion(completion) => Ok(models::Piece::Done(completion)),
             other => Err(other.into_error().into()),
         })

@@ -2,20 +2,20 @@
 //! in the slow lane: a separate runtime whose threads run at idle priority.
 //!
 //! So short reactions never wait behind long ones: measured with sixteen
-//! tenants spinning on two cores, a neighbour's round trip stays below 5 µs instead of 2 ms and more. The
-//! price: on a busy node, a long reaction only gets spare processor time, within its `wall` limit.
-//! Beside other busy processes there is almost none, so the lane can also run at normal priority.
+//! tenants spinning on two cores, a neighbour's round trip stays below 5 µs instead of 2 ms and more.
+//! While no core is idle, as during a compilation, those threads hardly run. Long reactions then share one thread at normal
+//! priority.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
-use crate::clock::PollClock;
+use crate::clock::{self, PollClock};
 
 /// Processor time a reaction may use at normal priority: two interruptions, which come each millisecond. Long enough to
 /// start every demo program, short enough not to delay others noticeably.
@@ -23,6 +23,11 @@ const FAST_BUDGET: Duration = Duration::from_millis(2);
 
 /// The same for an instance whose last reaction was long: it moves at the first interruption.
 const REPEAT_BUDGET: Duration = Duration::from_micros(250);
+
+/// A thread that loses its core for so long within one poll, which takes a millisecond, is starved.
+const STARVED_AFTER: Duration = Duration::from_millis(50);
+/// How long reactions avoid the starved threads before they try them again.
+const RELIEF_FOR: Duration = Duration::from_secs(5);
 
 /// The engine was stopped while the reaction ran.
 #[derive(Debug)]
@@ -38,43 +43,62 @@ pub(crate) struct Ran<T> {
     pub(crate) was_long: bool,
 }
 
+/// Until when the threads at idle priority count as starved.
+#[derive(Debug, Default)]
+struct Starvation(Mutex<Option<Instant>>);
+
+impl Starvation {
+    /// Notes the time that a poll has waited for a core. Returns whether the threads are starved.
+    fn after(&self, waited: Duration, now: Instant) -> bool {
+        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if waited >= STARVED_AFTER {
+            *until = Some(now + RELIEF_FOR);
+        }
+        until.is_some_and(|until| now < until)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct SlowLane {
     handle: Handle,
-    runtime: Mutex<Option<Runtime>>,
+    /// The thread at normal priority, if the others have idle priority.
+    relief: Option<Handle>,
+    starvation: Arc<Starvation>,
+    runtimes: Mutex<Vec<Runtime>>,
     pub(crate) is_idle_priority: bool,
+}
+
+fn runtime(threads: usize, is_idle_priority: bool) -> std::io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(threads.max(1))
+        .thread_name("caxton-slow-lane")
+        // Programs can sleep.
+        .enable_time()
+        .on_thread_start(move || {
+            if is_idle_priority {
+                run_at_idle_priority();
+            }
+        })
+        .build()
 }
 
 impl SlowLane {
     pub(crate) fn start(threads: usize, is_idle_priority: bool) -> std::io::Result<Self> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(threads.max(1))
-            .thread_name("caxton-slow-lane")
-            // Programs can sleep.
-            .enable_time()
-            .on_thread_start(move || {
-                if is_idle_priority {
-                    run_at_idle_priority();
-                }
-            })
-            .build()?;
+        let main = runtime(threads, is_idle_priority)?;
+        let relief = is_idle_priority.then(|| runtime(1, false)).transpose()?;
         Ok(Self {
-            handle: runtime.handle().clone(),
-            runtime: Mutex::new(Some(runtime)),
+            handle: main.handle().clone(),
+            relief: relief.as_ref().map(|runtime| runtime.handle().clone()),
+            starvation: Arc::default(),
+            runtimes: Mutex::new([main].into_iter().chain(relief).collect()),
             is_idle_priority,
         })
     }
 
     /// Stops the threads without waiting; their reactions are dropped at the next interruption.
     pub(crate) fn stop(&self) {
-        let runtime = self
-            .runtime
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
-        if let Some(runtime) = runtime {
-            runtime.shutdown_background();
-        }
+        let runtimes = std::mem::take(&mut *self.runtimes.lock().unwrap_or_else(PoisonError::into_inner));
+        runtimes.into_iter().for_each(Runtime::shutdown_background);
     }
 
     /// Runs `work` on this task while it is short, then on the slow lane. The caller boxes it, so that the futures around
@@ -100,7 +124,7 @@ impl SlowLane {
             let is_long = if last_was_long {
                 spent >= REPEAT_BUDGET
             } else {
-                // `spent` includes time in which the kernel ran another thread, so one late interruption proves nothing.
+                // The first poll includes time in which the kernel ran another thread, so one late interruption proves nothing.
                 spent >= FAST_BUDGET && !was_uninterrupted
             };
             match poll {
@@ -108,6 +132,7 @@ impl SlowLane {
                 Poll::Pending if is_long && !clock.is_waiting() => Poll::Ready(None),
                 Poll::Pending => {
                     was_uninterrupted = false;
+                    clock.use_thread_clock();
                     Poll::Pending
                 }
             }
@@ -119,8 +144,8 @@ impl SlowLane {
                 was_long: false,
             });
         }
-        clock.change_to_slow_lane();
-        let output = self.finish(Arc::clone(clock), work).await?;
+        clock.use_thread_clock();
+        let output = self.finish(clock, work).await?;
         Ok(Ran {
             output,
             was_uninterrupted: false,
@@ -130,29 +155,46 @@ impl SlowLane {
 
     async fn finish<F>(
         &self,
-        clock: Arc<PollClock>,
+        clock: &Arc<PollClock>,
         mut work: Pin<Box<F>>,
     ) -> Result<F::Output, LaneStopped>
     where
         F: Future + Send + 'static,
         F::Output: Send,
     {
-        let timed = poll_fn(move |context| {
-            clock.poll_begins();
-            let poll = work.as_mut().poll(context);
-            clock.poll_ends();
-            poll
-        });
-        let mut task = Owned(self.handle.spawn(timed));
-        match (&mut task.0).await {
-            Ok(output) => Ok(output),
-            // A panic in the host's code is resumed on the caller's task, as without lanes.
-            Err(error) => match error.try_into_panic() {
-                Ok(panic) => std::panic::resume_unwind(panic),
-                Err(_) => Err(LaneStopped),
-            },
+        loop {
+            let relief = self.relief.as_ref().filter(|_| self.starvation.after(Duration::ZERO, clock::now()));
+            let starvation = self.relief.as_ref().map(|_| Arc::clone(&self.starvation));
+            let stay = stay(work, Arc::clone(clock), starvation, relief.is_some());
+            let mut task = Owned(relief.unwrap_or(&self.handle).spawn(stay));
+            work = match (&mut task.0).await {
+                Ok(Ok(output)) => return Ok(output),
+                Ok(Err(unfinished)) => unfinished,
+                // A panic in the host's code is resumed on the caller's task, as without lanes.
+                Err(error) => match error.try_into_panic() {
+                    Ok(panic) => std::panic::resume_unwind(panic),
+                    Err(_) => return Err(LaneStopped),
+                },
+            };
         }
     }
+}
+
+/// Polls `work` until it ends, or returns it when it belongs on the other threads.
+async fn stay<F: Future>(mut work: Pin<Box<F>>, clock: Arc<PollClock>, starvation: Option<Arc<Starvation>>, is_relieved: bool) -> Result<F::Output, Pin<Box<F>>> {
+    let output = poll_fn(|context| {
+        let (begun, before) = (clock::now(), clock.spent());
+        clock.poll_begins();
+        let poll = work.as_mut().poll(context);
+        let (ran, now) = (clock.poll_ends().saturating_sub(before), clock::now());
+        let waited = if is_relieved { Duration::ZERO } else { (now - begun).saturating_sub(ran) };
+        let is_starved = starvation.as_ref().is_some_and(|known| known.after(waited, now));
+        match poll {
+            Poll::Pending if is_starved != is_relieved => Poll::Ready(None),
+            poll => poll.map(Some),
+        }
+    });
+    output.await.ok_or(work)
 }
 
 /// A task that is aborted when dropped.
@@ -195,6 +237,28 @@ mod tests {
         // proc(5): the 41st field is the policy, the 39th after the name in parentheses.
         let mut fields = status.rsplit(')').next()?.split_whitespace();
         fields.nth(38).map(str::to_owned)
+    }
+
+    #[tokio::test]
+    async fn reaction_that_loses_its_core_continues_at_normal_priority() {
+        let lane = SlowLane::start(1, true).unwrap();
+        let clock = Arc::new(PollClock::new());
+        clock.use_thread_clock();
+        let policy = || {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            stat.rsplit_once(") ").unwrap().1.split(' ').nth(38).unwrap().parse::<i32>().unwrap()
+        };
+        let work = async move {
+            let before = policy();
+            // To the lane this looks like a core that others have taken.
+            std::thread::sleep(STARVED_AFTER * 2);
+            tokio::task::yield_now().await;
+            (before, policy())
+        };
+        let policies = lane.finish(&clock, Box::pin(work)).await.unwrap();
+        assert_eq!(policies, (libc::SCHED_IDLE, libc::SCHED_OTHER));
+        assert!(!lane.starvation.after(Duration::ZERO, clock::now() + RELIEF_FOR));
+        lane.stop();
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use wasmtime::{ResourceLimiter, Result, Trap, WasmBacktrace};
 
@@ -17,6 +17,9 @@ use crate::limits::Limits;
 use crate::log_budget::{LineDecision, LogBudget, one_line};
 use crate::ticker::Running;
 use crate::wasi;
+
+/// How long a reaction may wait for cores, besides its `wall`.
+const CORE_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Bytes of linear memory, all memories of the instance together.
 #[derive(Debug, Default)]
@@ -42,7 +45,10 @@ pub(crate) struct State {
     /// The last error of the reaction, if the rate limit dropped it. Before a trap it is the text of a panic.
     dropped_error: Option<String>,
     pub(crate) clock: Arc<PollClock>,
-    pub(crate) deadline: Instant,
+    /// When the reaction ends even if it has only waited for a core.
+    deadline: Instant,
+    /// How long the reaction has slept.
+    pub(crate) slept: Duration,
     /// Keeps the ticker active while the program reacts to a message.
     pub(crate) running: Option<Running>,
     /// Host calls of the reaction.
@@ -63,7 +69,8 @@ impl State {
         Self {
             logs: LogBudget::new(limits.log_lines_per_s, now),
             dropped_error: None,
-            deadline: now + limits.wall,
+            deadline: now + limits.wall + CORE_WAIT_MAX,
+            slept: Duration::ZERO,
             draft: ReactionDraft::default(),
             memory: MemoryUse::default(),
             clock: Arc::new(PollClock::new()),
@@ -83,7 +90,8 @@ impl State {
         self.calls = 0;
         self.memory.refused = false;
         self.memory.peak = self.memory.now;
-        self.deadline = now + self.limits.wall;
+        self.deadline = now + self.limits.wall + CORE_WAIT_MAX;
+        self.slept = Duration::ZERO;
         self.stopped_for = None;
         self.clock.reset(now);
     }
@@ -156,11 +164,16 @@ impl State {
         self.host.log(Level::Error, line);
     }
 
+    /// What is left of `wall`, which counts running and sleeping. Must be called within a poll.
+    pub(crate) fn wall_left(&self) -> Duration {
+        self.limits.wall.saturating_sub(self.clock.in_poll() + self.slept)
+    }
+
     /// Whether the program has exceeded a time limit. Called each millisecond while it runs.
     pub(crate) fn must_end(&mut self) -> bool {
         let (limit, max) = if self.clock.in_poll() >= self.limits.cpu {
             ("cpu", self.limits.cpu)
-        } else if clock::now() >= self.deadline {
+        } else if self.wall_left().is_zero() || clock::now() >= self.deadline {
             ("wall", self.limits.wall)
         } else {
             return false;

@@ -60,10 +60,9 @@ async fn endless_loop_is_ended_by_its_processor_time() {
 }
 
 #[tokio::test]
-async fn endless_loop_is_ended_by_its_wall_time() {
+async fn waiting_for_a_core_does_not_count_as_wall() {
     let limits = Limits::checked([("wall", 50), ("cpu", 50)]).unwrap();
-    // Waiting costs no processor time, so a starved loop ends by the wall clock: start so many on
-    // two slow threads that none gets its 50 ms of processor time within 50 ms.
+    // So many on two slow threads that none gets its 50 ms of processor time within 50 ms.
     let program = program(&guest("", LOOP)).await;
     let mut loops = tokio::task::JoinSet::new();
     for _ in 0..8 {
@@ -74,14 +73,10 @@ async fn endless_loop_is_ended_by_its_wall_time() {
             .unwrap();
         loops.spawn(instance.deliver(message(b"")));
     }
-    let ended = loops.join_all().await;
-    let walls = ended.iter().filter(|delivered| {
-        matches!(
-            delivered.result,
-            Err(Fault::OutOfTime { limit: "wall", .. })
-        )
-    });
-    assert!(walls.count() >= 4);
+    for delivered in loops.join_all().await {
+        let result = delivered.result;
+        assert!(matches!(result, Err(Fault::OutOfTime { limit: "cpu", .. })), "{result:?}");
+    }
 }
 
 #[tokio::test]

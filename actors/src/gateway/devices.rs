@@ -187,12 +187,6 @@ impl AgentPort {
         let _restarting = self.mailbox.send_unmetered(AgentMessage::Online);
     }
 
-    /// The durable messages that wait while its device is offline.
-    #[must_use]
-    pub fn waiting_for_device(&self) -> usize {
-        self.offline.messages()
-    }
-
     /// The record of the agent's open session.
     ///
     /// # Errors

@@ -172,6 +172,17 @@ fn parse_most(text: &str) -> Result<Most, String> {
     Ok(Most(Some(number)))
 }
 
+/// The headers of a model or a server of tools.
+#[derive(Args, Debug)]
+pub struct HeaderFlags {
+    /// A header of each request, without credentials; repeatable. The list replaces the former one, and '' clears it
+    #[arg(long = "header", value_name = "NAME: VALUE")]
+    pub headers: Vec<String>,
+    /// The header that takes the secret as it is, such as api-key; '' returns to the protocol's own
+    #[arg(long, value_name = "NAME")]
+    pub secret_header: Option<String>,
+}
+
 /// `caxton model add`.
 #[derive(Args, Debug)]
 #[command(
@@ -181,7 +192,7 @@ pub struct AddModel {
     /// The name that agents use, or tenant/name
     pub name: String,
     /// The protocol of its server; many servers have that of openai
-    #[arg(long, ignore_case = true, value_parser = ["openai", "anthropic", "ollama"])]
+    #[arg(long, ignore_case = true, value_parser = ["openai", "openai-responses", "anthropic", "ollama"])]
     pub provider: Option<String>,
     /// Its server [default: the provider's own]
     #[arg(long, value_hint = ValueHint::Url)]
@@ -192,6 +203,13 @@ pub struct AddModel {
     /// The name of the secret with its API key, which must be bound to the server
     #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]
     pub secret: Option<String>,
+    /// The headers of its requests.
+    #[command(flatten)]
+    pub headers: HeaderFlags,
+    /// A field of each request, such as reasoning_effort=low or options.num_ctx=32768; repeatable. The value is JSON or text, and null
+    /// removes a field. The list replaces the former one, and '' clears it
+    #[arg(long = "field", value_name = "NAME=VALUE")]
+    pub fields: Vec<String>,
     /// Most tokens of one completion [default: 4096]
     #[arg(long, value_name = "N")]
     pub max_tokens: Option<u64>,
@@ -226,6 +244,9 @@ pub enum ToolCommand {
         /// The name of the secret that is its bearer token, or that the command receives; '' removes the former one
         #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::secrets))]
         secret: Option<String>,
+        /// The headers of its requests.
+        #[command(flatten)]
+        headers: HeaderFlags,
     },
     /// List servers of tools
     List(Listing),

@@ -13,7 +13,7 @@ use caxton_api::{
     types::{Deployed, Deployment, Node, SendMessage, Sent, Whoami},
 };
 use reqwest::Method;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::{
     process::Command,
     task::{JoinSet, spawn_blocking},
@@ -64,17 +64,17 @@ const CONTEXT: &str = "bench";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A row of the output.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 struct Row {
     name: String,
-    unit: &'static str,
+    unit: String,
     p50: f64,
     p99: Option<f64>,
     limit: Option<f64>,
-    limit_of: Option<&'static str>,
+    limit_of: Option<String>,
     ratio: Option<f64>,
     target: Option<String>,
-    verdict: Option<&'static str>,
+    verdict: Option<String>,
 }
 
 impl From<Figure> for Row {
@@ -87,18 +87,19 @@ impl From<Figure> for Row {
         let verdict = met.map(|met| if met { "met" } else { "missed" });
         Self {
             name: figure.name,
-            unit: figure.unit,
+            unit: figure.unit.to_owned(),
             p50: figure.p50,
             p99: figure.p99,
             limit: figure.limit.as_ref().map(|limit| limit.p50),
-            limit_of: figure.limit.map(|limit| limit.name),
+            limit_of: figure.limit.map(|limit| limit.name.to_owned()),
             ratio: figure.ratio,
             target,
             verdict: if is_quick_build() {
                 Some("quick build")
             } else {
                 verdict
-            },
+            }
+            .map(str::to_owned),
         }
     }
 }
@@ -122,8 +123,9 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
     } else {
         args.parts.clone()
     };
-    let mut figures = Vec::new();
+    let mut rows = Vec::new();
     for part in parts {
+        let mut figures = Vec::new();
         match part {
             BenchPart::Node => figures.extend(process(&progress).await?),
             BenchPart::Api => figures.extend(messages(&progress, args.time).await?),
@@ -154,13 +156,17 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
             }
             BenchPart::Agents => {
                 for count in &args.agents {
-                    figures.extend(inside(&args, &progress, Part::Agents(*count)).await?);
+                    if args.parts == [BenchPart::Agents] && args.agents.len() == 1 {
+                        figures.extend(inside(&args, &progress, Part::Agents(*count)).await?);
+                    } else {
+                        rows.extend(agents_apart(&args, &progress, *count).await?);
+                    }
                 }
             }
         }
+        rows.extend(figures.into_iter().map(Row::from));
     }
     drop(progress);
-    let rows: Vec<Row> = figures.into_iter().map(Row::from).collect();
     app.terminal.list(&shapes::FIGURE, &rows)?;
     Ok(Exit::Ok)
 }
@@ -178,6 +184,27 @@ async fn inside(args: &Bench, progress: &Progress, part: Part) -> Result<Vec<Fig
     let figures = node::bench(folder.path(), part, args.time).await?;
     progress.done(&format!("✓ {}", word(part)));
     Ok(figures)
+}
+
+/// Measures agents in a new process. In this one they would reuse the memory that other parts have freed, and seem smaller.
+async fn agents_apart(args: &Bench, progress: &Progress, count: usize) -> Result<Vec<Row>, CliError> {
+    #[derive(Deserialize)]
+    struct Output {
+        items: Vec<Row>,
+    }
+    const FAILED: &str = "the measurement of agents failed";
+    progress.step(&format!("  measuring {count} agents …"));
+    let mut command = Command::new(std::env::current_exe().map_err(|error| cannot(FAILED, &error))?);
+    command.args(["bench", "agents", "--allow-quick-build", "--output=json"]);
+    command.args([format!("--agents={count}"), format!("--time={}ms", args.time.as_millis())]);
+    if let Some(data) = &args.data {
+        command.arg("--data").arg(data);
+    }
+    let ended = command.kill_on_drop(true).output().await.map_err(|error| cannot(FAILED, &error))?;
+    let output: Output = serde_json::from_slice(&ended.stdout)
+        .map_err(|error| cannot(FAILED, &error).why(String::from_utf8_lossy(&ended.stderr).into_owned()))?;
+    progress.done(&format!("✓ {count} agents"));
+    Ok(output.items)
 }
 
 /// Measures what nodes do together, and what a single one costs when it does nothing.

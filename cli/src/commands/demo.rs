@@ -39,8 +39,6 @@ const AGENTS: [&str; 5] = [
     "counter-python",
     "dispatcher",
 ];
-/// Programs with an interpreter take seconds to compile, not milliseconds.
-const DEPLOY_TIMEOUT: Duration = Duration::from_secs(180);
 /// Timeout of the counting.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The context that the demo's node writes.
@@ -180,7 +178,7 @@ async fn deploy(
         ..Deployment::default()
     };
     let address = address(DEFAULT_TENANT, agent)?;
-    deployer::deploy(client, &address, &deployment, None, Some(DEPLOY_TIMEOUT)).await
+    deployer::deploy(client, &address, &deployment, None, None).await
 }
 
 fn show(app: &App, sent: &Sent, trace: &Trace) -> Result<(), CliError> {

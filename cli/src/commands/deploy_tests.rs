@@ -39,7 +39,7 @@ fn agent_name_defaults_to_the_program_name() {
 fn upload_has_the_timeout_of_a_deployment() {
     let planned = plan(&args("demo:ping"), "acme").unwrap();
     let request = format!("{:?}", upload_request(&planned[0], Vec::new()));
-    assert!(request.contains("timeout: Some(180s)"), "{request}");
+    assert!(request.contains("timeout: Some(4800s)"), "{request}");
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub fn human(error: &CliError, invocation: &Invocation) -> String {
         text,
         "{}: {}",
         head.red().bold(),
-        sanitize(&error.what, true).bold()
+        sanitize(&error.what, false).bold()
     );
     block(&mut text, "why", &error.why);
     let fixes = invocation.fixes(error);

@@ -26,13 +26,15 @@ const GENERAL: [&str; 11] = [
     "METRIC_EXPORT_INTERVAL",
 ];
 /// The same after `OTEL_EXPORTER_OTLP_`, each also for one signal.
-const OF_EXPORTER: [&str; 6] = [
+const OF_EXPORTER: [&str; 8] = [
     "ENDPOINT",
     "PROTOCOL",
     "HEADERS",
     "TIMEOUT",
     "COMPRESSION",
     "CERTIFICATE",
+    "CLIENT_CERTIFICATE",
+    "CLIENT_KEY",
 ];
 
 /// The variables of OpenTelemetry that are set. They are not checked here: other programs of the machine may share them,
@@ -94,6 +96,12 @@ fn url(text: &str, schemes: &[&str]) -> Result<Option<String>, InvalidValue> {
 
 pub(super) fn https_url(given: Given<'_>) -> Result<Option<String>, InvalidValue> {
     url(given.text, &["https"])
+}
+
+pub(super) fn proxy_url(given: Given<'_>) -> Result<Option<String>, InvalidValue> {
+    url(given.text, &["http"]).map_err(|_form| {
+        InvalidValue::new("is not an http URL", "the form is http://HOST:PORT; a user and a password belong in `egress.proxy_credentials_file`")
+    })
 }
 
 pub(super) fn webhook_url(given: Given<'_>) -> Result<Option<String>, InvalidValue> {

@@ -517,6 +517,10 @@ section! {
         name_servers: Vec<SocketAddr> = "", list;
         /// CA certificates besides those of the system.
         ca_file: Option<PathBuf> = "", path;
+        /// The proxy for HTTPS to public servers.
+        proxy: Option<String> = "", console::proxy_url;
+        /// File with `USER:PASSWORD` for it.
+        proxy_credentials_file: Option<PathBuf> = "", path;
         /// Calls at a time.
         calls_max: usize = "4096", count(1, 65_536);
         /// Calls of one tenant at a time.

@@ -1,7 +1,10 @@
-//! TLS connections to hosts outside the cluster, whose certificates must lead to a CA in a given file or of the system.
+//! What connections to hosts outside the cluster need from files: CAs, and the settings `egress`.
 
 use std::{path::Path, sync::Arc};
 
+use caxton_config::{Config, Secret};
+use caxton_egress::{NetworkSettings, Proxy, Trust};
+use caxton_files::{durable, secret_file};
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, pem::PemObject as _},
@@ -9,6 +12,9 @@ use rustls::{
 use tokio_rustls::TlsConnector;
 
 use crate::identity::{read_text, with_cause};
+
+/// Room for an RSA key of 8,192 bits.
+const SECRET_BYTES_MAX: usize = 16 << 10;
 
 /// The TLS client cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -45,24 +51,6 @@ pub fn connector(ca: &Path) -> Result<TlsConnector, ConnectorError> {
             .add(certificate)
             .map_err(|why| ConnectorError::File(why.to_string()))?;
     }
-    connector_with(roots)
-}
-
-/// A TLS client that trusts the CA certificates of the system, which are read now.
-///
-/// # Errors
-/// The system has none.
-pub(crate) fn system_connector() -> Result<TlsConnector, ConnectorError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() {
-        let why = "the system has none: install the package ca-certificates";
-        return Err(ConnectorError::File(why.to_owned()));
-    }
-    connector_with(roots)
-}
-
-fn connector_with(roots: RootCertStore) -> Result<TlsConnector, ConnectorError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -70,4 +58,40 @@ fn connector_with(roots: RootCertStore) -> Result<TlsConnector, ConnectorError> 
         .with_root_certificates(roots)
         .with_no_client_auth();
     Ok(Arc::new(config).into())
+}
+
+/// The name servers, CAs and proxy of all outgoing connections. It allows no private address and no connection yet.
+///
+/// # Errors
+/// A setting cannot be used; the text names it.
+pub fn network_settings(config: &Config) -> Result<NetworkSettings, String> {
+    let egress = &config.egress;
+    let roots = egress.ca_file.as_deref().map(certificates).transpose();
+    let credentials = egress.proxy_credentials_file.as_deref().map(read_secret).transpose();
+    let credentials = credentials.map_err(|why| format!("`egress.proxy_credentials_file`: {why}"))?;
+    let proxy = egress.proxy.as_ref().map(|url| Proxy::new(url, credentials.as_ref().map(Secret::expose)));
+    Ok(NetworkSettings {
+        name_servers: egress.name_servers.clone(),
+        trust: Trust::with_roots(roots.map_err(|why| format!("`egress.ca_file`: {why}"))?.unwrap_or_default()),
+        proxy: proxy.transpose().map_err(|why| format!("`egress.proxy`: {why}"))?,
+        ..NetworkSettings::default()
+    })
+}
+
+/// The text of a file that only its owner can read.
+///
+/// # Errors
+/// It is missing, empty, too large, or open to others.
+pub fn read_secret(path: &Path) -> Result<Secret, String> {
+    let unreadable =
+        |why: &dyn std::fmt::Display| format!("`{}` cannot be read: {why}", path.display());
+    secret_file::check(path)
+        .map_err(|error| unreadable(&error))?
+        .map_err(|exposed| exposed.to_string())?;
+    let text = durable::read_text(path, SECRET_BYTES_MAX)
+        .map_err(|error| unreadable(std::error::Error::source(&error).unwrap_or(&error)))?;
+    match text.trim() {
+        "" => Err(format!("`{}` is empty", path.display())),
+        secret => Ok(Secret::of(secret.to_owned())),
+    }
 }

@@ -23,6 +23,7 @@ use crate::{
     connect::{Connector, Network},
     failure::{CallFailure, FailureKind, root_cause},
     mask::{MaskedStream, Masker},
+    models::Dialects,
 };
 
 const URL_BYTES_MAX: usize = 16 << 10;
@@ -127,7 +128,8 @@ pub struct Response {
 }
 
 impl Response {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(own, _)| own == name);
         found.map(|(_, value)| value.as_str())
     }
@@ -224,6 +226,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executo
 pub struct Client {
     pool: legacy::Client<Connector, Full<Bytes>>,
     connector: Connector,
+    pub(crate) dialects: Arc<Dialects>,
 }
 
 impl Client {
@@ -240,7 +243,7 @@ impl Client {
             // A connection that has died silently would otherwise take all further requests to its server.
             .http2_keep_alive_interval(IDLE_TIMEOUT)
             .build(connector.clone());
-        Self { pool, connector }
+        Self { pool, connector, dialects: Arc::default() }
     }
 
     pub(crate) fn network(&self) -> &Arc<Network> {
@@ -271,6 +274,15 @@ impl Client {
         body: Vec<u8>,
         bytes_max: usize,
     ) -> Result<(StatusCode, Vec<u8>), CallFailure> {
+        let response = self.request(method, to, headers, body, bytes_max).await?;
+        Ok((response.status, response.body.collect().await?))
+    }
+
+    /// As [`Self::exchange`], but returns with the head of the response.
+    ///
+    /// # Errors
+    /// The server cannot be reached.
+    pub async fn request(&self, method: Method, to: &Destination, headers: HeaderMap, body: Vec<u8>, bytes_max: usize) -> Result<Response, CallFailure> {
         let request = Request {
             method,
             to,
@@ -280,8 +292,7 @@ impl Client {
             bytes_max,
             traffic: Arc::default(),
         };
-        let response = self.send(request).await?;
-        Ok((response.status, response.body.collect().await?))
+        self.send(request).await
     }
 
     /// Sends one request, and follows no redirect.

@@ -1,6 +1,7 @@
 //! Makes connections: resolves a name, checks its addresses, connects, and completes TLS.
 //!
 //! SECURITY: the address that is checked is the one that is connected to, so a name server cannot change its answer in between.
+//! A proxy resolves the name again, and has to refuse private addresses itself.
 
 use std::{
     io,
@@ -12,21 +13,13 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, select_ok};
-use hickory_resolver::{
-    TokioResolver,
-    config::{LookupIpStrategy, NameServerConfig, ResolverConfig},
-    net::runtime::TokioRuntimeProvider,
-};
 use http::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::{
     client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
 };
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, ServerName},
-};
+use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
     net::TcpStream,
     sync::{OnceCell, OwnedSemaphorePermit, Semaphore},
@@ -38,12 +31,17 @@ use tokio_util::{either::Either, sync::CancellationToken, task::TaskTracker};
 use crate::{
     addresses::{PrivateNetwork, refusal},
     failure::{CallFailure, FailureKind},
+    proxy::Proxy,
+    resolver::Resolver,
+    trust::Trust,
 };
 
 /// Time for the name, the connection and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time until the next address is tried too (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// Time for a name before it is left to the proxy: many networks with a proxy resolve no public names.
+const PROXIED_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 /// Addresses of one name that are tried.
 const ATTEMPTS_MAX: u32 = 4;
 
@@ -53,8 +51,8 @@ pub struct NetworkSettings {
     pub allowed: Vec<PrivateNetwork>,
     /// Empty: those of the system.
     pub name_servers: Vec<SocketAddr>,
-    /// CA certificates besides those of the system.
-    pub roots: Vec<CertificateDer<'static>>,
+    pub trust: Trust,
+    pub proxy: Option<Proxy>,
     /// Open connections of all tenants.
     pub connections_max: usize,
     /// Open connections of one tenant.
@@ -64,7 +62,7 @@ pub struct NetworkSettings {
 impl NetworkSettings {
     /// For the servers that the node's own configuration names: they may have any address but that of a metadata service.
     #[must_use]
-    pub fn of_operator(name_servers: Vec<SocketAddr>, roots: Vec<CertificateDer<'static>>) -> Self {
+    pub fn for_operator(self) -> Self {
         let everything = [IpAddr::from([0_u8; 4]), IpAddr::from([0_u8; 16])];
         Self {
             allowed: everything
@@ -74,10 +72,9 @@ impl NetworkSettings {
                     port: None,
                 })
                 .into(),
-            name_servers,
-            roots,
             connections_max: 32,
             tenant_connections_max: 32,
+            ..self
         }
     }
 }
@@ -120,53 +117,10 @@ impl Network {
 
     async fn tls(&self) -> io::Result<TlsConnector> {
         let load = async {
-            let system =
-                tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(
-                system.certs.into_iter().chain(self.settings.roots.clone()),
-            );
-            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-            let versions =
-                ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-            let mut config = versions
-                .map_err(io::Error::other)?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
-            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-            Ok::<_, io::Error>(Arc::new(config))
+            let trust = self.settings.trust.clone();
+            tokio::task::spawn_blocking(|| trust.config()).await?.map(Arc::new)
         };
         Ok(Arc::clone(self.tls.get_or_try_init(|| load).await?).into())
-    }
-
-    fn resolver(&self) -> io::Result<TokioResolver> {
-        let server = |address: &SocketAddr| {
-            let mut server = NameServerConfig::udp_and_tcp(address.ip());
-            server
-                .connections
-                .iter_mut()
-                .for_each(|one| one.port = address.port());
-            server
-        };
-        let configured = || {
-            let servers = self.settings.name_servers.iter().map(server).collect();
-            TokioResolver::builder_with_config(
-                ResolverConfig::from_name_servers(servers),
-                TokioRuntimeProvider::default(),
-            )
-        };
-        // Without `resolv.conf` the file of hosts still applies.
-        let system = self
-            .settings
-            .name_servers
-            .is_empty()
-            .then(TokioResolver::builder_tokio);
-        let mut builder = system.and_then(Result::ok).unwrap_or_else(configured);
-        let options = builder.options_mut();
-        options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
-        options.cache_size = 256;
-        options.max_active_requests = 2 * self.settings.tenant_connections_max;
-        builder.build().map_err(io::Error::other)
     }
 }
 
@@ -175,7 +129,7 @@ impl Network {
 pub(crate) struct Connector {
     pub(crate) network: Arc<Network>,
     connections: Arc<Semaphore>,
-    resolver: Arc<OnceCell<TokioResolver>>,
+    resolver: Arc<OnceCell<Resolver>>,
 }
 
 impl Connector {
@@ -193,10 +147,7 @@ impl Connector {
         host: &str,
         port: u16,
     ) -> Result<Vec<SocketAddr>, CallFailure> {
-        let found: Vec<IpAddr> = match host.trim_matches(['[', ']']).parse() {
-            Ok(address) => vec![address],
-            Err(_name) => self.resolve(host).await?,
-        };
+        let found = self.resolve(host).await?;
         let (mut class, allowed) = (None, &self.network.settings.allowed);
         let mut addresses: Vec<_> = found
             .into_iter()
@@ -217,18 +168,34 @@ impl Connector {
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, CallFailure> {
+        if let Ok(address) = host.trim_matches(['[', ']']).parse() {
+            return Ok(vec![address]);
+        }
+        let settings = &self.network.settings;
         let failed = |reason: &str| {
             FailureKind::Unreachable.because(format!("cannot resolve `{host}`: {reason}"))
         };
         let resolver = self
             .resolver
-            .get_or_try_init(|| async { self.network.resolver() });
+            .get_or_try_init(|| async { Resolver::new(&settings.name_servers, 2 * settings.tenant_connections_max) });
         let resolver = resolver.await.map_err(|error| failed(&error.to_string()))?;
-        match resolver.lookup_ip(host).await {
-            Ok(found) if found.iter().next().is_some() => Ok(found.iter().collect()),
-            Err(error) if !error.is_no_records_found() => Err(failed(&error.to_string())),
-            Ok(_) | Err(_) => Err(failed("the name has no address")),
+        resolver.resolve(host).await.map_err(|reason| failed(&reason))
+    }
+
+    /// The addresses to connect to, and the proxy if they are its own. It takes HTTPS to servers without a private address.
+    async fn route(&self, host: &str, port: u16, is_tls: bool) -> Result<(Vec<SocketAddr>, Option<&Proxy>), CallFailure> {
+        // A name without a domain is local.
+        let proxy = self.network.settings.proxy.as_ref();
+        let Some(proxy) = proxy.filter(|_| is_tls && host.contains(['.', ':'])) else {
+            return Ok((self.addresses(host, port).await?, None));
+        };
+        if let Ok(Ok(found)) = timeout(PROXIED_NAME_TIMEOUT, self.resolve(host)).await
+            && found.iter().any(|ip| refusal(&[], SocketAddr::new(*ip, port)).is_some())
+        {
+            return Ok((self.addresses(host, port).await?, None));
         }
+        let own = self.resolve(&proxy.host).await?.into_iter();
+        Ok((own.map(|ip| SocketAddr::new(ip, proxy.port)).collect(), Some(proxy)))
     }
 
     async fn connect(&self, uri: &Uri) -> Result<Socket, CallFailure> {
@@ -247,12 +214,16 @@ impl Connector {
             permit(&self.connections, "tenant")?,
             permit(&self.network.connections, "node")?,
         ];
-        let addresses = self.addresses(host, port).await?;
+        let (addresses, proxy) = self.route(host, port, is_tls).await?;
+        let way = proxy.map_or("", |_| " through `egress.proxy`");
         let failed = |error: io::Error| {
-            FailureKind::Unreachable.because(format!("cannot connect to `{host}:{port}`: {error}"))
+            FailureKind::Unreachable.because(format!("cannot connect to `{host}:{port}`{way}: {error}"))
         };
-        let tcp = first_connection(addresses).await.map_err(failed)?;
+        let mut tcp = first_connection(addresses).await.map_err(failed)?;
         tcp.set_nodelay(true).map_err(failed)?;
+        if let Some(proxy) = proxy {
+            proxy.tunnel(&mut tcp, host, port).await.map_err(failed)?;
+        }
         let stream = if is_tls {
             let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
             let name = name.map_err(io::Error::other).map_err(failed)?;

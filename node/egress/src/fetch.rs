@@ -153,7 +153,7 @@ impl FetchRequest {
     }
 }
 
-fn parse_headers(headers: &[(String, String)]) -> Result<HeaderMap, CallFailure> {
+pub(crate) fn parse_headers(headers: &[(String, String)]) -> Result<HeaderMap, CallFailure> {
     let invalid = |reason: String| FailureKind::Invalid.because(reason);
     let bytes: usize = headers
         .iter()
@@ -172,7 +172,7 @@ fn parse_headers(headers: &[(String, String)]) -> Result<HeaderMap, CallFailure>
         let value = HeaderValue::from_bytes(value.trim().as_bytes())
             .map_err(|_syntax| invalid(format!("header `{name}` has a control character")))?;
         if REFUSED.contains(&name.as_str()) {
-            return Err(invalid(format!("programs cannot set the header `{name}`")));
+            return Err(invalid(format!("the header `{name}` cannot be set")));
         }
         if !OF_CONNECTION.contains(&name.as_str()) {
             parsed.append(name, value);

@@ -11,6 +11,8 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `addresses` | which addresses are not public (pure) |
+//! | `resolver`, `proxy`, `trust` | names, tunnels and CAs, for `connect` |
+//! | `headers` | an operator's headers for a model or a server of tools (pure) |
 //! | `placeholder`, `inject` | placeholders of secrets, and their replacement (pure) |
 //! | `mask` | removes values of secrets from responses (pure) |
 //! | [`webhook`] | signatures of incoming requests (pure) |
@@ -24,13 +26,17 @@ mod client;
 mod connect;
 mod failure;
 mod fetch;
+mod headers;
 mod inject;
 mod mask;
 pub mod models;
 mod placeholder;
+mod proxy;
+mod resolver;
 #[cfg(test)]
 mod testing;
 pub mod tools;
+mod trust;
 pub mod webhook;
 
 pub use addresses::PrivateNetwork;
@@ -38,6 +44,9 @@ pub use client::{Body, Client, Destination, Response, Traffic};
 pub use connect::{Network, NetworkSettings};
 pub use failure::{CallFailure, FailureKind};
 pub use fetch::{FetchRequest, Permissions, fetch};
+pub use headers::{ServerHeaders, names_credential};
+pub use proxy::Proxy;
+pub use trust::Trust;
 pub use inject::Place;
 pub use mask::{Masker, SecretValue};
 pub use placeholder::Placeholder;

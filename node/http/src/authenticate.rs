@@ -209,11 +209,14 @@ async fn known_caller(
         caxton_control::secrets::forbid_core_dumps();
     }
     request.extensions_mut().insert(caller);
-    let answer = match Forwarding::place(&request) {
+    let mut answer = match Forwarding::place(&request) {
         Responder::Here => next.run(request).await,
         // Boxed, so that requests that are answered here do not pay for its size.
         place => Box::pin(pass(plane.forwarding.as_ref(), place, request, next)).await,
     };
+    if let Some(failure) = answer.extensions_mut().remove::<Failure>() {
+        answer.extensions_mut().insert(plane.explained(failure));
+    }
     let limits = plane.limits().left(&budget, kind, plane.now_ns());
     (answer, limits)
 }

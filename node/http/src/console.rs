@@ -85,7 +85,7 @@ impl ConsoleService {
                 scopes: oidc.scopes.0.iter().cloned().collect(),
                 redirect_url: oidc.redirect_url.clone(),
             };
-            Provider::new(settings, app.outbound.client(Vec::new()))
+            Provider::new(settings, app.outbound.client())
         });
         let settings = Settings {
             idle_timeout: console.idle_timeout,

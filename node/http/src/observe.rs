@@ -40,7 +40,7 @@ pub(super) async fn observe(
     request.extensions_mut().insert(RequestTrace(trace));
     let mut line = Line::begin(&plane, &request, trace);
     let limit = request_timeout(
-        plane.config().api.request_timeout,
+        (plane.config().api.request_timeout, plane.config().compile.wall_max),
         request.method(),
         &line.route,
     );
@@ -133,7 +133,7 @@ impl Line {
         // SECURITY: the name of the node would show that an agent exists which the caller may not read.
         let failure = if self.is_forwarded && code.status != 403 {
             // The client sent the request to another node, to which "this node" and "the disk" do not apply.
-            failure.findings(vec![format!("node `{}` answered", self.plane.about().name)])
+            failure.finding(format!("node `{}` answered", self.plane.about().name))
         } else {
             failure
         };

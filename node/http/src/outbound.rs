@@ -3,25 +3,23 @@
 
 use std::{
     io,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use caxton_config::{Config, Secret};
-use caxton_control::tls_client::certificates;
+use caxton_control::tls_client::{certificates, network_settings, read_secret};
 use caxton_egress::{Client, Destination, Network, NetworkSettings};
-use caxton_files::{durable, secret_file};
-use tokio_rustls::rustls::pki_types::CertificateDer;
+use caxton_telemetry::TlsFiles;
+use tokio_rustls::rustls::pki_types::{PrivateKeyDer, pem::PemObject as _};
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
     task::TaskTracker,
 };
 
-const SECRET_BYTES_MAX: usize = 4_096;
-
 /// The settings, with the contents of their files.
 #[derive(Debug)]
 pub struct Outbound {
-    settings: NetworkSettings,
+    pub(crate) settings: NetworkSettings,
     pub(crate) client_secret: Option<Secret>,
     pub(crate) webhook: Option<Destination>,
     pub(crate) webhook_secret: Option<Secret>,
@@ -42,13 +40,6 @@ impl Outbound {
                 .transpose()
                 .map_err(|why| named(setting, why))
         };
-        let roots = config
-            .egress
-            .ca_file
-            .as_deref()
-            .map(certificates)
-            .transpose();
-        let roots = roots.map_err(|error| named("egress.ca_file", error.to_string()))?;
         let webhook = config
             .alerts
             .webhook_url
@@ -56,10 +47,7 @@ impl Outbound {
             .map(Destination::parse)
             .transpose();
         Ok(Self {
-            settings: NetworkSettings::of_operator(
-                config.egress.name_servers.clone(),
-                roots.unwrap_or_default(),
-            ),
+            settings: network_settings(config).map_err(io::Error::other)?.for_operator(),
             client_secret: secret(
                 "auth.oidc.client_secret_file",
                 &config.oidc.client_secret_file,
@@ -73,28 +61,33 @@ impl Outbound {
         })
     }
 
-    /// A client with its own connections, which also trusts `roots`. It does nothing until its first request.
-    pub(crate) fn client(&self, roots: Vec<CertificateDer<'static>>) -> Client {
+    /// A client with its own connections. It does nothing until its first request.
+    pub(crate) fn client(&self) -> Client {
+        self.client_with(self.settings.clone())
+    }
+
+    /// The same for a collector, with its CA and the node's certificate for it.
+    pub(crate) fn collector_client(&self, files: &TlsFiles) -> Result<Client, String> {
         let mut settings = self.settings.clone();
-        settings.roots.extend(roots);
+        let named = |variable: &str, why: &dyn std::fmt::Display| format!("OTEL_EXPORTER_OTLP_{variable}: {why}");
+        if let Some(ca) = &files.ca {
+            settings.trust.roots.extend(certificates(ca).map_err(|why| named("CERTIFICATE", &why))?);
+        }
+        if let Some((certificate, key)) = &files.identity {
+            let chain = certificates(certificate).map_err(|why| named("CLIENT_CERTIFICATE", &why))?;
+            let key = read_secret(key).map_err(|why| named("CLIENT_KEY", &why))?;
+            let key = PrivateKeyDer::from_pem_slice(key.expose().as_bytes());
+            let key = key.map_err(|_malformed| named("CLIENT_KEY", &"expected an unencrypted key in PEM"))?;
+            settings.trust.set_identity(chain, key).map_err(|why| named("CLIENT_KEY", &why))?;
+        }
+        Ok(self.client_with(settings))
+    }
+
+    fn client_with(&self, settings: NetworkSettings) -> Client {
         Client::new(Network::new(
             settings,
             TaskTracker::new(),
             self.end.token().clone(),
         ))
-    }
-}
-
-fn read_secret(path: &Path) -> Result<Secret, String> {
-    let unreadable =
-        |why: &dyn std::fmt::Display| format!("`{}` cannot be read: {why}", path.display());
-    secret_file::check(path)
-        .map_err(|error| unreadable(&error))?
-        .map_err(|exposed| exposed.to_string())?;
-    let text = durable::read_text(path, SECRET_BYTES_MAX)
-        .map_err(|error| unreadable(std::error::Error::source(&error).unwrap_or(&error)))?;
-    match text.trim() {
-        "" => Err(format!("`{}` is empty", path.display())),
-        secret => Ok(Secret::of(secret.to_owned())),
     }
 }

@@ -1,6 +1,6 @@
 //! Starts the security alerts and the export by OTLP, and lists the alerts.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use axum::{Json, extract::State};
 use caxton_api::{
@@ -24,7 +24,7 @@ pub(super) fn start_alerts(app: &App) -> Arc<Alerts> {
         config: &app.config.alerts,
         to: app.outbound.webhook.clone(),
         secret: app.outbound.webhook_secret.clone(),
-        client: &app.outbound.client(Vec::new()),
+        client: &app.outbound.client(),
         source: &app.about.spiffe_id,
         data: Path::new(&app.about.data),
         audit: &app.audit,
@@ -36,14 +36,6 @@ pub(super) fn start_alerts(app: &App) -> Arc<Alerts> {
 
 pub(super) fn start_export(app: &Arc<App>, plane: &Arc<HandlerContext>) {
     let (scraped, context) = (Arc::clone(app), Arc::clone(plane));
-    let connect = |ca: Option<&Path>| {
-        let roots = ca.map(caxton_control::tls_client::certificates).transpose();
-        Ok(app.outbound.client(
-            roots
-                .map_err(|error| error.to_string())?
-                .unwrap_or_default(),
-        ))
-    };
     let export = Export::start(&ExportParts {
         variables: &app.config.otel,
         node: app.about.name.as_str(),
@@ -53,7 +45,7 @@ pub(super) fn start_export(app: &Arc<App>, plane: &Arc<HandlerContext>) {
         logs: &app.logs,
         tree: &app.tree,
         scrape: Arc::new(move || metrics::encode(&scraped, &context).ok()),
-        connect: &connect,
+        connect: &|files| app.outbound.collector_client(files),
         environment: &app.environment,
         tasks: &app.tasks,
         stop: &app.stop,

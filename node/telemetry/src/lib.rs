@@ -23,4 +23,4 @@ mod alerts;
 mod otlp;
 
 pub use alerts::{AlertParts, Alerts};
-pub use otlp::{Export, ExportParts, NodeLog};
+pub use otlp::{Export, ExportParts, NodeLog, TlsFiles};

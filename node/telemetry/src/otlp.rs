@@ -10,7 +10,6 @@ mod wire;
 use std::{
     collections::HashMap,
     fmt,
-    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -34,7 +33,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use self::logs::NodeLog;
+pub use self::{logs::NodeLog, settings::TlsFiles};
 use self::{
     collector::Collector,
     settings::{Settings, Signal},
@@ -51,8 +50,8 @@ const HOPS_MAX: usize = 4_096;
 
 /// Returns the node's metrics as OpenMetrics text.
 type Scrape = Arc<dyn Fn() -> Option<String> + Send + Sync>;
-/// Creates a client that also trusts the CA in a file.
-type Connect<'a> = &'a dyn Fn(Option<&Path>) -> Result<Client, String>;
+/// Creates a client with these files. Its error names the variable.
+type Connect<'a> = &'a dyn Fn(&TlsFiles) -> Result<Client, String>;
 
 /// The parts of a node that the export reads.
 pub struct ExportParts<'a> {
@@ -105,12 +104,12 @@ impl Export {
         let mut export = Self::default();
         for target in settings.targets {
             let signal = target.signal;
-            let client = match (parts.connect)(target.certificate.as_deref()) {
+            let client = match (parts.connect)(&target.tls) {
                 Ok(client) => client,
                 Err(why) => {
                     let word = signal.word();
                     settings.warnings.push(format!(
-                        "{word} are not exported: OTEL_EXPORTER_OTLP_CERTIFICATE: {why}"
+                        "{word} are not exported: {why}"
                     ));
                     continue;
                 }
@@ -129,6 +128,7 @@ impl Export {
                 resource: resource.clone(),
                 dropped,
                 is_failing: false,
+                is_rejecting: false,
             };
             parts
                 .tasks

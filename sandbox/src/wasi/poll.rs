@@ -164,13 +164,12 @@ impl State {
         }
     }
 
-    /// Returns a time that is not before `until`. Ends the reaction at its deadline.
+    /// Returns a time that is not before `until`. Ends the reaction when its `wall` is used up.
     async fn sleep_until(&mut self, until: Instant) -> Result<Instant> {
-        let pause = until
-            .min(self.deadline)
-            .saturating_duration_since(clock::now());
-        tokio::time::sleep(pause).await;
-        if until > self.deadline {
+        let (pause, left) = (until.saturating_duration_since(clock::now()), self.wall_left());
+        self.slept += pause.min(left);
+        tokio::time::sleep(pause.min(left)).await;
+        if pause > left {
             let max = self.limits.wall;
             return Err(self.stop(Fault::OutOfTime { limit: "wall", max }));
         }

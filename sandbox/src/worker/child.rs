@@ -24,8 +24,8 @@ use crate::{Delivered, Engine, Fault, Instance, Limits, Message, Program, Usage}
 
 /// Threads for the long reactions of one tenant, if the machine has as many cores.
 const SLOW_THREADS_MAX: usize = 4;
-/// A reaction at idle priority may get no processor time to notice its deadline. It is abandoned this much later.
-const STARVED_AFTER: Duration = Duration::from_secs(1);
+/// How long a reaction may wait for cores, besides its `wall`: a little later the node takes the worker for hung.
+const STARVED_AFTER: Duration = Duration::from_secs(8);
 
 /// Native code that receives each log line of a program, and returns the line to write. With it a test gives a program what an
 /// escape from WebAssembly would. The product has none.

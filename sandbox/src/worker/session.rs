@@ -141,7 +141,14 @@ impl Session {
             Over::calls(this.waits, &this.limits)?;
             this.host.external_event(calls, timeout)
         };
-        Ok(event.await)
+        let event = event.await;
+        if matches!(event, Some((_, ExternalEvent::Text(_)))) {
+            let this = &mut *lock(session);
+            for count in [&mut this.waits, &mut this.calls] {
+                *count = count.saturating_sub(crate::external::CALLS_OF_PIECE);
+            }
+        }
+        Ok(event)
     }
 
     /// Ends a reaction, or a start, with the result that the worker reports.

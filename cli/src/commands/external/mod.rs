@@ -2,6 +2,7 @@
 
 pub(super) mod hook;
 pub(super) mod model;
+mod request_flags;
 mod rows;
 pub(super) mod secret;
 pub(super) mod tool;

@@ -8,7 +8,7 @@ use caxton_api::{
 };
 use reqwest::Method;
 
-use super::rows::{Rows, request, secret_beside};
+use super::{request_flags::{self, header_lines}, rows::{Rows, request, secret_beside}};
 use crate::{
     args::{AddModel, ModelCommand, Most},
     commands::{App, watched},
@@ -67,7 +67,7 @@ fn described(model: &Model) -> String {
         )
     };
     let ModelBudget { calls, tokens } = model.agent_budget;
-    let lines = [
+    let mut lines = vec![
         ("model", model.name.clone()),
         ("server", format!("{} ({})", model.url, model.provider)),
         ("id", model.model.clone()),
@@ -92,6 +92,8 @@ fn described(model: &Model) -> String {
             used(model.calls_today, model.tokens_today, model.tenant_budget),
         ),
     ];
+    let fields = model.fields.iter().map(|(name, value)| ("field", format!("{name}={value}")));
+    lines.splice(4..4, header_lines(&model.headers, model.secret_header.as_ref()).into_iter().chain(fields));
     let mut text: String = lines
         .iter()
         .map(|(label, value)| format!("{label:<12}{value}\n"))
@@ -137,6 +139,9 @@ async fn add(app: &App, args: AddModel) -> Result<Exit, CliError> {
         url: args.url,
         model: args.model,
         secret,
+        headers: request_flags::headers(&args.headers.headers)?,
+        secret_header: args.headers.secret_header,
+        fields: request_flags::fields(&args.fields)?,
         max_tokens: args.max_tokens,
         tenant_budget: budget(
             args.tenant_calls,

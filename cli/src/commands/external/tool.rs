@@ -9,7 +9,7 @@ use caxton_api::{
 use caxton_capabilities::Address;
 use reqwest::Method;
 
-use super::rows::{Rows, request, secret_beside};
+use super::{request_flags::{self, header_lines}, rows::{Rows, request, secret_beside}};
 use crate::{
     args::ToolCommand,
     client::{Client, Request},
@@ -37,6 +37,7 @@ pub(in crate::commands) async fn run(app: &App, command: ToolCommand) -> Result<
             url,
             command,
             secret,
+            headers,
         } => {
             let client = app.client()?;
             let name = TOOLS.name(&client, &name)?;
@@ -45,11 +46,13 @@ pub(in crate::commands) async fn run(app: &App, command: ToolCommand) -> Result<
                 url,
                 command,
                 secret,
+                headers: request_flags::headers(&headers.headers)?,
+                secret_header: headers.secret_header,
             })?;
             let server: ToolServer = client.call(request).await?;
             let done = format!(
                 "✓ server {name} added with {}\n",
-                counted(server.tools.len(), "tool")
+                counted(usable(&server).count(), "tool")
             );
             app.terminal.item_as(&shapes::TOOL_SERVER, &server, |_| {
                 done.clone() + &listed(&server.tools, false)
@@ -89,10 +92,12 @@ async fn read(client: &Client, name: &Address) -> Result<ToolServer, CliError> {
         .await
 }
 
+fn usable(server: &ToolServer) -> impl Iterator<Item = &Tool> {
+    server.tools.iter().filter(|tool| tool.problem.is_none())
+}
+
 fn unapproved(server: &ToolServer) -> Vec<Tool> {
-    server
-        .tools
-        .iter()
+    usable(server)
         .filter(|tool| tool.state != "approved")
         .cloned()
         .collect()
@@ -134,8 +139,9 @@ fn listed(tools: &[Tool], has_schemas: bool) -> String {
             sanitize(&tool.state, false)
         );
         let texts = tool
-            .description
+            .problem
             .iter()
+            .chain(&tool.description)
             .chain(tool.input_schema.iter().filter(|_| has_schemas));
         for line in texts.flat_map(|text| text.lines()) {
             let _ = writeln!(text, "      {}", visible(line));
@@ -153,8 +159,10 @@ fn described(server: &ToolServer) -> String {
         ("revision", server.revision.as_ref()),
         ("problem", server.problem.as_ref()),
     ];
+    let headers = header_lines(&server.headers, server.secret_header.as_ref());
     let lines = lines
         .into_iter()
+        .chain(headers.iter().map(|(label, line)| (*label, Some(line))))
         .filter_map(|(label, value)| Some(format!("{label:<10}{}\n", sanitize(value?, false))));
     lines.collect::<String>() + "tools\n" + &listed(&server.tools, true)
 }
@@ -192,7 +200,7 @@ async fn approve(app: &App, typed: &str, yes: bool) -> Result<Exit, CliError> {
         .await?;
     let done = format!(
         "✓ {} of {name} approved\n",
-        counted(server.tools.len(), "tool")
+        counted(usable(&server).count(), "tool")
     );
     app.terminal
         .item_as(&shapes::TOOL_SERVER, &server, |_| done.clone())?;

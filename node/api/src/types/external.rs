@@ -1,6 +1,6 @@
 //! Secrets, models, tools and webhooks.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -144,7 +144,7 @@ pub struct ModelUse {
 pub struct Model {
     /// `tenant/name`.
     pub name: String,
-    /// `openai`, `anthropic` or `ollama`.
+    /// `openai`, `openai-responses`, `anthropic` or `ollama`.
     pub provider: String,
     /// Its server.
     pub url: String,
@@ -153,6 +153,15 @@ pub struct Model {
     /// The secret with its API key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// Headers of each request.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    /// The header that takes the secret as it is, in place of the protocol's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_header: Option<String>,
+    /// Fields of each request.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fields: BTreeMap<String, serde_json::Value>,
     /// Most tokens of one completion.
     pub max_tokens: u64,
     /// The budget of all agents together.
@@ -176,7 +185,7 @@ pub struct Model {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewModel {
-    /// `openai`, `anthropic` or `ollama`; required at first.
+    /// `openai`, `openai-responses`, `anthropic` or `ollama`; required at first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<String>,
     /// At first the provider's own.
@@ -188,6 +197,15 @@ pub struct NewModel {
     /// A secret of the tenant that is bound to the server; empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// Headers of each request, without credentials. They replace the former ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headers: Option<BTreeMap<String, String>>,
+    /// The header that takes the secret as it is; empty: the protocol's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_header: Option<String>,
+    /// Fields that are merged into each request; `null` removes one of the node. They replace the former ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fields: Option<BTreeMap<String, serde_json::Value>>,
     /// Most tokens of one completion; at first 4096.
     #[serde(
         default,
@@ -208,8 +226,11 @@ pub struct NewModel {
 pub struct Tool {
     /// Its name on the server.
     pub name: String,
-    /// `approved`; or `new`, `changed` or `missing` since the last approval, and then hidden from agents.
+    /// `approved`; or `new`, `changed` or `missing` since the last approval, and then hidden from agents; or `unusable`.
     pub state: String,
+    /// Why it is unusable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
     /// What the server says of it now. Not in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
@@ -232,6 +253,12 @@ pub struct ToolServer {
     /// The secret with its bearer token, or for its command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// Headers of each request.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    /// The header that takes the secret as it is, in place of the protocol's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_header: Option<String>,
     /// Its tools; in lists as they were approved.
     pub tools: Vec<Tool>,
     /// The revision of the protocol. Not in lists.
@@ -262,6 +289,12 @@ pub struct NewToolServer {
     /// A secret of the tenant that is bound to the server or the command. Absent: the former one; empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// Headers of each request, without credentials. They replace the former ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headers: Option<BTreeMap<String, String>>,
+    /// The header that takes the secret as it is; empty: the protocol's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_header: Option<String>,
 }
 
 /// The approval of the descriptions that a server of tools has now.

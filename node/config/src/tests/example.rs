@@ -69,6 +69,8 @@ fn example_file_states_the_defaults() {
         "egress.allow_private",
         "egress.name_servers",
         "egress.ca_file",
+        "egress.proxy",
+        "egress.proxy_credentials_file",
         "workers.cgroup",
         "node.certificate_path",
         "node.private_key_path",

@@ -1,61 +1,43 @@
 //! Fetches the key set of an issuer of JSON Web Tokens over HTTPS, from the configured address or the one that the
-//! issuer's configuration names: each request on a connection of its own, HTTP/1.1, bounded in bytes and time, without
-//! redirects or a proxy. A token cannot influence the address.
+//! issuer's configuration names: each request on a connection of its own, bounded in bytes and time, without
+//! redirects. A token cannot influence the address.
 //!
 //! A background task fetches, so no request waits for it: every `auth.jwt.jwks_refresh`, and when a token names an
 //! unknown key, but at most once in 30 seconds.
 
-use std::{io, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use caxton_actors::ports::unix_ms;
 use caxton_config::{JwksUrl, JwtKeys};
 use caxton_jwt::KEY_SET_BYTES_MAX;
-use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::{InvalidDnsNameError, ServerName};
-use tokio::{
-    net::TcpStream,
-    time::{sleep, timeout},
-};
+use caxton_egress::{CallFailure, Client, Destination, Network, NetworkSettings};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use tokio::time::{sleep, timeout};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::jwt::Logins;
 use crate::{
     environment::Environment,
-    tls_client::{ConnectorError, connector, system_connector},
+    tls_client::{ConnectorError, certificates},
 };
 
 /// Timeout of one fetch.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum time between two fetches, and the delay after a failed one.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(30);
-/// Largest response head.
-const HEAD_BYTES_MAX: usize = 32 << 10;
-const HEADERS_MAX: usize = 64;
 
 /// The key set could not be fetched. The previous one stays valid until it is too old.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FetchError {
     #[error("`{path}`: {why}")]
     Ca { path: PathBuf, why: ConnectorError },
-    #[error(transparent)]
-    SystemCa(ConnectorError),
     #[error("the issuer's configuration is not usable: {0}")]
     Discovery(&'static str),
-    #[error("the host name is not valid: {0}")]
-    Host(#[from] InvalidDnsNameError),
-    #[error("the host cannot be reached or is not trusted: {0}")]
-    Network(#[from] io::Error),
-    #[error("the HTTP exchange failed: {0}")]
-    Http(#[from] hyper::Error),
-    #[error("the HTTP request is not valid: {0}")]
-    Request(#[from] http::Error),
+    #[error(transparent)]
+    Network(#[from] CallFailure),
     #[error("the response has status {0}, not 200")]
     Status(StatusCode),
-    #[error("the response is incomplete or has more than {KEY_SET_BYTES_MAX} bytes")]
-    Body,
     #[error("the request timed out")]
     Slow,
 }
@@ -68,6 +50,7 @@ struct KeySetSource<'a> {
     discovers: Option<&'a str>,
     /// PEM file with the CA certificates; none: those of the system. It is read for each fetch, so it can be replaced.
     ca: Option<&'a PathBuf>,
+    network: &'a NetworkSettings,
     timeout_after: Duration,
 }
 
@@ -86,39 +69,19 @@ impl KeySetSource<'_> {
     }
 
     async fn exchange(&self, url: &JwksUrl) -> Result<Bytes, FetchError> {
-        let tls = match self.ca {
-            Some(ca) => connector(ca).map_err(|why| FetchError::Ca {
-                path: ca.clone(),
-                why,
-            })?,
-            None => system_connector().map_err(FetchError::SystemCa)?,
-        };
-        let name = ServerName::try_from(url.host.clone())?;
-        let socket = TcpStream::connect((url.host.as_str(), url.port)).await?;
-        let stream = tls.connect(name, socket).await?;
-        let (mut sender, connection) = http1::Builder::new()
-            .max_buf_size(HEAD_BYTES_MAX)
-            .max_headers(HEADERS_MAX)
-            .handshake(TokioIo::new(stream))
-            .await?;
-        let request = Request::get(&url.path)
-            .header(header::HOST, url.authority())
-            .header(header::ACCEPT, "application/json")
-            .body(Empty::<Bytes>::new())?;
-        let response = async {
-            let answer = sender.send_request(request).await?;
+        let mut settings = self.network.clone();
+        if let Some(ca) = self.ca {
+            settings.trust.roots = certificates(ca).map_err(|why| FetchError::Ca { path: ca.clone(), why })?;
+            settings.trust.is_exclusive = true;
+        }
+        let end = CancellationToken::new().drop_guard();
+        let client = Client::new(Network::new(settings, TaskTracker::new(), end.token().clone()));
+        let to = Destination::parse(&format!("https://{}{}", url.authority(), url.path))?;
+        let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static("application/json"))]);
+        match client.exchange(Method::GET, &to, headers, Vec::new(), KEY_SET_BYTES_MAX).await? {
+            (StatusCode::OK, body) => Ok(body.into()),
             // SECURITY: redirects are refused, or whoever can send one would choose the trusted keys.
-            if answer.status() != StatusCode::OK {
-                return Err(FetchError::Status(answer.status()));
-            }
-            let body = Limited::new(answer.into_body(), KEY_SET_BYTES_MAX).collect();
-            let body = body.await.map_err(|_broken_or_too_long| FetchError::Body)?;
-            Ok(body.to_bytes())
-        };
-        tokio::select! {
-            fetched = response => fetched,
-            // The connection may end before the rest of the response was read.
-            never = async { let _ended = connection.await; std::future::pending().await } => never,
+            (status, _) => Err(FetchError::Status(status)),
         }
     }
 }
@@ -144,7 +107,7 @@ fn key_set_url(configuration: &[u8], issuer: &str) -> Result<JwksUrl, FetchError
 ///
 /// # Cancel safety
 /// May be dropped at any time.
-pub async fn follow(logins: Arc<Logins>, environment: Arc<Environment>) {
+pub async fn follow(logins: Arc<Logins>, network: NetworkSettings, environment: Arc<Environment>) {
     let (issuer, keys) = logins.source();
     let JwtKeys::Url {
         url,
@@ -159,6 +122,7 @@ pub async fn follow(logins: Arc<Logins>, environment: Arc<Environment>) {
         url,
         discovers: is_discovery.then_some(issuer),
         ca: ca.as_ref(),
+        network: &network,
         timeout_after: FETCH_TIMEOUT,
     };
     loop {

@@ -340,7 +340,8 @@ fn request_that_could_mislead_a_server_is_invalid() {
     assert_eq!(target.to_string(), "GET http://127.0.0.1/admin");
 }
 
-/// A name server that answers its n-th question for an IPv4 address with `addresses(n)`, and never a name with `silent`.
+/// A name server that answers its n-th question for an IPv4 address with `addresses(n)`, never a name with `silent`, and no
+/// other question about `only_four`.
 async fn name_server(addresses: fn(usize) -> Ipv4Addr) -> (NetworkSettings, AbortOnDropHandle<()>) {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let name_servers = vec![socket.local_addr().unwrap()];
@@ -359,7 +360,8 @@ async fn name_server(addresses: fn(usize) -> Ipv4Addr) -> (NetworkSettings, Abor
                 answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4]);
                 answer.extend(addresses(asked.fetch_add(1, Ordering::Relaxed)).octets());
             }
-            if !query[13..].to_ascii_lowercase().starts_with(b"silent") {
+            let name = query[13..].to_ascii_lowercase();
+            if !name.starts_with(b"silent") && (is_v4 || !name.starts_with(b"only_four")) {
                 socket.send_to(&answer, from).await.unwrap();
             }
         }
@@ -449,7 +451,7 @@ async fn server_needs_a_certificate_of_a_trusted_ca_for_its_name() {
             .contains("egress.ca_file")
     );
     let trusting = Client::new(network(NetworkSettings {
-        roots: vec![made.cert.der().clone()],
+        trust: crate::Trust::with_roots(vec![made.cert.der().clone()]),
         ..settings()
     }));
     assert!(get(&trusting, &url).await.unwrap().ends_with("hello"));
@@ -457,4 +459,27 @@ async fn server_needs_a_certificate_of_a_trusted_ca_for_its_name() {
         .await
         .unwrap_err();
     assert!(misnamed.reason.contains("not valid for name"), "{misnamed}");
+}
+
+#[tokio::test]
+async fn name_with_an_underscore_resolves_without_an_answer_for_ipv6() {
+    let (settings, _names) = name_server(|_| Ipv4Addr::LOCALHOST).await;
+    let (server, client) = (echo().await, Client::new(network(settings)));
+    get(&client, &format!("http://only_four.example.com:{}/", server.address.port())).await.unwrap();
+}
+
+#[tokio::test]
+async fn proxy_takes_https_to_names_without_a_private_address() {
+    let (settings, _names) = name_server(|_| Ipv4Addr::new(127, 0, 0, 2)).await;
+    let proxy = Server::start(|request| response(if request.contains("silent-open") { "200 OK" } else { "407 No" }, "", "")).await;
+    let client = Client::new(network(NetworkSettings { proxy: Some(crate::Proxy::new(&proxy.url(""), Some("me:word")).unwrap()), ..settings }));
+    let private = get(&client, "https://inside.example.com/").await.unwrap_err();
+    assert_eq!((private.kind, proxy.requests().len()), (FailureKind::Denied, 0));
+    let refused = get(&client, "https://silent.example.com/").await.unwrap_err();
+    assert!(refused.reason.contains("407") && refused.reason.contains("`egress.proxy`"), "{refused}");
+    let request = proxy.requests().remove(0);
+    assert!(request.starts_with("CONNECT silent.example.com:443 ") && request.contains("proxy-authorization: Basic bWU6d29yZA=="));
+    // The tunnel is open, and ends before TLS does.
+    let ended = get(&client, "https://silent-open.example.com/").await.unwrap_err();
+    assert!(!ended.reason.contains("the proxy"), "{ended}");
 }

@@ -4,14 +4,16 @@ use serde_json::{Value, json};
 
 use super::{
     draft::{Draft, arguments, items, number, text},
-    generation::Model,
-    prompt::{Prompt, Role, Turn},
+    opaque::{extend_block, is_opaque_block, plain_id},
+    prompt::{Role, Turn},
+    request::Outgoing,
 };
 
 /// The value of the header `anthropic-version`.
 pub(super) const VERSION: &str = "2023-06-01";
 
-pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Value {
+pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
+    let Outgoing { model, prompt, is_streamed, .. } = outgoing;
     let mut system = Vec::new();
     let mut messages: Vec<(&str, Vec<Value>)> = Vec::new();
     for turn in &prompt.turns {
@@ -23,8 +25,8 @@ pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Valu
         match messages.last_mut() {
             _ if turn.role == Role::System => system.push(turn.text.as_str()),
             // The results of all calls of one turn must be in one message.
-            Some((last, content)) if *last == role => content.extend(blocks(turn)),
-            _ => messages.push((role, blocks(turn))),
+            Some((last, content)) if *last == role => content.extend(blocks(turn, outgoing)),
+            _ => messages.push((role, blocks(turn, outgoing))),
         }
     }
     let messages = messages
@@ -43,16 +45,14 @@ pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Valu
     })
 }
 
-fn blocks(turn: &Turn) -> Vec<Value> {
+fn blocks(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
     if turn.role == Role::Tool {
         return vec![
-            json!({ "type": "tool_result", "tool_use_id": turn.tool_call_id, "content": turn.text }),
+            json!({ "type": "tool_result", "tool_use_id": turn.tool_call_id.as_deref().map(plain_id), "content": turn.text }),
         ];
     }
     let text = (!turn.text.is_empty()).then(|| json!({ "type": "text", "text": turn.text }));
-    let calls = turn.tool_calls.iter();
-    let calls = calls.map(|call| json!({ "type": "tool_use", "id": call.id, "name": call.name, "input": call.object() }));
-    text.into_iter().chain(calls).collect()
+    outgoing.blocks(turn, text, |call| json!({ "type": "tool_use", "id": plain_id(&call.id), "name": call.name, "input": call.object() }))
 }
 
 /// Reads a whole response, or one event of a stream.
@@ -62,6 +62,7 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
         "message" => {
             for block in items(document, "/content") {
                 draft.text += text(block, "/text");
+                draft.opaque.before.extend(is_opaque_block(block).then(|| block.clone()));
                 if text(block, "/type") == "tool_use" {
                     draft.add_call(
                         None,
@@ -82,9 +83,18 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
                 "",
             );
         }
+        "content_block_start" => {
+            let block = document.get("content_block").filter(|block| is_opaque_block(block));
+            draft.opaque.before.extend(block.cloned());
+        }
+        "content_block_delta" if ["thinking_delta", "signature_delta"].contains(&text(document, "/delta/type")) => {
+            if let (Some(Value::Object(block)), Some(Value::Object(part))) = (draft.opaque.before.last_mut(), document.get("delta")) {
+                extend_block(block, part);
+            }
+        }
         "content_block_delta" => {
             draft.text += text(document, "/delta/text");
-            if let Some(call) = index.and_then(|index| draft.calls.get_mut(&index)) {
+            if let Some(call) = draft.call_at(index) {
                 call.arguments += text(document, "/delta/partial_json");
             }
         }

@@ -1,13 +1,20 @@
 //! Language models behind one interface. Each provider's file writes its request, and reads its documents into a `Draft`.
 
 mod anthropic;
+mod dialect;
 mod draft;
+mod errors;
 mod generation;
 mod ollama;
+mod opaque;
 mod openai;
 mod prompt;
+mod request;
+mod responses;
 #[cfg(test)]
 mod tests;
 
-pub use generation::{Generation, Model, Provider};
+pub(crate) use dialect::Dialects;
+pub use generation::Generation;
+pub use request::{Model, Provider, check_fields};
 pub use prompt::{Completion, Prompt, Role, ToolCall, Turn};

@@ -4,11 +4,13 @@ use serde_json::{Map, Value, json};
 
 use super::{
     draft::{Draft, arguments, items, number, text},
-    generation::Model,
-    prompt::{Prompt, Turn},
+    opaque::gather,
+    prompt::Turn,
+    request::Outgoing,
 };
 
-pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Value {
+pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
+    let Outgoing { model, prompt, is_streamed, .. } = outgoing;
     let mut options = Map::from_iter([("num_predict".to_owned(), prompt.tokens_max.into())]);
     options.extend(
         prompt
@@ -17,18 +19,21 @@ pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Valu
     );
     json!({
         "model": model.name,
-        "messages": prompt.turns.iter().map(|turn| message(turn, prompt)).collect::<Value>(),
+        "messages": prompt.turns.iter().map(|turn| message(turn, outgoing)).collect::<Value>(),
         "tools": (!prompt.tools.is_empty()).then(|| prompt.functions()),
         "options": options,
         "stream": is_streamed,
+        // Otherwise the server drops what exceeds its window, before and during the completion.
+        "truncate": false,
+        "shift": false,
     })
 }
 
-fn message(turn: &Turn, prompt: &Prompt) -> Value {
+fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
     let role = turn.role.as_str();
     // A result names its tool, not its call.
     if let Some(id) = &turn.tool_call_id {
-        let mut calls = prompt.turns.iter().flat_map(|turn| &turn.tool_calls);
+        let mut calls = outgoing.prompt.turns.iter().flat_map(|turn| &turn.tool_calls);
         let name = calls
             .find(|call| call.id == *id)
             .map_or("", |call| &call.name);
@@ -37,12 +42,13 @@ fn message(turn: &Turn, prompt: &Prompt) -> Value {
     let calls = turn.tool_calls.iter();
     let calls =
         calls.map(|call| json!({ "function": { "name": call.name, "arguments": call.object() } }));
-    json!({ "role": role, "content": turn.text, "tool_calls": calls.collect::<Value>() })
+    outgoing.with_members(turn, json!({ "role": role, "content": turn.text, "tool_calls": calls.collect::<Value>() }))
 }
 
 /// Reads a whole response, or one line of a stream.
 pub(super) fn read(document: &Value, draft: &mut Draft) {
     draft.text += text(document, "/message/content");
+    gather(&mut draft.opaque.turn, document.get("message").unwrap_or(&Value::Null));
     for call in items(document, "/message/tool_calls") {
         let (id, name) = (text(call, "/id"), text(call, "/function/name"));
         draft.add_call(None, id, name, &arguments(call, "/function/arguments"));

@@ -3,58 +3,56 @@
 use serde_json::{Value, json};
 
 use super::{
+    dialect::ToolsVia,
     draft::{Draft, arguments, items, number, text},
-    generation::Model,
-    prompt::{Prompt, ToolCall, Turn},
+    opaque::{gather, plain_id},
+    prompt::{ToolCall, Turn},
+    request::Outgoing,
 };
 
-pub(super) fn request(model: &Model, prompt: &Prompt, is_streamed: bool) -> Value {
-    // OpenAI's newer models refuse the old name, and some other servers ignore the new one.
-    let host = model.base.url.host_str().unwrap_or_default();
-    let is_original = host.ends_with(".openai.com") || host.ends_with(".azure.com");
-    let maximum = if is_original {
-        "max_completion_tokens"
-    } else {
-        "max_tokens"
-    };
+pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
+    let Outgoing { model, prompt, dialect, is_streamed, .. } = outgoing;
+    let maximum = if dialect.has_completion_tokens { "max_completion_tokens" } else { "max_tokens" };
+    let has_tools = !prompt.tools.is_empty();
     json!({
         "model": model.name,
-        "messages": prompt.turns.iter().map(message).collect::<Value>(),
-        "tools": (!prompt.tools.is_empty()).then(|| prompt.functions()),
+        "messages": prompt.turns.iter().map(|turn| message(turn, outgoing)).collect::<Value>(),
+        "tools": has_tools.then(|| prompt.functions()),
+        "reasoning_effort": (has_tools && dialect.tools == ToolsVia::ChatWithoutReasoning).then_some("none"),
         maximum: prompt.tokens_max,
         "temperature": prompt.temperature,
         "stream": is_streamed,
-        "stream_options": is_streamed.then(|| json!({ "include_usage": true })),
+        "stream_options": (*is_streamed && !dialect.lacks_stream_options).then(|| json!({ "include_usage": true })),
     })
 }
 
-/// Servers refuse a turn with the malformed arguments that their own model has written.
-fn valid_arguments(call: &ToolCall) -> &str {
-    let is_object =
-        serde_json::from_str::<Value>(&call.arguments).is_ok_and(|value| value.is_object());
-    if is_object { &call.arguments } else { "{}" }
-}
-
-fn message(turn: &Turn) -> Value {
-    let call = |call: &ToolCall| json!({ "id": call.id, "type": "function", "function": { "name": call.name, "arguments": valid_arguments(call) } });
+fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
+    let call = |call: &ToolCall| {
+        let mut members = outgoing.opaque(call).map(|parts| parts.call.clone()).unwrap_or_default();
+        let function = json!({ "name": call.name, "arguments": call.valid_arguments() });
+        let own = [("id", plain_id(&call.id).into()), ("type", "function".into()), ("function", function)];
+        members.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        members
+    };
     let role = turn.role.as_str();
     match &turn.tool_call_id {
-        Some(id) => json!({ "role": role, "content": turn.text, "tool_call_id": id }),
+        Some(id) => json!({ "role": role, "content": turn.text, "tool_call_id": plain_id(id) }),
         None if turn.tool_calls.is_empty() => json!({ "role": role, "content": turn.text }),
         None => {
-            json!({ "role": role, "content": turn.text, "tool_calls": turn.tool_calls.iter().map(call).collect::<Value>() })
+            let calls: Value = turn.tool_calls.iter().map(call).collect();
+            outgoing.with_members(turn, json!({ "role": role, "content": turn.text, "tool_calls": calls }))
         }
     }
 }
 
 /// Reads a whole response, or one chunk of a stream.
 pub(super) fn read(document: &Value, draft: &mut Draft) {
-    draft.set_tokens(
-        number(document, "/usage/prompt_tokens"),
-        number(document, "/usage/completion_tokens"),
-    );
-    let whole = document.pointer("/choices/0/message");
-    if let Some(message) = whole.or(document.pointer("/choices/0/delta")) {
+    let tokens = |name: &str| number(document, &format!("/usage/{name}_tokens"));
+    draft.set_tokens_with_total(tokens("prompt"), tokens("completion"), tokens("total"));
+    let delta = document.pointer("/choices/0/delta").filter(|delta| delta.is_object());
+    let whole = document.pointer("/choices/0/message").filter(|message| message.is_object() && delta.is_none());
+    if let Some(message) = whole.or(delta) {
+        gather(&mut draft.opaque.turn, message);
         draft.text += text(message, "/content");
         // Some servers send a list of blocks, also of their reasoning.
         for block in items(message, "/content")
@@ -66,19 +64,18 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
         draft.text += text(message, "/refusal");
         for call in items(message, "/tool_calls") {
             let (id, name) = (text(call, "/id"), text(call, "/function/name"));
-            // Some servers give each whole call the index 0.
-            let is_other = |index: &u64| {
-                draft
-                    .calls
-                    .get(index)
-                    .is_some_and(|known| !id.is_empty() && !known.id.is_empty() && known.id != id)
+            let arguments = arguments(call, "/function/arguments");
+            let at = match whole {
+                Some(_) => draft.add_call(None, id, name, &arguments),
+                None => draft.add_part(number(call, "/index"), id, name, &arguments),
             };
-            let index = number(call, "/index").filter(|index| whole.is_none() && !is_other(index));
-            draft.add_call(index, id, name, &arguments(call, "/function/arguments"));
+            if let Some(known) = draft.calls.get_mut(at) {
+                gather(&mut known.opaque.call, call);
+            }
         }
     }
     draft.set_stop_reason(text(document, "/choices/0/finish_reason"));
-    draft.is_complete |= whole.is_some() || draft.stop_reason.is_some();
+    draft.is_complete |= whole.is_some() || draft.stop.is_some();
 }
 
 #[cfg(test)]
@@ -96,7 +93,7 @@ mod tests {
                 arguments: arguments.to_owned(),
                 ..ToolCall::default()
             };
-            assert_eq!(valid_arguments(&call), sent);
+            assert_eq!(call.valid_arguments(), sent);
         }
     }
 }

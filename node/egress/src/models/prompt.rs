@@ -38,6 +38,12 @@ pub struct ToolCall {
 }
 
 impl ToolCall {
+    /// Servers refuse a turn with the malformed arguments that their own model has written.
+    pub(super) fn valid_arguments(&self) -> &str {
+        let is_object = serde_json::from_str::<Value>(&self.arguments).is_ok_and(|value| value.is_object());
+        if is_object { &self.arguments } else { "{}" }
+    }
+
     /// The arguments as an object, which is empty if the model has written something else.
     pub(super) fn object(&self) -> Value {
         let parsed = serde_json::from_str(&self.arguments).ok();

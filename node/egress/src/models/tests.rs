@@ -9,6 +9,9 @@ use crate::{
     tools::Description,
 };
 
+mod incomplete;
+mod reasoning;
+
 const KEY: &str = "sk-0123456789";
 
 fn turn(role: Role, text: &str) -> Turn {
@@ -59,25 +62,29 @@ async fn generate(
     answer: String,
 ) -> (String, Result<(Vec<String>, Completion), CallFailure>) {
     let server = Server::start(move |_| answer.clone()).await;
-    let model = Model {
+    let result = complete(&client(), &model(provider, &server), prompt()).await;
+    (server.requests().remove(0), result)
+}
+
+fn model(provider: Provider, server: &Server) -> Model {
+    Model {
         provider,
         base: Destination::parse(&server.url("")).unwrap(),
         name: "small".to_owned(),
         key: Some(secret(KEY)),
         masker: masker(KEY),
-    };
-    let result = async {
-        let mut generation = model
-            .generate(&client(), prompt(), true, "key-1", (&Arc::default(), 1_000))
-            .await?;
-        let mut pieces = Vec::new();
-        while let Some(piece) = generation.next().await? {
-            pieces.push(piece);
-        }
-        Ok((pieces, generation.finish()))
-    };
-    let result = result.await;
-    (server.requests().remove(0), result)
+        headers: crate::ServerHeaders::default(),
+        fields: serde_json::Map::new(),
+    }
+}
+
+async fn complete(client: &crate::Client, model: &Model, prompt: Prompt) -> Result<(Vec<String>, Completion), CallFailure> {
+    let mut generation = model.generate(client, prompt, true, "key-1", (&Arc::default(), 1_000)).await?;
+    let mut pieces = Vec::new();
+    while let Some(piece) = generation.next().await? {
+        pieces.push(piece);
+    }
+    Ok((pieces, generation.finish()?))
 }
 
 fn events(documents: &[Value]) -> String {
@@ -240,6 +247,7 @@ async fn ollama_completes_with_text_and_tool_calls() {
         body(&request)["messages"][3],
         json!({ "role": "tool", "content": "1", "tool_name": "math__add" })
     );
+    assert_eq!(body(&request)["truncate"], false);
     assert_eq!(body(&request)["options"], json!({ "num_predict": 9 }));
 }
 

@@ -2,9 +2,10 @@
 
 use aws_lc_rs::digest;
 use caxton_capabilities::hex::hex;
-use jsonschema::PatternOptions;
+use jsonschema::{Draft, PatternOptions, Validator};
 use serde_json::{Map, Value, json};
 
+use super::schema;
 use crate::failure::{CallFailure, FailureKind};
 
 /// Steps of one validation, each about one keyword on one value.
@@ -32,28 +33,27 @@ impl Description {
         hex(hash.as_ref().get(..16).unwrap_or_default())
     }
 
+    /// The repaired schema as a validator that is fast enough for these arguments.
+    fn validator(&self, arguments: &Value) -> Result<Validator, String> {
+        let mut repaired = self.input_schema.clone();
+        schema::repair(&mut repaired, &|pattern| compiled(&json!({ "pattern": pattern })).is_ok());
+        let mut cost = Cost { root: &repaired, steps: 0 };
+        cost.add(&repaired, arguments, 0)?;
+        compiled(&repaired)
+    }
+
+    /// Why every call would be refused. It can take a second of processor time.
+    #[must_use]
+    pub fn defect(&self) -> Option<String> {
+        let reason = self.validator(&json!({})).err()?;
+        Some(FailureKind::Invalid.because(format!("its schema cannot be used: {reason}")).reason)
+    }
+
     /// Validates arguments against the schema. It can take a second of processor time.
     pub(super) fn validate(&self, arguments: &Value) -> Result<(), CallFailure> {
-        let unusable = |reason: &str| {
-            FailureKind::Invalid.because(format!(
-                "the schema of tool `{}` cannot be used: {reason}",
-                self.name
-            ))
-        };
-        let mut cost = Cost {
-            root: &self.input_schema,
-            steps: 0,
-        };
-        cost.add(&self.input_schema, arguments, 0)
-            .map_err(unusable)?;
-        let patterns = PatternOptions::fancy_regex()
-            .backtrack_limit(BACKTRACKS_MAX)
-            .size_limit(1 << 20);
-        let validator = jsonschema::options()
-            .offline()
-            .with_pattern_options(patterns)
-            .build(&self.input_schema);
-        let validator = validator.map_err(|error| unusable(&error.to_string()))?;
+        let validator = self.validator(arguments).map_err(|reason| {
+            FailureKind::Invalid.because(format!("the schema of tool `{}` cannot be used: {reason}", self.name))
+        })?;
         validator.validate(arguments).map_err(|error| {
             let place = error.instance_path().to_string();
             let place = if place.is_empty() {
@@ -67,6 +67,13 @@ impl Description {
             ))
         })
     }
+}
+
+/// Formats are not checked: the validators of servers disagree about them.
+fn compiled(schema: &Value) -> Result<Validator, String> {
+    let patterns = PatternOptions::fancy_regex().backtrack_limit(BACKTRACKS_MAX).size_limit(1 << 20);
+    let options = jsonschema::options().offline().with_draft(Draft::Draft202012).should_validate_formats(false);
+    options.with_pattern_options(patterns).build(schema).map_err(|error| error.to_string())
 }
 
 /// An upper bound of the work of a validation. A few references can make it exponential, and the validator cannot be interrupted.
@@ -110,11 +117,7 @@ impl<'a> Cost<'a> {
             self.steps += 1;
             match keyword.as_str() {
                 "$ref" => {
-                    let pointer = inner
-                        .as_str()
-                        .and_then(|text| text.strip_prefix('#'))
-                        .filter(|text| !text.contains('%'));
-                    let target = pointer.and_then(|pointer| self.root.pointer(pointer));
+                    let target = inner.as_str().and_then(|text| schema::target(self.root, text));
                     self.add(
                         target.ok_or("a `$ref` is not a pointer into the schema")?,
                         value,
@@ -211,6 +214,7 @@ mod tests {
             json!({ "$ref": "#" }),
             json!({ "$ref": "#/$defs/0", "$defs": levels }),
         ] {
+            assert!(tool(schema.clone()).defect().unwrap().contains("too long"));
             assert!(refusal(schema, &json!({})).contains("too long"));
         }
     }
@@ -218,9 +222,39 @@ mod tests {
     #[test]
     fn schema_cannot_make_the_node_read_a_file_or_url() {
         for reference in ["file:///etc/passwd", "http://127.0.0.1:1/schema"] {
-            assert!(refusal(json!({ "$ref": reference }), &json!({})).contains("not a pointer"));
-            let unreached = json!({ "properties": { "a": { "$ref": reference } } });
-            assert!(refusal(unreached, &json!({})).contains("cannot be used"));
+            let hidden = json!({ "$ref": "#/other/a", "other": { "a": { "$ref": reference } } });
+            assert!(refusal(hidden, &json!({})).contains("not a pointer"));
+            let left_out = tool(json!({ "properties": { "a": { "$ref": reference } } }));
+            assert_eq!(left_out.validate(&json!({ "a": 1 })), Ok(()));
+        }
+    }
+
+    #[test]
+    fn flawed_schemas_accept_what_their_servers_accept_and_still_check_the_rest() {
+        let outside = |name: &str| json!({ "$ref": format!("{name}.json") });
+        for (flawed, accepted, refused) in [
+            (json!({ "minimum": 0, "exclusiveMinimum": true }), json!(1), Some(json!(0))),
+            (json!({ "items": [{ "type": "number" }], "additionalItems": false }), json!([1]), Some(json!([1, 2]))),
+            (json!({ "type": "string", "required": true, "enum": null, "description": null }), json!(""), Some(json!(1))),
+            (json!({ "type": "string", "pattern": "^[\\w-.]+(?P<" }), json!("a.b"), Some(json!(1))),
+            (json!({ "type": "string", "nullable": true, "maxLength": "5" }), json!(null), Some(json!(1))),
+            (json!({ "type": "string", "format": "date-time" }), json!("2026-12-30T10:00"), Some(json!(1))),
+            (json!({ "$ref": "#/definitions/List<int>" }), json!([]), Some(json!(1))),
+            (json!({ "$ref": "#/definitions/List%3Cint%3E" }), json!([]), Some(json!(1))),
+            (json!({ "type": "any", "properties": [], "$ref": "#/$defs/gone" }), json!(1), None),
+            (json!({ "oneOf": [outside("a"), outside("b")], "not": outside("c") }), json!(1), None),
+            (json!("string"), json!(""), None),
+        ] {
+            let tool = tool(json!({
+                "$schema": "http://json-schema.org/draft-07/schema#",
+                "properties": { "a": flawed, "city": { "type": "string" } },
+                "required": null,
+                "definitions": { "List<int>": { "type": "array" } },
+            }));
+            assert_eq!((tool.defect(), tool.validate(&json!({ "a": accepted }))), (None, Ok(())), "{flawed}");
+            for wrong in refused.map(|value| json!({ "a": value })).into_iter().chain([json!({ "city": 1 })]) {
+                assert!(tool.validate(&wrong).unwrap_err().reason.contains("do not match"), "{flawed}");
+            }
         }
     }
 

@@ -1,8 +1,9 @@
 //! The transport Streamable HTTP through the client of a tenant, so that its addresses are checked and its responses bounded and
-//! masked. It follows no redirect.
+//! masked. It follows redirects only on the same host.
 
 use std::{collections::HashMap, sync::Arc};
 
+use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::BoxStream};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use rmcp::{
@@ -26,6 +27,7 @@ const SESSION: &str = "mcp-session-id";
 const EVENTS: &str = "text/event-stream";
 /// What a resumed stream counts for, so that a server cannot make the node reconnect for ever.
 const RESUMPTION_BYTES: usize = MESSAGE_BYTES_MAX / 32;
+const REDIRECTS_MAX: usize = 3;
 
 type Failure = StreamableHttpError<CallFailure>;
 type Headers = HashMap<HeaderName, HeaderValue>;
@@ -35,7 +37,8 @@ type Events = BoxStream<'static, Result<Sse, sse_stream::Error>>;
 pub(super) struct Transport {
     pub(super) client: Client,
     pub(super) to: Destination,
-    pub(super) authorization: Option<HeaderValue>,
+    /// The operator's, with the secret.
+    pub(super) headers: HeaderMap,
     pub(super) masker: Masker,
     pub(super) allowance: Arc<Allowance>,
 }
@@ -59,25 +62,49 @@ impl Transport {
                 HeaderValue::from_static("application/json"),
             );
         }
-        headers.extend(
-            self.authorization
-                .clone()
-                .map(|value| (header::AUTHORIZATION, value)),
-        );
+        headers.extend(self.headers.clone());
         headers.extend(
             session.and_then(|id| Some((HeaderName::from_static(SESSION), id.parse().ok()?))),
         );
-        let request = Request {
-            method,
-            to: &self.to,
-            headers,
-            body: body.into(),
-            masker: self.masker.clone(),
-            bytes_max: MESSAGE_BYTES_MAX,
-            traffic: Arc::default(),
-        };
-        self.client.send(request).await.map_err(Failure::Client)
+        let (mut to, body) = (self.to.clone(), Bytes::from(body));
+        for _ in 0..=REDIRECTS_MAX {
+            let request = Request {
+                method: method.clone(),
+                to: &to,
+                headers: headers.clone(),
+                body: body.clone(),
+                masker: self.masker.clone(),
+                bytes_max: MESSAGE_BYTES_MAX,
+                traffic: Arc::default(),
+            };
+            let response = self.client.send(request).await.map_err(Failure::Client)?;
+            let is_redirect = [301, 302, 307, 308].contains(&response.status.as_u16());
+            match response.header("location").filter(|_| is_redirect) {
+                Some(location) => to = redirected(&to, location).map_err(Failure::Client)?,
+                None => return Ok(response),
+            }
+        }
+        let reason = format!("the tool's server redirects more than {REDIRECTS_MAX} times");
+        Err(Failure::Client(FailureKind::Failed.because(reason)))
     }
+}
+
+/// SECURITY: the origin stays, because policies have permitted it and the secret is bound to it.
+fn redirected(from: &Destination, location: &str) -> Result<Destination, CallFailure> {
+    let named = Destination::of(from.url.join(location))?;
+    // A server behind a proxy that ends TLS names itself with `http`.
+    let is_behind_proxy = from.url.scheme() == "https" && named.url.host() == from.url.host() && named.url.port() == from.url.port();
+    if named.origin != from.origin && !is_behind_proxy {
+        return Err(FailureKind::Failed.because(format!(
+            "the tool's server redirects to another server: add `{}{}` if you trust it",
+            named.origin,
+            named.url.path()
+        )));
+    }
+    let mut to = from.clone();
+    to.url.set_path(named.url.path());
+    to.url.set_query(named.url.query());
+    Ok(to)
 }
 
 fn events(response: Response) -> Events {
@@ -88,8 +115,9 @@ fn refusal(status: StatusCode, body: &[u8]) -> CallFailure {
     let (kind, advice) = match status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => (
             FailureKind::Denied,
-            "; it needs a valid secret as its bearer token",
+            "; it needs a valid secret, as its bearer token or in the header of `--secret-header`",
         ),
+        StatusCode::METHOD_NOT_ALLOWED => (FailureKind::Failed, "; the node needs Streamable HTTP, usually at `/mcp`, not the earlier transport at `/sse`"),
         StatusCode::TOO_MANY_REQUESTS => (FailureKind::Busy, ""),
         _ if status.is_redirection() || status.is_success() => (
             FailureKind::Failed,
@@ -207,5 +235,21 @@ impl StreamableHttpClient for Transport {
             return Err(Failure::ServerDoesNotSupportSse);
         }
         Ok(events(response))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirects_keep_the_origin() {
+        let from = Destination::parse("https://mcp.example.com/mcp").unwrap();
+        for location in ["/mcp/", "https://mcp.example.com/mcp/", "http://mcp.example.com/mcp/"] {
+            assert_eq!(redirected(&from, location).unwrap().url.as_str(), "https://mcp.example.com/mcp/");
+        }
+        for location in ["//other.example.com/mcp", "https://mcp.example.com:8443/mcp"] {
+            assert!(redirected(&from, location).unwrap_err().reason.contains("another server"));
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `session` | lists and calls the tools of one server |
 //! | `description` | a tool, its digest, and the validation of its arguments (pure) |
+//! | `listing`, `schema` | the tools of a list, and the repair of their schemas (pure) |
 //! | `http` | Streamable HTTP through the tenant's client |
 //! | `command`, `confine` | a server as a child process, and its confinement |
 //!
@@ -13,9 +14,12 @@ mod command;
 mod confine;
 mod description;
 mod http;
+mod listing;
+pub(crate) mod schema;
 mod session;
 
 pub use command::{Command, Launcher};
 pub use confine::run_confined;
 pub use description::Description;
+pub use listing::ToolList;
 pub use session::{Endpoint, Session, ToolRequest};

@@ -14,7 +14,6 @@ use rmcp::{
     model::{
         CallToolRequestParams, CallToolResponse, ClientCapabilities, ClientConfig, ClientRequest,
         ErrorCode, Implementation, ListToolsRequest, PaginatedRequestParams, ProtocolVersion,
-        ServerResult,
     },
     service::{
         ClientInitializeError, ClientLifecycleMode, RunningService,
@@ -34,11 +33,12 @@ use super::{
     command::{Command, LastErrors, Launcher, Supervision},
     description::Description,
     http::Transport,
+    listing::ToolList,
 };
 use crate::{
     client::{Client, Destination, Traffic, too_large},
     failure::{CallFailure, FailureKind},
-    inject::credential_header,
+    headers::ServerHeaders,
     mask::{Masker, SecretValue},
 };
 
@@ -46,19 +46,15 @@ use crate::{
 pub(super) const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// The member of `_meta` with the idempotency key of a call.
 pub(super) const IDEMPOTENCY_META: &str = "caxton/idempotency-key";
-/// Tools of one server, pages of their list, and bytes of one description with its schema.
-const TOOLS_MAX: usize = 256;
+/// Pages of one list of tools.
 const PAGES_MAX: usize = 64;
-const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
-/// The longest name of a tool: with that of its server it must fit into a right.
-const NAME_BYTES_MAX: usize = 63;
 /// Requests to one server at a time.
 const REQUESTS_MAX: usize = 1_024;
 
 /// The way to a server.
 #[derive(Clone, Debug)]
 pub enum Endpoint {
-    Url(Destination),
+    Url(Destination, ServerHeaders),
     Command(Launcher, Command),
 }
 
@@ -184,13 +180,11 @@ impl Session {
             Implementation::new("caxton", env!("CARGO_PKG_VERSION")),
         );
         let service = match endpoint {
-            Endpoint::Url(to) => {
+            Endpoint::Url(to, headers) => {
                 let transport = Transport {
                     client: client.clone(),
                     to: to.clone(),
-                    authorization: secret
-                        .map(|secret| credential_header("Bearer ", secret))
-                        .transpose()?,
+                    headers: headers.with(secret, (http::header::AUTHORIZATION, "Bearer "))?,
                     masker: masker.clone(),
                     allowance: Arc::clone(&allowance),
                 };
@@ -274,63 +268,30 @@ impl Session {
         explained(failure, &self.errors, &self.masker)
     }
 
-    /// The tools of the server as it describes them now, by name. Those whose names no right could contain are left out.
+    /// The tools of the server as it describes them now.
     ///
     /// # Errors
-    /// The server fails, or has too many or too large descriptions.
-    pub fn list(&self) -> BoxFuture<'_, Result<Vec<Description>, CallFailure>> {
+    /// The server fails, or its list does not end.
+    pub fn list(&self) -> BoxFuture<'_, Result<ToolList, CallFailure>> {
         Box::pin(async move {
-            let (mut tools, mut cursor) = (Vec::new(), None);
-            let excess = |what: String| {
-                FailureKind::TooLarge.because(format!("the tool's server lists {what}"))
-            };
+            let (mut list, mut cursor) = (ToolList::default(), None::<String>);
             for _ in 0..PAGES_MAX {
                 self.allowance.refill();
-                // Not `list_tools`, which has a cache that the server controls.
-                let request = ListToolsRequest::with_param(
-                    PaginatedRequestParams::default().with_cursor(cursor),
-                );
-                let page = match self
-                    .service
-                    .send_request(ClientRequest::ListToolsRequest(request))
-                    .await
-                {
-                    Ok(ServerResult::ListToolsResult(page)) => page,
-                    Ok(_) => return Err(self.failure(&ServiceError::UnexpectedResponse)),
-                    Err(error) => return Err(self.failure(&error)),
+                // Not `list_tools`, which has a cache that the server controls, and refuses a page for one malformed tool.
+                let request = ListToolsRequest::with_param(PaginatedRequestParams::default().with_cursor(cursor.clone()));
+                let page = self.service.send_request(ClientRequest::ListToolsRequest(request)).await;
+                let mut page = json!(page.map_err(|error| self.failure(&error))?);
+                let Some(Value::Array(tools)) = page.get_mut("tools").map(Value::take) else {
+                    return Err(self.failure(&ServiceError::UnexpectedResponse));
                 };
-                for tool in page.tools {
-                    let mut input_schema = Value::Object(Arc::unwrap_or_clone(tool.input_schema));
-                    self.masker.json(&mut input_schema);
-                    let description = self.masker.text(&tool.description.unwrap_or_default());
-                    if description.len() + input_schema.to_string().len() > DESCRIPTION_BYTES_MAX {
-                        return Err(excess(format!(
-                            "a description of more than {DESCRIPTION_BYTES_MAX} bytes"
-                        )));
-                    }
-                    tools.push(Description {
-                        name: self.masker.text(&tool.name),
-                        description,
-                        input_schema,
-                    });
-                }
-                if tools.len() > TOOLS_MAX {
-                    return Err(excess(format!("more than {TOOLS_MAX} tools")));
-                }
-                cursor = page.next_cursor;
-                if cursor.is_none() {
-                    let is_plain =
-                        |byte: u8| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte);
-                    tools.retain(|tool| {
-                        (1..=NAME_BYTES_MAX).contains(&tool.name.len())
-                            && tool.name.bytes().all(is_plain)
-                    });
-                    tools.sort_by(|one, other| one.name.cmp(&other.name));
-                    tools.dedup_by(|one, other| one.name == other.name);
-                    return Ok(tools);
+                tools.into_iter().for_each(|tool| list.add(tool, &self.masker));
+                let next = page.get("nextCursor").and_then(Value::as_str);
+                match next.filter(|next| !next.is_empty() && Some(*next) != cursor.as_deref()) {
+                    Some(next) => cursor = Some(next.to_owned()),
+                    None => return Ok(list),
                 }
             }
-            Err(excess(format!("more than {PAGES_MAX} pages")))
+            Err(FailureKind::TooLarge.because(format!("the tool's server lists more than {PAGES_MAX} pages")))
         })
     }
 

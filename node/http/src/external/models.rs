@@ -1,6 +1,6 @@
 //! Language models: add, change, list and delete, with what was used of them today.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use axum::{Json, extract::State, http::StatusCode};
 use caxton_api::{
@@ -9,10 +9,11 @@ use caxton_api::{
 };
 use caxton_capabilities::{Address, ExternalKind, Name, PolicyAction};
 use caxton_control::access::document::{Access, Budget, ModelRow, Provider};
-use caxton_egress::FailureKind;
+use caxton_egress::{FailureKind, models::check_fields};
+use serde_json::{Map, Value};
 
 use super::rows::{
-    RowPath, RowsQuery, check_bound, delete, found, list, of_server, permit_write, resource,
+    RowPath, RowsQuery, SETTING_BYTES_MAX, request_headers, check_bound, delete, found, list, of_server, permit_write, resource,
     secret_words, server, usable_secret,
 };
 use crate::{
@@ -34,10 +35,21 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 const fn default_url(provider: Provider) -> &'static str {
     match provider {
-        Provider::Openai => "https://api.openai.com/v1",
+        Provider::Openai | Provider::OpenaiResponses => "https://api.openai.com/v1",
         Provider::Anthropic => "https://api.anthropic.com",
         Provider::Ollama => "http://127.0.0.1:11434",
     }
+}
+
+/// The fields as a row has them.
+fn fields(given: BTreeMap<String, Value>) -> Answer<String> {
+    let fields = Map::from_iter(given);
+    check_fields(&fields).map_err(|failure| Failure::invalid(failure.reason))?;
+    let text = if fields.is_empty() { String::new() } else { Value::Object(fields).to_string() };
+    if text.len() > SETTING_BYTES_MAX {
+        return Err(Failure::invalid(format!("fields: at most {SETTING_BYTES_MAX} bytes are permitted")));
+    }
+    Ok(text)
 }
 
 fn shape(node: &App, name: &Address, row: &ModelRow) -> Model {
@@ -49,6 +61,9 @@ fn shape(node: &App, name: &Address, row: &ModelRow) -> Model {
         url: row.url.clone(),
         model: row.model.clone(),
         secret: row.secret.as_ref().map(ToString::to_string),
+        headers: row.headers.plain.clone(),
+        secret_header: row.headers.of_secret.clone(),
+        fields: row.parsed_fields().into_iter().collect(),
         max_tokens: row.tokens_max,
         tenant_budget: budget(row.tenant_budget),
         agent_budget: budget(row.agent_budget),
@@ -133,7 +148,7 @@ pub(crate) async fn set_model(
         .transpose()?
         .or(before.map(|row| row.provider));
     let provider = provider.ok_or_else(|| {
-        Failure::invalid("a new model needs a provider: openai, anthropic or ollama")
+        Failure::invalid("a new model needs a provider: openai, openai-responses, anthropic or ollama")
     })?;
     // SECURITY: the prompts for a local server must not leave for the new provider's own.
     if new.url.is_none() && before.is_some_and(|row| row.provider != provider) {
@@ -158,10 +173,11 @@ pub(crate) async fn set_model(
         Some("") => None,
         Some(text) => Some(name("secret", text)?),
     };
+    let headers = request_headers(new.headers, new.secret_header, before.map(|row| &row.headers))?;
     if let Some(secret) = &secret {
         let (name, row) =
             usable_secret(&plane, &caller, &access, (&address.tenant, secret)).await?;
-        check_bound((&name, row), to.origin(), provider.key_header())?;
+        check_bound((&name, row), to.origin(), headers.secret_header(provider.key_header()))?;
     }
     let budget = |new: Option<ModelBudget>, before: Option<Budget>| {
         new.map(|ModelBudget { calls, tokens }| Budget { calls, tokens })
@@ -176,6 +192,8 @@ pub(crate) async fn set_model(
             .or(before.map(|row| row.model.clone()))
             .unwrap_or_else(|| address.agent.to_string()),
         secret,
+        headers,
+        fields: new.fields.map(fields).transpose()?.or(before.map(|row| row.fields.clone())).unwrap_or_default(),
         tokens_max: new
             .max_tokens
             .or(before.map(|row| row.tokens_max))

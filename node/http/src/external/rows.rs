@@ -12,8 +12,8 @@ use caxton_audit::EventType;
 use caxton_capabilities::{
     Address, ExternalKind, Name, PolicyAction, ResourceId, TenantId, WebOrigin,
 };
-use caxton_control::access::document::{Access, ChangeError, SecretRow};
-use caxton_egress::{CallFailure, Destination, FailureKind};
+use caxton_control::access::document::{Access, ChangeError, RequestHeaders, SecretRow};
+use caxton_egress::{CallFailure, Destination, FailureKind, names_credential};
 use serde::Deserialize;
 
 use crate::{
@@ -27,6 +27,8 @@ use crate::{
 
 /// The longest URL of a model or a server of tools.
 const URL_BYTES_MAX: usize = 1_024;
+/// Bytes of the headers of a model or a server of tools, and of the fields of a model.
+pub(super) const SETTING_BYTES_MAX: usize = 8_192;
 
 /// The tenant and the name in a path.
 #[derive(Debug)]
@@ -190,12 +192,7 @@ pub(super) async fn server(
         )));
     }
     let to = Destination::parse(url.trim()).map_err(|failure| Failure::invalid(failure.reason))?;
-    let is_credential = |name: &str| {
-        ["key", "token", "secret", "password"]
-            .iter()
-            .any(|word| name.to_ascii_lowercase().ends_with(word))
-    };
-    if to.url().query_pairs().any(|(name, _)| is_credential(&name)) {
+    if to.url().query_pairs().any(|(name, _)| names_credential(&name)) {
         return Err(Failure::invalid(
             "the query of the URL has a credential, which all who may list it could read",
         )
@@ -208,6 +205,23 @@ pub(super) async fn server(
     );
     plane.permit(caller, PolicyAction::Fetch, origin).await?;
     Ok(to)
+}
+
+/// The headers of a model or a server of tools. What is not given stays as it was.
+pub(super) fn request_headers(plain: Option<BTreeMap<String, String>>, of_secret: Option<String>, before: Option<&RequestHeaders>) -> Answer<RequestHeaders> {
+    let mut headers = before.cloned().unwrap_or_default();
+    let lower = |name: &str| name.trim().to_ascii_lowercase();
+    if let Some(plain) = plain {
+        headers.plain = plain.iter().map(|(name, value)| (lower(name), value.trim().to_owned())).collect();
+    }
+    if let Some(name) = of_secret {
+        headers.of_secret = Some(lower(&name)).filter(|name| !name.is_empty());
+    }
+    if serde_json::to_vec(&headers).map_or(0, |json| json.len()) > SETTING_BYTES_MAX {
+        return Err(Failure::invalid(format!("headers: at most {SETTING_BYTES_MAX} bytes are permitted")));
+    }
+    headers.parsed().map_err(|failure| Failure::invalid(failure.reason))?;
+    Ok(headers)
 }
 
 /// Refuses a secret that must not be sent to a server.

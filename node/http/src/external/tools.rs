@@ -12,12 +12,12 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Digest, ExternalKind, Name, PolicyAction};
-use caxton_control::access::document::{Access, ChangeError, ToolRow, ToolServer};
+use caxton_control::access::document::{Access, ChangeError, RequestHeaders, ToolRow, ToolServer};
 use caxton_egress::{CallFailure, Destination, FailureKind};
 use caxton_runtime::external::Listing;
 
 use super::rows::{
-    RowPath, RowsQuery, check_bound, delete, found, list, of_server, permit_write, resource,
+    RowPath, RowsQuery, request_headers, check_bound, delete, found, list, of_server, permit_write, resource,
     secret_words, server, usable_secret,
 };
 use crate::{
@@ -64,6 +64,7 @@ fn shape(name: &Address, row: &ToolRow, listing: Option<&Listing>) -> Shown {
             Tool {
                 name: name.clone(),
                 state: state.to_owned(),
+                problem: None,
                 description: None,
                 input_schema: None,
             },
@@ -81,10 +82,15 @@ fn shape(name: &Address, row: &ToolRow, listing: Option<&Listing>) -> Shown {
         let shown = Tool {
             name: tool.name.clone(),
             state: state.to_owned(),
+            problem: None,
             description: Some(tool.description.clone()),
             input_schema: Some(tool.input_schema.to_string()),
         };
         tools.insert(tool.name.clone(), shown);
+    }
+    for (name, reason) in listing.iter().flat_map(|listing| listing.unusable.iter()) {
+        let (name, tool) = unlisted(name);
+        tools.insert(name, Tool { state: "unusable".to_owned(), problem: Some(reason.clone()), ..tool });
     }
     let (url, command) = match &row.server {
         ToolServer::Url(url) => (Some(url.clone()), None),
@@ -95,6 +101,8 @@ fn shape(name: &Address, row: &ToolRow, listing: Option<&Listing>) -> Shown {
         url,
         command,
         secret: row.secret.as_ref().map(ToString::to_string),
+        headers: row.headers.plain.clone(),
+        secret_header: row.headers.of_secret.clone(),
         tools: tools.into_values().collect(),
         revision: listing.map(Listing::revision),
         digest: listing.map(digest),
@@ -127,7 +135,7 @@ async fn inspect(
         )
         .await;
     }
-    Box::pin(node.external.inspect(&name.tenant, &row.server, secret)).await
+    Box::pin(node.external.inspect(&name.tenant, row, secret)).await
 }
 
 /// Lists the servers of tools that the caller may see, with their approved tools. No server is asked.
@@ -201,8 +209,13 @@ async fn parsed(
     caller: &Caller,
     address: &Address,
     new: NewToolServer,
-) -> Answer<(ToolServer, Option<Name>)> {
+) -> Answer<(ToolServer, Option<Name>, RequestHeaders)> {
     let access = plane.access();
+    let before = access.tools.get(address).filter(|_| new.url.is_some());
+    let headers = request_headers(new.headers, new.secret_header, before.map(|row| &row.headers))?;
+    if new.command.is_some() && headers != RequestHeaders::default() {
+        return Err(Failure::invalid("a command takes no headers"));
+    }
     let secret: Option<Name> = match new.secret.as_deref() {
         None => access.tools.get(address).and_then(|row| row.secret.clone()),
         Some("") => None,
@@ -218,7 +231,7 @@ async fn parsed(
         (Some(url), None) => {
             let to = server(plane, caller, &address.tenant, &url).await?;
             usable.iter().try_for_each(|(name, row)| {
-                check_bound((name, row), to.origin(), "authorization")
+                check_bound((name, row), to.origin(), headers.secret_header("authorization"))
             })?;
             ToolServer::Url(to.url().to_string())
         }
@@ -240,7 +253,7 @@ async fn parsed(
         }
         _ => return Err(Failure::invalid("give either `url` or `command`")),
     };
-    Ok((server, secret))
+    Ok((server, secret, headers))
 }
 
 /// Adds a server of tools, and approves the descriptions that it has now.
@@ -262,10 +275,11 @@ pub(crate) async fn set_tool(
     let access = plane.access();
     let before = access.tools.get(&name);
     let (node, event) = permit_write(&plane, &caller, (KIND, &name), before.is_some()).await?;
-    let (server, secret) = parsed(&plane, &caller, &name, new).await?;
+    let (server, secret, headers) = parsed(&plane, &caller, &name, new).await?;
     let mut row = ToolRow {
         server,
         secret,
+        headers,
         approved: BTreeMap::new(),
         changed: change_record(&node, None)?,
     };

@@ -35,7 +35,7 @@ const STREAMS_MAX: usize = 32;
 /// How long a request waits while too many others wait for the member.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest call. Requests end earlier by their own timeout, and a call ends with its connection.
-const CALL_TIMEOUT: Duration = Duration::from_secs(1_800);
+const CALL_TIMEOUT: Duration = Duration::from_mins(90);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a part of a request's body may take. Then a shorter one is sent, and the other node applies its timeouts.
 const PART_TIMEOUT: Duration = Duration::from_secs(2);

@@ -46,6 +46,11 @@ impl HandlerContext {
         self.app.identity.roots().pem
     }
 
+    /// An error for an authenticated caller, with what the node knows of its cause.
+    pub(crate) fn explained(&self, failure: crate::problem::Failure) -> crate::problem::Failure {
+        crate::obstacles::explained(failure, self.app.cluster.as_ref())
+    }
+
     /// The configuration.
     pub(crate) fn config(&self) -> &Config {
         &self.app.config

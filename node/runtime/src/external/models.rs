@@ -67,12 +67,13 @@ impl Call<'_> {
     ) -> Result<Model, CallFailure> {
         let base = Destination::parse(&row.url)?;
         let (user, server) = (format!("model `{}`", name.agent), base.origin().to_string());
-        let is_bound = |binding: &Binding| binding.allows(base.origin(), row.provider.key_header());
+        let is_bound = |binding: &Binding| binding.allows(base.origin(), row.headers.secret_header(row.provider.key_header()));
         let (key, masker) = self
             .credential(in_force, row.secret.as_ref(), (&user, &server), is_bound)
             .await?;
         let provider = match row.provider {
             Provider::Openai => models::Provider::OpenAi,
+            Provider::OpenaiResponses => models::Provider::OpenAiResponses,
             Provider::Anthropic => models::Provider::Anthropic,
             Provider::Ollama => models::Provider::Ollama,
         };
@@ -82,6 +83,8 @@ impl Call<'_> {
             name: row.model.clone(),
             key,
             masker,
+            headers: row.headers.parsed()?,
+            fields: row.parsed_fields(),
         })
     }
 
@@ -133,12 +136,21 @@ impl Call<'_> {
                 return Err(failure);
             }
         };
-        while let Some(text) = generation.next().await? {
-            if is_streamed {
-                self.emit(ExternalEvent::Text(text)).await;
+        loop {
+            match generation.next().await {
+                Ok(Some(text)) if is_streamed => self.emit(ExternalEvent::Text(text)).await,
+                Ok(Some(_)) => {}
+                Ok(None) => break,
+                Err(failure) => {
+                    // A refusal inside a stream is as free as one in its status.
+                    if matches!(failure.kind, FailureKind::Busy | FailureKind::Quota) {
+                        reservation.settle(None);
+                    }
+                    return Err(failure);
+                }
             }
         }
-        let completion = generation.finish();
+        let completion = generation.finish()?;
         let written = completion.text.len()
             + completion
                 .tool_calls

@@ -17,7 +17,7 @@ use caxton_control::{
     environment::Environment,
     replicated::ControlState,
     secrets::{SecretKeys, forbid_core_dumps},
-    tls_client::{ConnectorError, certificates},
+    tls_client::network_settings,
     usage::Usage,
 };
 use caxton_egress::{
@@ -40,8 +40,8 @@ const FILES_MAX: u64 = 1 << 20;
 pub enum OpenExternalError {
     #[error(transparent)]
     Keys(#[from] caxton_control::secrets::OpenKeysError),
-    #[error("`egress.ca_file`: {0}")]
-    Roots(#[from] ConnectorError),
+    #[error("{0}")]
+    Network(String),
     #[error("`tools.commands.{name}` could read or write `{}`, which contains the node's data or keys", .path.display())]
     Exposed { name: Name, path: PathBuf },
 }
@@ -74,15 +74,9 @@ impl ExternalParts {
         });
         let network = NetworkSettings {
             allowed: allowed.collect(),
-            name_servers: egress.name_servers.clone(),
-            roots: egress
-                .ca_file
-                .as_deref()
-                .map(certificates)
-                .transpose()?
-                .unwrap_or_default(),
             connections_max,
             tenant_connections_max: (2 * egress.tenant_calls_max).min(connections_max.div_ceil(2)),
+            ..network_settings(config).map_err(OpenExternalError::Network)?
         };
         Ok(Self {
             keys: SecretKeys::open(config, data)?,
@@ -101,6 +95,7 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
         &config.encryption.previous_key_file,
         &config.security.ca_passphrase_file,
         &config.mesh.token_file,
+        &config.egress.proxy_credentials_file,
         &config.oidc.client_secret_file,
         &config.alerts.webhook_secret_file,
         &config.node.certificate.as_ref().map(|tls| tls.key.clone()),

@@ -1,13 +1,13 @@
 //! Sessions with servers of tools: one for each server of each tenant, opened by its first call and ended when it is unused.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use caxton_capabilities::{Address, Name, TenantId};
-use caxton_control::access::document::{Access, Binding, SecretRow, ToolRow, ToolServer};
+use caxton_control::access::document::{Access, Binding, RequestHeaders, SecretRow, ToolRow, ToolServer};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
     tools::{Command, Description, Endpoint, Session},
@@ -30,6 +30,8 @@ pub struct Listing {
     pub(super) session: Arc<Session>,
     /// Each with its digest, by name.
     pub tools: Arc<[(Arc<Description>, String)]>,
+    /// The tools that cannot be called, with the reason.
+    pub unusable: Arc<BTreeMap<String, String>>,
 }
 
 impl Listing {
@@ -39,16 +41,26 @@ impl Listing {
     }
 
     async fn of(session: Arc<Session>) -> Result<Self, CallFailure> {
-        let tools = timeout(LIST_TIMEOUT, session.list())
+        let list = timeout(LIST_TIMEOUT, session.list())
             .await
             .map_err(|_late| late(LIST_TIMEOUT))??;
-        let tools = tools.into_iter().map(|tool| (tool.digest(), tool));
+        let tools = list.tools.into_values().map(|tool| (tool.digest(), tool));
         Ok(Self {
             tools: tools
                 .map(|(digest, tool)| (Arc::new(tool), digest))
                 .collect(),
+            unusable: Arc::new(list.left_out),
             session,
         })
+    }
+
+    /// Also counts the tools whose schemas refuse every call as unusable. It can take seconds of processor time.
+    fn without_defects(mut self) -> Self {
+        let defects = self.tools.iter().filter_map(|(tool, _)| Some((tool.name.clone(), tool.defect()?)));
+        Arc::make_mut(&mut self.unusable).extend(defects);
+        let usable = self.tools.iter().filter(|(tool, _)| !self.unusable.contains_key(&tool.name));
+        self.tools = usable.cloned().collect();
+        self
     }
 }
 
@@ -57,6 +69,7 @@ type Attempt = Option<(Instant, Result<Listing, CallFailure>)>;
 
 struct Slot {
     server: ToolServer,
+    headers: RequestHeaders,
     secret: Option<Arc<SecretValue>>,
     used: Instant,
     /// Locked while a call opens the session or lists its tools.
@@ -100,13 +113,13 @@ impl Sessions {
     fn slot(
         &self,
         name: &Address,
-        server: &ToolServer,
+        row: &ToolRow,
         secret: Option<&Arc<SecretValue>>,
     ) -> Arc<tokio::sync::Mutex<Attempt>> {
         let mut slots = self.slots();
         // After a rotation the next call has a new session; those in progress keep the old one.
         let is_same = |slot: &Slot| {
-            slot.server == *server
+            slot.server == row.server && slot.headers == row.headers
                 && slot.secret.as_ref().map(Arc::as_ptr) == secret.map(Arc::as_ptr)
         };
         let last = slots
@@ -115,7 +128,8 @@ impl Sessions {
             .map(|slot| slot.last)
             .unwrap_or_default();
         let slot = Slot {
-            server: server.clone(),
+            server: row.server.clone(),
+            headers: row.headers.clone(),
             secret: secret.cloned(),
             used: Instant::now(),
             last: Arc::clone(&last),
@@ -126,10 +140,10 @@ impl Sessions {
 }
 
 /// Whether a secret may be given to a server.
-pub(super) fn is_bound(binding: &Binding, server: &ToolServer) -> bool {
-    match server {
+pub(super) fn is_bound(binding: &Binding, row: &ToolRow) -> bool {
+    match &row.server {
         ToolServer::Url(url) => {
-            Destination::parse(url).is_ok_and(|to| binding.allows(to.origin(), "authorization"))
+            Destination::parse(url).is_ok_and(|to| binding.allows(to.origin(), row.headers.secret_header("authorization")))
         }
         ToolServer::Command(entry) => binding.commands.contains(entry),
     }
@@ -165,11 +179,11 @@ impl External {
     fn endpoint(
         &self,
         tenant: &TenantId,
-        server: &ToolServer,
+        row: &ToolRow,
         has_secret: bool,
     ) -> Result<Endpoint, CallFailure> {
-        let entry = match server {
-            ToolServer::Url(url) => return Destination::parse(url).map(Endpoint::Url),
+        let entry = match &row.server {
+            ToolServer::Url(url) => return Ok(Endpoint::Url(Destination::parse(url)?, row.headers.parsed()?)),
             ToolServer::Command(entry) => entry,
         };
         let command = self.commands.get(entry).filter(|command| command.tenants.contains(tenant)).ok_or_else(|| {
@@ -195,13 +209,13 @@ impl External {
     async fn open(
         &self,
         tenant: &TenantId,
-        server: &ToolServer,
+        row: &ToolRow,
         secret: Option<&SecretValue>,
         masker: Masker,
     ) -> Result<Listing, CallFailure> {
         let (client, endpoint) = (
             self.client(tenant),
-            self.endpoint(tenant, server, secret.is_some())?,
+            self.endpoint(tenant, row, secret.is_some())?,
         );
         let opened = timeout(
             OPEN_TIMEOUT,
@@ -215,10 +229,10 @@ impl External {
     pub(super) async fn session(
         &self,
         name: &Address,
-        server: &ToolServer,
+        row: &ToolRow,
         (secret, masker): (Option<Arc<SecretValue>>, Masker),
     ) -> Result<Listing, CallFailure> {
-        let slot = self.sessions.slot(name, server, secret.as_ref());
+        let slot = self.sessions.slot(name, row, secret.as_ref());
         let mut last = slot.lock().await;
         match &*last {
             Some((at, Err(failure))) if at.elapsed() < FAILURE_FRESH_FOR => {
@@ -241,7 +255,7 @@ impl External {
         let result = match listed {
             Some(listing) => Ok(listing),
             None => {
-                self.open(&name.tenant, server, secret.as_deref(), masker)
+                self.open(&name.tenant, row, secret.as_deref(), masker)
                     .await
             }
         };
@@ -256,12 +270,12 @@ impl External {
     pub async fn inspect(
         &self,
         tenant: &TenantId,
-        server: &ToolServer,
+        row: &ToolRow,
         secret: Option<(&Address, &SecretRow)>,
     ) -> Result<Listing, CallFailure> {
         let (_places, mut masker, mut value) = (self.admit(tenant)?, Masker::default(), None);
-        if let Some((name, row)) = secret {
-            if !is_bound(&row.binding, server) {
+        if let Some((name, secret)) = secret {
+            if !is_bound(&secret.binding, row) {
                 return Err(FailureKind::Denied
                     .because(format!("secret `{name}` is not bound to this server")));
             }
@@ -272,11 +286,13 @@ impl External {
                 ))
             };
             value = Some(
-                self.value(name, row, &mut masker)
+                self.value(name, secret, &mut masker)
                     .await
                     .map_err(unavailable)?,
             );
         }
-        self.open(tenant, server, value.as_deref(), masker).await
+        let listing = self.open(tenant, row, value.as_deref(), masker).await?;
+        let checked = tokio::task::spawn_blocking(|| listing.without_defects()).await;
+        checked.map_err(|_panic| FailureKind::Invalid.because("the schema of a tool cannot be used"))
     }
 }

@@ -1,6 +1,6 @@
 //! Programs list and call tools: only those that their rights cover, and only as an operator has approved their descriptions.
 
-use caxton_capabilities::{Action, Address, ExternalKind, PolicyAction};
+use caxton_capabilities::{Action, Address, ExternalKind, PolicyAction, hex::hex};
 use caxton_control::access::{
     document::{Binding, ToolRow, ToolServer, of_tenant},
     service::InForce,
@@ -30,12 +30,12 @@ impl Call<'_> {
             ToolServer::Command(entry) => format!("command {entry}"),
         };
         let (user, is_bound) = (format!("tool `{}`", name.agent), |binding: &Binding| {
-            is_bound(binding, &row.server)
+            is_bound(binding, row)
         });
         let credential = self
             .credential(in_force, row.secret.as_ref(), (&user, &server), is_bound)
             .await?;
-        self.service.session(name, &row.server, credential).await
+        self.service.session(name, row, credential).await
     }
 
     pub(super) async fn call_tool(
@@ -66,7 +66,10 @@ impl Call<'_> {
         let listing = self.listing(&in_force, &address, row).await?;
         let listed = listing.tools.iter().find(|(listed, _)| listed.name == tool);
         let (description, digest) = listed.ok_or_else(|| {
-            FailureKind::NotFound.because(format!("`{server}` has no tool `{tool}`"))
+            FailureKind::NotFound.because(match listing.unusable.get(tool) {
+                Some(reason) => format!("tool `{name}` cannot be called: {reason}"),
+                None => format!("`{server}` has no tool `{tool}`"),
+            })
         })?;
         if row.approved.get(tool) != Some(digest) {
             let reason = format!(
@@ -75,11 +78,7 @@ impl Call<'_> {
             return Err(self.deny(request, &reason, ""));
         }
         let key = self.idempotency_key();
-        let span: String = key
-            .chars()
-            .filter(char::is_ascii_hexdigit)
-            .take(16)
-            .collect();
+        let span = hex(&self.caller.handled.id.span_id(0));
         let request = ToolRequest {
             tool: description,
             arguments,

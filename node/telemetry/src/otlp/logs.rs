@@ -14,7 +14,6 @@ use tracing::{Event, Subscriber, field::Field};
 use tracing_subscriber::{Layer, layer::Context};
 
 use super::{
-    spans::span_id,
     wire::{Message, Value::Text},
 };
 
@@ -96,7 +95,7 @@ pub(super) fn of_agent(agent: &str, line: &LogLine) -> Message {
         );
     if let (Some(trace), Some(Ok(message))) = (&line.trace, line.message.as_deref().map(str::parse))
     {
-        in_trace(&mut record, trace).bytes(10, span_id(message, 0));
+        in_trace(&mut record, trace).bytes(10, message.span_id(0));
     }
     record
 }

@@ -40,13 +40,22 @@ impl Signal {
     }
 }
 
+/// The files for TLS with a collector.
+#[derive(Debug)]
+pub struct TlsFiles {
+    /// A CA besides the usual ones.
+    pub ca: Option<PathBuf>,
+    /// The node's certificate, and its key.
+    pub identity: Option<(PathBuf, PathBuf)>,
+}
+
 /// Where and how one signal is exported.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) signal: Signal,
     pub(super) to: Destination,
     pub(super) headers: HeaderMap,
-    pub(super) certificate: Option<PathBuf>,
+    pub(super) tls: TlsFiles,
     pub(super) is_compressed: bool,
     pub(super) timeout: Duration,
     pub(super) interval: Duration,
@@ -139,12 +148,21 @@ impl Settings {
             )
         })?;
         let headers = headers(either("HEADERS").unwrap_or_default());
+        let identity = match (either("CLIENT_CERTIFICATE"), either("CLIENT_KEY")) {
+            (None, None) => None,
+            _ if to.url().scheme() != "https" => {
+                self.warnings.push(format!("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE is ignored for {word}: the endpoint has no TLS"));
+                None
+            }
+            (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
+            _ => return Err("set OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY together".to_owned()),
+        };
         let (interval, interval_ms) = signal.interval();
         Ok(Some(Target {
             signal,
             to,
             headers: headers.ok_or("OTEL_EXPORTER_OTLP_HEADERS: expected NAME=VALUE,…")?,
-            certificate: either("CERTIFICATE").map(PathBuf::from),
+            tls: TlsFiles { ca: either("CERTIFICATE").map(PathBuf::from), identity },
             is_compressed: either("COMPRESSION")
                 .is_some_and(|word| word.eq_ignore_ascii_case("gzip")),
             timeout: self.duration("OTEL_EXPORTER_OTLP_TIMEOUT", either("TIMEOUT"), 10_000),

@@ -7,7 +7,6 @@ use std::{collections::HashMap, time::Duration};
 
 use caxton_actors::envelope::{ExternalHop, Hop, Step};
 use caxton_capabilities::{MessageId, Principal, TraceId};
-use sha2::{Digest as _, Sha256};
 
 use super::wire::{
     Message,
@@ -85,14 +84,6 @@ pub(super) fn is_sampled(trace: TraceId, ratio: f64) -> bool {
     f64::from(u32::from_le_bytes([a, b, c, d])) < ratio * (f64::from(u32::MAX) + 1.0)
 }
 
-/// The id of a message's span (0), or of one of its external calls (from 1).
-pub(super) fn span_id(message: MessageId, number: usize) -> [u8; 8] {
-    let digest = Sha256::new()
-        .chain_update(message.uuid().as_bytes())
-        .chain_update((number as u64).to_le_bytes());
-    digest.finalize().first_chunk().copied().unwrap_or([1; 8])
-}
-
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
@@ -100,7 +91,7 @@ fn micros(time: Duration) -> u64 {
 fn begin(hop: &Hop, number: usize, name: &str, kind: u64, start_us: u64, end_us: u64) -> Message {
     let mut span = Message::default();
     span.bytes(1, hop.trace.as_u128().to_be_bytes())
-        .bytes(2, span_id(hop.message, number))
+        .bytes(2, hop.message.span_id(number))
         .bytes(5, name)
         .number(6, kind)
         .fixed(7, start_us.min(end_us).saturating_mul(1_000))
@@ -175,7 +166,7 @@ fn of_message(hops: &[Hop]) -> Option<Vec<Message>> {
         _ => None,
     };
     if let Some(cause) = cause {
-        span.bytes(4, span_id(cause, 0));
+        span.bytes(4, cause.span_id(0));
     }
     match &last.step {
         Step::Handled { cpu, memory, .. } => {
@@ -225,7 +216,7 @@ fn of_call(hop: &Hop, call: &ExternalHop, number: usize) -> Message {
         hop.at_us.saturating_sub(micros(call.took)),
     );
     let mut span = begin(hop, number, &name, KIND_CLIENT, start_us, hop.at_us);
-    span.bytes(4, span_id(hop.message, 0))
+    span.bytes(4, hop.message.span_id(0))
         .attribute(9, "caxton.outcome", Text(&call.outcome))
         .attribute(9, "caxton.sent_bytes", Count(call.sent))
         .attribute(9, "caxton.received_bytes", Count(call.received));

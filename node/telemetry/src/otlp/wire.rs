@@ -1,6 +1,6 @@
 //! The encoding of Protocol Buffers, as far as OTLP 1.x needs it. Pure.
 //!
-//! Decision: no generated code. A node writes nine kinds of messages and reads none, and the generated crates need an SDK
+//! Decision: no generated code. A node writes nine kinds of messages and reads one, and the generated crates need an SDK
 //! that it would not use. `.ci/console` decodes the output with the official definitions.
 
 /// A message whose fields are added by their numbers.
@@ -12,6 +12,38 @@ pub(super) struct Message(pub(super) Vec<u8>);
 pub(super) enum Value<'a> {
     Text(&'a str),
     Count(u64),
+}
+
+fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let last = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)?;
+    let own = bytes.split_off(..=last)?;
+    Some(own.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+}
+
+/// The first field with this number: its value as a number, and its bytes if it has a length.
+fn read_field(mut bytes: &[u8], field: u64) -> Option<(u64, &[u8])> {
+    loop {
+        let tag = read_varint(&mut bytes)?;
+        let (number, length) = match tag & 7 {
+            0 => (read_varint(&mut bytes)?, 0),
+            1 => (0, 8),
+            2 => (0, usize::try_from(read_varint(&mut bytes)?).ok()?),
+            5 => (0, 4),
+            _ => return None,
+        };
+        let own = bytes.split_off(..length)?;
+        if tag >> 3 == field {
+            return Some((number, own));
+        }
+    }
+}
+
+/// The number of items that a response rejects, and the collector's words; `None` after a full success.
+pub(super) fn partial_success(response: &[u8]) -> Option<(u64, String)> {
+    let (_, partial) = read_field(response, 1)?;
+    let (rejected, _) = read_field(partial, 1).unwrap_or_default();
+    let (_, words) = read_field(partial, 2).unwrap_or_default();
+    (rejected > 0 || !words.is_empty()).then(|| (rejected, String::from_utf8_lossy(words).chars().take(300).collect()))
 }
 
 impl Message {

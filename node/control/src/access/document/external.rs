@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use caxton_capabilities::{Address, Name, TenantId, UnknownWord, vocabulary};
+use caxton_egress::{CallFailure, ServerHeaders};
 use serde::{Deserialize, Serialize};
 
 use super::{Access, ChangeError, ChangeRecord};
@@ -21,6 +22,7 @@ vocabulary!(
     /// The protocol of a model's server.
     Provider, "provider" {
         Openai = "openai",
+        OpenaiResponses = "openai-responses",
         Anthropic = "anthropic",
         Ollama = "ollama",
     }
@@ -44,6 +46,32 @@ pub struct Budget {
     pub tokens: Option<u64>,
 }
 
+/// The headers of each request to a model or a server of tools. Names are in lower case.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RequestHeaders {
+    pub plain: BTreeMap<String, String>,
+    /// The one that takes the secret, in place of the protocol's own.
+    pub of_secret: Option<String>,
+}
+
+impl RequestHeaders {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// # Errors
+    /// One of them is not permitted.
+    pub fn parsed(&self) -> Result<ServerHeaders, CallFailure> {
+        ServerHeaders::parse(&self.plain, self.of_secret.as_deref())
+    }
+
+    /// The header with the secret, for a protocol that has it in `usual`.
+    pub fn secret_header<'a>(&'a self, usual: &'a str) -> &'a str {
+        self.of_secret.as_deref().unwrap_or(usual)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ModelRow {
@@ -52,6 +80,11 @@ pub struct ModelRow {
     /// The provider's name of it.
     pub model: String,
     pub secret: Option<Name>,
+    #[serde(default, skip_serializing_if = "RequestHeaders::is_empty")]
+    pub headers: RequestHeaders,
+    /// A JSON object for each request. It is kept as text, so that its numbers stay as they were signed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub fields: String,
     /// Of one completion.
     pub tokens_max: u64,
     pub tenant_budget: Budget,
@@ -73,6 +106,8 @@ pub enum ToolServer {
 pub struct ToolRow {
     pub server: ToolServer,
     pub secret: Option<Name>,
+    #[serde(default, skip_serializing_if = "RequestHeaders::is_empty")]
+    pub headers: RequestHeaders,
     /// The digest of each tool's description, as an operator has approved it.
     pub approved: BTreeMap<String, String>,
     pub changed: ChangeRecord,
@@ -224,12 +259,19 @@ impl Access {
     }
 }
 
+impl ModelRow {
+    /// The members of `fields`.
+    pub fn parsed_fields(&self) -> serde_json::Map<String, serde_json::Value> {
+        serde_json::from_str(&self.fields).unwrap_or_default()
+    }
+}
+
 impl Provider {
     /// The header in which its protocol sends the key.
     pub const fn key_header(self) -> &'static str {
         match self {
             Self::Anthropic => "x-api-key",
-            Self::Openai | Self::Ollama => "authorization",
+            Self::Openai | Self::OpenaiResponses | Self::Ollama => "authorization",
         }
     }
 }
@@ -245,6 +287,8 @@ mod tests {
             url: "u".repeat(url_bytes),
             model: String::new(),
             secret: None,
+            headers: RequestHeaders::default(),
+            fields: String::new(),
             tokens_max: 1,
             tenant_budget: Budget::default(),
             agent_budget: Budget::default(),

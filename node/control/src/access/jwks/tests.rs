@@ -22,6 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use super::*;
 use crate::access::jwt::LoginError;
 
+static NETWORK: std::sync::LazyLock<NetworkSettings> = std::sync::LazyLock::new(|| NetworkSettings::default().for_operator());
 const NOW_MS: u64 = 1_800_000_000_000;
 const HOUR_MS: u64 = 3_600_000;
 
@@ -83,6 +84,7 @@ impl Server {
             url: &self.url,
             discovers: None,
             ca: Some(ca),
+            network: &NETWORK,
             // Builds on the same machine slow the tests down.
             timeout_after: 12 * FETCH_TIMEOUT,
         }
@@ -178,12 +180,12 @@ async fn jwt_key_set_is_fetched_only_from_a_trusted_host() {
 async fn jwt_key_set_response_must_be_complete_bounded_and_direct() {
     let server = Server::start().await;
     let long = server.fetch(&ok(&" ".repeat(KEY_SET_BYTES_MAX + 1))).await;
-    assert!(matches!(long, Err(FetchError::Body)), "{long:?}");
+    assert!(matches!(long, Err(FetchError::Network(_))), "{long:?}");
     let most = server.fetch(&ok(&" ".repeat(KEY_SET_BYTES_MAX))).await;
     assert_eq!(most.unwrap().len(), KEY_SET_BYTES_MAX);
     let cut = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}";
     let cut = server.fetch(cut).await;
-    assert!(matches!(cut, Err(FetchError::Body)), "{cut:?}");
+    assert!(matches!(cut, Err(FetchError::Network(_))), "{cut:?}");
     for status in ["301 Moved", "302 Found", "304 Not", "404 None", "204 None"] {
         let moved = format!(
             "HTTP/1.1 {status}\r\nlocation: https://127.0.0.1/\r\ncontent-length: 0\r\n\r\n"
@@ -193,10 +195,10 @@ async fn jwt_key_set_response_must_be_complete_bounded_and_direct() {
     }
     let heads = format!(
         "HTTP/1.1 200 OK\r\nx: {}\r\n\r\n",
-        "x".repeat(4 * HEAD_BYTES_MAX)
+        "x".repeat(512 << 10)
     );
     let heads = server.fetch(&heads).await;
-    assert!(matches!(heads, Err(FetchError::Http(_))), "{heads:?}");
+    assert!(matches!(heads, Err(FetchError::Network(_))), "{heads:?}");
 }
 
 #[tokio::test]

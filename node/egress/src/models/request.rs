@@ -1,0 +1,243 @@
+//! A model, and the request that sends a prompt to it.
+
+use std::{collections::HashMap, sync::Arc};
+
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use serde_json::{Map, Value, json};
+
+use super::{
+    anthropic,
+    dialect::{Dialect, ToolsVia},
+    errors::{error_in, kind_of, message_of, tool_named},
+    generation::Generation,
+    ollama,
+    opaque::Opaque,
+    openai,
+    prompt::{Prompt, ToolCall, Turn},
+    responses,
+};
+use crate::{
+    client::{Client, Destination, Request, Traffic},
+    failure::{CallFailure, FailureKind},
+    fetch::IDEMPOTENCY_KEY,
+    headers::ServerHeaders,
+    mask::{Masker, SecretValue},
+    tools::schema,
+};
+
+/// A stream has some 200 bytes around each token, so it may be this many times larger than its text.
+const STREAM_OVERHEAD: usize = 8;
+/// The fields that come from the program or count for budgets.
+const OWN_FIELDS: [&str; 10] = [
+    "model", "messages", "input", "system", "tools", "stream", "n", "max_tokens", "max_completion_tokens", "max_output_tokens",
+];
+
+/// The protocol of a model's server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Provider {
+    OpenAi,
+    OpenAiResponses,
+    Anthropic,
+    Ollama,
+}
+
+/// A model and the way to it.
+#[derive(Clone, Debug)]
+pub struct Model {
+    pub provider: Provider,
+    /// With or without the version, as each provider's own libraries take it.
+    pub base: Destination,
+    /// The provider's name of the model.
+    pub name: String,
+    pub key: Option<Arc<SecretValue>>,
+    /// Has the key.
+    pub masker: Masker,
+    pub headers: ServerHeaders,
+    /// Merged into each request; `null` removes a field (RFC 7396).
+    pub fields: Map<String, Value>,
+}
+
+/// # Errors
+/// One of an operator's fields is the node's own.
+pub fn check_fields(fields: &Map<String, Value>) -> Result<(), CallFailure> {
+    match OWN_FIELDS.into_iter().find(|name| fields.contains_key(*name)) {
+        Some(name) => Err(FailureKind::Invalid.because(format!("the node sets the field `{name}` itself"))),
+        None => Ok(()),
+    }
+}
+
+fn merge(into: &mut Map<String, Value>, patch: &Map<String, Value>) {
+    for (name, value) in patch {
+        match (into.get_mut(name), value) {
+            (_, Value::Null) => drop(into.remove(name)),
+            (Some(Value::Object(inner)), Value::Object(patch)) => merge(inner, patch),
+            _ => drop(into.insert(name.clone(), value.clone())),
+        }
+    }
+}
+
+/// What a provider's file writes its request from.
+pub(super) struct Outgoing<'a> {
+    pub(super) model: &'a Model,
+    pub(super) prompt: &'a Prompt,
+    pub(super) is_streamed: bool,
+    pub(super) dialect: Dialect,
+    /// By the id of their call.
+    opaque: HashMap<&'a str, Opaque>,
+}
+
+impl Outgoing<'_> {
+    pub(super) fn opaque(&self, call: &ToolCall) -> Option<&Opaque> {
+        self.opaque.get(call.id.as_str())
+    }
+
+    /// Adds the opaque members of a turn to its message.
+    pub(super) fn with_members(&self, turn: &Turn, mut message: Value) -> Value {
+        if let Some(members) = message.as_object_mut() {
+            let parts = turn.tool_calls.iter().filter_map(|call| self.opaque(call));
+            members.extend(parts.flat_map(|parts| parts.turn.clone()));
+        }
+        message
+    }
+
+    /// A turn as blocks in the model's own order: its first reasoning, the text, and each call after its reasoning.
+    pub(super) fn blocks(&self, turn: &Turn, mut text: Option<Value>, block: impl Fn(&ToolCall) -> Value) -> Vec<Value> {
+        let mut blocks = Vec::new();
+        for call in &turn.tool_calls {
+            blocks.extend(self.opaque(call).into_iter().flat_map(|parts| parts.before.clone()));
+            blocks.extend(text.take());
+            blocks.push(block(call));
+        }
+        blocks.extend(text);
+        blocks
+    }
+
+    fn protocol(&self) -> Provider {
+        let needs_responses = self.dialect.tools == ToolsVia::Responses && !self.prompt.tools.is_empty();
+        if needs_responses { Provider::OpenAiResponses } else { self.model.provider }
+    }
+
+    fn body(&self) -> String {
+        let mut document = match self.protocol() {
+            Provider::OpenAi => openai::request(self),
+            Provider::OpenAiResponses => responses::request(self),
+            Provider::Anthropic => anthropic::request(self),
+            Provider::Ollama => ollama::request(self),
+        };
+        if let Some(members) = document.as_object_mut() {
+            members.retain(|_, member| !member.is_null());
+            merge(members, &self.model.fields);
+            // Responses has another name for it.
+            if self.protocol() == Provider::OpenAiResponses
+                && let Some(effort) = members.remove("reasoning_effort")
+            {
+                merge(members, &Map::from_iter([("reasoning".to_owned(), json!({ "effort": effort }))]));
+            }
+        }
+        document.to_string()
+    }
+
+    fn endpoint(&self) -> Destination {
+        let (version, operation) = match self.protocol() {
+            Provider::OpenAi => ("/v1", "/chat/completions"),
+            Provider::OpenAiResponses => ("/v1", "/responses"),
+            Provider::Anthropic => ("/v1", "/messages"),
+            Provider::Ollama => ("/api", "/chat"),
+        };
+        let base = self.model.base.url.path().trim_end_matches('/');
+        let base = base.strip_suffix(operation).or_else(|| base.strip_suffix("/chat/completions")).unwrap_or(base);
+        // Servers with OpenAI's protocol have many prefixes.
+        let has_version = base.ends_with(version) || (self.model.is_of_openai() && !base.is_empty());
+        let mut endpoint = self.model.base.clone();
+        endpoint.url.set_path(&[base, if has_version { "" } else { version }, operation].concat());
+        endpoint
+    }
+
+    fn headers(&self, idempotency_key: &str) -> Result<HeaderMap, CallFailure> {
+        let is_anthropic = self.model.provider == Provider::Anthropic;
+        let usual = if is_anthropic { (HeaderName::from_static("x-api-key"), "") } else { (header::AUTHORIZATION, "Bearer ") };
+        let mut headers = self.model.headers.with(self.model.key.as_deref(), usual)?;
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let key = format!("{idempotency_key}{}", self.dialect.key_suffix());
+        headers.extend(key.parse().ok().map(|key| (IDEMPOTENCY_KEY, key)));
+        if is_anthropic {
+            headers.entry("anthropic-version").or_insert(HeaderValue::from_static(anthropic::VERSION));
+        }
+        Ok(headers)
+    }
+
+    fn refusal(&self, status: StatusCode, wait: Option<&str>, body: &str) -> CallFailure {
+        let document = serde_json::from_str(body).unwrap_or_default();
+        let error = error_in(&document);
+        let message = error.map_or_else(|| body.to_owned(), message_of);
+        let wait = wait.map(|wait| format!(" (retry-after: {wait})")).unwrap_or_default();
+        let tool = tool_named(&message, &self.prompt.tools).map(|tool| format!(" about the tool `{}`", tool.name));
+        let reason = format!("the model's server answers {status}{wait}{}: {}", tool.unwrap_or_default(), message.trim());
+        kind_of(status, error.unwrap_or(&Value::Null)).because(self.model.masker.text(&reason))
+    }
+}
+
+impl Model {
+    const fn is_of_openai(&self) -> bool {
+        matches!(self.provider, Provider::OpenAi | Provider::OpenAiResponses)
+    }
+
+    /// Sends a prompt, and returns when the server has accepted it.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or has refused the prompt.
+    pub async fn generate(
+        &self,
+        client: &Client,
+        mut prompt: Prompt,
+        is_streamed: bool,
+        idempotency_key: &str,
+        (traffic, bytes_max): (&Arc<Traffic>, usize),
+    ) -> Result<Generation, CallFailure> {
+        let names = prompt.rename_tools();
+        for tool in &mut prompt.tools {
+            schema::adapt_for_model(&mut tool.input_schema, self.is_of_openai());
+        }
+        let (known_as, mut bytes_left) = (format!("{:?} {} {}", self.provider, self.name, self.base.url), bytes_max);
+        let calls = prompt.turns.iter().flat_map(|turn| &turn.tool_calls);
+        let opaque = calls.filter_map(|call| Some((call.id.as_str(), Opaque::of_id(&call.id, &self.name, &mut bytes_left)?)));
+        let mut outgoing = Outgoing {
+            model: self,
+            prompt: &prompt,
+            is_streamed,
+            dialect: client.dialects.of(&known_as),
+            opaque: opaque.collect(),
+        };
+        loop {
+            let request = Request {
+                method: Method::POST,
+                to: &outgoing.endpoint(),
+                headers: outgoing.headers(idempotency_key)?,
+                body: outgoing.body().into(),
+                masker: self.masker.clone(),
+                bytes_max: bytes_max.saturating_mul(if is_streamed { STREAM_OVERHEAD } else { 1 }),
+                traffic: Arc::clone(traffic),
+            };
+            let response = client.send(request).await?;
+            if response.status.is_success() {
+                client.dialects.set(known_as, outgoing.dialect);
+                return Ok(Generation::new((self, outgoing.protocol()), response, (&prompt, names), bytes_max));
+            }
+            let (status, wait) = (response.status, response.header("retry-after").map(str::to_owned));
+            let body = response.body.collect().await.unwrap_or_default();
+            let body = String::from_utf8_lossy(&body);
+            let has_choice = self.provider == Provider::OpenAi && !prompt.tools.is_empty();
+            match outgoing.dialect.after(status, &body, has_choice).filter(|_| self.is_of_openai()) {
+                Some(next) => outgoing.dialect = next,
+                None => {
+                    let failure = outgoing.refusal(status, wait.as_deref(), &body);
+                    // The server may have changed.
+                    if failure.kind == FailureKind::Invalid {
+                        client.dialects.set(known_as, Dialect::default());
+                    }
+                    return Err(failure);
+                }
+            }
+        }
+    }
+}
