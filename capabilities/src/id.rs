@@ -166,8 +166,16 @@ impl MessageId {
     /// The id of the message's span in a trace (0), or of one of its external calls (from 1).
     #[must_use]
     pub fn span_id(self, number: usize) -> [u8; 8] {
-        let named = [self.uuid().as_bytes().as_slice(), &(number as u64).to_le_bytes()].concat();
-        crate::Digest::of(&named).0.first_chunk().copied().unwrap_or([1; 8])
+        let named = [
+            self.uuid().as_bytes().as_slice(),
+            &(number as u64).to_le_bytes(),
+        ]
+        .concat();
+        crate::Digest::of(&named)
+            .0
+            .first_chunk()
+            .copied()
+            .unwrap_or([1; 8])
     }
 }
 

@@ -279,7 +279,9 @@ impl Node {
         let mut devices = None;
         let tree = Tree::start(parts, |gateway| {
             let limits = Arc::clone(&wasm);
-            gateway.limit_receivers(move |version| (!version.is_remote()).then(|| limits.message_bytes(&version.limits)));
+            gateway.limit_receivers(move |version| {
+                (!version.is_remote()).then(|| limits.message_bytes(&version.limits))
+            });
             if let Some(remote) = &remote {
                 remote.connect(gateway);
             }

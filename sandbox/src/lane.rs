@@ -97,7 +97,8 @@ impl SlowLane {
 
     /// Stops the threads without waiting; their reactions are dropped at the next interruption.
     pub(crate) fn stop(&self) {
-        let runtimes = std::mem::take(&mut *self.runtimes.lock().unwrap_or_else(PoisonError::into_inner));
+        let runtimes =
+            std::mem::take(&mut *self.runtimes.lock().unwrap_or_else(PoisonError::into_inner));
         runtimes.into_iter().for_each(Runtime::shutdown_background);
     }
 
@@ -163,7 +164,10 @@ impl SlowLane {
         F::Output: Send,
     {
         loop {
-            let relief = self.relief.as_ref().filter(|_| self.starvation.after(Duration::ZERO, clock::now()));
+            let relief = self
+                .relief
+                .as_ref()
+                .filter(|_| self.starvation.after(Duration::ZERO, clock::now()));
             let starvation = self.relief.as_ref().map(|_| Arc::clone(&self.starvation));
             let stay = stay(work, Arc::clone(clock), starvation, relief.is_some());
             let mut task = Owned(relief.unwrap_or(&self.handle).spawn(stay));
@@ -181,14 +185,25 @@ impl SlowLane {
 }
 
 /// Polls `work` until it ends, or returns it when it belongs on the other threads.
-async fn stay<F: Future>(mut work: Pin<Box<F>>, clock: Arc<PollClock>, starvation: Option<Arc<Starvation>>, is_relieved: bool) -> Result<F::Output, Pin<Box<F>>> {
+async fn stay<F: Future>(
+    mut work: Pin<Box<F>>,
+    clock: Arc<PollClock>,
+    starvation: Option<Arc<Starvation>>,
+    is_relieved: bool,
+) -> Result<F::Output, Pin<Box<F>>> {
     let output = poll_fn(|context| {
         let (begun, before) = (clock::now(), clock.spent());
         clock.poll_begins();
         let poll = work.as_mut().poll(context);
         let (ran, now) = (clock.poll_ends().saturating_sub(before), clock::now());
-        let waited = if is_relieved { Duration::ZERO } else { (now - begun).saturating_sub(ran) };
-        let is_starved = starvation.as_ref().is_some_and(|known| known.after(waited, now));
+        let waited = if is_relieved {
+            Duration::ZERO
+        } else {
+            (now - begun).saturating_sub(ran)
+        };
+        let is_starved = starvation
+            .as_ref()
+            .is_some_and(|known| known.after(waited, now));
         match poll {
             Poll::Pending if is_starved != is_relieved => Poll::Ready(None),
             poll => poll.map(Some),
@@ -246,7 +261,14 @@ mod tests {
         clock.use_thread_clock();
         let policy = || {
             let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
-            stat.rsplit_once(") ").unwrap().1.split(' ').nth(38).unwrap().parse::<i32>().unwrap()
+            stat.rsplit_once(") ")
+                .unwrap()
+                .1
+                .split(' ')
+                .nth(38)
+                .unwrap()
+                .parse::<i32>()
+                .unwrap()
         };
         let work = async move {
             let before = policy();
@@ -257,7 +279,11 @@ mod tests {
         };
         let policies = lane.finish(&clock, Box::pin(work)).await.unwrap();
         assert_eq!(policies, (libc::SCHED_IDLE, libc::SCHED_OTHER));
-        assert!(!lane.starvation.after(Duration::ZERO, clock::now() + RELIEF_FOR));
+        assert!(
+            !lane
+                .starvation
+                .after(Duration::ZERO, clock::now() + RELIEF_FOR)
+        );
         lane.stop();
     }
 
@@ -273,7 +299,7 @@ mod tests {
         for (interruptions, is_long) in [(1, false), (2, true)] {
             let clock = Arc::new(PollClock::new());
             // The first poll begins with the reaction, so the clock counts this delay.
-            clock.reset(crate::clock::now());
+            clock.reset(clock::now());
             while clock.in_poll() < FAST_BUDGET {}
             let work = Box::pin(async move {
                 for _ in 0..interruptions {

@@ -166,7 +166,9 @@ impl State {
 
     /// What is left of `wall`, which counts running and sleeping. Must be called within a poll.
     pub(crate) fn wall_left(&self) -> Duration {
-        self.limits.wall.saturating_sub(self.clock.in_poll() + self.slept)
+        self.limits
+            .wall
+            .saturating_sub(self.clock.in_poll() + self.slept)
     }
 
     /// Whether the program has exceeded a time limit. Called each millisecond while it runs.

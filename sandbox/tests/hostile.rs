@@ -75,7 +75,10 @@ async fn waiting_for_a_core_does_not_count_as_wall() {
     }
     for delivered in loops.join_all().await {
         let result = delivered.result;
-        assert!(matches!(result, Err(Fault::OutOfTime { limit: "cpu", .. })), "{result:?}");
+        assert!(
+            matches!(result, Err(Fault::OutOfTime { limit: "cpu", .. })),
+            "{result:?}"
+        );
     }
 }
 

@@ -23,31 +23,37 @@ use crate::{
 };
 
 /// An answer of the runtime to `asked`.
-fn answer_of_node(asked: &Envelope, id: MessageId, performative: Performative, kind: &'static str, reason: &str) -> Envelope {
- Envelope {
- id,
-            performative,
-            sender: Principal::Node,
-            receiver: asked.sender.clone(),
-            conversation: asked.conversation,
-            protocol: asked.protocol,
-            reply_with: None,
-            in_reply_to: Some(asked.label()),
-            reply_by: None,
-            content_type: "application/json".into(),
-            content: answer_content(kind, reason, &asked.receiver)
-                .into_bytes()
-                .into(),
-            delivery: Delivery::AtMostOnce,
-            tokens: Vec::new(),
-            behalf: Vec::new(),
-            handed_on: None,
-            callers: Vec::new(),
-            trace: TraceParent {
-                trace: asked.trace.trace,
-                span: span_of(asked.id),
-            },
-}
+fn answer_of_node(
+    asked: &Envelope,
+    id: MessageId,
+    performative: Performative,
+    kind: &'static str,
+    reason: &str,
+) -> Envelope {
+    Envelope {
+        id,
+        performative,
+        sender: Principal::Node,
+        receiver: asked.sender.clone(),
+        conversation: asked.conversation,
+        protocol: asked.protocol,
+        reply_with: None,
+        in_reply_to: Some(asked.label()),
+        reply_by: None,
+        content_type: "application/json".into(),
+        content: answer_content(kind, reason, &asked.receiver)
+            .into_bytes()
+            .into(),
+        delivery: Delivery::AtMostOnce,
+        tokens: Vec::new(),
+        behalf: Vec::new(),
+        handed_on: None,
+        callers: Vec::new(),
+        trace: TraceParent {
+            trace: asked.trace.trace,
+            span: span_of(asked.id),
+        },
+    }
 }
 
 impl crate::ports::DeadLetter {
@@ -58,7 +64,13 @@ impl crate::ports::DeadLetter {
         let random = asked.last_chunk().copied().unwrap_or_default();
         let id = uuid::Builder::from_unix_timestamp_millis(self.at_ms, &random);
         let id = MessageId::from_uuid(id.into_uuid());
-        answer_of_node(&self.envelope, id, Performative::Failure, kind, &self.reason)
+        answer_of_node(
+            &self.envelope,
+            id,
+            Performative::Failure,
+            kind,
+            &self.reason,
+        )
     }
 }
 
@@ -116,7 +128,13 @@ impl Gateway {
             return None;
         }
         let id = self.0.parts.ids.message();
-        Some(Arc::new(answer_of_node(asked, id, performative, kind, reason)))
+        Some(Arc::new(answer_of_node(
+            asked,
+            id,
+            performative,
+            kind,
+            reason,
+        )))
     }
 
     /// The reason of a program's fault, for the sender of the message. It can name the program's functions: only agents of

@@ -68,7 +68,7 @@ pub enum Refusal {
     },
     /// The message is larger than its receiver can read, or than its node accepts.
     #[error("{0}")]
-    TooLargeForReceiver(std::sync::Arc<str>),
+    TooLargeForReceiver(Arc<str>),
     /// The message cannot be stored.
     #[error(transparent)]
     NotDurable(LedgerError),

@@ -94,7 +94,11 @@ impl Gateway {
             is_other
         });
         if is_changed {
-            *self.slot(partition).since.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = tokio::time::Instant::now();
+            *self
+                .slot(partition)
+                .since
+                .lock()
+                .unwrap_or_else(std::sync::PoisonError::into_inner) = tokio::time::Instant::now();
             self.0.partitions.changed.send_replace(());
         }
     }
@@ -104,7 +108,12 @@ impl Gateway {
     pub fn time_without_leader(&self, partition: PartitionId) -> Option<std::time::Duration> {
         let slot = self.slot(partition);
         let is_led = slot.leader.borrow().is_some();
-        (!is_led).then(|| slot.since.lock().unwrap_or_else(std::sync::PoisonError::into_inner).elapsed())
+        (!is_led).then(|| {
+            slot.since
+                .lock()
+                .unwrap_or_else(std::sync::PoisonError::into_inner)
+                .elapsed()
+        })
     }
 
     /// The node that leads a partition, as far as this one knows.

@@ -40,7 +40,10 @@ pub(super) enum Destination {
 
 impl Gateway {
     /// Tells the gateway the size of the largest message that a version can receive.
-    pub fn limit_receivers(&self, limit: impl Fn(&crate::ports::Version) -> Option<usize> + Send + Sync + 'static) {
+    pub fn limit_receivers(
+        &self,
+        limit: impl Fn(&crate::ports::Version) -> Option<usize> + Send + Sync + 'static,
+    ) {
         let _set_before = self.0.receiver_limit.set(Box::new(limit));
     }
 
@@ -49,19 +52,38 @@ impl Gateway {
     fn refuse_oversized(&self, port: &AgentPort, envelope: &Envelope) -> Result<(), Refusal> {
         /// More than the texts of any message.
         const TEXTS_BYTES_MAX: usize = 4_096;
-        let limit = self.0.receiver_limit.get().filter(|_| envelope.sender.as_agent().is_none());
+        let limit = self
+            .0
+            .receiver_limit
+            .get()
+            .filter(|_| envelope.sender.as_agent().is_none());
         let max = limit.and_then(|limit| limit(&port.version()));
         let Some(max) = max.filter(|max| envelope.content.len() + TEXTS_BYTES_MAX > *max) else {
             return Ok(());
         };
-        let Envelope { id, sender, receiver, conversation, content_type, .. } = envelope;
-        let optional = [envelope.protocol.map(|one| one.as_str()), envelope.reply_with.as_deref(), envelope.in_reply_to.as_deref()];
+        let Envelope {
+            id,
+            sender,
+            receiver,
+            conversation,
+            content_type,
+            ..
+        } = envelope;
+        let optional = [
+            envelope.protocol.map(|one| one.as_str()),
+            envelope.reply_with.as_deref(),
+            envelope.in_reply_to.as_deref(),
+        ];
         let texts = format!("{id}{sender}{receiver}{conversation}{content_type}").len();
-        let bytes = envelope.content.len() + texts + optional.into_iter().flatten().map(str::len).sum::<usize>();
+        let bytes = envelope.content.len()
+            + texts
+            + optional.into_iter().flatten().map(str::len).sum::<usize>();
         if bytes <= max {
             return Ok(());
         }
-        let text = format!("the message has {bytes} bytes with its addresses; `{receiver}` receives at most {max} (its limit message_bytes)");
+        let text = format!(
+            "the message has {bytes} bytes with its addresses; `{receiver}` receives at most {max} (its limit message_bytes)"
+        );
         Err(Refusal::TooLargeForReceiver(text.into()))
     }
 

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use uuid::{Builder, Variant};
 use caxton_capabilities::{AgentId, ConversationId, Digest, MessageId, Name, Principal, TraceId};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use uuid::{Builder, Variant};
 
 use super::agents::AgentRecord;
 use crate::envelope::Envelope;
@@ -58,7 +58,7 @@ impl LedgerError {
             | Self::Busy
             | Self::Closed
             | Self::Deposed => true,
-            Self::Quota { .. } | Self::AgentRemoved => false,
+            Self::Quota { .. } | Self::KeysFull | Self::AgentRemoved => false,
         }
     }
 }

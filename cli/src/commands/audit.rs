@@ -168,15 +168,24 @@ async fn export(app: &App, file: Option<&Path>) -> Result<Exit, CliError> {
     // Page by page, because a log can be larger than the memory.
     let mut after = None;
     loop {
-        let request = Request::get(paths::AUDIT_EVENTS).query("limit", EXPORT_PAGE).query_if("cursor", after);
+        let request = Request::get(paths::AUDIT_EVENTS)
+            .query("limit", EXPORT_PAGE)
+            .query_if("cursor", after);
         let page: Page<AuditLine> = client.call(request).await?;
-        for line in page.items.into_iter().take_while(|line| line.sequence < head.size) {
+        for line in page
+            .items
+            .into_iter()
+            .take_while(|line| line.sequence < head.size)
+        {
             let (sequence, leaf) = (line.sequence, line.leaf);
             let mut exported = match (line.line, line.erased_by) {
                 (Some(line), _) => json!({ "sequence": sequence, "leaf": leaf, "line": line }),
                 (None, by) => json!({ "sequence": sequence, "leaf": leaf, "erased_by": by }),
             };
-            if let Some(fields) = exported.as_object_mut().filter(|_| sequence == head.deleted && sequence > 0) {
+            if let Some(fields) = exported
+                .as_object_mut()
+                .filter(|_| sequence == head.deleted && sequence > 0)
+            {
                 fields.insert("peaks".to_owned(), json!(head.peaks));
             }
             app.terminal.line(&exported.to_string())?;
@@ -302,7 +311,9 @@ fn report_result(app: &App, report: &Report) -> Result<Exit, CliError> {
         app.terminal.line(&summary)?;
         if report.deleted > 0 {
             let count = report.deleted;
-            app.terminal.line(&format!("! retention has deleted the first {count} of them"))?;
+            app.terminal.line(&format!(
+                "! retention has deleted the first {count} of them"
+            ))?;
         }
         if report.uncovered > 0 {
             let count = report.uncovered;

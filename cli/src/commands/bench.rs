@@ -187,22 +187,35 @@ async fn inside(args: &Bench, progress: &Progress, part: Part) -> Result<Vec<Fig
 }
 
 /// Measures agents in a new process. In this one they would reuse the memory that other parts have freed, and seem smaller.
-async fn agents_apart(args: &Bench, progress: &Progress, count: usize) -> Result<Vec<Row>, CliError> {
+async fn agents_apart(
+    args: &Bench,
+    progress: &Progress,
+    count: usize,
+) -> Result<Vec<Row>, CliError> {
     #[derive(Deserialize)]
     struct Output {
         items: Vec<Row>,
     }
     const FAILED: &str = "the measurement of agents failed";
     progress.step(&format!("  measuring {count} agents …"));
-    let mut command = Command::new(std::env::current_exe().map_err(|error| cannot(FAILED, &error))?);
+    let mut command =
+        Command::new(std::env::current_exe().map_err(|error| cannot(FAILED, &error))?);
     command.args(["bench", "agents", "--allow-quick-build", "--output=json"]);
-    command.args([format!("--agents={count}"), format!("--time={}ms", args.time.as_millis())]);
+    command.args([
+        format!("--agents={count}"),
+        format!("--time={}ms", args.time.as_millis()),
+    ]);
     if let Some(data) = &args.data {
         command.arg("--data").arg(data);
     }
-    let ended = command.kill_on_drop(true).output().await.map_err(|error| cannot(FAILED, &error))?;
-    let output: Output = serde_json::from_slice(&ended.stdout)
-        .map_err(|error| cannot(FAILED, &error).why(String::from_utf8_lossy(&ended.stderr).into_owned()))?;
+    let ended = command
+        .kill_on_drop(true)
+        .output()
+        .await
+        .map_err(|error| cannot(FAILED, &error))?;
+    let output: Output = serde_json::from_slice(&ended.stdout).map_err(|error| {
+        cannot(FAILED, &error).why(String::from_utf8_lossy(&ended.stderr).into_owned())
+    })?;
     progress.done(&format!("✓ {count} agents"));
     Ok(output.items)
 }

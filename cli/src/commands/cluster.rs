@@ -254,9 +254,17 @@ fn departure(member: &str) -> String {
 }
 
 /// Lets another node leave. Its response is lost if its connections close first, so the members are asked then.
-async fn leave_elsewhere(app: &App, client: &Client, node: &str, question: Question<'_>) -> Result<Exit, CliError> {
+async fn leave_elsewhere(
+    app: &App,
+    client: &Client,
+    node: &str,
+    question: Question<'_>,
+) -> Result<Exit, CliError> {
     let request = Request::new(Method::POST, paths::fill(paths::NODE_LEAVE, &[node]));
-    let has_left = async || match client.call::<Member>(Request::get(paths::fill(paths::MEMBER, &[node]))).await {
+    let has_left = async || match client
+        .call::<Member>(Request::get(paths::fill(paths::MEMBER, &[node])))
+        .await
+    {
         Ok(member) => member.state == "left",
         Err(error) => error.exit == Exit::NotFound,
     };
@@ -274,12 +282,21 @@ async fn leave_elsewhere(app: &App, client: &Client, node: &str, question: Quest
         }
         Err(error) => return Err(error),
     };
-    outcome(app, &answer, &format!("{node} leaves the cluster and stops"))?;
+    outcome(
+        app,
+        &answer,
+        &format!("{node} leaves the cluster and stops"),
+    )?;
     Ok(Exit::Ok)
 }
 
 /// Lets a node leave. If it is that of the context, waits until it has drained.
-async fn leave(app: &App, client: &Client, member: Option<String>, yes: bool) -> Result<Exit, CliError> {
+async fn leave(
+    app: &App,
+    client: &Client,
+    member: Option<String>,
+    yes: bool,
+) -> Result<Exit, CliError> {
     let own = status(client).await?.node;
     let node = member.unwrap_or_else(|| own.clone());
     let question = Question {
@@ -313,8 +330,18 @@ async fn leave(app: &App, client: &Client, member: Option<String>, yes: bool) ->
 /// Prints the status. The narrow table omits what only a developer needs, and what has its usual value.
 fn show(app: &App, status: &ClusterStatus) -> Result<(), CliError> {
     let mut shown = crate::render::document::value(status)?;
-    if let Some(fields) = shown.as_object_mut().filter(|_| app.terminal.format == crate::render::Format::Table) {
-        let usually_none = ["suspect", "down", "refused", "is_draining", "partitions_degraded", "pinned_agents"];
+    if let Some(fields) = shown
+        .as_object_mut()
+        .filter(|_| app.terminal.format == crate::render::Format::Table)
+    {
+        let usually_none = [
+            "suspect",
+            "down",
+            "refused",
+            "is_draining",
+            "partitions_degraded",
+            "pinned_agents",
+        ];
         fields.retain(|name, value| {
             let is_none = *value == 0 || *value == false;
             !["is_ca", "local_health", "gossip_restarts"].contains(&name.as_str())

@@ -72,7 +72,7 @@ fn targets_need_distinct_agents() {
 fn folder_as_a_target_is_a_project() {
     let root = tempfile::tempdir().unwrap();
     let folder = root.path().to_str().unwrap();
-    let write = |text: &str| fs::write(root.path().join("caxton.toml"), text).unwrap();
+    let write = |text: &str| std::fs::write(root.path().join("caxton.toml"), text).unwrap();
     assert!(plan(&args(folder), "acme").is_err());
     for (text, line, agent) in [
         ("program = 'my_agent.wasm'", "", "acme/my-agent"),
@@ -118,6 +118,7 @@ fn program_source_does_not_reveal_folders() {
 fn plan_lists_the_changes() {
     let agent = Agent {
         remote: None,
+        waiting: 0,
         waits_for: None,
         paused_for: None,
         partition: None,

@@ -126,7 +126,7 @@ async fn set(app: &App, args: SetKey) -> Result<Exit, CliError> {
     let value = match (args.value, args.file) {
         (Some(value), _) if value != "-" => value.into_bytes(),
         (None, Some(path)) if path != Path::new("-") => files::read(&path, VALUE_BYTES_MAX)?,
-        _ => app.terminal.read_input(super::files::MESSAGE_BYTES_MAX)?,
+        _ => app.terminal.read_input(files::MESSAGE_BYTES_MAX)?,
     };
     let client = app.client()?;
     let request = request(&client, Method::PUT, &args.agent, &args.key)?

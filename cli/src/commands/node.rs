@@ -25,12 +25,16 @@ pub(super) async fn run(app: &App, command: NodeCommand) -> Result<Exit, CliErro
         NodeCommand::List { paging, watching } => {
             let client = app.client()?;
             watched(app, watching, async |app| {
-                let mut nodes: Vec<serde_json::Value> = client
+                let mut nodes: Vec<Value> = client
                     .list_limited(Request::get(paths::NODES), paging.limit)
                     .await?;
                 if app.terminal.format.is_human() {
                     let silent = app.terminal.missing_nodes().into_iter();
-                    nodes.extend(silent.map(|name| serde_json::json!({ "name": name, "state": "unreachable" })));
+                    nodes.extend(
+                        silent.map(
+                            |name| serde_json::json!({ "name": name, "state": "unreachable" }),
+                        ),
+                    );
                 }
                 app.terminal.list(&shapes::NODE, &nodes)
             })

@@ -153,12 +153,26 @@ pub(super) fn show(app: &App, report: &CaReport) -> Result<Exit, CliError> {
 
 /// Marks the authorities that a rotation has replaced, and their successors. The newer one expires later.
 fn with_ages(mut rows: Vec<serde_json::Value>) -> Vec<serde_json::Value> {
-    let text = |row: &serde_json::Value, field: &str| row.get(field).and_then(|value| value.as_str().map(str::to_owned));
-    let all: Vec<_> = rows.iter().map(|row| (text(row, "name"), text(row, "expires_at"))).collect();
+    let text = |row: &serde_json::Value, field: &str| {
+        row.get(field)
+            .and_then(|value| value.as_str().map(str::to_owned))
+    };
+    let all: Vec<_> = rows
+        .iter()
+        .map(|row| (text(row, "name"), text(row, "expires_at")))
+        .collect();
     for (row, (name, expires)) in rows.iter_mut().zip(&all) {
         let same = || all.iter().filter(|(other, _)| other == name);
-        if let Some((shown, name)) = row.get_mut("name").zip(name.as_ref()).filter(|_| same().count() > 1) {
-            let age = if same().any(|(_, other)| other > expires) { "old" } else { "new" };
+        if let Some((shown, name)) = row
+            .get_mut("name")
+            .zip(name.as_ref())
+            .filter(|_| same().count() > 1)
+        {
+            let age = if same().any(|(_, other)| other > expires) {
+                "old"
+            } else {
+                "new"
+            };
             *shown = format!("{name} ({age})").into();
         }
     }

@@ -4,7 +4,7 @@
 use std::{
     borrow::Cow,
     collections::BTreeSet,
-    io::{self, IsTerminal, Read, Write},
+    io::{self, IsTerminal, Write},
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -231,7 +231,10 @@ impl Terminal {
 
     /// The nodes whose items the next list lacks.
     pub fn missing_nodes(&self) -> BTreeSet<String> {
-        self.missing_nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.missing_nodes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn take_missing_nodes(&self) -> BTreeSet<String> {
@@ -303,8 +306,14 @@ impl Terminal {
         if items.is_empty() && !missing_nodes.is_empty() && !self.is_watching {
             let nodes = Vec::from_iter(missing_nodes).join(", ");
             let what = format!("it is not known whether there are {}", shape.plural);
-            let unknown = CliError::new(&crate::explain::NO_NODE, crate::exit::Exit::Unreachable, what);
-            return Err(unknown.why(format!("no answer from {nodes}")).command("caxton cluster status"));
+            let unknown = CliError::new(
+                &crate::explain::NO_NODE,
+                crate::exit::Exit::Unreachable,
+                what,
+            );
+            return Err(unknown
+                .why(format!("no answer from {nodes}"))
+                .command("caxton cluster status"));
         }
         let is_truncated = self.is_truncated.swap(false, Ordering::Relaxed);
         let whole = |items| {
@@ -318,7 +327,15 @@ impl Terminal {
         let text = match self.format {
             Format::Table | Format::Wide => {
                 if items.is_empty() {
-                    self.hint(&format!("no {}{}", shape.plural, if missing_nodes.is_empty() { "" } else { " are known" }));
+                    self.hint(&format!(
+                        "no {}{}",
+                        shape.plural,
+                        if missing_nodes.is_empty() {
+                            ""
+                        } else {
+                            " are known"
+                        }
+                    ));
                     return Ok(());
                 }
                 let wide = self.format == Format::Wide;

@@ -7,7 +7,8 @@ use caxton_cluster_tests::{Home, NodeProcess};
 use caxton_testing::needs;
 
 use crate::node::{
-    configured, node,
+    jwt::configured,
+    node,
     shell::{run, succeed},
 };
 

@@ -12,7 +12,11 @@ use crate::node::{
 
 fn wait_for(home: &Home, line: &str, expected: &str) -> Result<()> {
     let is_seen = polls().any(|()| succeed(home, line).is_ok_and(|text| text == expected));
-    ensure!(is_seen, "`{line}` is not `{expected}`: {:?}", run(home, line)?);
+    ensure!(
+        is_seen,
+        "`{line}` is not `{expected}`: {:?}",
+        run(home, line)?
+    );
     Ok(())
 }
 
@@ -23,7 +27,10 @@ fn largest_messages_survive_forwarding_unpin_refill_backup_and_restore() -> Resu
     let mut home = Home::new(BINARY)?;
     home.set("CAXTON_MESSAGES_BYTES_MAX", format!("{stored}MiB"));
     let [first, _second, third] = three_nodes(&home)?;
-    fs::write(home.path().join("readable"), "x".repeat((readable << 20) - 200))?;
+    fs::write(
+        home.path().join("readable"),
+        "x".repeat((readable << 20) - 200),
+    )?;
     fs::write(home.path().join("stored"), "y".repeat(stored << 20))?;
     let limits = "--limit message_bytes=16MiB --limit copy_bytes=64MiB --limit outgoing_bytes=64MiB --limit memory_bytes=128MiB --limit cpu=10s --limit wall=60s";
     let send = "caxton message send --delivery at-least-once --context node-2 --timeout 100s";
@@ -36,14 +43,27 @@ fn largest_messages_survive_forwarding_unpin_refill_backup_and_restore() -> Resu
              {send} --to pinned --content-file readable; {send} --to small --content-file stored"
         ),
     )?;
-    wait_for(&home, "caxton message dead-letters list -o name | wc -l", "1")?;
+    wait_for(
+        &home,
+        "caxton message dead-letters list -o name | wc -l",
+        "1",
+    )?;
     wait_for(&home, "caxton agent show pinned --jq .waiting", "1")?;
     let backup = "caxton backup --passphrase-file passphrase";
-    succeed(&home, &format!("{backup} pinned.backup && caxton agent unpin pinned"))?;
-    succeed(&home, &format!("{send} --to pinned --content-file readable"))?;
+    succeed(
+        &home,
+        &format!("{backup} pinned.backup && caxton agent unpin pinned"),
+    )?;
+    succeed(
+        &home,
+        &format!("{send} --to pinned --content-file readable"),
+    )?;
 
     third.stop()?;
-    fs::remove_dir_all(home.path().join(".local/share/caxton/dev/node-3/partitions"))?;
+    fs::remove_dir_all(
+        home.path()
+            .join(".local/share/caxton/dev/node-3/partitions"),
+    )?;
     let _third = home.start_node(&["--name", "node-3", "--join", &first.mesh_address()?])?;
     succeed(&home, "caxton cluster status --wait healthy --timeout 100s")?;
     succeed(&home, &format!("{backup} agents.backup"))?;
@@ -51,7 +71,12 @@ fn largest_messages_survive_forwarding_unpin_refill_backup_and_restore() -> Resu
     let other = Home::new(BINARY)?;
     let _restored = other.start_node(&[])?;
     let from = home.path().display();
-    succeed(&other, &format!("caxton restore {from}/agents.backup --passphrase-file {from}/passphrase --anywhere"))?;
+    succeed(
+        &other,
+        &format!(
+            "caxton restore {from}/agents.backup --passphrase-file {from}/passphrase --anywhere"
+        ),
+    )?;
     wait_for(&other, "caxton agent show pinned --jq .waiting", "2")?;
     let letter = "caxton message dead-letters show $(caxton message dead-letters list -o name) -o json | tr -cd y | wc -c";
     assert!(succeed(&other, letter)?.parse::<usize>()? >= stored << 20);
@@ -62,9 +87,17 @@ fn largest_messages_survive_forwarding_unpin_refill_backup_and_restore() -> Resu
 #[test]
 fn message_above_the_limit_of_its_receiver_is_refused_at_once() -> Result<()> {
     let (home, _node, _operator) = node()?;
-    succeed(&home, "caxton agent deploy demo:echo --limit message_bytes=1024")?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:echo --limit message_bytes=1024",
+    )?;
     let send = |bytes: usize, more: &str| {
-        run(&home, &format!("head -c {bytes} /dev/zero | caxton message send --to echo --content-file - {more}"))
+        run(
+            &home,
+            &format!(
+                "head -c {bytes} /dev/zero | caxton message send --to echo --content-file - {more}"
+            ),
+        )
     };
     let refused = send(1_024, "--delivery at-least-once")?;
     let (_, size) = refused.stderr.split_once("the message has ").unwrap();
@@ -72,6 +105,9 @@ fn message_above_the_limit_of_its_receiver_is_refused_at_once() -> Result<()> {
     assert!(refused.stderr.contains("message_bytes"), "{refused:?}");
     assert!(send(1_025 - texts, "")?.stderr.contains("CX0416"));
     send(1_024 - texts, "--wait")?.expect(0)?;
-    assert_eq!(succeed(&home, "caxton message dead-letters list -o name")?, "");
+    assert_eq!(
+        succeed(&home, "caxton message dead-letters list -o name")?,
+        ""
+    );
     Ok(())
 }

@@ -111,9 +111,16 @@ async fn summaries_count_every_message_also_at_a_stop() -> Result<()> {
     }
     ensure!(node.stop()?.success());
     let events = written(&log)?;
-    let sent = || events.lines().filter(|line| line.contains(r#""action":"send "#));
+    let sent = || {
+        events
+            .lines()
+            .filter(|line| line.contains(r#""action":"send "#))
+    };
     let count = |line: &str| line.split_once("count=")?.1.split(' ').next()?.parse().ok();
-    assert_eq!(sent().map(|line| count(line).unwrap_or(1)).sum::<u64>(), 102);
+    assert_eq!(
+        sent().map(|line| count(line).unwrap_or(1)).sum::<u64>(),
+        102
+    );
     assert!(sent().count() < 102);
     Ok(())
 }

@@ -11,7 +11,11 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, until},
 };
 
-use crate::node::{BINARY, shell::{run, succeed, three_nodes}, stored_node};
+use crate::node::{
+    BINARY,
+    shell::{run, succeed, three_nodes},
+    stored_node,
+};
 
 const AGENT: &str = "journal";
 
@@ -161,7 +165,9 @@ fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
     let _nodes = three_nodes(&home)?;
     for placement in ["--pinned", ""] {
         let send = |key: &str| {
-            format!("caxton message send --to echo --content {key} --idempotency-key {key}{placement} -o json")
+            format!(
+                "caxton message send --to echo --content {key} --idempotency-key {key}{placement} -o json"
+            )
         };
         let (answered, waiting) = (send("answered"), send("waiting"));
         succeed(
@@ -173,7 +179,10 @@ fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
         )?;
         for (line, expected) in [(answered, "answered"), (waiting, "agent-removed")] {
             let again = run(&home, &format!("{line} --wait --timeout 100s"))?;
-            assert!(again.text().contains(expected) || again.stderr.contains(expected), "{placement}: {again:?}");
+            assert!(
+                again.text().contains(expected) || again.stderr.contains(expected),
+                "{placement}: {again:?}"
+            );
         }
     }
     Ok(())
@@ -193,10 +202,16 @@ async fn new_keys_are_refused_when_their_space_is_full() -> Result<()> {
         operator.send(&request, Some(&number.to_string())).await?;
     }
     let refused = operator.send(&request, Some("new")).await.unwrap_err();
-    assert!(format!("{refused:?}").contains("store.idempotency_bytes_max"), "{refused:?}");
+    assert!(
+        format!("{refused:?}").contains("store.idempotency_bytes_max"),
+        "{refused:?}"
+    );
     assert!(operator.send(&request, Some("0")).await?.duplicate);
     operator.send(&request, None).await?;
     let metrics = home.run(["api", "get", "/metrics"])?.expect(0)?.text();
-    assert!(metrics.contains("caxton_idempotency_bytes 65280\n"), "{metrics}");
+    assert!(
+        metrics.contains("caxton_idempotency_bytes 65280\n"),
+        "{metrics}"
+    );
     Ok(())
 }

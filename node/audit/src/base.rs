@@ -3,7 +3,11 @@
 //! The roots of the complete subtrees before the first line stand in for the deleted lines. With them the remaining lines
 //! still lead to each signed root. They prove nothing by themselves: a retention event in the log must name them.
 
-use std::{fs::File, io::{self, Read as _}, path::Path};
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +40,9 @@ impl Base {
         let mut text = Vec::new();
         file.take(BYTES_MAX).read_to_end(&mut text)?;
         let base = serde_json::from_slice(&text).ok().filter(Self::is_complete);
-        base.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file `base` is malformed"))
+        base.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::InvalidData, "the file `base` is malformed")
+        })
     }
 
     pub(crate) fn of(frontier: &Frontier) -> Self {
@@ -59,7 +65,9 @@ impl Base {
 
     /// The peaks, with their places in the stored tree.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (u64, Hash)> {
-        let levels = (0..u64::BITS).rev().filter(|level| self.first >> level & 1 == 1);
+        let levels = (0..u64::BITS)
+            .rev()
+            .filter(|level| self.first >> level & 1 == 1);
         let places = levels.map(|level| stored_index(level, (self.first >> level) - 1));
         places.zip(self.peaks.iter().copied())
     }

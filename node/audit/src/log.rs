@@ -31,8 +31,8 @@ use std::{
 };
 
 pub use open::{OpenLogError, Opened, Repair};
-pub(crate) use retention::{SEGMENT, Tally};
 pub use retention::{ExpireError, Expired, Request, Serve, Upkeep};
+pub(crate) use retention::{SEGMENT, Tally};
 
 use crate::{
     checkpoint::{Checkpoint, Origin, SignedCheckpoint},

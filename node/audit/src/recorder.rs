@@ -145,8 +145,16 @@ impl Recorder {
     /// # Errors
     /// As [`Log::serve`], or the log cannot be opened.
     pub fn serve(&mut self, now: Timestamp, request: Request) -> Result<u64, ExpireError> {
-        let served = self.open(now).map_err(std::io::Error::other)?.serve(request);
-        if matches!(served, Err(ExpireError::Event(AppendError::Unknown(_) | AppendError::Poisoned))) {
+        let served = self
+            .open(now)
+            .map_err(std::io::Error::other)?
+            .serve(request);
+        if matches!(
+            served,
+            Err(ExpireError::Event(
+                AppendError::Unknown(_) | AppendError::Poisoned
+            ))
+        ) {
             self.log = None;
         }
         served
@@ -403,11 +411,10 @@ mod tests {
         let year = 365 * DAY_MS;
         let mut recorder = begin(year);
         recorder.write(at(year), &[started(year)]).unwrap();
-        assert_eq!(recorder.expire(at(year), 0).unwrap(), None);
+        assert!(!may_erase(recorder.newest_before_start(), 0, at(year)));
         drop(recorder);
         // The next start has an event by that clock before it.
-        let erased = begin(year).expire(at(year), 0).unwrap().unwrap();
-        assert_eq!(erased.lines, 1);
+        assert!(may_erase(begin(year).newest_before_start(), 0, at(year)));
     }
 
     #[test]

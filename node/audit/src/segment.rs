@@ -133,8 +133,13 @@ impl Read for Source {
         match self {
             Self::Plain(file) => file.read(out),
             Self::Archive(archive) => archive.read(out).map_err(|error| {
-                let is_of_disk = error.raw_os_error().is_some() || caxton_files::encryption::damaged_at(&error).is_some();
-                if is_of_disk { error } else { io::Error::other(DamagedArchive) }
+                let is_of_disk = error.raw_os_error().is_some()
+                    || caxton_files::encryption::damaged_at(&error).is_some();
+                if is_of_disk {
+                    error
+                } else {
+                    io::Error::other(DamagedArchive)
+                }
             }),
         }
     }

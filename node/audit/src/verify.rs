@@ -134,7 +134,11 @@ pub fn verify(folder: &Path, terms: &Terms<'_>) -> io::Result<Report> {
     }
     points.retain(|point| point.size >= base.first && Some(point.size) <= newest);
     if points.is_empty() {
-        report.add(What::Deleted, newest, "the log begins after its last checkpoint");
+        report.add(
+            What::Deleted,
+            newest,
+            "the log begins after its last checkpoint",
+        );
         return Ok(report);
     }
     if report

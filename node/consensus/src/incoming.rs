@@ -38,7 +38,7 @@ impl Instance {
         Ok(match request {
             Request::Append(request) => {
                 let answer = self.raft.append_entries(request).await.map_err(stopped)?;
-                Answer::Append(answer.into())
+                Answer::Append(answer.map_err(Into::into))
             }
             // SECURITY: a member without entries is new, or has lost its disk. With its vote, a member that lacks
             // acknowledged entries could lead.

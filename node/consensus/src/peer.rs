@@ -11,7 +11,7 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
@@ -23,7 +23,7 @@ use crate::{
     floor::Floor,
     ports::{Transport, VoterId},
     state::Contents,
-    wire::{self, Answer, Appended, PART_BYTES_MAX, Request, SnapshotPart},
+    wire::{self, Answer, PART_BYTES_MAX, Request, SnapshotPart},
 };
 
 pub(crate) type Failure = RPCError<Engine>;
@@ -145,14 +145,9 @@ impl RaftNetworkV2<Engine> for Peer {
         &mut self,
         request: AppendEntriesRequest<Engine>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Engine>, Failure> {
+    ) -> Result<AppendResult<Engine>, Failure> {
         match self.ask(&Request::Append(request)).await? {
-            Answer::Append(appended) => Ok(match appended {
-                Appended::All => AppendEntriesResponse::Success,
-                Appended::Upto(last) => AppendEntriesResponse::PartialSuccess(last),
-                Appended::Conflict => AppendEntriesResponse::Conflict,
-                Appended::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote),
-            }),
+            Answer::Append(appended) => Ok(appended.map_err(Into::into)),
             _ => Err(self.unexpected()),
         }
     }

@@ -55,7 +55,11 @@ impl Status {
             term: metrics.current_term,
             voters: membership.voter_ids().map(VoterId).collect(),
             is_changing: membership.get_joint_config().len() > 1,
-            learners: membership.membership().learner_ids().map(VoterId).collect(),
+            learners: membership
+                .membership()
+                .non_write_voter_ids()
+                .map(VoterId)
+                .collect(),
             applied: metrics.last_applied.map_or(0, |id| id.index()),
             positions: others
                 .map(|(id, last)| (VoterId(*id), last.map(|last| last.index())))

@@ -1,12 +1,12 @@
 //! Requests and answers between members: a version byte, then postcard.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, TransferLeaderResponse,
+    AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::engine::{Engine, LogId, Proposal, SnapshotMeta, Vote};
+use crate::engine::{Engine, Proposal, SnapshotMeta, Vote};
 
 /// The first byte. A change of these types, the engine's included, needs a new version of the cluster.
 const VERSION: u8 = 1;
@@ -53,18 +53,9 @@ pub(crate) struct SnapshotPart {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// Our own form of the engine's answer, which changes between its versions.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Appended {
-    All,
-    Upto(Option<LogId>),
-    Conflict,
-    HigherVote(Vote),
-}
-
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Answer {
-    Append(Appended),
+    Append(StreamAppendResult<Engine>),
     Vote(VoteResponse<Engine>),
     HandOver(TransferLeaderResponse<Engine>),
     /// The next part is expected.
@@ -115,17 +106,6 @@ pub(crate) fn decode_within<T: DeserializeOwned>(bytes: &[u8], bytes_max: usize)
     match postcard::take_from_bytes(message) {
         Ok((message, [])) => Some(message),
         _ => None,
-    }
-}
-
-impl From<AppendEntriesResponse<Engine>> for Appended {
-    fn from(answer: AppendEntriesResponse<Engine>) -> Self {
-        match answer {
-            AppendEntriesResponse::Success => Self::All,
-            AppendEntriesResponse::PartialSuccess(last) => Self::Upto(last),
-            AppendEntriesResponse::Conflict => Self::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote),
-        }
     }
 }
 

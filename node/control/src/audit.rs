@@ -36,10 +36,10 @@ use caxton_config::{self, ExportForm, ExportTo};
 use export::{Exporter, Receiver, StartExportError, Target};
 use files::AuditFiles;
 use growth::Growth;
-use upkeep::UpkeepThread;
 use messages::{Gap, MessageEvents};
 use queue::PendingEvents;
 use tokio::sync::{oneshot, watch};
+use upkeep::UpkeepThread;
 use writer::{BackgroundMessages, Schedule, Writer};
 
 use crate::{checks::Fill, environment::Environment};
@@ -319,7 +319,10 @@ impl Audit {
     /// The disk space that the log takes in addition after a month at its current rate.
     pub fn month_bytes(&self) -> u64 {
         let deleted = caxton_audit::Base::read(&self.folder).map_or(0, |base| base.first);
-        let (uptime, size) = (Environment::instant() - self.begun, self.checkpoint().checkpoint().size);
+        let (uptime, size) = (
+            Environment::instant() - self.begun,
+            self.checkpoint().checkpoint().size,
+        );
         let mut growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
         growth.month_bytes(uptime, deleted, size)
     }

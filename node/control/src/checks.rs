@@ -174,7 +174,9 @@ pub struct ControlGroup {
 impl ControlGroup {
     /// Whether so many of them are down that none can be elected.
     pub const fn lacks_majority(&self) -> bool {
-        self.members > 1 && 2 * self.running <= self.members && (self.members > 2 || self.without_leader.is_some())
+        self.members > 1
+            && 2 * self.running <= self.members
+            && (self.members > 2 || self.without_leader.is_some())
     }
 }
 
@@ -258,11 +260,16 @@ fn audit_log(facts: &Facts) -> Check {
             text,
             "the disk is too slow for the number of audit events: send fewer requests, or use a faster disk",
         )
-    } else if let Some(disk) = facts.disk.filter(|disk| facts.audit_month_bytes > disk.free.max(DISK_LOW_BYTES)) {
+    } else if let Some(disk) = facts
+        .disk
+        .filter(|disk| facts.audit_month_bytes > disk.free.max(DISK_LOW_BYTES))
+    {
         let (needed, free) = (bytes(facts.audit_month_bytes), bytes(disk.free));
         Check::warn(
             name,
-            format!("at its current rate the audit log fills the disk within a month: it needs {needed}, and {free} are free"),
+            format!(
+                "at its current rate the audit log fills the disk within a month: it needs {needed}, and {free} are free"
+            ),
             "set audit.messages to summary, lower audit.retention_days, or use a larger disk",
         )
     } else {
@@ -306,7 +313,9 @@ fn members(other_members: OtherMembers) -> Check {
         ),
         _ if cut_off > 0 => Check::warn(
             name,
-            format!("no connection to {cut_off} of {known} other members, which others reach: their agents cannot be called from here"),
+            format!(
+                "no connection to {cut_off} of {known} other members, which others reach: their agents cannot be called from here"
+            ),
             "permit UDP between these nodes in both directions; caxton doctor names them",
         ),
         _ => Check::pass(
@@ -376,8 +385,18 @@ pub struct PartitionCounts {
 }
 
 fn partitions(counts: PartitionCounts) -> Option<Check> {
-    let (name, PartitionCounts { all, unreached, has_pinned_agents }) = ("partitions", counts);
-    let text = format!("this node reaches the leaders of {} of {all} partitions with agents", all - unreached);
+    let (
+        name,
+        PartitionCounts {
+            all,
+            unreached,
+            has_pinned_agents,
+        },
+    ) = ("partitions", counts);
+    let text = format!(
+        "this node reaches the leaders of {} of {all} partitions with agents",
+        all - unreached
+    );
     let remedy = "start the nodes that are down, or connect them to this one; caxton cluster partitions shows them";
     (all > 0).then(|| match unreached {
         0 => Check::pass(name, text),
@@ -388,9 +407,20 @@ fn partitions(counts: PartitionCounts) -> Option<Check> {
 
 /// Of two clocks either may be the wrong one, so one contradiction takes no node out of service.
 fn clock(members: usize) -> Check {
-    let text = format!("the clocks of {} contradict this node's", caxton_api::types::counted(members, "other member"));
-    let check = if members > 1 { Check::fail } else { Check::warn };
-    check("clock", text, "synchronize the clock of each machine with a time server; caxton doctor shows the difference")
+    let text = format!(
+        "the clocks of {} contradict this node's",
+        caxton_api::types::counted(members, "other member")
+    );
+    let check = if members > 1 {
+        Check::fail
+    } else {
+        Check::warn
+    };
+    check(
+        "clock",
+        text,
+        "synchronize the clock of each machine with a time server; caxton doctor shows the difference",
+    )
 }
 
 fn drain(is_draining: bool) -> Check {
@@ -409,7 +439,9 @@ fn freeze(facts: &Facts) -> Check {
     if !facts.is_frozen {
         return Check::pass("freeze", "programs run");
     }
-    let since = facts.frozen_since.map(|since| format!(" since {}", date(since)));
+    let since = facts
+        .frozen_since
+        .map(|since| format!(" since {}", date(since)));
     Check::warn(
         "freeze",
         format!(

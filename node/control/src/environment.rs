@@ -115,7 +115,7 @@ impl Environment {
     }
 
     /// The disagreement of this node's clock with most members, if there is one.
-    pub(crate) fn clock_disagreement(&self) -> Option<Disagreement> {
+    pub fn clock_disagreement(&self) -> Option<Disagreement> {
         self.clocks(|clocks, now| clocks.disagreement(now))
     }
 

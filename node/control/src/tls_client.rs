@@ -67,13 +67,27 @@ pub fn connector(ca: &Path) -> Result<TlsConnector, ConnectorError> {
 pub fn network_settings(config: &Config) -> Result<NetworkSettings, String> {
     let egress = &config.egress;
     let roots = egress.ca_file.as_deref().map(certificates).transpose();
-    let credentials = egress.proxy_credentials_file.as_deref().map(read_secret).transpose();
-    let credentials = credentials.map_err(|why| format!("`egress.proxy_credentials_file`: {why}"))?;
-    let proxy = egress.proxy.as_ref().map(|url| Proxy::new(url, credentials.as_ref().map(Secret::expose)));
+    let credentials = egress
+        .proxy_credentials_file
+        .as_deref()
+        .map(read_secret)
+        .transpose();
+    let credentials =
+        credentials.map_err(|why| format!("`egress.proxy_credentials_file`: {why}"))?;
+    let proxy = egress
+        .proxy
+        .as_ref()
+        .map(|url| Proxy::new(url, credentials.as_ref().map(Secret::expose)));
     Ok(NetworkSettings {
         name_servers: egress.name_servers.clone(),
-        trust: Trust::with_roots(roots.map_err(|why| format!("`egress.ca_file`: {why}"))?.unwrap_or_default()),
-        proxy: proxy.transpose().map_err(|why| format!("`egress.proxy`: {why}"))?,
+        trust: Trust::with_roots(
+            roots
+                .map_err(|why| format!("`egress.ca_file`: {why}"))?
+                .unwrap_or_default(),
+        ),
+        proxy: proxy
+            .transpose()
+            .map_err(|why| format!("`egress.proxy`: {why}"))?,
         ..NetworkSettings::default()
     })
 }

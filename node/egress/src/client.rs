@@ -243,7 +243,11 @@ impl Client {
             // A connection that has died silently would otherwise take all further requests to its server.
             .http2_keep_alive_interval(IDLE_TIMEOUT)
             .build(connector.clone());
-        Self { pool, connector, dialects: Arc::default() }
+        Self {
+            pool,
+            connector,
+            dialects: Arc::default(),
+        }
     }
 
     pub(crate) fn network(&self) -> &Arc<Network> {
@@ -282,7 +286,14 @@ impl Client {
     ///
     /// # Errors
     /// The server cannot be reached.
-    pub async fn request(&self, method: Method, to: &Destination, headers: HeaderMap, body: Vec<u8>, bytes_max: usize) -> Result<Response, CallFailure> {
+    pub async fn request(
+        &self,
+        method: Method,
+        to: &Destination,
+        headers: HeaderMap,
+        body: Vec<u8>,
+        bytes_max: usize,
+    ) -> Result<Response, CallFailure> {
         let request = Request {
             method,
             to,

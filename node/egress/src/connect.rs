@@ -118,7 +118,9 @@ impl Network {
     async fn tls(&self) -> io::Result<TlsConnector> {
         let load = async {
             let trust = self.settings.trust.clone();
-            tokio::task::spawn_blocking(|| trust.config()).await?.map(Arc::new)
+            tokio::task::spawn_blocking(|| trust.config())
+                .await?
+                .map(Arc::new)
         };
         Ok(Arc::clone(self.tls.get_or_try_init(|| load).await?).into())
     }
@@ -175,27 +177,40 @@ impl Connector {
         let failed = |reason: &str| {
             FailureKind::Unreachable.because(format!("cannot resolve `{host}`: {reason}"))
         };
-        let resolver = self
-            .resolver
-            .get_or_try_init(|| async { Resolver::new(&settings.name_servers, 2 * settings.tenant_connections_max) });
+        let resolver = self.resolver.get_or_try_init(|| async {
+            Resolver::new(&settings.name_servers, 2 * settings.tenant_connections_max)
+        });
         let resolver = resolver.await.map_err(|error| failed(&error.to_string()))?;
-        resolver.resolve(host).await.map_err(|reason| failed(&reason))
+        resolver
+            .resolve(host)
+            .await
+            .map_err(|reason| failed(&reason))
     }
 
     /// The addresses to connect to, and the proxy if they are its own. It takes HTTPS to servers without a private address.
-    async fn route(&self, host: &str, port: u16, is_tls: bool) -> Result<(Vec<SocketAddr>, Option<&Proxy>), CallFailure> {
+    async fn route(
+        &self,
+        host: &str,
+        port: u16,
+        is_tls: bool,
+    ) -> Result<(Vec<SocketAddr>, Option<&Proxy>), CallFailure> {
         // A name without a domain is local.
         let proxy = self.network.settings.proxy.as_ref();
         let Some(proxy) = proxy.filter(|_| is_tls && host.contains(['.', ':'])) else {
             return Ok((self.addresses(host, port).await?, None));
         };
         if let Ok(Ok(found)) = timeout(PROXIED_NAME_TIMEOUT, self.resolve(host)).await
-            && found.iter().any(|ip| refusal(&[], SocketAddr::new(*ip, port)).is_some())
+            && found
+                .iter()
+                .any(|ip| refusal(&[], SocketAddr::new(*ip, port)).is_some())
         {
             return Ok((self.addresses(host, port).await?, None));
         }
         let own = self.resolve(&proxy.host).await?.into_iter();
-        Ok((own.map(|ip| SocketAddr::new(ip, proxy.port)).collect(), Some(proxy)))
+        Ok((
+            own.map(|ip| SocketAddr::new(ip, proxy.port)).collect(),
+            Some(proxy),
+        ))
     }
 
     async fn connect(&self, uri: &Uri) -> Result<Socket, CallFailure> {
@@ -217,7 +232,8 @@ impl Connector {
         let (addresses, proxy) = self.route(host, port, is_tls).await?;
         let way = proxy.map_or("", |_| " through `egress.proxy`");
         let failed = |error: io::Error| {
-            FailureKind::Unreachable.because(format!("cannot connect to `{host}:{port}`{way}: {error}"))
+            FailureKind::Unreachable
+                .because(format!("cannot connect to `{host}:{port}`{way}: {error}"))
         };
         let mut tcp = first_connection(addresses).await.map_err(failed)?;
         tcp.set_nodelay(true).map_err(failed)?;

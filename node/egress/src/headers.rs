@@ -26,7 +26,14 @@ const RESERVED: [&str; 7] = [
 #[must_use]
 pub fn names_credential(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let endings = ["key", "token", "secret", "password", "authorization", "cookie"];
+    let endings = [
+        "key",
+        "token",
+        "secret",
+        "password",
+        "authorization",
+        "cookie",
+    ];
     endings.iter().any(|ending| name.ends_with(ending))
 }
 
@@ -41,13 +48,21 @@ pub struct ServerHeaders {
 impl ServerHeaders {
     /// # Errors
     /// A header is malformed, belongs to the protocol, or has a credential in the clear.
-    pub fn parse(plain: &BTreeMap<String, String>, of_secret: Option<&str>) -> Result<Self, CallFailure> {
+    pub fn parse(
+        plain: &BTreeMap<String, String>,
+        of_secret: Option<&str>,
+    ) -> Result<Self, CallFailure> {
         let single = |name: &str, value: &str| {
             let parsed = parse_headers(&[(name.to_owned(), value.to_owned())])?;
-            let header = parsed.into_iter().find_map(|(name, value)| Some((name?, value)));
+            let header = parsed
+                .into_iter()
+                .find_map(|(name, value)| Some((name?, value)));
             header
                 .filter(|(name, _)| !RESERVED.contains(&name.as_str()))
-                .ok_or_else(|| FailureKind::Invalid.because(format!("the node sets the header `{name}` itself")))
+                .ok_or_else(|| {
+                    FailureKind::Invalid
+                        .because(format!("the node sets the header `{name}` itself"))
+                })
         };
         let mut headers = HeaderMap::new();
         for (name, value) in plain {
@@ -60,14 +75,24 @@ impl ServerHeaders {
             headers.insert(name, value);
         }
         let of_secret = of_secret.map(|name| single(name, "")).transpose()?;
-        Ok(Self { plain: headers, of_secret: of_secret.map(|(name, _)| name) })
+        Ok(Self {
+            plain: headers,
+            of_secret: of_secret.map(|(name, _)| name),
+        })
     }
 
     /// With the secret, which the protocol would send in the header `usual` after `prefix`.
-    pub(crate) fn with(&self, secret: Option<&SecretValue>, (usual, prefix): (HeaderName, &str)) -> Result<HeaderMap, CallFailure> {
+    pub(crate) fn with(
+        &self,
+        secret: Option<&SecretValue>,
+        (usual, prefix): (HeaderName, &str),
+    ) -> Result<HeaderMap, CallFailure> {
         let mut headers = self.plain.clone();
         if let Some(secret) = secret {
-            let (name, prefix) = self.of_secret.clone().map_or((usual, prefix), |name| (name, ""));
+            let (name, prefix) = self
+                .of_secret
+                .clone()
+                .map_or((usual, prefix), |name| (name, ""));
             headers.insert(name, credential_header(prefix, secret)?);
         }
         Ok(headers)
@@ -81,7 +106,11 @@ mod tests {
     use super::*;
     use crate::testing::secret;
 
-    fn parsed(name: &str, value: &str, of_secret: Option<&str>) -> Result<ServerHeaders, CallFailure> {
+    fn parsed(
+        name: &str,
+        value: &str,
+        of_secret: Option<&str>,
+    ) -> Result<ServerHeaders, CallFailure> {
         ServerHeaders::parse(&[(name.to_owned(), value.to_owned())].into(), of_secret)
     }
 
@@ -89,11 +118,16 @@ mod tests {
     fn secret_is_a_bearer_token_unless_it_has_its_own_header() {
         let sent = |of_secret| {
             let headers = parsed("X-Team", " blue ", of_secret).unwrap();
-            headers.with(Some(&secret("s3cret")), (AUTHORIZATION, "Bearer ")).unwrap()
+            headers
+                .with(Some(&secret("s3cret")), (AUTHORIZATION, "Bearer "))
+                .unwrap()
         };
         assert_eq!(sent(None)["authorization"], "Bearer s3cret");
         let own = sent(Some("Api-Key"));
-        assert_eq!((own.len(), &own["api-key"], &own["x-team"]), (2, &"s3cret".parse().unwrap(), &"blue".parse().unwrap()));
+        assert_eq!(
+            (own.len(), &own["api-key"], &own["x-team"]),
+            (2, &"s3cret".parse().unwrap(), &"blue".parse().unwrap())
+        );
     }
 
     #[test]

@@ -36,16 +36,29 @@ impl Proxy {
             return Err(FailureKind::Invalid.because("expected `http://HOST:PORT`"));
         }
         let authorization = credentials.and_then(|text| {
-            let mut value = HeaderValue::from_str(&Zeroizing::new(format!("Basic {}", STANDARD.encode(text)))).ok()?;
+            let mut value =
+                HeaderValue::from_str(&Zeroizing::new(format!("Basic {}", STANDARD.encode(text))))
+                    .ok()?;
             value.set_sensitive(true);
             Some(value)
         });
-        Ok(Self { host: url.host_str().unwrap_or_default().to_owned(), port: url.port().unwrap_or(80), authorization })
+        Ok(Self {
+            host: url.host_str().unwrap_or_default().to_owned(),
+            port: url.port().unwrap_or(80),
+            authorization,
+        })
     }
 
     /// Makes a connection to the proxy one to the server.
-    pub(crate) async fn tunnel(&self, stream: &mut TcpStream, host: &str, port: u16) -> io::Result<()> {
-        let mut request = Zeroizing::new(format!("CONNECT {host}:{port} HTTP/1.1\r\nhost: {host}:{port}\r\n").into_bytes());
+    pub(crate) async fn tunnel(
+        &self,
+        stream: &mut TcpStream,
+        host: &str,
+        port: u16,
+    ) -> io::Result<()> {
+        let mut request = Zeroizing::new(
+            format!("CONNECT {host}:{port} HTTP/1.1\r\nhost: {host}:{port}\r\n").into_bytes(),
+        );
         if let Some(value) = &self.authorization {
             request.extend([b"proxy-authorization: ", value.as_bytes(), b"\r\n"].concat());
         }
@@ -59,9 +72,15 @@ impl Proxy {
             }
         }
         let head = String::from_utf8_lossy(&head);
-        match head.split(' ').nth(1).and_then(|status| status.get(..3)?.parse::<u16>().ok()) {
+        match head
+            .split(' ')
+            .nth(1)
+            .and_then(|status| status.get(..3)?.parse::<u16>().ok())
+        {
             Some(200..300) => Ok(()),
-            Some(407) => Err(io::Error::other("the proxy answers 407: check `egress.proxy_credentials_file`")),
+            Some(407) => Err(io::Error::other(
+                "the proxy answers 407: check `egress.proxy_credentials_file`",
+            )),
             Some(status) => Err(io::Error::other(format!("the proxy answers {status}"))),
             None => Err(io::Error::other("the proxy sends no valid response")),
         }

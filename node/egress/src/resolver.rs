@@ -30,7 +30,11 @@ pub(crate) struct Resolver {
 }
 
 fn addresses(lookup: &Lookup) -> Vec<IpAddr> {
-    lookup.answers().iter().filter_map(|record| record.data.ip_addr()).collect()
+    lookup
+        .answers()
+        .iter()
+        .filter_map(|record| record.data.ip_addr())
+        .collect()
 }
 
 impl Resolver {
@@ -38,11 +42,15 @@ impl Resolver {
     pub(crate) fn new(name_servers: &[SocketAddr], requests_max: usize) -> io::Result<Self> {
         let server = |address: &SocketAddr| {
             let mut server = NameServerConfig::udp_and_tcp(address.ip());
-            server.connections.iter_mut().for_each(|one| one.port = address.port());
+            server
+                .connections
+                .iter_mut()
+                .for_each(|one| one.port = address.port());
             server
         };
         let configured = || {
-            let config = ResolverConfig::from_name_servers(name_servers.iter().map(server).collect());
+            let config =
+                ResolverConfig::from_name_servers(name_servers.iter().map(server).collect());
             TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
         };
         // Without `resolv.conf` the file of hosts still applies.
@@ -52,7 +60,10 @@ impl Resolver {
         options.use_hosts_file = ResolveHosts::Never;
         options.cache_size = 256;
         options.max_active_requests = requests_max;
-        Ok(Self { hosts: Hosts::from_system().unwrap_or_default(), servers: builder.build().map_err(io::Error::other)? })
+        Ok(Self {
+            hosts: Hosts::from_system().unwrap_or_default(),
+            servers: builder.build().map_err(io::Error::other)?,
+        })
     }
 
     /// At least one address, or the reason.
@@ -60,17 +71,27 @@ impl Resolver {
         // Not as IDNA, which refuses underscores. A URL's host is ASCII already.
         let name = Name::from_ascii(host).map_err(|error| error.to_string())?;
         let families = [RecordType::A, RecordType::AAAA];
-        let listed = families.map(|family| self.hosts.lookup_static_host(&Query::query(name.clone(), family)));
+        let listed = families.map(|family| {
+            self.hosts
+                .lookup_static_host(&Query::query(name.clone(), family))
+        });
         let listed: Vec<_> = listed.iter().flatten().flat_map(addresses).collect();
         if !listed.is_empty() {
             return Ok(listed);
         }
         let [four, six] = families.map(|family| self.ask(name.clone(), family));
         let (four, six) = (pin!(four), pin!(six));
-        let (Either::Left((first, other)) | Either::Right((first, other))) = select(four, six).await;
+        let (Either::Left((first, other)) | Either::Right((first, other))) =
+            select(four, six).await;
         let found = match first {
             Ok(mut found) if !found.is_empty() => {
-                found.extend(timeout(RESOLUTION_DELAY, other).await.into_iter().flatten().flatten());
+                found.extend(
+                    timeout(RESOLUTION_DELAY, other)
+                        .await
+                        .into_iter()
+                        .flatten()
+                        .flatten(),
+                );
                 found.sort_by_key(IpAddr::is_ipv6);
                 found
             }
@@ -79,7 +100,11 @@ impl Resolver {
                 found => found,
             },
         };
-        if found.is_empty() { Err("the name has no address".to_owned()) } else { Ok(found) }
+        if found.is_empty() {
+            Err("the name has no address".to_owned())
+        } else {
+            Ok(found)
+        }
     }
 
     async fn ask(&self, name: Name, family: RecordType) -> Result<Vec<IpAddr>, String> {

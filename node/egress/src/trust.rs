@@ -21,9 +21,13 @@ fn public_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     // SECURITY: whoever names a store trusts no other.
-    let is_named = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().any(|name| std::env::var_os(name).is_some());
+    let is_named = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+        .into_iter()
+        .any(|name| std::env::var_os(name).is_some());
     if roots.is_empty() && is_named {
-        tracing::warn!("SSL_CERT_FILE and SSL_CERT_DIR name no CA certificate, so no public server is trusted");
+        tracing::warn!(
+            "SSL_CERT_FILE and SSL_CERT_DIR name no CA certificate, so no public server is trusted"
+        );
     } else if roots.is_empty() {
         tracing::info!("the system has no CA certificates, so those in this binary are trusted");
         roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
@@ -35,14 +39,21 @@ impl Trust {
     /// The public CAs and these.
     #[must_use]
     pub fn with_roots(roots: Vec<CertificateDer<'static>>) -> Self {
-        Self { roots, ..Self::default() }
+        Self {
+            roots,
+            ..Self::default()
+        }
     }
 
     /// Sets the certificate for servers that ask for one.
     ///
     /// # Errors
     /// The key is not that of the certificate, or is of an unknown type.
-    pub fn set_identity(&mut self, chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> Result<(), rustls::Error> {
+    pub fn set_identity(
+        &mut self,
+        chain: Vec<CertificateDer<'static>>,
+        key: PrivateKeyDer<'static>,
+    ) -> Result<(), rustls::Error> {
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         self.identity = Some(Arc::new(CertifiedKey::from_der(chain, key, &provider)?));
         Ok(())
@@ -50,13 +61,22 @@ impl Trust {
 
     /// It reads files.
     pub(crate) fn config(self) -> io::Result<ClientConfig> {
-        let mut roots = if self.is_exclusive { RootCertStore::empty() } else { public_roots() };
+        let mut roots = if self.is_exclusive {
+            RootCertStore::empty()
+        } else {
+            public_roots()
+        };
         roots.add_parsable_certificates(self.roots);
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let versions = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let builder = versions.map_err(io::Error::other)?.with_root_certificates(roots);
+        let versions =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = versions
+            .map_err(io::Error::other)?
+            .with_root_certificates(roots);
         let mut config = match self.identity {
-            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+            Some(identity) => {
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
+            }
             None => builder.with_no_client_auth(),
         };
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Json, extract::State};
 use caxton_actors::{
-    ports::{AgentRecord, Desired, Ledger as _},
+    ports::{AgentRecord, Desired},
     registry::{PageOf, PlanResult, RegistryError},
     timers::StoredTimers,
 };

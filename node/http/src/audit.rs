@@ -217,7 +217,11 @@ pub(super) async fn get_audit_proof(
         .ok()
         .filter(|sequence| *sequence < size)
         .ok_or_else(unknown)?;
-    let deleted = || Failure::not_found(format!("event {sequence} was deleted at the end of its retention period"));
+    let deleted = || {
+        Failure::not_found(format!(
+            "event {sequence} was deleted at the end of its retention period"
+        ))
+    };
     let read = move || {
         let record =
             Reader::open(audit.folder(), sequence).and_then(|mut reader| reader.next(sequence + 1));
@@ -247,7 +251,8 @@ async fn head(node: &Permitted<'_>) -> Answer<Json<AuditHead>> {
         let base = caxton_audit::Base::read(audit.folder())?;
         Cosigned::open(audit.folder(), audit.verifier()).map(|cosigned| (base, cosigned))
     };
-    let (base, cosigned) = tokio::task::spawn_blocking(read).await
+    let (base, cosigned) = tokio::task::spawn_blocking(read)
+        .await
         .map_err(|error| Failure::internal("reading the cosignatures was interrupted", &error))?
         .map_err(|error| Failure::internal("the cosignatures cannot be read", &error))?;
     let cosigned = cosigned.iter().map(|(witness, note)| AuditCosignature {

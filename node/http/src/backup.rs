@@ -97,7 +97,8 @@ pub(super) async fn restore(
                     words.extend([separator, &name]);
                     separator = ", ";
                 }
-                node.record_event(&caller, EventType::ResourceCreated, &words).await;
+                node.record_event(&caller, EventType::ResourceCreated, &words)
+                    .await;
                 if names.peek().is_none() {
                     break;
                 }

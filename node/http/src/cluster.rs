@@ -95,12 +95,16 @@ pub(super) async fn get_cluster(
         .collect();
     for member in view.of(MemberState::Alive) {
         let warning = degrading_checks(&member.facts).into_iter();
-        problems.extend(warning.map(|check| format!("the check `{check}` does not pass on {}", member.name)));
+        problems.extend(
+            warning.map(|check| format!("the check `{check}` does not pass on {}", member.name)),
+        );
     }
     let mut health = partitions(&node)?.health().await;
     health.retain(Health::is_in_use);
-    let are_all_ready =
-        are_all_alive && not_ready.is_empty() && problems.is_empty() && health.iter().all(Health::is_complete);
+    let are_all_ready = are_all_alive
+        && not_ready.is_empty()
+        && problems.is_empty()
+        && health.iter().all(Health::is_complete);
     let (leaderless, led): (Vec<_>, Vec<_>) = health
         .iter()
         .partition(|partition| partition.leader.is_none());
@@ -290,7 +294,11 @@ fn departure(node: &Permitted<'_>, cluster: &Cluster, name: &str) -> String {
         format!(
             "; the control group shrinks to {}{}",
             counted(group.len() - 2, "node"),
-            if group.len() == 3 { ", and the cluster no longer survives the failure of a node" } else { "" }
+            if group.len() == 3 {
+                ", and the cluster no longer survives the failure of a node"
+            } else {
+                ""
+            }
         )
     } else {
         String::new()

@@ -94,7 +94,11 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
     let nothing = BTreeMap::new();
     let trust = app.tree.trust.now();
     let suspended = trust.standing().stops(&record.address, record.current);
-    let suspended = suspended.or_else(|| app.access.frozen_here().map(|_| "its node is frozen locally"));
+    let suspended = suspended.or_else(|| {
+        app.access
+            .frozen_here()
+            .map(|_| "its node is frozen locally")
+    });
     types::Agent {
         id: record.id.to_string(),
         tenant: record.address.tenant.to_string(),

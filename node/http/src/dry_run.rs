@@ -100,7 +100,10 @@ pub(super) fn agents(node: &App, is_selected: impl Fn(&Address, Option<&Name>) -
 }
 
 /// The same as a number.
-pub(super) fn agent_count(node: &App, is_selected: impl Fn(&Address, Option<&Name>) -> bool) -> usize {
+pub(super) fn agent_count(
+    node: &App,
+    is_selected: impl Fn(&Address, Option<&Name>) -> bool,
+) -> usize {
     let own = &node.about.name;
     let mut pinned = (node.cluster.as_ref()).map_or_else(Vec::new, |cluster| {
         directory::placements(&cluster.control, &cluster.state().borrow())

@@ -139,7 +139,9 @@ impl From<Refusal> for Failure {
                 Self::new(codes::CONFLICT, text).command(format!("caxton agent start {agent}"))
             }
             Refusal::Busy { .. } => Self::new(codes::BUSY, text).retry_after(RETRY_AFTER_S),
-            Refusal::TooLarge { .. } | Refusal::TooLargeForReceiver(_) => Self::new(codes::TOO_LARGE, text),
+            Refusal::TooLarge { .. } | Refusal::TooLargeForReceiver(_) => {
+                Self::new(codes::TOO_LARGE, text)
+            }
             Refusal::NotDurable(error) => error.into(),
             Refusal::Draining => Self::new(codes::NOT_READY, text),
             Refusal::KeyReused => Self::invalid(text),

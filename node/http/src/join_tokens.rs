@@ -79,9 +79,12 @@ pub(super) async fn make_join_token(
         .ok()
         .filter(|uses| USES_BOUNDS.contains(uses))
         .ok_or_else(|| Failure::invalid("`uses` must be 1 to 1000"))?;
-    let is_name = |host: &String| caxton_pki::ServerName::try_from(host.replace("{node}", "node-1")).is_ok();
+    let is_name =
+        |host: &String| caxton_pki::ServerName::try_from(host.replace("{node}", "node-1")).is_ok();
     if new.hosts.len() > HOSTS_MAX || !new.hosts.iter().all(is_name) {
-        return Err(Failure::invalid(format!("`hosts` must be at most {HOSTS_MAX} host names, such as `{{node}}.acme.example`")));
+        return Err(Failure::invalid(format!(
+            "`hosts` must be at most {HOSTS_MAX} host names, such as `{{node}}.acme.example`"
+        )));
     }
     let ca = ca(&node).await?;
     if dry_run {

@@ -347,9 +347,7 @@ fn check_quota(node: &Permitted<'_>, tenant: &TenantId, more: u64) -> Answer<()>
     if kept <= most {
         return Ok(());
     }
-    let detail = format!(
-        "storage quota of tenant `{tenant}` reached: {most} bytes"
-    );
+    let detail = format!("storage quota of tenant `{tenant}` reached: {most} bytes");
     Err(Failure::quota(detail, tenant))
 }
 

@@ -64,9 +64,15 @@ impl App {
     }
 
     /// The durable messages that wait for an agent; 0 while its partition is handed over.
-    pub(crate) fn waiting(&self, partition: Option<PartitionId>, agent: caxton_capabilities::AgentId) -> u64 {
+    pub(crate) fn waiting(
+        &self,
+        partition: Option<PartitionId>,
+        agent: caxton_capabilities::AgentId,
+    ) -> u64 {
         let ledger = self.ledger(partition).ok();
-        ledger.and_then(|ledger| ledger.waiting_count(agent).ok()).unwrap_or(0)
+        ledger
+            .and_then(|ledger| ledger.waiting_count(agent).ok())
+            .unwrap_or(0)
     }
 
     /// The size of an agent's keys and values.

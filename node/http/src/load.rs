@@ -93,7 +93,9 @@ pub(super) async fn list_load(
     for port in &ports {
         let work = port.status.recent.read(now);
         let mut load = agent(port, &work, &own, trust.standing());
-        load.mailbox = load.mailbox.max(node.waiting(port.home.partition(), port.id));
+        load.mailbox = load
+            .mailbox
+            .max(node.waiting(port.home.partition(), port.id));
         let is_online = || {
             node.devices
                 .as_ref()

@@ -223,7 +223,10 @@ pub(super) async fn send_here(
         // The first request was handled. Its reply is no longer stored, or its agent was removed without one.
         Err(RequestError::NoAnswer {
             accepted, waited, ..
-        }) if accepted.duplicate && waited < wait && (accepted.partition.is_some() || is_removed()) => {
+        }) if accepted.duplicate
+            && waited < wait
+            && (accepted.partition.is_some() || is_removed()) =>
+        {
             Ok((StatusCode::ACCEPTED, sent(&accepted)))
         }
         Err(error @ (RequestError::NoAnswer { .. } | RequestError::NodeStopped { .. })) => {

@@ -191,7 +191,9 @@ fn shape(plane: &HandlerContext, node: &Permitted<'_>) -> Answer<Node> {
         state: state.to_owned(),
         development: about.development,
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        address: (node.cluster.as_ref()).map_or(about.address, |cluster| cluster.reachable(about.address)).to_string(),
+        address: (node.cluster.as_ref())
+            .map_or(about.address, |cluster| cluster.reachable(about.address))
+            .to_string(),
         gateway: (node.devices.as_ref()).and_then(|devices| Some(devices.address()?.to_owned())),
         started_at: rfc3339(about.started),
         agents_running: count(running),

@@ -40,7 +40,10 @@ pub(super) async fn observe(
     request.extensions_mut().insert(RequestTrace(trace));
     let mut line = Line::begin(&plane, &request, trace);
     let limit = request_timeout(
-        (plane.config().api.request_timeout, plane.config().compile.wall_max),
+        (
+            plane.config().api.request_timeout,
+            plane.config().compile.wall_max,
+        ),
         request.method(),
         &line.route,
     );

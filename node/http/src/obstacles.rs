@@ -1,7 +1,10 @@
 //! What this node knows about its cluster that explains why a request found no leader or got no answer.
 
 use caxton_api::codes;
-use caxton_control::{checks::facts::control_group, cluster::{readiness::degrading_checks, start::Cluster}};
+use caxton_control::{
+    checks::facts::control_group,
+    cluster::{readiness::degrading_checks, start::Cluster},
+};
 use caxton_mesh::membership::State;
 
 use crate::problem::Failure;
@@ -18,20 +21,34 @@ pub(crate) fn cut_off(cluster: &Cluster) -> Vec<String> {
 
 /// Adds the likely cause to an error that says that something was not reached.
 pub(crate) fn explained(failure: Failure, cluster: Option<&Cluster>) -> Failure {
-    let is_unreached = [codes::NOT_READY.code, codes::NO_ANSWER.code].contains(&failure.code().code);
+    let is_unreached =
+        [codes::NOT_READY.code, codes::NO_ANSWER.code].contains(&failure.code().code);
     let Some(cluster) = cluster.filter(|_| is_unreached) else {
         return failure;
     };
     if control_group(cluster).is_some_and(|group| group.lacks_majority()) {
-        let failure = failure.finding("most control nodes are down, so no election can succeed".to_owned());
-        return failure.remedy(LOST_MAJORITY).command("caxton cluster members -o wide");
+        let failure =
+            failure.finding("most control nodes are down, so no election can succeed".to_owned());
+        return failure
+            .remedy(LOST_MAJORITY)
+            .command("caxton cluster members -o wide");
     }
     let view = cluster.mesh.view().borrow().clone();
     let frozen = view.of(State::Alive).filter(|member| {
-        !member.is_own && degrading_checks(&member.facts).iter().any(|check| check == "freeze")
+        !member.is_own
+            && degrading_checks(&member.facts)
+                .iter()
+                .any(|check| check == "freeze")
     });
-    let frozen = frozen.map(|member| format!("`{}` is frozen locally: its programs do not run", member.name));
+    let frozen = frozen.map(|member| {
+        format!(
+            "`{}` is frozen locally: its programs do not run",
+            member.name
+        )
+    });
     let cut = cut_off(cluster).into_iter();
-    let cut = cut.map(|member| format!("this node has no connection to `{member}`, which other members reach"));
+    let cut = cut.map(|member| {
+        format!("this node has no connection to `{member}`, which other members reach")
+    });
     cut.chain(frozen).fold(failure, Failure::finding)
 }

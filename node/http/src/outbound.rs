@@ -1,10 +1,7 @@
 //! What a node needs to reach the servers of its own configuration: the identity provider, the receiver of alerts, and
 //! collectors.
 
-use std::{
-    io,
-    path::PathBuf,
-};
+use std::{io, path::PathBuf};
 
 use caxton_config::{Config, Secret};
 use caxton_control::tls_client::{certificates, network_settings, read_secret};
@@ -47,7 +44,9 @@ impl Outbound {
             .map(Destination::parse)
             .transpose();
         Ok(Self {
-            settings: network_settings(config).map_err(io::Error::other)?.for_operator(),
+            settings: network_settings(config)
+                .map_err(io::Error::other)?
+                .for_operator(),
             client_secret: secret(
                 "auth.oidc.client_secret_file",
                 &config.oidc.client_secret_file,
@@ -69,16 +68,26 @@ impl Outbound {
     /// The same for a collector, with its CA and the node's certificate for it.
     pub(crate) fn collector_client(&self, files: &TlsFiles) -> Result<Client, String> {
         let mut settings = self.settings.clone();
-        let named = |variable: &str, why: &dyn std::fmt::Display| format!("OTEL_EXPORTER_OTLP_{variable}: {why}");
+        let named = |variable: &str, why: &dyn std::fmt::Display| {
+            format!("OTEL_EXPORTER_OTLP_{variable}: {why}")
+        };
         if let Some(ca) = &files.ca {
-            settings.trust.roots.extend(certificates(ca).map_err(|why| named("CERTIFICATE", &why))?);
+            settings
+                .trust
+                .roots
+                .extend(certificates(ca).map_err(|why| named("CERTIFICATE", &why))?);
         }
         if let Some((certificate, key)) = &files.identity {
-            let chain = certificates(certificate).map_err(|why| named("CLIENT_CERTIFICATE", &why))?;
+            let chain =
+                certificates(certificate).map_err(|why| named("CLIENT_CERTIFICATE", &why))?;
             let key = read_secret(key).map_err(|why| named("CLIENT_KEY", &why))?;
             let key = PrivateKeyDer::from_pem_slice(key.expose().as_bytes());
-            let key = key.map_err(|_malformed| named("CLIENT_KEY", &"expected an unencrypted key in PEM"))?;
-            settings.trust.set_identity(chain, key).map_err(|why| named("CLIENT_KEY", &why))?;
+            let key = key
+                .map_err(|_malformed| named("CLIENT_KEY", &"expected an unencrypted key in PEM"))?;
+            settings
+                .trust
+                .set_identity(chain, key)
+                .map_err(|why| named("CLIENT_KEY", &why))?;
         }
         Ok(self.client_with(settings))
     }

@@ -110,9 +110,14 @@ impl Failure {
 
     /// A tenant's quota is reached. It has the code of all limits, but waiting does not help.
     pub(super) fn quota(detail: String, tenant: &caxton_capabilities::TenantId) -> Self {
-        let mut failure = Self::new(codes::BUSY, detail).command(format!("caxton tenant quota {tenant}"));
+        let mut failure =
+            Self::new(codes::BUSY, detail).command(format!("caxton tenant quota {tenant}"));
         failure.0.code.title = "quota reached";
-        failure.remedy("delete what the tenant no longer needs, or have an administrator raise its quota").retry_after(crate::error_codes::QUOTA_RETRY_S)
+        failure
+            .remedy(
+                "delete what the tenant no longer needs, or have an administrator raise its quota",
+            )
+            .retry_after(crate::error_codes::QUOTA_RETRY_S)
     }
 
     /// Adds a finding.

@@ -86,9 +86,16 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
             let (all, unreached) = all.unreached();
             let ports = app.tree.gateway.routes().all();
             let has_pinned_agents = ports.iter().any(|port| port.home.partition().is_none());
-            PartitionCounts { all, unreached, has_pinned_agents }
+            PartitionCounts {
+                all,
+                unreached,
+                has_pinned_agents,
+            }
         }),
-        contradicting_clocks: app.environment.clock_disagreement().map(|found| found.members()),
+        contradicting_clocks: app
+            .environment
+            .clock_disagreement()
+            .map(|found| found.members()),
         is_frozen_locally: app.access.frozen_here().is_some(),
         secrets: app.external.secret_counts(),
         changed_tools: app.external.changed_tool_count(),

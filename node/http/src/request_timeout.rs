@@ -16,14 +16,22 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 const WORK_MAX: Duration = Duration::from_secs(900);
 
 /// Timeout until the response starts. Streams start at once, and then have no timeout.
-pub(super) fn request_timeout((configured, compile): (Duration, Duration), method: &Method, route: &str) -> Duration {
+pub(super) fn request_timeout(
+    (configured, compile): (Duration, Duration),
+    method: &Method,
+    route: &str,
+) -> Duration {
     let more = match route {
         paths::MESSAGES | paths::REPLY_STREAM | paths::TOPIC_MESSAGES | paths::HOOK_DELIVERY => {
             WAIT_MAX
         }
         // A page waits for requests of the API, which have their own timeouts.
         paths::TOOL | paths::TOOL_APPROVE | crate::console::PAGES => WORK_MAX,
-        paths::PROGRAMS | paths::AGENT | paths::AGENT_ROLLBACK | paths::RESTORE if method != Method::GET => WORK_MAX + compile,
+        paths::PROGRAMS | paths::AGENT | paths::AGENT_ROLLBACK | paths::RESTORE
+            if method != Method::GET =>
+        {
+            WORK_MAX + compile
+        }
         paths::AGENT_UNPIN
         | paths::CLUSTER_LEAVE
         | paths::NODE_LEAVE
@@ -56,7 +64,10 @@ mod tests {
     #[test]
     fn only_waiting_and_long_operations_get_more_time() {
         let second = Duration::from_secs(1);
-        assert_eq!(request_timeout((second, 2 * second), &Method::GET, paths::AGENT), second);
+        assert_eq!(
+            request_timeout((second, 2 * second), &Method::GET, paths::AGENT),
+            second
+        );
         assert_eq!(
             request_timeout((second, 2 * second), &Method::POST, paths::MESSAGES),
             second + WAIT_MAX
@@ -65,6 +76,9 @@ mod tests {
             request_timeout((second, 2 * second), &Method::POST, paths::PROGRAMS),
             3 * second + WORK_MAX
         );
-        assert_eq!(request_timeout((second, 2 * second), &Method::GET, "unmatched"), second);
+        assert_eq!(
+            request_timeout((second, 2 * second), &Method::GET, "unmatched"),
+            second
+        );
     }
 }

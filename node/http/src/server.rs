@@ -71,7 +71,11 @@ async fn serve_until_stopped(
 ) {
     let plane = Arc::new(HandlerContext::new(Arc::clone(&app)));
     if let Some(logins) = plane.credentials.logins() {
-        let follow = jwks::follow(logins, app.outbound.settings.clone(), Arc::clone(&app.environment));
+        let follow = jwks::follow(
+            logins,
+            app.outbound.settings.clone(),
+            Arc::clone(&app.environment),
+        );
         let stop = app.stop.clone();
         app.tasks.spawn(stop.run_until_cancelled_owned(follow));
     }

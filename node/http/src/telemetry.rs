@@ -1,6 +1,6 @@
 //! Starts the security alerts and the export by OTLP, and lists the alerts.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use axum::{Json, extract::State};
 use caxton_api::{

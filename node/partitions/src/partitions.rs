@@ -171,8 +171,14 @@ impl Partitions {
         /// A leader is forgotten after 5 s, and an election takes 2 s.
         const ELECTION_MAX: Duration = Duration::from_secs(4);
         let layout = self.service.layout();
-        let used = || layout.partitions.keys().filter(|id| !self.listed(**id).is_empty());
-        let is_unreached = |id: &&PartitionId| self.parts.gateway.time_without_leader(**id) > Some(ELECTION_MAX);
+        let used = || {
+            layout
+                .partitions
+                .keys()
+                .filter(|id| !self.listed(**id).is_empty())
+        };
+        let is_unreached =
+            |id: &&PartitionId| self.parts.gateway.time_without_leader(**id) > Some(ELECTION_MAX);
         (used().count(), used().filter(is_unreached).count())
     }
 

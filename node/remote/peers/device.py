@@ -1,5 +1,6 @@
-"""A device that follows docs/internals/formats/remote.md and shares no code with Caxton. It has no tunnel, and stores nothing.
+"""A device that follows docs/internals/formats/remote.md and shares no code with Caxton.
 
+It has no tunnel, and stores nothing.
 As a program it enrols a new key, and replies to each message with its content:
 
     device.py HOST:PORT TOKEN_FILE NAME

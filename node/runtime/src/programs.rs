@@ -287,8 +287,11 @@ impl Wasm {
     /// The limit `message_bytes` of a program with these limits of its own.
     pub fn message_bytes(&self, own: &BTreeMap<String, u64>) -> usize {
         let defaults = self.defaults.load();
-        let set = own.get("message_bytes").or_else(|| defaults.get("message_bytes"));
-        set.and_then(|bytes| usize::try_from(*bytes).ok()).unwrap_or_else(|| Limits::default().message_bytes)
+        let set = own
+            .get("message_bytes")
+            .or_else(|| defaults.get("message_bytes"));
+        set.and_then(|bytes| usize::try_from(*bytes).ok())
+            .unwrap_or_else(|| Limits::default().message_bytes)
     }
 
     /// [`Self::check_limits`] as a map of names and values; the defaults if a limit is invalid.

@@ -173,7 +173,7 @@ impl StoredLedger {
     ///
     /// # Errors
     /// The store cannot be read.
-    pub fn waiting_count(&self, agent: caxton_capabilities::AgentId) -> Result<u64, LedgerError> {
+    pub fn waiting_count(&self, agent: AgentId) -> Result<u64, LedgerError> {
         self.read(|reader| reader.waiting_count(agent))
     }
 

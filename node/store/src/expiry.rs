@@ -103,7 +103,9 @@ impl Group<'_> {
         }
         let added = self.settled_now.len();
         self.migrate()?;
-        let (keys, others) = mem::take(&mut self.settled_now).into_iter().partition(is_client_key);
+        let (keys, others) = mem::take(&mut self.settled_now)
+            .into_iter()
+            .partition(is_client_key);
         self.advance(KEYS, keys, u64::MAX, added)?;
         self.advance(SETTLED, others, self.bounds.tombstones_max, added)?;
         self.drop_old_requests(self.horizon_ms())
@@ -136,13 +138,25 @@ impl Group<'_> {
         let (mut queue, at_ms) = (before, self.now_ms);
         if !ids.is_empty() {
             let before_sequence = self.counters.next_sequence;
-            self.append(name, &mut queue, &Batch { at_ms, before_sequence, ids })?;
+            self.append(
+                name,
+                &mut queue,
+                &Batch {
+                    at_ms,
+                    before_sequence,
+                    ids,
+                },
+            )?;
         }
         let mut budget = BATCH_ROWS + added;
         while queue.head < queue.tail && budget > 0 {
             let head = batch_name(name, queue.head);
             let batch: Option<Batch> = self.meta_row(&head)?;
-            let batch = batch.unwrap_or(Batch { at_ms: 0, before_sequence: 0, ids: Vec::new() });
+            let batch = batch.unwrap_or(Batch {
+                at_ms: 0,
+                before_sequence: 0,
+                ids: Vec::new(),
+            });
             let rest = queue.len.saturating_sub(count(&batch.ids));
             let is_due = batch.at_ms < self.horizon_ms() || rest >= len_max;
             // It would hold back all later batches until the clock has caught up.
@@ -182,13 +196,20 @@ impl Group<'_> {
     fn migrate(&mut self) -> Applied<()> {
         let (start, before_sequence) = match self.meta_row(MIGRATION)? {
             Some(Migration::Done) => return Ok(()),
-            Some(Migration::After { id, before_sequence }) => (Bound::Excluded(id), before_sequence),
+            Some(Migration::After {
+                id,
+                before_sequence,
+            }) => (Bound::Excluded(id), before_sequence),
             // A new ledger writes nothing until it is used.
             None if !self.changed && self.messages.len() == 0 => return Ok(()),
             None => (Bound::Unbounded, self.first_sequence),
         };
         let (mut ids, mut last, mut seen) = (Vec::new(), None, 0);
-        for row in self.messages.range((start, Bound::Unbounded))?.take(BATCH_ROWS) {
+        for row in self
+            .messages
+            .range((start, Bound::Unbounded))?
+            .take(BATCH_ROWS)
+        {
             let (id, row) = row?;
             if is_settled_before(row.value(), before_sequence) {
                 ids.push(id);
@@ -197,7 +218,10 @@ impl Group<'_> {
         }
         self.settled_now.extend(ids);
         let next = last.filter(|_| seen == BATCH_ROWS);
-        let state = next.map_or(Migration::Done, |id| Migration::After { id, before_sequence });
+        let state = next.map_or(Migration::Done, |id| Migration::After {
+            id,
+            before_sequence,
+        });
         self.put_meta(MIGRATION, &encode(&state)?)
     }
 }

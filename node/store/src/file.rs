@@ -18,8 +18,9 @@ use super::{
     medium::{LOG_FOLDER, Medium, Verify},
     recent::create_tables,
     tables::{
-        FORMAT, FORMAT_WITHOUT_LOG, FORMAT_WITHOUT_QUEUES, META, META_DROPPED, META_FORMAT, META_GROUPS, META_ID,
-        META_NEXT_SEQUENCE, META_REQUEST_BYTES, RowError, StoreId, decode, encode,
+        FORMAT, FORMAT_WITHOUT_LOG, FORMAT_WITHOUT_QUEUES, META, META_DROPPED, META_FORMAT,
+        META_GROUPS, META_ID, META_NEXT_SEQUENCE, META_REQUEST_BYTES, RowError, StoreId, decode,
+        encode,
     },
     transaction::Counters,
 };
@@ -276,7 +277,11 @@ fn read_state(database: &Database) -> Result<State, DatabaseError> {
         Ok(Some(decode("meta", row.value()).map_err(damaged)?))
     };
     let id = match number(META_FORMAT)? {
-        Some(found) if [FORMAT, FORMAT_WITHOUT_QUEUES].map(u64::from).contains(&found) => {
+        Some(found)
+            if [FORMAT, FORMAT_WITHOUT_QUEUES]
+                .map(u64::from)
+                .contains(&found) =>
+        {
             let row = meta.get(META_ID)?;
             let row = row.ok_or_else(|| damaged(RowError::Damaged { table: "meta" }))?;
             Some(decode("meta", row.value()).map_err(damaged)?)

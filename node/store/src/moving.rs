@@ -363,7 +363,13 @@ impl Group<'_> {
                     .map(|letter| letter_row(message_key(letter.envelope.id), letter));
                 for letter in rows.collect::<Result<Vec<_>, _>>()? {
                     let known = self.message(&letter.id)?;
-                    if matches!(known, None | Some(MessageRow::Done { sequence: IMPORTED, .. })) {
+                    if matches!(
+                        known,
+                        None | Some(MessageRow::Done {
+                            sequence: IMPORTED,
+                            ..
+                        })
+                    ) {
                         self.put_letter(&letter)?;
                     }
                 }

@@ -3,13 +3,13 @@
 
 use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
 
-use uuid::Uuid;
 use caxton_actors::{
     envelope::Envelope,
     gateway::from_outbox,
     ports::{AgentRecord, DeadLetter, Ledger, LedgerError},
 };
 use caxton_capabilities::{Address, AgentId, MessageId, Principal};
+use uuid::Uuid;
 
 use super::{
     arrivals::ARRIVED,

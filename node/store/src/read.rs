@@ -12,11 +12,11 @@ use caxton_capabilities::{AgentId, MessageId};
 use redb::StorageError;
 
 use super::{
-    expiry::{KEYS, Queue},
-    letters::REMOVED_KIND,
     dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter},
+    expiry::{KEYS, Queue},
     file::damage,
     handle::Source,
+    letters::REMOVED_KIND,
     recent::{Order, Tables},
     requests::RequestRow,
     tables::{
@@ -153,8 +153,12 @@ impl Reader<'_> {
         const ROWS_MAX: usize = 100_000;
         const BYTES_MAX: usize = 512 << 20;
         let agent = agent_key(agent);
-        let keys = (Bound::Included(pending_key(&agent, 0)), Bound::Included(pending_key(&agent, u64::MAX)));
-        let waiting = self.select(|tables| tables.pending.excerpt(keys, Order::Ascending, ROWS_MAX))?;
+        let keys = (
+            Bound::Included(pending_key(&agent, 0)),
+            Bound::Included(pending_key(&agent, u64::MAX)),
+        );
+        let waiting =
+            self.select(|tables| tables.pending.excerpt(keys, Order::Ascending, ROWS_MAX))?;
         let (mut count, mut bytes) = (0, 0);
         for row in waiting.rows()? {
             (count, bytes) = (count + 1, bytes + row?.1.value().len());

@@ -15,14 +15,14 @@ use uuid::Uuid;
 
 use super::{
     changes::Changes,
+    expiry::BATCH_ROWS,
     file::initialize,
     queue::{Gate, WAITING_BYTES_MAX, WAITING_MAX, WAITING_NEW_MAX},
     recent::OpenDatabase,
     removed::Removed,
     requests::RequestRow,
-    expiry::BATCH_ROWS,
     tables::{MessageRow, RowError, agent_key, decode, encode, message_key},
-    transaction::{Bounds, Counters, Group, MarkRow, SettlementRow, StoredMessage},
+    transaction::{Bounds, Group, MarkRow, SettlementRow, StoredMessage},
 };
 
 /// A clock that stands still.
@@ -215,7 +215,10 @@ fn request_that_is_accepted_again_is_remembered_for_the_whole_window() {
 
 fn is_known(database: &mut OpenDatabase, now_ms: u64, id: MessageId) -> bool {
     at(database, now_ms, |_| ());
-    at(database, now_ms, |group| group.message(&message_key(id)).unwrap()).is_some()
+    at(database, now_ms, |group| {
+        group.message(&message_key(id)).unwrap()
+    })
+    .is_some()
 }
 
 #[test]
@@ -267,11 +270,16 @@ fn full_ledger_refuses_new_keys_until_old_ones_expire() {
 fn id_of_a_clock_that_was_ahead_is_kept_for_a_window_and_holds_back_no_others() {
     let mut database = database();
     for (now_ms, number) in [(3_600_000, 1), (1_000, 2)] {
-        at(&mut database, now_ms, |group| group.settle(&done(message(number).id)).unwrap());
+        at(&mut database, now_ms, |group| {
+            group.settle(&done(message(number).id)).unwrap()
+        });
     }
     for (now_ms, expected) in [(1_100, true), (1_101, false)] {
         for number in [1, 2] {
-            assert_eq!(is_known(&mut database, now_ms, message(number).id), expected);
+            assert_eq!(
+                is_known(&mut database, now_ms, message(number).id),
+                expected
+            );
         }
     }
 }

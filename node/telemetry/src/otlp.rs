@@ -33,13 +33,13 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use self::{logs::NodeLog, settings::TlsFiles};
 use self::{
     collector::Collector,
     settings::{Settings, Signal},
     spans::{Spans, is_sampled},
     wire::{Message, Value},
 };
+pub use self::{logs::NodeLog, settings::TlsFiles};
 
 /// How long a stopping node waits for its last export.
 const FLUSH: Duration = Duration::from_secs(2);
@@ -108,9 +108,9 @@ impl Export {
                 Ok(client) => client,
                 Err(why) => {
                     let word = signal.word();
-                    settings.warnings.push(format!(
-                        "{word} are not exported: {why}"
-                    ));
+                    settings
+                        .warnings
+                        .push(format!("{word} are not exported: {why}"));
                     continue;
                 }
             };

@@ -166,7 +166,10 @@ impl State {
 
     /// Returns a time that is not before `until`. Ends the reaction when its `wall` is used up.
     async fn sleep_until(&mut self, until: Instant) -> Result<Instant> {
-        let (pause, left) = (until.saturating_duration_since(clock::now()), self.wall_left());
+        let (pause, left) = (
+            until.saturating_duration_since(clock::now()),
+            self.wall_left(),
+        );
         self.slept += pause.min(left);
         tokio::time::sleep(pause.min(left)).await;
         if pause > left {

@@ -120,7 +120,8 @@ impl Gateway {
         let submission = Submission::Repeated(RepeatedRequest::of(asked)?);
         let (mut ticket, deadline) = (self.ticket(asked)?, Instant::now() + ASK_EVERY);
         let partitions: Vec<_> = self.0.partitions.slots.load().keys().copied().collect();
-        let ask = |partition| Box::pin(self.at_leader(partition, asked, &submission, false, deadline));
+        let ask =
+            |partition| Box::pin(self.at_leader(partition, asked, &submission, false, deadline));
         let mut answers: FuturesUnordered<_> = partitions.into_iter().map(ask).collect();
         let accepted = loop {
             if let Ok(accepted) = answers.next().await? {
@@ -130,8 +131,12 @@ impl Gateway {
         // A stored reply is sent before that answer, but not on the same stream.
         let reply = timeout_at(Instant::now() + REPLY_WITHIN, ticket.answer()).await;
         let reply = reply.ok().flatten();
-        let is_of_receiver = |reply: &Arc<Envelope>| [&asked.receiver, &Principal::Node].contains(&&reply.sender);
-        reply.as_ref().is_none_or(is_of_receiver).then_some((accepted, reply))
+        let is_of_receiver =
+            |reply: &Arc<Envelope>| [&asked.receiver, &Principal::Node].contains(&&reply.sender);
+        reply
+            .as_ref()
+            .is_none_or(is_of_receiver)
+            .then_some((accepted, reply))
     }
 
     /// Tells each new leader that this node waits for a reply. Returns if the partition has forgotten the request.

@@ -64,7 +64,9 @@ pub(super) async fn run(app: &App, args: Connect) -> Result<Exit, CliError> {
     let has_failed = std::sync::atomic::AtomicBool::new(false);
     let notify = |notice| {
         let text = match notice {
-            Notice::StdioFailed => return has_failed.store(true, std::sync::atomic::Ordering::Relaxed),
+            Notice::StdioFailed => {
+                return has_failed.store(true, std::sync::atomic::Ordering::Relaxed);
+            }
             Notice::Ready => {
                 notify_ready();
                 format!("programs connect to {socket}")
@@ -83,7 +85,11 @@ pub(super) async fn run(app: &App, args: Connect) -> Result<Exit, CliError> {
         }
     };
     device::connect(options, system_time, &notify, stop).await?;
-    Ok(if has_failed.into_inner() { Exit::Failed } else { Exit::Ok })
+    Ok(if has_failed.into_inner() {
+        Exit::Failed
+    } else {
+        Exit::Ok
+    })
 }
 
 pub(super) async fn status(app: &App, settings: &Settings) -> Result<Exit, CliError> {

@@ -8,7 +8,10 @@ use caxton_api::{
 };
 use reqwest::Method;
 
-use super::{request_flags::{self, header_lines}, rows::{Rows, request, secret_beside}};
+use super::{
+    request_flags::{self, header_lines},
+    rows::{Rows, request, secret_beside},
+};
 use crate::{
     args::{AddModel, ModelCommand, Most},
     commands::{App, watched},
@@ -92,8 +95,16 @@ fn described(model: &Model) -> String {
             used(model.calls_today, model.tokens_today, model.tenant_budget),
         ),
     ];
-    let fields = model.fields.iter().map(|(name, value)| ("field", format!("{name}={value}")));
-    lines.splice(4..4, header_lines(&model.headers, model.secret_header.as_ref()).into_iter().chain(fields));
+    let fields = model
+        .fields
+        .iter()
+        .map(|(name, value)| ("field", format!("{name}={value}")));
+    lines.splice(
+        4..4,
+        header_lines(&model.headers, model.secret_header.as_ref())
+            .into_iter()
+            .chain(fields),
+    );
     let mut text: String = lines
         .iter()
         .map(|(label, value)| format!("{label:<12}{value}\n"))

@@ -147,11 +147,19 @@ impl Rows {
             &Value::Null,
             &format!("{noun} {address} deleted"),
         )?;
-        let members: Vec<caxton_api::types::Member> = client.list(Request::get(caxton_api::paths::MEMBERS), usize::MAX).await.unwrap_or_default();
-        let absent = members.iter().filter(|member| !member.is_own && !member.is_connected && member.state != "left");
+        let members: Vec<caxton_api::types::Member> = client
+            .list(Request::get(paths::MEMBERS), usize::MAX)
+            .await
+            .unwrap_or_default();
+        let absent = members
+            .iter()
+            .filter(|member| !member.is_own && !member.is_connected && member.state != "left");
         let absent: Vec<_> = absent.map(|member| member.name.as_str()).collect();
         if !absent.is_empty() {
-            let text = format!("  pending on  {}: they can use it until they are connected again", absent.join(", "));
+            let text = format!(
+                "  pending on  {}: they can use it until they are connected again",
+                absent.join(", ")
+            );
             app.terminal.hint(&crate::values::sanitize(&text, false));
         }
         Ok(Exit::Ok)

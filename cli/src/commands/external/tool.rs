@@ -9,7 +9,10 @@ use caxton_api::{
 use caxton_capabilities::Address;
 use reqwest::Method;
 
-use super::{request_flags::{self, header_lines}, rows::{Rows, request, secret_beside}};
+use super::{
+    request_flags::{self, header_lines},
+    rows::{Rows, request, secret_beside},
+};
 use crate::{
     args::ToolCommand,
     client::{Client, Request},

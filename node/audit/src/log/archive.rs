@@ -31,12 +31,17 @@ pub(super) struct Times {
 
 /// The time and the class of an event. Both are at the start of its line, and parsing all of it costs ten times as much.
 pub(super) fn stamp(line: &[u8]) -> Option<(i64, Retention)> {
-    let mut fields = line.strip_prefix(br#"{"timestamp":""#)?.split(|byte| *byte == b'"');
+    let mut fields = line
+        .strip_prefix(br#"{"timestamp":""#)?
+        .split(|byte| *byte == b'"');
     let time = std::str::from_utf8(fields.next()?).ok()?;
     let kind = std::str::from_utf8(fields.nth(3)?).ok()?;
     // A later version may have more types.
     let class = kind.parse().map_or(Retention::Year1, EventType::retention);
-    Some((Timestamp::try_from(Cow::Borrowed(time)).ok()?.as_millis(), class))
+    Some((
+        Timestamp::try_from(Cow::Borrowed(time)).ok()?.as_millis(),
+        class,
+    ))
 }
 
 impl Times {
@@ -50,7 +55,8 @@ impl Times {
             return Ok(());
         };
         let (at_ms, class) = stamp(bytes).ok_or(ExpireError::Line { sequence })?;
-        let ([oldest_short, oldest_long], [newest_short, newest_long]) = (&mut self.oldest, &mut self.newest);
+        let ([oldest_short, oldest_long], [newest_short, newest_long]) =
+            (&mut self.oldest, &mut self.newest);
         let (oldest, newest) = match class {
             Retention::Days90 => (Some(oldest_short), newest_short),
             Retention::Year1 => (Some(oldest_long), newest_long),
@@ -65,12 +71,18 @@ impl Times {
 
     /// Whether some text is due, if that is so up to these times.
     pub(super) fn is_any_due(self, due_ms: [i64; 2]) -> bool {
-        self.oldest.iter().zip(due_ms).any(|(oldest, due)| *oldest <= due)
+        self.oldest
+            .iter()
+            .zip(due_ms)
+            .any(|(oldest, due)| *oldest <= due)
     }
 
     /// Whether all of it is.
     pub(super) fn is_all_due(self, due_ms: [i64; 2]) -> bool {
-        self.newest.iter().zip(due_ms).all(|(newest, due)| *newest <= due)
+        self.newest
+            .iter()
+            .zip(due_ms)
+            .all(|(newest, due)| *newest <= due)
     }
 
     fn comment(self) -> String {
@@ -79,7 +91,10 @@ impl Times {
     }
 
     fn parse(comment: &[u8]) -> Option<Self> {
-        let mut times = std::str::from_utf8(comment).ok()?.split(' ').map(str::parse);
+        let mut times = std::str::from_utf8(comment)
+            .ok()?
+            .split(' ')
+            .map(str::parse);
         let mut next = || times.next()?.ok();
         Some(Self {
             oldest: [next()?, next()?],
@@ -120,7 +135,9 @@ impl Upkeep {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             file => {
                 let archive = GzDecoder::new(BufReader::with_capacity(512, file?));
-                archive.header().and_then(|header| Times::parse(header.comment()?))
+                archive
+                    .header()
+                    .and_then(|header| Times::parse(header.comment()?))
             }
         };
         // After a crash the plain file can remain beside the archive. It is removed only by the code that has read it.
@@ -137,7 +154,9 @@ impl Upkeep {
         change: impl Fn(u64, Line) -> Line,
     ) -> Result<Times, ExpireError> {
         let mut times = Times::NONE;
-        self.each_line(first, |sequence, line| times.add(sequence, &change(sequence, line)))?;
+        self.each_line(first, |sequence, line| {
+            times.add(sequence, &change(sequence, line))
+        })?;
         let fresh = self.folder.join(format!("{}.new", archive_name(first)));
         let written = self.write_archive(first, times, change, &fresh);
         if written.is_err() {
@@ -146,7 +165,8 @@ impl Upkeep {
         }
         written?;
         self.times.remove(&first);
-        self.disk.rename(&fresh, &self.folder.join(archive_name(first)))?;
+        self.disk
+            .rename(&fresh, &self.folder.join(archive_name(first)))?;
         self.disk.sync_folder(&self.folder)?;
         self.disk.remove(&self.folder.join(file_name(first)))?;
         self.disk.sync_folder(&self.folder)?;
@@ -162,14 +182,22 @@ impl Upkeep {
         path: &std::path::Path,
     ) -> Result<(), ExpireError> {
         let file = BufWriter::with_capacity(CHUNK_BYTES, self.disk.open(path, true)?);
-        let archive = GzBuilder::new().comment(times.comment()).write(file, Compression::new(3));
+        let archive = GzBuilder::new()
+            .comment(times.comment())
+            .write(file, Compression::new(3));
         let mut archive = BufWriter::with_capacity(CHUNK_BYTES, archive);
         archive.write_all(header(first).as_bytes())?;
         self.each_line(first, |sequence, line| {
             archive.write_all(&change(sequence, line).to_bytes())?;
             Ok(archive.write_all(b"\n")?)
         })?;
-        let file = archive.into_inner().map_err(io::IntoInnerError::into_error)?.finish()?;
-        Ok(file.into_inner().map_err(io::IntoInnerError::into_error)?.sync()?)
+        let file = archive
+            .into_inner()
+            .map_err(io::IntoInnerError::into_error)?
+            .finish()?;
+        Ok(file
+            .into_inner()
+            .map_err(io::IntoInnerError::into_error)?
+            .sync()?)
     }
 }

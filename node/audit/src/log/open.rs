@@ -359,7 +359,10 @@ pub(super) fn signed_size(folder: &Path, key: &VerifierKey) -> io::Result<u64> {
     let bytes = fs::read(folder.join(CHECKPOINTS))?;
     let (notes, _being_written) = records::split(&bytes);
     let note = notes.last().copied().unwrap_or_default();
-    Ok(SignedCheckpoint::open(note, key).map_err(io::Error::other)?.checkpoint().size)
+    Ok(SignedCheckpoint::open(note, key)
+        .map_err(io::Error::other)?
+        .checkpoint()
+        .size)
 }
 
 /// The acknowledged lines and the first sequence of the last segment, which is all that is read when the tree is whole.

@@ -123,7 +123,9 @@ impl Intent {
     /// The time up to which text of this class is due.
     fn due_ms(&self, class: Retention) -> Option<i64> {
         let age = self.age_ms.unwrap_or(class.age_ms()?);
-        class.age_ms().map(|_| self.now.as_millis().saturating_sub(age))
+        class
+            .age_ms()
+            .map(|_| self.now.as_millis().saturating_sub(age))
     }
 
     fn all_due_ms(&self) -> [i64; 2] {
@@ -134,7 +136,8 @@ impl Intent {
         let Line::Text(bytes) = line else {
             return false;
         };
-        stamp(bytes).is_some_and(|(at_ms, class)| self.due_ms(class).is_some_and(|due| at_ms <= due))
+        stamp(bytes)
+            .is_some_and(|(at_ms, class)| self.due_ms(class).is_some_and(|due| at_ms <= due))
     }
 }
 
@@ -149,7 +152,11 @@ enum Wanted {
     /// The same, after that segment was closed.
     Roll,
     /// The sequence of this step's event.
-    Record { intent: Intent, actor: String, reason: String },
+    Record {
+        intent: Intent,
+        actor: String,
+        reason: String,
+    },
 }
 
 /// Passes a request to the open log.
@@ -186,7 +193,8 @@ impl Log {
     /// # Errors
     /// As that.
     pub fn expire(&mut self, now: Timestamp, actor: &str) -> Result<Expired, ExpireError> {
-        self.upkeep(Arc::default()).expire(now, actor, &mut |request| self.serve(request))
+        self.upkeep(Arc::default())
+            .expire(now, actor, &mut |request| self.serve(request))
     }
 
     /// Does what a run needs of the open log.
@@ -200,17 +208,27 @@ impl Log {
         let (intent, actor, reason) = match wanted {
             Wanted::OpenSegment => return Ok(self.first),
             Wanted::Roll => return Ok(self.roll().map(|()| self.first)?),
-            Wanted::Record { intent, actor, reason } => (intent, actor, reason),
+            Wanted::Record {
+                intent,
+                actor,
+                reason,
+            } => (intent, actor, reason),
         };
         let run = self.size();
         // SECURITY: the deletion would hide that lines were changed, for example to look old.
         if let Some(base) = &intent.base {
             let (old, proof) = (base.frontier().root(), self.consistency(base.first, run)?);
             if !is_consistent(base.first, &old, run, &self.frontier.root(), &proof) {
-                return Err(ExpireError::Line { sequence: base.first });
+                return Err(ExpireError::Line {
+                    sequence: base.first,
+                });
             }
         }
-        let action = if intent.base.is_some() { "audit.delete" } else { "audit.erase" };
+        let action = if intent.base.is_some() {
+            "audit.delete"
+        } else {
+            "audit.erase"
+        };
         let kind = EventType::AuditRetention;
         let mut event = Event::new(intent.now, kind, &actor, action, self.origin.as_str());
         event.outcome.reason = Some(Text::escape(&reason));
@@ -250,7 +268,10 @@ impl Upkeep {
     }
 
     /// Runs `work` under the lock of the folder: a log that is opened again meanwhile must not finish the same step.
-    fn locked<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, ExpireError>) -> Result<T, ExpireError> {
+    fn locked<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, ExpireError>,
+    ) -> Result<T, ExpireError> {
         let lock = File::open(&self.folder)?;
         lock.lock()?;
         let result = self.finish().and_then(|()| work(self));
@@ -271,7 +292,9 @@ impl Upkeep {
     pub fn compress(&mut self, open: u64) -> Result<(), ExpireError> {
         self.locked(|this| {
             let closed = this.closed(open)?;
-            closed.into_iter().try_for_each(|first| this.times(first).map(drop))
+            closed
+                .into_iter()
+                .try_for_each(|first| this.times(first).map(drop))
         })
     }
 
@@ -279,7 +302,12 @@ impl Upkeep {
     ///
     /// # Errors
     /// A file cannot be replaced, a line cannot be read, or an event is not acknowledged.
-    pub fn expire(&mut self, now: Timestamp, actor: &str, serve: Serve<'_>) -> Result<Expired, ExpireError> {
+    pub fn expire(
+        &mut self,
+        now: Timestamp,
+        actor: &str,
+        serve: Serve<'_>,
+    ) -> Result<Expired, ExpireError> {
         let intent = Intent {
             run: 0,
             now,
@@ -296,7 +324,11 @@ impl Upkeep {
             }
             let mut step = |this: &mut Self, intent, reason| {
                 let actor = actor.to_owned();
-                serve(Request(Wanted::Record { intent, actor, reason }))?;
+                serve(Request(Wanted::Record {
+                    intent,
+                    actor,
+                    reason,
+                }))?;
                 this.finish()
             };
             let mut expired = Expired::default();
@@ -305,17 +337,35 @@ impl Upkeep {
             if base != before {
                 expired.deleted = base.first - before.first;
                 let (reason, base) = (base.summary(), Some(base));
-                step(this, Intent { base, ..intent.clone() }, reason)?;
+                step(
+                    this,
+                    Intent {
+                        base,
+                        ..intent.clone()
+                    },
+                    reason,
+                )?;
             }
             for first in this.closed(open)? {
                 let tally = this.tally(first, &intent)?;
                 if tally.lines > 0 {
-                    let (reason, segment) = (format!("{}{SEGMENT}{first}", tally.summary()), Some(first));
-                    step(this, Intent { segment, ..intent.clone() }, reason)?;
+                    let (reason, segment) =
+                        (format!("{}{SEGMENT}{first}", tally.summary()), Some(first));
+                    step(
+                        this,
+                        Intent {
+                            segment,
+                            ..intent.clone()
+                        },
+                        reason,
+                    )?;
                     expired.lines += tally.lines;
                 }
             }
-            Ok(Expired { read: this.lines_read, ..expired })
+            Ok(Expired {
+                read: this.lines_read,
+                ..expired
+            })
         })
     }
 
@@ -431,7 +481,9 @@ impl Upkeep {
             });
             prover.consistency(cosigned.checkpoint().size, base.first.next_power_of_two())?;
         }
-        let tree = OpenOptions::new().write(true).open(self.folder.join(TREE))?;
+        let tree = OpenOptions::new()
+            .write(true)
+            .open(self.folder.join(TREE))?;
         let (mut from, end, node) = (0, stored_count(base.first), as_u64(HASH_BYTES));
         for at in kept.range(..end).copied().chain([end]) {
             let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

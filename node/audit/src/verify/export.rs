@@ -60,7 +60,10 @@ pub fn verify_export(
         );
     }
     let mut ahead = next(&mut export, 0)?;
-    let base = ahead.as_ref().and_then(|(first, _)| first.base()).unwrap_or_default();
+    let base = ahead
+        .as_ref()
+        .and_then(|(first, _)| first.base())
+        .unwrap_or_default();
     super::refuse_expired(older.into_iter().chain([point]), &base, &mut report);
     let (mut frontier, mut runs) = (base.frontier(), Runs::after(&base, &mut report));
     let mut covered = None;

@@ -78,12 +78,21 @@ impl<'a> Lines<'a> {
     pub(crate) fn run(mut self, base: &Base) -> io::Result<()> {
         let mut walk = match Walk::open(self.folder, base.first) {
             Ok(walk) if walk.position() == base.first => walk,
-            Ok(_) => return self.stop(WalkError::Gap { sequence: base.first }, base.first),
+            Ok(_) => {
+                return self.stop(
+                    WalkError::Gap {
+                        sequence: base.first,
+                    },
+                    base.first,
+                );
+            }
             Err(error) => return self.stop(error, base.first),
         };
         (self.frontier, self.runs) = (base.frontier(), Runs::after(base, self.report));
         if let Some(tree) = &mut self.tree {
-            tree.seek(SeekFrom::Start(stored_count(base.first) * as_u64(HASH_BYTES)))?;
+            tree.seek(SeekFrom::Start(
+                stored_count(base.first) * as_u64(HASH_BYTES),
+            ))?;
         }
         let mut stopped = None;
         let mut wrong = None;
@@ -324,7 +333,13 @@ impl<'a> Lines<'a> {
                 source: SegmentError::Read(source),
                 sequence,
                 ..
-            } if damaged_at(&source).is_some() || source.get_ref().is_some_and(|cause| cause.is::<DamagedArchive>()) => (What::Edited, sequence, source.to_string()),
+            } if damaged_at(&source).is_some()
+                || source
+                    .get_ref()
+                    .is_some_and(|cause| cause.is::<DamagedArchive>()) =>
+            {
+                (What::Edited, sequence, source.to_string())
+            }
             WalkError::Folder(source)
             | WalkError::Segment {
                 source: SegmentError::Read(source),

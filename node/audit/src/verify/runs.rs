@@ -44,7 +44,9 @@ impl Runs {
         }
         let summary = tally.map(Tally::summary);
         match said.split_once(SEGMENT) {
-            Some((_, segment)) if segment.parse().is_ok_and(|first: u64| first < self.first) => tally.is_none(),
+            Some((_, segment)) if segment.parse().is_ok_and(|first: u64| first < self.first) => {
+                tally.is_none()
+            }
             Some((said, _)) => summary.as_deref() == Some(said),
             // An event of version 0.1 covers all segments, so a part of its tombstones may be deleted.
             None => self.first > 0 || summary.as_deref() == Some(said),

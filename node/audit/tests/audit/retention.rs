@@ -3,8 +3,8 @@
 use std::{fs, os::unix::fs::MetadataExt as _, sync::Arc};
 
 use caxton_audit::{
-    Base, ExpireError, Terms, export::ndjson::Exported, verify, verify_export,
-    Event, EventType, Integrity, Line, Reader, Retention, Timestamp, What, is_included, leaf_hash,
+    Base, Event, EventType, ExpireError, Integrity, Line, Reader, Retention, Terms, Timestamp,
+    What, export::ndjson::Exported, is_included, leaf_hash, verify, verify_export,
 };
 
 use crate::fixture::{DAY, Subject, event, key};
@@ -62,7 +62,10 @@ fn each_erasure_is_recorded_by_an_event() {
     assert_eq!(told.event_type.retention(), Retention::Kept);
     assert_eq!(told.event_type, EventType::AuditRetention);
     let reason = told.outcome.reason.unwrap().to_string();
-    assert!(reason.starts_with("erased=") && reason.ends_with(" segment=0"), "{reason}");
+    assert!(
+        reason.starts_with("erased=") && reason.ends_with(" segment=0"),
+        "{reason}"
+    );
     assert_eq!(subject.report().verdict, Integrity::Ok);
 }
 
@@ -74,7 +77,10 @@ fn log_of_two_years_stops_growing_and_each_run_reads_only_what_is_due() {
     let mut log = subject.open(1 << 20);
     let mut upkeep = log.upkeep(Arc::default());
     let disk = || {
-        let files = subject.files().into_iter().filter(|name| name != "checkpoints");
+        let files = subject
+            .files()
+            .into_iter()
+            .filter(|name| name != "checkpoints");
         let blocks = files.map(|name| fs::metadata(subject.path().join(name)).unwrap().blocks());
         blocks.sum::<u64>()
     };
@@ -88,7 +94,9 @@ fn log_of_two_years_stops_growing_and_each_run_reads_only_what_is_due() {
             .collect();
         log.append(&events).unwrap();
         let now = Timestamp::from_millis((day + 1) * DAY);
-        let done = upkeep.expire(now, "node-1", &mut |request| log.serve(request)).unwrap();
+        let done = upkeep
+            .expire(now, "node-1", &mut |request| log.serve(request))
+            .unwrap();
         assert!(done.read <= 7 * (DAILY + 2), "day {day}: {done:?}");
         assert_eq!(done.deleted > 0, day >= 364, "day {day}");
         match day {
@@ -97,20 +105,41 @@ fn log_of_two_years_stops_growing_and_each_run_reads_only_what_is_due() {
             _ => {}
         }
     }
-    assert!(disk() < after_a_year * 11 / 10, "{} blocks, {after_a_year} before", disk());
-    let (report, size, root) = (subject.report(), log.size(), log.checkpoint().checkpoint().root);
+    assert!(
+        disk() < after_a_year * 11 / 10,
+        "{} blocks, {after_a_year} before",
+        disk()
+    );
+    let (report, size, root) = (
+        subject.report(),
+        log.size(),
+        log.checkpoint().checkpoint().root,
+    );
     assert_eq!((report.findings, report.lines), (vec![], size));
-    let first = Reader::open(subject.path(), 0).unwrap().next(size).unwrap().unwrap();
+    let first = Reader::open(subject.path(), 0)
+        .unwrap()
+        .next(size)
+        .unwrap()
+        .unwrap();
     assert_eq!(first.sequence, report.deleted);
     let proof = log.inclusion(first.sequence, size).unwrap();
-    assert!(is_included(&first.line.leaf(), first.sequence, size, &root, &proof));
+    assert!(is_included(
+        &first.line.leaf(),
+        first.sequence,
+        size,
+        &root,
+        &proof
+    ));
 
     let key = key().verifier();
     let terms = Terms {
         older: Some(early_head.as_bytes()),
         ..Terms::new(&key)
     };
-    assert_eq!(verify(subject.path(), &terms).unwrap().findings[0].what, What::Expired);
+    assert_eq!(
+        verify(subject.path(), &terms).unwrap().findings[0].what,
+        What::Expired
+    );
     drop(log);
     fs::remove_file(subject.path().join("tree")).unwrap();
     let log = subject.open(1 << 20);
@@ -121,7 +150,10 @@ fn log_of_two_years_stops_growing_and_each_run_reads_only_what_is_due() {
 #[test]
 fn deletion_without_an_event_is_reported() {
     let (deleted, _) = expired(366);
-    assert_eq!((deleted.report().findings, deleted.report().deleted), (vec![], 12));
+    assert_eq!(
+        (deleted.report().findings, deleted.report().deleted),
+        (vec![], 12)
+    );
     // The same first lines, and so the same base.
     let subject = Subject::new(&[3, 3, 3, 3], 700);
     subject.open(1).append(&[event(12)]).unwrap();
@@ -145,7 +177,10 @@ fn line_that_was_changed_to_look_old_is_not_deleted() {
     log.append(&[event(4)]).unwrap();
     subject.rewrite(1, |lines| lines[0] = event(3).to_line());
     let refused = log.expire(Timestamp::from_millis(366 * DAY), "node-1");
-    assert!(matches!(refused, Err(ExpireError::Line { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(ExpireError::Line { .. })),
+        "{refused:?}"
+    );
     assert_eq!(subject.report().findings[0].what, What::Edited);
 }
 
@@ -153,14 +188,27 @@ fn line_that_was_changed_to_look_old_is_not_deleted() {
 fn export_of_a_log_without_its_beginning_is_verified() {
     let (subject, _) = expired(366);
     let (log, base) = (subject.open(700), Base::read(subject.path()).unwrap());
-    let record = Reader::open(subject.path(), 0).unwrap().next(log.size()).unwrap().unwrap();
+    let record = Reader::open(subject.path(), 0)
+        .unwrap()
+        .next(log.size())
+        .unwrap()
+        .unwrap();
     let verdict = |peaks| {
-        let line = Exported { peaks, ..Exported::of(&record).unwrap() }.to_json();
+        let line = Exported {
+            peaks,
+            ..Exported::of(&record).unwrap()
+        }
+        .to_json();
         let (note, key) = (log.checkpoint().note(), key().verifier());
-        verify_export(line.as_bytes(), note.as_bytes(), &Terms::new(&key)).unwrap().verdict
+        verify_export(line.as_bytes(), note.as_bytes(), &Terms::new(&key))
+            .unwrap()
+            .verdict
     };
     assert_eq!(verdict(base.peaks.clone()), Integrity::Ok);
-    assert_eq!(verdict(base.peaks.into_iter().rev().collect()), Integrity::Damaged);
+    assert_eq!(
+        verdict(base.peaks.into_iter().rev().collect()),
+        Integrity::Damaged
+    );
     assert_eq!(verdict(Vec::new()), Integrity::Damaged);
 }
 

@@ -15,7 +15,7 @@ use openraft::{
     ChangeMembers, Config, Instant as _,
     async_runtime::WatchReceiver as _,
     errors::{ClientWriteError, ForwardReason, RaftError},
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    raft::{AppendEntriesRequest, AppendError, AppendResult},
     type_config::alias::WatchReceiverOf,
 };
 use tokio::{
@@ -263,7 +263,7 @@ impl Replica {
             leader: metrics.current_leader.filter(is_known).map(VoterId),
             term: metrics.current_term,
             voters: ids(metrics.membership_config.voter_ids()),
-            learners: ids(metrics.membership_config.membership().learner_ids()),
+            learners: ids(metrics.membership_config.membership().non_write_voter_ids()),
             last: self
                 .0
                 .entries
@@ -421,7 +421,9 @@ impl Replica {
             Request::Append(request) if !has_room && !request.entries.is_empty() => {
                 return Err(Refusal::Stopped);
             }
-            Request::Append(request) => Answer::Append(self.append(request).await?.into()),
+            Request::Append(request) => {
+                Answer::Append(self.append(request).await?.map_err(Into::into))
+            }
             Request::Vote(_) | Request::PreVote(_) if Instant::now() < self.0.votes_from => {
                 return Err(Refusal::Stopped);
             }
@@ -456,7 +458,7 @@ impl Replica {
     async fn append(
         &self,
         request: AppendEntriesRequest<Engine>,
-    ) -> Result<AppendEntriesResponse<Engine>, Refusal> {
+    ) -> Result<AppendResult<Engine>, Refusal> {
         let (vote, applied) = {
             let metrics = self.0.metrics.borrow_watched();
             (metrics.vote, metrics.last_applied)
@@ -470,7 +472,7 @@ impl Replica {
         let is_other = applied.is_some_and(|applied| ids.any(|id| contradicts(id, &applied)));
         let answer = self.0.raft.append_entries(request).await;
         // A former leader may lack committed entries.
-        if is_other && !matches!(answer, Ok(AppendEntriesResponse::HigherVote(_))) {
+        if is_other && !matches!(answer, Ok(Err(AppendError::HigherVote(_)))) {
             self.0.has_forked.store(true, Ordering::Release);
             let _ended = self.0.raft.shutdown().await;
             return Err(Refusal::Stopped);

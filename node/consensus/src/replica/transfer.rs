@@ -19,8 +19,8 @@ use openraft::{
     errors::{ReplicationClosed, StreamingError},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
@@ -129,12 +129,12 @@ impl Member {
         &mut self,
         request: AppendEntriesRequest<Engine>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Engine>, Failure> {
+    ) -> Result<AppendResult<Engine>, Failure> {
         if !self.lacks_inherited
             && let Some(short) = without_inherited(&request)
         {
             match self.peer.append_entries(short, option.clone()).await? {
-                AppendEntriesResponse::Conflict => self.lacks_inherited = true,
+                Err(AppendError::Conflict { .. }) => self.lacks_inherited = true,
                 answer => return Ok(answer),
             }
         }
@@ -196,19 +196,18 @@ impl RaftNetworkV2<Engine> for Member {
         &mut self,
         request: AppendEntriesRequest<Engine>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Engine>, Failure> {
+    ) -> Result<AppendResult<Engine>, Failure> {
         if self.traffic.is_mute.load(Ordering::Acquire) {
             return Err(failure("this leader receives no answers"));
         }
         let before = request.prev_log_id.map(|id| id.index());
-        let last = request.entries.last().map(|entry| entry.log_id.index());
         let answer = self.append(request, option).await?;
         self.traffic.clock().receive(Instant::now());
         match &answer {
-            AppendEntriesResponse::Success => {
-                self.acknowledged = self.acknowledged.max(last.or(before))
-            }
-            AppendEntriesResponse::Conflict if before.is_some() && before <= self.acknowledged => {
+            Ok(last) => self.acknowledged = self.acknowledged.max(last.map(|id| id.index())),
+            Err(AppendError::Conflict { .. })
+                if before.is_some() && before <= self.acknowledged =>
+            {
                 self.traffic.lost().insert(self.id);
                 return Err(failure("the member has lost entries"));
             }
@@ -221,7 +220,7 @@ impl RaftNetworkV2<Engine> for Member {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Engine>, Failure>>, Failure>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Engine>, Failure>>, Failure>>
     where
         S: Stream<Item = AppendEntriesRequest<Engine>> + OptionalSend + Unpin + 'static,
     {

@@ -31,7 +31,8 @@ mod standing;
 mod tenants;
 
 pub use external::{
-    Budget, HookRow, ModelRow, Provider, RequestHeaders, Signature, ToolRow, ToolServer, hook_sender, of_tenant,
+    Budget, HookRow, ModelRow, Provider, RequestHeaders, Signature, ToolRow, ToolServer,
+    hook_sender, of_tenant,
 };
 pub use operators::{KeyRow, OperatorRow, RoleGrant};
 pub use policies::PolicyRow;

@@ -10,8 +10,8 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use bytes::Bytes;
 use caxton_actors::ports::unix_ms;
 use caxton_config::{JwksUrl, JwtKeys};
-use caxton_jwt::KEY_SET_BYTES_MAX;
 use caxton_egress::{CallFailure, Client, Destination, Network, NetworkSettings};
+use caxton_jwt::KEY_SET_BYTES_MAX;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -71,14 +71,25 @@ impl KeySetSource<'_> {
     async fn exchange(&self, url: &JwksUrl) -> Result<Bytes, FetchError> {
         let mut settings = self.network.clone();
         if let Some(ca) = self.ca {
-            settings.trust.roots = certificates(ca).map_err(|why| FetchError::Ca { path: ca.clone(), why })?;
+            settings.trust.roots = certificates(ca).map_err(|why| FetchError::Ca {
+                path: ca.clone(),
+                why,
+            })?;
             settings.trust.is_exclusive = true;
         }
         let end = CancellationToken::new().drop_guard();
-        let client = Client::new(Network::new(settings, TaskTracker::new(), end.token().clone()));
+        let client = Client::new(Network::new(
+            settings,
+            TaskTracker::new(),
+            end.token().clone(),
+        ));
         let to = Destination::parse(&format!("https://{}{}", url.authority(), url.path))?;
-        let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static("application/json"))]);
-        match client.exchange(Method::GET, &to, headers, Vec::new(), KEY_SET_BYTES_MAX).await? {
+        let headers =
+            HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static("application/json"))]);
+        match client
+            .exchange(Method::GET, &to, headers, Vec::new(), KEY_SET_BYTES_MAX)
+            .await?
+        {
             (StatusCode::OK, body) => Ok(body.into()),
             // SECURITY: redirects are refused, or whoever can send one would choose the trusted keys.
             (status, _) => Err(FetchError::Status(status)),

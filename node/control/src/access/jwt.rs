@@ -11,14 +11,14 @@ use std::{
     fs::{self, File},
     io::{self, Read as _},
     os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
 use caxton_capabilities::{Name, ParseNameError};
-use caxton_config::{JwksUrl, Jwt, JwtKeys, identities::Identities};
+use caxton_config::{Jwt, JwtKeys, identities::Identities};
 use caxton_files::text::{self, TextError};
 use caxton_jwt::{Claims, Issuer, KEY_SET_BYTES_MAX, KeySet, KeySetError, Refused, verify};
 use sha2::{Digest as _, Sha256};
@@ -182,7 +182,7 @@ impl Logins {
 
     /// Whether the file should be checked now. True for one caller per second.
     pub fn is_due(&self, now_ns: u64) -> bool {
-        if self.address().is_some() {
+        if matches!(self.keys, JwtKeys::Url { .. }) {
             return false;
         }
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);

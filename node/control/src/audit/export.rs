@@ -185,7 +185,10 @@ impl Exporter {
             let mut reader = Reader::open(&folder, next)?;
             if reader.position() > next {
                 let lines = reader.position() - next;
-                tracing::warn!(lines, "retention has deleted lines of the audit log before they were exported");
+                tracing::warn!(
+                    lines,
+                    "retention has deleted lines of the audit log before they were exported"
+                );
             }
             lines(&mut reader, size, |record| {
                 target.line(form, &origin, record)

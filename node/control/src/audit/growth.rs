@@ -28,17 +28,26 @@ impl Growth {
 
     /// The bytes that 30 days at the current rate add to a log with these lines, less those that retention frees.
     pub(super) fn month_bytes(&mut self, uptime: Duration, deleted: u64, size: u64) -> u64 {
-        while self.sizes.get(1).is_some_and(|(at, _)| *at + WINDOW <= uptime) {
+        while self
+            .sizes
+            .get(1)
+            .is_some_and(|(at, _)| *at + WINDOW <= uptime)
+        {
             self.sizes.pop_front();
         }
         let (since, before) = self.sizes.front().copied().unwrap_or((uptime, size));
-        if self.sizes.back().is_none_or(|(at, _)| *at + SAMPLE_EVERY <= uptime) {
+        if self
+            .sizes
+            .back()
+            .is_none_or(|(at, _)| *at + SAMPLE_EVERY <= uptime)
+        {
             self.sizes.push_back((uptime, size));
         }
         let seconds = uptime.saturating_sub(since).max(WINDOW_MIN).as_secs();
         let daily = size.saturating_sub(before) * DAY_S / seconds;
         // A segment is deleted up to two days after the time of its first line.
-        let until_steady = (daily * (self.retention_days + 2)).saturating_sub(size.saturating_sub(deleted));
+        let until_steady =
+            (daily * (self.retention_days + 2)).saturating_sub(size.saturating_sub(deleted));
         (daily * 30).min(until_steady) * EVENT_DISK_BYTES
     }
 }

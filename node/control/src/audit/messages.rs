@@ -131,7 +131,9 @@ impl MessageEvents {
 
     /// Queues the summaries whose second has ended.
     pub(super) fn end_summaries(&self, now: Timestamp) {
-        let Queue { events, summaries, .. } = &mut *self.lock();
+        let Queue {
+            events, summaries, ..
+        } = &mut *self.lock();
         events.extend(summaries.take_ended(now.as_millis()));
     }
 

@@ -50,7 +50,9 @@ impl Summaries {
     /// Removes the events of all seconds but that of `now_ms`.
     pub(super) fn take_ended(&mut self, now_ms: i64) -> impl Iterator<Item = Event> {
         let is_ended = move |key: &Key, _: &mut Summary| key.0 != now_ms.div_euclid(1_000);
-        self.0.extract_if(.., is_ended).map(|(_, summary)| summary.event())
+        self.0
+            .extract_if(.., is_ended)
+            .map(|(_, summary)| summary.event())
     }
 }
 
@@ -63,7 +65,11 @@ impl Summary {
             digest.update(trace);
             digest.update("\n");
         }
-        let reason = format!("count={} sha256={}", self.traces.len(), Hash(digest.finalize().into()));
+        let reason = format!(
+            "count={} sha256={}",
+            self.traces.len(),
+            Hash(digest.finalize().into())
+        );
         self.first.outcome.reason = Some(Text::escape(&reason));
         self.first
     }
@@ -78,15 +84,29 @@ mod tests {
     #[test]
     fn messages_are_counted_for_each_sender_receiver_and_second() {
         let mut summaries = Summaries::default();
-        for (at_ms, receiver, trace) in [(1_000, "a", "2"), (1_999, "a", "1"), (1_500, "b", "3"), (2_000, "a", "4")] {
+        for (at_ms, receiver, trace) in [
+            (1_000, "a", "2"),
+            (1_999, "a", "1"),
+            (1_500, "b", "3"),
+            (2_000, "a", "4"),
+        ] {
             let (at, kind) = (Timestamp::from_millis(at_ms), EventType::AuthorizationAllow);
             let mut event = Event::new(at, kind, "operator:ada", "send", receiver);
             event.context.trace_id = Some(Text::escape(trace));
             summaries.add(event);
         }
-        let ended: Vec<_> = summaries.take_ended(2_999).map(|event| text(event.outcome.reason.as_ref())).collect();
+        let ended: Vec<_> = summaries
+            .take_ended(2_999)
+            .map(|event| text(event.outcome.reason.as_ref()))
+            .collect();
         let hash = |lines: &str| Hash(Sha256::digest(lines).into());
-        assert_eq!(ended, [format!("count=2 sha256={}", hash("1\n2\n")), format!("count=1 sha256={}", hash("3\n"))]);
+        assert_eq!(
+            ended,
+            [
+                format!("count=2 sha256={}", hash("1\n2\n")),
+                format!("count=1 sha256={}", hash("3\n"))
+            ]
+        );
         assert_eq!(summaries.len(), 1);
     }
 }

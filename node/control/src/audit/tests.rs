@@ -219,7 +219,7 @@ async fn number_of_missing_events_is_written_after_earlier_message_events() {
     let event = message(&environment, 5);
     audit.record_message(event).await.unwrap();
     audit.pending.add_missing(1);
-    audit.notify(LogCommand::WriteMessages);
+    audit.notify(LogCommand::Wake);
     let written = checkpoints.wait_for(|newest| newest.checkpoint().size == size + 2);
     let written = tokio::time::timeout(Duration::from_secs(60), written).await;
     assert!(written.is_ok_and(|newest| newest.is_ok()));

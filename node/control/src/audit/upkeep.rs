@@ -40,16 +40,21 @@ impl UpkeepThread {
         let (mut upkeep, node) = (log.upkeep(Arc::clone(&is_stopped)), node.to_owned());
         let mut serve = move |request| {
             let (answer, answered) = sync_channel(1);
-            asking.send((request, answer)).map_err(|_closed| ExpireError::Stopped)?;
+            asking
+                .send((request, answer))
+                .map_err(|_closed| ExpireError::Stopped)?;
             let _awake = writer.try_send(LogCommand::Wake);
             answered.recv().unwrap_or(Err(ExpireError::Stopped))
         };
-        let thread = std::thread::Builder::new().name("retention".to_owned()).spawn(move || {
-            let _as_it_is = rustix::process::setpriority_process(Some(rustix::thread::gettid()), 10);
-            for job in waiting {
-                perform(&mut upkeep, &job, &node, &mut serve);
-            }
-        })?;
+        let thread = std::thread::Builder::new()
+            .name("retention".to_owned())
+            .spawn(move || {
+                let _as_it_is =
+                    rustix::process::setpriority_process(Some(rustix::thread::gettid()), 10);
+                for job in waiting {
+                    perform(&mut upkeep, &job, &node, &mut serve);
+                }
+            })?;
         Ok(Self {
             jobs,
             requests,

@@ -12,7 +12,8 @@ use std::{
 };
 
 use caxton_audit::{
-    Ending, Event, EventType, RecordError, Recorder, Severity, SignedCheckpoint, Timestamp, may_erase,
+    Ending, Event, EventType, RecordError, Recorder, Severity, SignedCheckpoint, Timestamp,
+    may_erase,
 };
 use caxton_files::full_disk::is_caused_by_full;
 use tokio::sync::{oneshot, watch};

@@ -9,7 +9,9 @@ use caxton_config::{Config, named_certificates};
 use caxton_mesh::membership::State;
 use caxton_pki::{CertificateDer, CertificateSummary};
 
-use super::{ControlGroup, Fill, Kind, OtherMembers, Phase, Protection, Protections, Space, Validity};
+use super::{
+    ControlGroup, Fill, Kind, OtherMembers, Phase, Protection, Protections, Space, Validity,
+};
 use crate::{
     access::document::Access,
     cluster::{
@@ -97,7 +99,9 @@ pub fn other_members(cluster: &Cluster) -> OtherMembers {
     OtherMembers {
         known: others().count(),
         connected: others().filter(|member| member.is_connected).count(),
-        cut_off: others().filter(|member| member.state == State::Alive && member.is_relayed).count(),
+        cut_off: others()
+            .filter(|member| member.state == State::Alive && member.is_relayed)
+            .count(),
         is_removed: (cluster.state().borrow().state.removed.iter()).any(|name| name == own),
         is_revoked: cluster.is_revoked(),
     }
@@ -106,10 +110,18 @@ pub fn other_members(cluster: &Cluster) -> OtherMembers {
 pub fn protections(cluster: &Cluster) -> Protections {
     let view = cluster.mesh.view().borrow().clone();
     let count = |name: &str| {
-        let others = view.members.iter().filter(|member| !member.is_own && member.state != State::Left);
-        let reported: Vec<bool> = others.filter_map(|member| has_protection(&member.facts, name)).collect();
+        let others = view
+            .members
+            .iter()
+            .filter(|member| !member.is_own && member.state != State::Left);
+        let reported: Vec<bool> = others
+            .filter_map(|member| has_protection(&member.facts, name))
+            .collect();
         let with = reported.iter().filter(|has| **has).count();
-        Protection { with, without: reported.len() - with }
+        Protection {
+            with,
+            without: reported.len() - with,
+        }
     };
     Protections {
         encryption: count("encryption"),

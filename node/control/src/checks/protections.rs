@@ -19,11 +19,23 @@ pub struct Protections {
 }
 
 /// The warning if members differ. `lack` is the state of one without the protection.
-fn uneven(name: &'static str, is_on: bool, others: Protection, lack: &str, remedy: &str) -> Option<Check> {
+fn uneven(
+    name: &'static str,
+    is_on: bool,
+    others: Protection,
+    lack: &str,
+    remedy: &str,
+) -> Option<Check> {
     let text = if is_on && others.without > 0 {
-        format!("there is {lack} on {}, which can hold the same agents", counted(others.without, "other member"))
+        format!(
+            "there is {lack} on {}, which can hold the same agents",
+            counted(others.without, "other member")
+        )
     } else if !is_on && others.with > 0 {
-        format!("unlike {}, this node has {lack}", counted(others.with, "other member"))
+        format!(
+            "unlike {}, this node has {lack}",
+            counted(others.with, "other member")
+        )
     } else {
         return None;
     };
@@ -33,12 +45,24 @@ fn uneven(name: &'static str, is_on: bool, others: Protection, lack: &str, remed
 pub(super) fn encryption(facts: &Facts) -> Option<Check> {
     let (own, others) = (facts.encryption.as_ref(), facts.protections.encryption);
     let remedy = "set encryption.key_file on every node; caxton doctor names those without it";
-    uneven("encryption", own.is_some(), others, "no encryption at rest", remedy).or_else(|| own.map(encryption::check))
+    uneven(
+        "encryption",
+        own.is_some(),
+        others,
+        "no encryption at rest",
+        remedy,
+    )
+    .or_else(|| own.map(encryption::check))
 }
 
 pub(super) fn workers(facts: &Facts) -> Option<Check> {
     let (is_on, others) = (facts.has_workers, facts.protections.workers);
     let remedy = "set isolation: process on every node; caxton doctor names those without it";
-    let passed = || Check::pass("workers", "programs run in a worker process for each tenant");
+    let passed = || {
+        Check::pass(
+            "workers",
+            "programs run in a worker process for each tenant",
+        )
+    };
     uneven("workers", is_on, others, "no process isolation", remedy).or_else(|| is_on.then(passed))
 }

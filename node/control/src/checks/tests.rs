@@ -45,7 +45,8 @@ pub(crate) fn healthy() -> Facts {
         }),
         other_members: Some(OtherMembers {
             known: 2,
-            connected: 1, cut_off: 0,
+            connected: 1,
+            cut_off: 0,
             is_removed: false,
             is_revoked: false,
         }),
@@ -139,7 +140,8 @@ fn failed_check_reports_its_cause() {
             |facts| {
                 facts.other_members = Some(OtherMembers {
                     known: 2,
-                    connected: 0, cut_off: 0,
+                    connected: 0,
+                    cut_off: 0,
                     is_removed: true,
                     is_revoked: false,
                 })
@@ -196,7 +198,8 @@ fn control_group_that_cannot_act_is_a_warning() {
 fn isolated_member_is_told_to_set_mesh_join() {
     let check = members(OtherMembers {
         known: 2,
-        connected: 0, cut_off: 0,
+        connected: 0,
+        cut_off: 0,
         is_removed: false,
         is_revoked: false,
     });
@@ -226,7 +229,8 @@ fn conditions_that_need_an_operator_soon_are_warnings() {
             |facts| {
                 facts.other_members = Some(OtherMembers {
                     known: 2,
-                    connected: 0, cut_off: 0,
+                    connected: 0,
+                    cut_off: 0,
                     is_removed: false,
                     is_revoked: false,
                 })
@@ -328,7 +332,8 @@ fn sizes_and_durations_are_human_readable() {
 fn node_with_a_revoked_certificate_is_not_ready() {
     let check = members(OtherMembers {
         known: 2,
-        connected: 0, cut_off: 0,
+        connected: 0,
+        cut_off: 0,
         is_removed: false,
         is_revoked: true,
     });
@@ -346,7 +351,11 @@ fn audit_log_that_fills_the_disk_within_a_month_warns() {
 #[test]
 fn checks_do_not_pass_while_what_they_promise_is_missing() {
     fn partitions(facts: &mut Facts, unreached: usize, has_pinned_agents: bool) {
-        facts.partitions = Some(PartitionCounts { all: 2, unreached, has_pinned_agents });
+        facts.partitions = Some(PartitionCounts {
+            all: 2,
+            unreached,
+            has_pinned_agents,
+        });
     }
     let cases: [Case; 8] = [
         (|facts| partitions(facts, 1, false), "partitions: warn"),
@@ -354,12 +363,24 @@ fn checks_do_not_pass_while_what_they_promise_is_missing() {
         (|facts| partitions(facts, 2, false), "partitions: fail"),
         (|facts| facts.contradicting_clocks = Some(1), "clock: warn"),
         (|facts| facts.contradicting_clocks = Some(2), "clock: fail"),
-        (|facts| facts.protections.encryption.with = 1, "encryption: warn"),
-        (|facts| (facts.has_workers, facts.protections.workers.without) = (true, 1), "workers: warn"),
-        (|facts| facts.other_members.as_mut().unwrap().cut_off = 1, "members: warn"),
+        (
+            |facts| facts.protections.encryption.with = 1,
+            "encryption: warn",
+        ),
+        (
+            |facts| (facts.has_workers, facts.protections.workers.without) = (true, 1),
+            "workers: warn",
+        ),
+        (
+            |facts| facts.other_members.as_mut().unwrap().cut_off = 1,
+            "members: warn",
+        ),
     ];
     for (change, expected) in cases {
         let found = found(change);
-        assert!(found.len() == 1 && found[0].starts_with(expected), "{expected}: {found:?}");
+        assert!(
+            found.len() == 1 && found[0].starts_with(expected),
+            "{expected}: {found:?}"
+        );
     }
 }

@@ -48,7 +48,9 @@ pub enum JoinClusterError {
     TokenText(WordError),
     #[error("`{seed}` cannot be resolved: {reason}")]
     Seed { seed: String, reason: String },
-    #[error("`{seeds}` is this node's own address: name the other members in mesh.join, or with --join")]
+    #[error(
+        "`{seeds}` is this node's own address: name the other members in mesh.join, or with --join"
+    )]
     OwnAddress { seeds: String },
     /// The cluster could not be reached, or refused the node.
     #[error(transparent)]

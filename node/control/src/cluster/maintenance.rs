@@ -369,7 +369,10 @@ fn facts(context: &MemberContext) -> Facts {
     let mut facts = Facts::from([
         ("version".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
         (PROTOCOL.0.to_owned(), PROTOCOL.1.to_owned()),
-        ("api".to_owned(), cluster.reachable(context.api_address).to_string()),
+        (
+            "api".to_owned(),
+            cluster.reachable(context.api_address).to_string(),
+        ),
         ("agents".to_owned(), running.to_string()),
         ("load".to_owned(), load),
         (

@@ -36,7 +36,11 @@ impl FailingChecks {
         let failing = checks.iter().filter(|check| {
             check.outcome == CheckStatus::Fail && !["lifecycle", "partitions"].contains(&check.name)
         });
-        let those = |all: &[(&'static str, bool)]| all.iter().filter_map(|(name, is)| is.then_some(*name)).collect();
+        let those = |all: &[(&'static str, bool)]| {
+            all.iter()
+                .filter_map(|(name, is)| is.then_some(*name))
+                .collect()
+        };
         *self.found() = Found {
             failing: failing.map(|check| check.name).collect(),
             degrading: those(&[
@@ -44,7 +48,10 @@ impl FailingChecks {
                 ("freeze", facts.is_frozen_locally),
                 ("audit-log", !facts.is_audit_writable),
             ]),
-            protections: Some(those(&[("encryption", facts.encryption.is_some()), ("workers", facts.has_workers)])),
+            protections: Some(those(&[
+                ("encryption", facts.encryption.is_some()),
+                ("workers", facts.has_workers),
+            ])),
         };
     }
 
@@ -61,7 +68,11 @@ impl FailingChecks {
             }
         }
         if let Some(names) = &found.protections {
-            let names = if names.is_empty() { "none".to_owned() } else { names.join(",") };
+            let names = if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(",")
+            };
             facts.insert(PROTECTIONS.to_owned(), names);
         }
     }

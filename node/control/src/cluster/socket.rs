@@ -53,7 +53,8 @@ impl MeshSocket {
     pub(super) fn is_own(&self, address: SocketAddr) -> bool {
         let is_bound = |bound: SocketAddr| {
             let is_here = || UdpSocket::bind((address.ip(), 0)).is_ok();
-            bound.port() == address.port() && (bound.ip() == address.ip() || (bound.ip().is_unspecified() && is_here()))
+            bound.port() == address.port()
+                && (bound.ip() == address.ip() || (bound.ip().is_unspecified() && is_here()))
         };
         canonical(address) == self.advertise || self.socket.local_addr().is_ok_and(is_bound)
     }

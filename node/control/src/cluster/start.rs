@@ -412,7 +412,7 @@ fn passphrase(
 
 impl Cluster {
     /// The address at which other machines reach a socket of this node: that of the mesh, if it listens on all.
-    pub fn reachable(&self, mut address: std::net::SocketAddr) -> std::net::SocketAddr {
+    pub fn reachable(&self, mut address: SocketAddr) -> SocketAddr {
         if address.ip().is_unspecified() {
             address.set_ip(self.mesh.advertised().ip());
         }

@@ -465,21 +465,55 @@ async fn server_needs_a_certificate_of_a_trusted_ca_for_its_name() {
 async fn name_with_an_underscore_resolves_without_an_answer_for_ipv6() {
     let (settings, _names) = name_server(|_| Ipv4Addr::LOCALHOST).await;
     let (server, client) = (echo().await, Client::new(network(settings)));
-    get(&client, &format!("http://only_four.example.com:{}/", server.address.port())).await.unwrap();
+    get(
+        &client,
+        &format!("http://only_four.example.com:{}/", server.address.port()),
+    )
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
 async fn proxy_takes_https_to_names_without_a_private_address() {
     let (settings, _names) = name_server(|_| Ipv4Addr::new(127, 0, 0, 2)).await;
-    let proxy = Server::start(|request| response(if request.contains("silent-open") { "200 OK" } else { "407 No" }, "", "")).await;
-    let client = Client::new(network(NetworkSettings { proxy: Some(crate::Proxy::new(&proxy.url(""), Some("me:word")).unwrap()), ..settings }));
-    let private = get(&client, "https://inside.example.com/").await.unwrap_err();
-    assert_eq!((private.kind, proxy.requests().len()), (FailureKind::Denied, 0));
-    let refused = get(&client, "https://silent.example.com/").await.unwrap_err();
-    assert!(refused.reason.contains("407") && refused.reason.contains("`egress.proxy`"), "{refused}");
+    let proxy = Server::start(|request| {
+        response(
+            if request.contains("silent-open") {
+                "200 OK"
+            } else {
+                "407 No"
+            },
+            "",
+            "",
+        )
+    })
+    .await;
+    let client = Client::new(network(NetworkSettings {
+        proxy: Some(crate::Proxy::new(&proxy.url(""), Some("me:word")).unwrap()),
+        ..settings
+    }));
+    let private = get(&client, "https://inside.example.com/")
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (private.kind, proxy.requests().len()),
+        (FailureKind::Denied, 0)
+    );
+    let refused = get(&client, "https://silent.example.com/")
+        .await
+        .unwrap_err();
+    assert!(
+        refused.reason.contains("407") && refused.reason.contains("`egress.proxy`"),
+        "{refused}"
+    );
     let request = proxy.requests().remove(0);
-    assert!(request.starts_with("CONNECT silent.example.com:443 ") && request.contains("proxy-authorization: Basic bWU6d29yZA=="));
+    assert!(
+        request.starts_with("CONNECT silent.example.com:443 ")
+            && request.contains("proxy-authorization: Basic bWU6d29yZA==")
+    );
     // The tunnel is open, and ends before TLS does.
-    let ended = get(&client, "https://silent-open.example.com/").await.unwrap_err();
+    let ended = get(&client, "https://silent-open.example.com/")
+        .await
+        .unwrap_err();
     assert!(!ended.reason.contains("the proxy"), "{ended}");
 }

@@ -13,7 +13,12 @@ use super::{
 pub(super) const VERSION: &str = "2023-06-01";
 
 pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
-    let Outgoing { model, prompt, is_streamed, .. } = outgoing;
+    let Outgoing {
+        model,
+        prompt,
+        is_streamed,
+        ..
+    } = outgoing;
     let mut system = Vec::new();
     let mut messages: Vec<(&str, Vec<Value>)> = Vec::new();
     for turn in &prompt.turns {
@@ -62,7 +67,10 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
         "message" => {
             for block in items(document, "/content") {
                 draft.text += text(block, "/text");
-                draft.opaque.before.extend(is_opaque_block(block).then(|| block.clone()));
+                draft
+                    .opaque
+                    .before
+                    .extend(is_opaque_block(block).then(|| block.clone()));
                 if text(block, "/type") == "tool_use" {
                     draft.add_call(
                         None,
@@ -84,11 +92,17 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
             );
         }
         "content_block_start" => {
-            let block = document.get("content_block").filter(|block| is_opaque_block(block));
+            let block = document
+                .get("content_block")
+                .filter(|block| is_opaque_block(block));
             draft.opaque.before.extend(block.cloned());
         }
-        "content_block_delta" if ["thinking_delta", "signature_delta"].contains(&text(document, "/delta/type")) => {
-            if let (Some(Value::Object(block)), Some(Value::Object(part))) = (draft.opaque.before.last_mut(), document.get("delta")) {
+        "content_block_delta"
+            if ["thinking_delta", "signature_delta"].contains(&text(document, "/delta/type")) =>
+        {
+            if let (Some(Value::Object(block)), Some(Value::Object(part))) =
+                (draft.opaque.before.last_mut(), document.get("delta"))
+            {
                 extend_block(block, part);
             }
         }

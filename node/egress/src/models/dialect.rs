@@ -32,17 +32,34 @@ pub(super) struct Dialect {
 impl Dialect {
     /// What to try after a refusal. No step can be taken twice, so the attempts end.
     pub(super) fn after(self, status: StatusCode, body: &str, has_tools: bool) -> Option<Self> {
-        let is_invalid = [StatusCode::BAD_REQUEST, StatusCode::UNPROCESSABLE_ENTITY].contains(&status);
-        let is_missing = [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED, StatusCode::NOT_IMPLEMENTED].contains(&status);
+        let is_invalid =
+            [StatusCode::BAD_REQUEST, StatusCode::UNPROCESSABLE_ENTITY].contains(&status);
+        let is_missing = [
+            StatusCode::NOT_FOUND,
+            StatusCode::METHOD_NOT_ALLOWED,
+            StatusCode::NOT_IMPLEMENTED,
+        ]
+        .contains(&status);
         let names = |words: &[&str]| is_invalid && words.iter().any(|word| body.contains(word));
-        let is_unsupported = names(&["max_tokens"]) && names(&["max_completion_tokens", "unsupported_parameter"]);
+        let is_unsupported =
+            names(&["max_tokens"]) && names(&["max_completion_tokens", "unsupported_parameter"]);
         let mut next = self;
         match self.tools {
             _ if is_unsupported && !self.has_completion_tokens => next.has_completion_tokens = true,
             _ if names(&["stream_options"]) => next.lacks_stream_options = true,
-            _ if names(&["Encrypted content is not supported", "reasoning.encrypted_content"]) => next.lacks_encrypted_reasoning = true,
-            ToolsVia::Chat if has_tools && names(&["/responses", "reasoning_effort"]) => next.tools = ToolsVia::Responses,
-            ToolsVia::Responses if has_tools && is_missing => next.tools = ToolsVia::ChatWithoutReasoning,
+            _ if names(&[
+                "Encrypted content is not supported",
+                "reasoning.encrypted_content",
+            ]) =>
+            {
+                next.lacks_encrypted_reasoning = true
+            }
+            ToolsVia::Chat if has_tools && names(&["/responses", "reasoning_effort"]) => {
+                next.tools = ToolsVia::Responses
+            }
+            ToolsVia::Responses if has_tools && is_missing => {
+                next.tools = ToolsVia::ChatWithoutReasoning
+            }
             _ => {}
         }
         (next != self).then_some(next)
@@ -50,8 +67,15 @@ impl Dialect {
 
     /// Ends the idempotency key: a server may repeat its refusal for a key that it knows.
     pub(super) fn key_suffix(self) -> String {
-        let flags = [self.has_completion_tokens, self.lacks_stream_options, self.lacks_encrypted_reasoning];
-        match flags.into_iter().fold(self.tools as u8, |all, flag| 2 * all + u8::from(flag)) {
+        let flags = [
+            self.has_completion_tokens,
+            self.lacks_stream_options,
+            self.lacks_encrypted_reasoning,
+        ];
+        match flags
+            .into_iter()
+            .fold(self.tools as u8, |all, flag| 2 * all + u8::from(flag))
+        {
             0 => String::new(),
             number => format!("-{number}"),
         }

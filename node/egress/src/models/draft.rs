@@ -49,7 +49,10 @@ pub(super) struct Draft {
 
 /// The text at a JSON pointer; empty if it is missing.
 pub(super) fn text<'a>(document: &'a Value, pointer: &str) -> &'a str {
-    document.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+    document
+        .pointer(pointer)
+        .and_then(Value::as_str)
+        .unwrap_or_default()
 }
 
 pub(super) fn number(document: &Value, pointer: &str) -> Option<u64> {
@@ -57,7 +60,10 @@ pub(super) fn number(document: &Value, pointer: &str) -> Option<u64> {
 }
 
 pub(super) fn items<'a>(document: &'a Value, pointer: &str) -> &'a [Value] {
-    document.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    document
+        .pointer(pointer)
+        .and_then(Value::as_array)
+        .map_or(&[], Vec::as_slice)
 }
 
 /// Arguments that are JSON inside a string, or an object.
@@ -71,17 +77,33 @@ pub(super) fn arguments(document: &Value, pointer: &str) -> String {
 
 impl Draft {
     /// Adds another call. Returns its place in `calls`.
-    pub(super) fn add_call(&mut self, index: Option<u64>, id: &str, name: &str, arguments: &str) -> usize {
+    pub(super) fn add_call(
+        &mut self,
+        index: Option<u64>,
+        id: &str,
+        name: &str,
+        arguments: &str,
+    ) -> usize {
         self.calls.push(DraftCall {
             index,
-            call: ToolCall { id: id.to_owned(), name: name.to_owned(), arguments: arguments.to_owned() },
-            opaque: Opaque { before: mem::take(&mut self.opaque.before), ..Opaque::default() },
+            call: ToolCall {
+                id: id.to_owned(),
+                name: name.to_owned(),
+                arguments: arguments.to_owned(),
+            },
+            opaque: Opaque {
+                before: mem::take(&mut self.opaque.before),
+                ..Opaque::default()
+            },
         });
         self.calls.len() - 1
     }
 
     pub(super) fn call_at(&mut self, index: Option<u64>) -> Option<&mut ToolCall> {
-        let found = self.calls.iter_mut().rfind(|known| index.is_some() && known.index == index);
+        let found = self
+            .calls
+            .iter_mut()
+            .rfind(|known| index.is_some() && known.index == index);
         found.map(|known| &mut known.call)
     }
 
@@ -89,18 +111,28 @@ impl Draft {
     ///
     /// Servers omit the index, give all calls the same one, or count parts with it; and they send the id and the name once, or
     /// with each part.
-    pub(super) fn add_part(&mut self, index: Option<u64>, id: &str, name: &str, arguments: &str) -> usize {
+    pub(super) fn add_part(
+        &mut self,
+        index: Option<u64>,
+        id: &str,
+        name: &str,
+        arguments: &str,
+    ) -> usize {
         let last = |index: Option<u64>, id: &str| {
             self.calls.iter().rposition(|known| {
-                (index.is_none() || known.index == index) && (id.is_empty() || known.call.id.is_empty() || known.call.id == id)
+                (index.is_none() || known.index == index)
+                    && (id.is_empty() || known.call.id.is_empty() || known.call.id == id)
             })
         };
         let continued = if name.is_empty() {
-            last(index, id).or_else(|| index.and_then(|_| last(index, ""))).or_else(|| last(None, id))
+            last(index, id)
+                .or_else(|| index.and_then(|_| last(index, "")))
+                .or_else(|| last(None, id))
         } else {
             let continues = |known: &DraftCall| {
                 let is_end = arguments.is_empty() && (index.is_some() || !id.is_empty());
-                known.call.name.is_empty() || (known.call.name == name && (is_end || !known.has_whole_arguments()))
+                known.call.name.is_empty()
+                    || (known.call.name == name && (is_end || !known.has_whole_arguments()))
             };
             last(index, id).filter(|at| self.calls.get(*at).is_some_and(continues))
         };
@@ -120,13 +152,32 @@ impl Draft {
         let own = || word.chars().take(64).collect();
         let stop = match word.to_ascii_lowercase().as_str() {
             "" | "null" => return,
-            "stop" | "end_turn" | "stop_sequence" | "eos" | "eos_token" | "complete" | "tool_calls" | "tool_use" | "function_call" => Stop::End,
-            "length" | "max_tokens" | "max_output_tokens" | "model_length" | "model_context_window_exceeded" | "pause_turn" => Stop::Cut("length"),
+            "stop" | "end_turn" | "stop_sequence" | "eos" | "eos_token" | "complete"
+            | "tool_calls" | "tool_use" | "function_call" => Stop::End,
+            "length"
+            | "max_tokens"
+            | "max_output_tokens"
+            | "model_length"
+            | "model_context_window_exceeded"
+            | "pause_turn" => Stop::Cut("length"),
             "refusal" => Stop::Cut("refusal"),
-            "safety" | "sensitive" | "recitation" | "blocklist" | "prohibited_content" | "guardrail_intervened" => Stop::Cut("content_filter"),
+            "safety"
+            | "sensitive"
+            | "recitation"
+            | "blocklist"
+            | "prohibited_content"
+            | "guardrail_intervened" => Stop::Cut("content_filter"),
             other if other.starts_with("content_filter") => Stop::Cut("content_filter"),
-            "insufficient_system_resource" | "incomplete" | "timeout" | "unload" => Stop::Failed(own()),
-            other if ["error", "fail", "abort", "cancel", "malformed"].iter().any(|part| other.contains(part)) => Stop::Failed(own()),
+            "insufficient_system_resource" | "incomplete" | "timeout" | "unload" => {
+                Stop::Failed(own())
+            }
+            other
+                if ["error", "fail", "abort", "cancel", "malformed"]
+                    .iter()
+                    .any(|part| other.contains(part)) =>
+            {
+                Stop::Failed(own())
+            }
             _ => Stop::Unknown(own()),
         };
         // A later `stop` does not make a cut-off completion whole.
@@ -142,8 +193,15 @@ impl Draft {
     }
 
     /// Some providers count reasoning only in the total.
-    pub(super) fn set_tokens_with_total(&mut self, input: Option<u64>, output: Option<u64>, total: Option<u64>) {
-        let rest = total.zip(input).map(|(total, input)| total.saturating_sub(input));
+    pub(super) fn set_tokens_with_total(
+        &mut self,
+        input: Option<u64>,
+        output: Option<u64>,
+        total: Option<u64>,
+    ) {
+        let rest = total
+            .zip(input)
+            .map(|(total, input)| total.saturating_sub(input));
         self.set_tokens(input, output.max(rest));
     }
 }

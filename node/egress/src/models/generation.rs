@@ -91,7 +91,12 @@ impl fmt::Debug for Generation {
 }
 
 impl Generation {
-    pub(super) fn new((model, provider): (&Model, Provider), response: Response, (prompt, names): (&Prompt, Vec<(String, String)>), bytes_max: usize) -> Self {
+    pub(super) fn new(
+        (model, provider): (&Model, Provider),
+        response: Response,
+        (prompt, names): (&Prompt, Vec<(String, String)>),
+        bytes_max: usize,
+    ) -> Self {
         Self {
             provider,
             model: model.name.clone(),
@@ -149,8 +154,15 @@ impl Generation {
         let document: Value = serde_json::from_slice(document)
             .map_err(|error| failed(format!("the model's response is not JSON: {error}")))?;
         if let Some(error) = error_in(&document) {
-            let kind = if self.has_output { FailureKind::Failed } else { kind_of(StatusCode::OK, error) };
-            return Err(kind.because(self.masker.text(&format!("the model's server reports: {}", message_of(error)))));
+            let kind = if self.has_output {
+                FailureKind::Failed
+            } else {
+                kind_of(StatusCode::OK, error)
+            };
+            return Err(kind.because(self.masker.text(&format!(
+                "the model's server reports: {}",
+                message_of(error)
+            ))));
         }
         match self.provider {
             Provider::OpenAi => openai::read(&document, &mut self.draft),
@@ -158,10 +170,21 @@ impl Generation {
             Provider::Anthropic => anthropic::read(&document, &mut self.draft),
             Provider::Ollama => ollama::read(&document, &mut self.draft),
         }
-        let Draft { text, calls, opaque, stop, .. } = &self.draft;
-        self.has_output |= !(text.is_empty() && calls.is_empty() && opaque.before.is_empty() && opaque.turn.is_empty());
+        let Draft {
+            text,
+            calls,
+            opaque,
+            stop,
+            ..
+        } = &self.draft;
+        self.has_output |= !(text.is_empty()
+            && calls.is_empty()
+            && opaque.before.is_empty()
+            && opaque.turn.is_empty());
         if let Some(Stop::Failed(word)) = stop {
-            return Err(failed(format!("the model's server has broken off the completion with `{word}`")));
+            return Err(failed(format!(
+                "the model's server has broken off the completion with `{word}`"
+            )));
         }
         if self.draft.calls.len() > CALLS_MAX {
             return Err(FailureKind::TooLarge.because(format!(
@@ -197,7 +220,8 @@ impl Generation {
             }
         };
         if calls.iter().any(|known| known.call.name.is_empty()) {
-            return Err(FailureKind::Failed.because("the model's server has sent a tool call without a name"));
+            return Err(FailureKind::Failed
+                .because("the model's server has sent a tool call without a name"));
         }
         if let Some(first) = calls.first_mut() {
             first.opaque.turn = mem::take(&mut self.draft.opaque.turn);
@@ -206,11 +230,19 @@ impl Generation {
         for (number, DraftCall { call, opaque, .. }) in (self.earlier_calls + 1..).zip(calls) {
             let known = self.names.iter().find(|(new, _)| *new == call.name);
             let is_usable = !call.id.is_empty() && !ids.contains(&call.id);
-            let id = if is_usable { self.masker.text(&call.id) } else { format!("call_{number}") };
+            let id = if is_usable {
+                self.masker.text(&call.id)
+            } else {
+                format!("call_{number}")
+            };
             tool_calls.push(ToolCall {
                 id: opaque.into_id(id, &self.model, &self.masker),
                 name: known.map_or_else(|| self.masker.text(&call.name), |(_, old)| old.clone()),
-                arguments: self.masker.text(if call.arguments.is_empty() { "{}" } else { &call.arguments }),
+                arguments: self.masker.text(if call.arguments.is_empty() {
+                    "{}"
+                } else {
+                    &call.arguments
+                }),
             });
             ids.push(call.id);
         }

@@ -16,5 +16,5 @@ mod tests;
 
 pub(crate) use dialect::Dialects;
 pub use generation::Generation;
-pub use request::{Model, Provider, check_fields};
 pub use prompt::{Completion, Prompt, Role, ToolCall, Turn};
+pub use request::{Model, Provider, check_fields};

@@ -10,7 +10,12 @@ use super::{
 };
 
 pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
-    let Outgoing { model, prompt, is_streamed, .. } = outgoing;
+    let Outgoing {
+        model,
+        prompt,
+        is_streamed,
+        ..
+    } = outgoing;
     let mut options = Map::from_iter([("num_predict".to_owned(), prompt.tokens_max.into())]);
     options.extend(
         prompt
@@ -33,7 +38,11 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
     let role = turn.role.as_str();
     // A result names its tool, not its call.
     if let Some(id) = &turn.tool_call_id {
-        let mut calls = outgoing.prompt.turns.iter().flat_map(|turn| &turn.tool_calls);
+        let mut calls = outgoing
+            .prompt
+            .turns
+            .iter()
+            .flat_map(|turn| &turn.tool_calls);
         let name = calls
             .find(|call| call.id == *id)
             .map_or("", |call| &call.name);
@@ -42,13 +51,19 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
     let calls = turn.tool_calls.iter();
     let calls =
         calls.map(|call| json!({ "function": { "name": call.name, "arguments": call.object() } }));
-    outgoing.with_members(turn, json!({ "role": role, "content": turn.text, "tool_calls": calls.collect::<Value>() }))
+    outgoing.with_members(
+        turn,
+        json!({ "role": role, "content": turn.text, "tool_calls": calls.collect::<Value>() }),
+    )
 }
 
 /// Reads a whole response, or one line of a stream.
 pub(super) fn read(document: &Value, draft: &mut Draft) {
     draft.text += text(document, "/message/content");
-    gather(&mut draft.opaque.turn, document.get("message").unwrap_or(&Value::Null));
+    gather(
+        &mut draft.opaque.turn,
+        document.get("message").unwrap_or(&Value::Null),
+    );
     for call in items(document, "/message/tool_calls") {
         let (id, name) = (text(call, "/id"), text(call, "/function/name"));
         draft.add_call(None, id, name, &arguments(call, "/function/arguments"));

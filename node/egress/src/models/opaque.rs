@@ -15,7 +15,14 @@ use crate::mask::Masker;
 
 const SEPARATOR: &str = "~r1.";
 /// The members of a message or a call that are opaque.
-const MEMBERS: [&str; 6] = ["reasoning_content", "reasoning", "reasoning_details", "thinking", "thinking_blocks", "extra_content"];
+const MEMBERS: [&str; 6] = [
+    "reasoning_content",
+    "reasoning",
+    "reasoning_details",
+    "thinking",
+    "thinking_blocks",
+    "extra_content",
+];
 /// The types of opaque blocks.
 const BLOCKS: [&str; 3] = ["thinking", "redacted_thinking", "reasoning"];
 
@@ -46,7 +53,9 @@ pub(super) fn gather(members: &mut Map<String, Value>, part: &Value) {
         match (members.get_mut(name), part.get(name)) {
             (_, None | Some(Value::Null)) => {}
             (Some(Value::String(all)), Some(Value::String(more))) => all.push_str(more),
-            (Some(Value::Array(all)), Some(Value::Array(more))) => more.iter().for_each(|one| add_detail(all, one)),
+            (Some(Value::Array(all)), Some(Value::Array(more))) => {
+                more.iter().for_each(|one| add_detail(all, one))
+            }
             (_, Some(new)) => drop(members.insert(name.to_owned(), new.clone())),
         }
     }
@@ -55,7 +64,11 @@ pub(super) fn gather(members: &mut Map<String, Value>, part: &Value) {
 /// A stream splits the text of one detail into many.
 fn add_detail(all: &mut Vec<Value>, new: &Value) {
     let continues = |last: &&mut Value| {
-        ["type", "index"].iter().all(|name| last.get(name) == new.get(name)) && text(last, "/signature").is_empty() && last.get("data").is_none()
+        ["type", "index"]
+            .iter()
+            .all(|name| last.get(name) == new.get(name))
+            && text(last, "/signature").is_empty()
+            && last.get("data").is_none()
     };
     match (all.last_mut().filter(continues), new) {
         (Some(Value::Object(last)), Value::Object(new)) => extend_block(last, new),
@@ -65,9 +78,16 @@ fn add_detail(all: &mut Vec<Value>, new: &Value) {
 
 /// Appends the texts of a streamed part to those of a block.
 pub(super) fn extend_block(block: &mut Map<String, Value>, part: &Map<String, Value>) {
-    for (name, value) in part.iter().filter(|(name, value)| *name != "type" && !value.is_null()) {
+    for (name, value) in part
+        .iter()
+        .filter(|(name, value)| *name != "type" && !value.is_null())
+    {
         match (block.get_mut(name), value) {
-            (Some(Value::String(all)), Value::String(more)) if ["text", "thinking", "summary", "signature"].contains(&name.as_str()) => all.push_str(more),
+            (Some(Value::String(all)), Value::String(more))
+                if ["text", "thinking", "summary", "signature"].contains(&name.as_str()) =>
+            {
+                all.push_str(more)
+            }
             _ => drop(block.insert(name.clone(), value.clone())),
         }
     }
@@ -80,11 +100,18 @@ impl Opaque {
             return id;
         }
         // The details include its text.
-        if self.turn.get("reasoning_details").and_then(Value::as_array).is_some_and(|all| !all.is_empty()) {
+        if self
+            .turn
+            .get("reasoning_details")
+            .and_then(Value::as_array)
+            .is_some_and(|all| !all.is_empty())
+        {
             self.turn.remove("reasoning");
         }
         let members = self.turn.values_mut().chain(self.call.values_mut());
-        members.chain(&mut self.before).for_each(|value| masker.json(value));
+        members
+            .chain(&mut self.before)
+            .for_each(|value| masker.json(value));
         model.clone_into(&mut self.model);
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
         let written = encoder.write_all(&serde_json::to_vec(&self).unwrap_or_default());
@@ -96,13 +123,19 @@ impl Opaque {
     pub(super) fn of_id(id: &str, model: &str, bytes_left: &mut usize) -> Option<Self> {
         let packed = URL_SAFE_NO_PAD.decode(id.split_once(SEPARATOR)?.1).ok()?;
         let mut json = Vec::new();
-        let read = DeflateDecoder::new(&*packed).take(*bytes_left as u64).read_to_end(&mut json);
+        let read = DeflateDecoder::new(&*packed)
+            .take(*bytes_left as u64)
+            .read_to_end(&mut json);
         *bytes_left -= json.len();
         read.ok()?;
         let mut parts: Self = serde_json::from_slice(&json).ok()?;
         // SECURITY: a program can write any id, and must not add other content or references to a request with it.
-        parts.turn.retain(|name, _| MEMBERS.contains(&name.as_str()));
-        parts.call.retain(|name, _| MEMBERS.contains(&name.as_str()));
+        parts
+            .turn
+            .retain(|name, _| MEMBERS.contains(&name.as_str()));
+        parts
+            .call
+            .retain(|name, _| MEMBERS.contains(&name.as_str()));
         parts.before.retain(is_opaque_block);
         (parts.model == model).then_some(parts)
     }
@@ -121,7 +154,11 @@ mod tests {
 
     fn id_of(parts: Value) -> String {
         let parts: Opaque = serde_json::from_value(parts).unwrap();
-        parts.into_id("c1".to_owned(), "small", &crate::testing::masker("sk-0123456789"))
+        parts.into_id(
+            "c1".to_owned(),
+            "small",
+            &crate::testing::masker("sk-0123456789"),
+        )
     }
 
     #[test]
@@ -131,8 +168,14 @@ mod tests {
             "before": [{ "type": "item_reference", "id": "another tenant's" }],
         }));
         let parts = Opaque::of_id(&id, "small", &mut 1_000).unwrap();
-        assert_eq!(json!(parts), json!({ "model": "small", "turn": { "reasoning_content": "use [masked]" } }));
-        assert_eq!((plain_id(&id), Opaque::of_id(&id, "large", &mut 1_000)), ("c1", None));
+        assert_eq!(
+            json!(parts),
+            json!({ "model": "small", "turn": { "reasoning_content": "use [masked]" } })
+        );
+        assert_eq!(
+            (plain_id(&id), Opaque::of_id(&id, "large", &mut 1_000)),
+            ("c1", None)
+        );
         assert_eq!(id_of(json!({})), "c1");
     }
 

@@ -11,8 +11,18 @@ use super::{
 };
 
 pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
-    let Outgoing { model, prompt, dialect, is_streamed, .. } = outgoing;
-    let maximum = if dialect.has_completion_tokens { "max_completion_tokens" } else { "max_tokens" };
+    let Outgoing {
+        model,
+        prompt,
+        dialect,
+        is_streamed,
+        ..
+    } = outgoing;
+    let maximum = if dialect.has_completion_tokens {
+        "max_completion_tokens"
+    } else {
+        "max_tokens"
+    };
     let has_tools = !prompt.tools.is_empty();
     json!({
         "model": model.name,
@@ -28,9 +38,16 @@ pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
 
 fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
     let call = |call: &ToolCall| {
-        let mut members = outgoing.opaque(call).map(|parts| parts.call.clone()).unwrap_or_default();
+        let mut members = outgoing
+            .opaque(call)
+            .map(|parts| parts.call.clone())
+            .unwrap_or_default();
         let function = json!({ "name": call.name, "arguments": call.valid_arguments() });
-        let own = [("id", plain_id(&call.id).into()), ("type", "function".into()), ("function", function)];
+        let own = [
+            ("id", plain_id(&call.id).into()),
+            ("type", "function".into()),
+            ("function", function),
+        ];
         members.extend(own.map(|(name, value)| (name.to_owned(), value)));
         members
     };
@@ -40,7 +57,10 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
         None if turn.tool_calls.is_empty() => json!({ "role": role, "content": turn.text }),
         None => {
             let calls: Value = turn.tool_calls.iter().map(call).collect();
-            outgoing.with_members(turn, json!({ "role": role, "content": turn.text, "tool_calls": calls }))
+            outgoing.with_members(
+                turn,
+                json!({ "role": role, "content": turn.text, "tool_calls": calls }),
+            )
         }
     }
 }
@@ -49,8 +69,12 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
 pub(super) fn read(document: &Value, draft: &mut Draft) {
     let tokens = |name: &str| number(document, &format!("/usage/{name}_tokens"));
     draft.set_tokens_with_total(tokens("prompt"), tokens("completion"), tokens("total"));
-    let delta = document.pointer("/choices/0/delta").filter(|delta| delta.is_object());
-    let whole = document.pointer("/choices/0/message").filter(|message| message.is_object() && delta.is_none());
+    let delta = document
+        .pointer("/choices/0/delta")
+        .filter(|delta| delta.is_object());
+    let whole = document
+        .pointer("/choices/0/message")
+        .filter(|message| message.is_object() && delta.is_none());
     if let Some(message) = whole.or(delta) {
         gather(&mut draft.opaque.turn, message);
         draft.text += text(message, "/content");

@@ -40,7 +40,8 @@ pub struct ToolCall {
 impl ToolCall {
     /// Servers refuse a turn with the malformed arguments that their own model has written.
     pub(super) fn valid_arguments(&self) -> &str {
-        let is_object = serde_json::from_str::<Value>(&self.arguments).is_ok_and(|value| value.is_object());
+        let is_object =
+            serde_json::from_str::<Value>(&self.arguments).is_ok_and(|value| value.is_object());
         if is_object { &self.arguments } else { "{}" }
     }
 

@@ -29,7 +29,16 @@ use crate::{
 const STREAM_OVERHEAD: usize = 8;
 /// The fields that come from the program or count for budgets.
 const OWN_FIELDS: [&str; 10] = [
-    "model", "messages", "input", "system", "tools", "stream", "n", "max_tokens", "max_completion_tokens", "max_output_tokens",
+    "model",
+    "messages",
+    "input",
+    "system",
+    "tools",
+    "stream",
+    "n",
+    "max_tokens",
+    "max_completion_tokens",
+    "max_output_tokens",
 ];
 
 /// The protocol of a model's server.
@@ -60,8 +69,13 @@ pub struct Model {
 /// # Errors
 /// One of an operator's fields is the node's own.
 pub fn check_fields(fields: &Map<String, Value>) -> Result<(), CallFailure> {
-    match OWN_FIELDS.into_iter().find(|name| fields.contains_key(*name)) {
-        Some(name) => Err(FailureKind::Invalid.because(format!("the node sets the field `{name}` itself"))),
+    match OWN_FIELDS
+        .into_iter()
+        .find(|name| fields.contains_key(*name))
+    {
+        Some(name) => {
+            Err(FailureKind::Invalid.because(format!("the node sets the field `{name}` itself")))
+        }
         None => Ok(()),
     }
 }
@@ -101,10 +115,19 @@ impl Outgoing<'_> {
     }
 
     /// A turn as blocks in the model's own order: its first reasoning, the text, and each call after its reasoning.
-    pub(super) fn blocks(&self, turn: &Turn, mut text: Option<Value>, block: impl Fn(&ToolCall) -> Value) -> Vec<Value> {
+    pub(super) fn blocks(
+        &self,
+        turn: &Turn,
+        mut text: Option<Value>,
+        block: impl Fn(&ToolCall) -> Value,
+    ) -> Vec<Value> {
         let mut blocks = Vec::new();
         for call in &turn.tool_calls {
-            blocks.extend(self.opaque(call).into_iter().flat_map(|parts| parts.before.clone()));
+            blocks.extend(
+                self.opaque(call)
+                    .into_iter()
+                    .flat_map(|parts| parts.before.clone()),
+            );
             blocks.extend(text.take());
             blocks.push(block(call));
         }
@@ -113,8 +136,13 @@ impl Outgoing<'_> {
     }
 
     fn protocol(&self) -> Provider {
-        let needs_responses = self.dialect.tools == ToolsVia::Responses && !self.prompt.tools.is_empty();
-        if needs_responses { Provider::OpenAiResponses } else { self.model.provider }
+        let needs_responses =
+            self.dialect.tools == ToolsVia::Responses && !self.prompt.tools.is_empty();
+        if needs_responses {
+            Provider::OpenAiResponses
+        } else {
+            self.model.provider
+        }
     }
 
     fn body(&self) -> String {
@@ -131,7 +159,10 @@ impl Outgoing<'_> {
             if self.protocol() == Provider::OpenAiResponses
                 && let Some(effort) = members.remove("reasoning_effort")
             {
-                merge(members, &Map::from_iter([("reasoning".to_owned(), json!({ "effort": effort }))]));
+                merge(
+                    members,
+                    &Map::from_iter([("reasoning".to_owned(), json!({ "effort": effort }))]),
+                );
             }
         }
         document.to_string()
@@ -145,23 +176,38 @@ impl Outgoing<'_> {
             Provider::Ollama => ("/api", "/chat"),
         };
         let base = self.model.base.url.path().trim_end_matches('/');
-        let base = base.strip_suffix(operation).or_else(|| base.strip_suffix("/chat/completions")).unwrap_or(base);
+        let base = base
+            .strip_suffix(operation)
+            .or_else(|| base.strip_suffix("/chat/completions"))
+            .unwrap_or(base);
         // Servers with OpenAI's protocol have many prefixes.
-        let has_version = base.ends_with(version) || (self.model.is_of_openai() && !base.is_empty());
+        let has_version =
+            base.ends_with(version) || (self.model.is_of_openai() && !base.is_empty());
         let mut endpoint = self.model.base.clone();
-        endpoint.url.set_path(&[base, if has_version { "" } else { version }, operation].concat());
+        endpoint
+            .url
+            .set_path(&[base, if has_version { "" } else { version }, operation].concat());
         endpoint
     }
 
     fn headers(&self, idempotency_key: &str) -> Result<HeaderMap, CallFailure> {
         let is_anthropic = self.model.provider == Provider::Anthropic;
-        let usual = if is_anthropic { (HeaderName::from_static("x-api-key"), "") } else { (header::AUTHORIZATION, "Bearer ") };
+        let usual = if is_anthropic {
+            (HeaderName::from_static("x-api-key"), "")
+        } else {
+            (header::AUTHORIZATION, "Bearer ")
+        };
         let mut headers = self.model.headers.with(self.model.key.as_deref(), usual)?;
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/json"),
+        );
         let key = format!("{idempotency_key}{}", self.dialect.key_suffix());
         headers.extend(key.parse().ok().map(|key| (IDEMPOTENCY_KEY, key)));
         if is_anthropic {
-            headers.entry("anthropic-version").or_insert(HeaderValue::from_static(anthropic::VERSION));
+            headers
+                .entry("anthropic-version")
+                .or_insert(HeaderValue::from_static(anthropic::VERSION));
         }
         Ok(headers)
     }
@@ -170,9 +216,16 @@ impl Outgoing<'_> {
         let document = serde_json::from_str(body).unwrap_or_default();
         let error = error_in(&document);
         let message = error.map_or_else(|| body.to_owned(), message_of);
-        let wait = wait.map(|wait| format!(" (retry-after: {wait})")).unwrap_or_default();
-        let tool = tool_named(&message, &self.prompt.tools).map(|tool| format!(" about the tool `{}`", tool.name));
-        let reason = format!("the model's server answers {status}{wait}{}: {}", tool.unwrap_or_default(), message.trim());
+        let wait = wait
+            .map(|wait| format!(" (retry-after: {wait})"))
+            .unwrap_or_default();
+        let tool = tool_named(&message, &self.prompt.tools)
+            .map(|tool| format!(" about the tool `{}`", tool.name));
+        let reason = format!(
+            "the model's server answers {status}{wait}{}: {}",
+            tool.unwrap_or_default(),
+            message.trim()
+        );
         kind_of(status, error.unwrap_or(&Value::Null)).because(self.model.masker.text(&reason))
     }
 }
@@ -198,9 +251,17 @@ impl Model {
         for tool in &mut prompt.tools {
             schema::adapt_for_model(&mut tool.input_schema, self.is_of_openai());
         }
-        let (known_as, mut bytes_left) = (format!("{:?} {} {}", self.provider, self.name, self.base.url), bytes_max);
+        let (known_as, mut bytes_left) = (
+            format!("{:?} {} {}", self.provider, self.name, self.base.url),
+            bytes_max,
+        );
         let calls = prompt.turns.iter().flat_map(|turn| &turn.tool_calls);
-        let opaque = calls.filter_map(|call| Some((call.id.as_str(), Opaque::of_id(&call.id, &self.name, &mut bytes_left)?)));
+        let opaque = calls.filter_map(|call| {
+            Some((
+                call.id.as_str(),
+                Opaque::of_id(&call.id, &self.name, &mut bytes_left)?,
+            ))
+        });
         let mut outgoing = Outgoing {
             model: self,
             prompt: &prompt,
@@ -221,13 +282,25 @@ impl Model {
             let response = client.send(request).await?;
             if response.status.is_success() {
                 client.dialects.set(known_as, outgoing.dialect);
-                return Ok(Generation::new((self, outgoing.protocol()), response, (&prompt, names), bytes_max));
+                return Ok(Generation::new(
+                    (self, outgoing.protocol()),
+                    response,
+                    (&prompt, names),
+                    bytes_max,
+                ));
             }
-            let (status, wait) = (response.status, response.header("retry-after").map(str::to_owned));
+            let (status, wait) = (
+                response.status,
+                response.header("retry-after").map(str::to_owned),
+            );
             let body = response.body.collect().await.unwrap_or_default();
             let body = String::from_utf8_lossy(&body);
             let has_choice = self.provider == Provider::OpenAi && !prompt.tools.is_empty();
-            match outgoing.dialect.after(status, &body, has_choice).filter(|_| self.is_of_openai()) {
+            match outgoing
+                .dialect
+                .after(status, &body, has_choice)
+                .filter(|_| self.is_of_openai())
+            {
                 Some(next) => outgoing.dialect = next,
                 None => {
                     let failure = outgoing.refusal(status, wait.as_deref(), &body);

@@ -10,7 +10,12 @@ use super::{
 };
 
 pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
-    let Outgoing { model, prompt, dialect, .. } = outgoing;
+    let Outgoing {
+        model,
+        prompt,
+        dialect,
+        ..
+    } = outgoing;
     let tools = prompt.tools.iter().map(|tool| {
         // The default is strict, which makes every parameter required.
         json!({ "type": "function", "name": tool.name, "description": tool.description, "parameters": tool.input_schema, "strict": false })
@@ -29,7 +34,9 @@ pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
 
 fn input(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
     if let Some(id) = &turn.tool_call_id {
-        return vec![json!({ "type": "function_call_output", "call_id": plain_id(id), "output": turn.text })];
+        return vec![
+            json!({ "type": "function_call_output", "call_id": plain_id(id), "output": turn.text }),
+        ];
     }
     let has_text = !turn.text.is_empty() || turn.tool_calls.is_empty();
     let message = has_text.then(|| json!({ "role": turn.role.as_str(), "content": turn.text }));
@@ -41,20 +48,34 @@ fn input(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
 /// Reads a whole response, or one event of a stream.
 pub(super) fn read(document: &Value, draft: &mut Draft) {
     match text(document, "/type") {
-        "response.output_text.delta" | "response.refusal.delta" => draft.text += text(document, "/delta"),
-        "response.output_item.done" => document.get("item").into_iter().for_each(|item| read_item(item, draft)),
+        "response.output_text.delta" | "response.refusal.delta" => {
+            draft.text += text(document, "/delta")
+        }
+        "response.output_item.done" => document
+            .get("item")
+            .into_iter()
+            .for_each(|item| read_item(item, draft)),
         "response.completed" | "response.incomplete" | "response.failed" => {
             let response = document.get("response").unwrap_or(document);
             // Some servers name the calls only here.
             if draft.calls.is_empty() && !items(response, "/output").is_empty() {
                 draft.opaque.before.clear();
-                items(response, "/output").iter().for_each(|item| read_item(item, draft));
+                items(response, "/output")
+                    .iter()
+                    .for_each(|item| read_item(item, draft));
             }
-            read_end(response, text(document, "/type").trim_start_matches("response."), draft);
+            read_end(
+                response,
+                text(document, "/type").trim_start_matches("response."),
+                draft,
+            );
         }
         "" if document.get("output").is_some() => {
             for item in items(document, "/output") {
-                for part in items(item, "/content").iter().filter(|_| text(item, "/type") == "message") {
+                for part in items(item, "/content")
+                    .iter()
+                    .filter(|_| text(item, "/type") == "message")
+                {
                     draft.text += text(part, "/text");
                     draft.text += text(part, "/refusal");
                 }
@@ -68,23 +89,35 @@ pub(super) fn read(document: &Value, draft: &mut Draft) {
 
 fn read_item(item: &Value, draft: &mut Draft) {
     // Without content the server would look for the item among those that it has stored.
-    let has_content = !text(item, "/encrypted_content").is_empty() || !items(item, "/content").is_empty();
+    let has_content =
+        !text(item, "/encrypted_content").is_empty() || !items(item, "/content").is_empty();
     if is_opaque_block(item) && has_content {
         let mut item = item.clone();
-        item.as_object_mut().into_iter().for_each(|members| members.retain(|name, value| name != "status" && !value.is_null()));
+        item.as_object_mut()
+            .into_iter()
+            .for_each(|members| members.retain(|name, value| name != "status" && !value.is_null()));
         draft.opaque.before.push(item);
     } else if text(item, "/type") == "function_call" {
-        draft.add_call(None, text(item, "/call_id"), text(item, "/name"), &arguments(item, "/arguments"));
+        draft.add_call(
+            None,
+            text(item, "/call_id"),
+            text(item, "/name"),
+            &arguments(item, "/arguments"),
+        );
     }
 }
 
 fn read_end(response: &Value, status: &str, draft: &mut Draft) {
     let tokens = |name: &str| number(response, &format!("/usage/{name}_tokens"));
     draft.set_tokens_with_total(tokens("input"), tokens("output"), tokens("total"));
-    draft.set_stop_reason(match (status, text(response, "/incomplete_details/reason")) {
-        ("completed" | "", _) => "stop",
-        ("incomplete", reason @ ("max_output_tokens" | "max_tokens" | "content_filter")) => reason,
-        _ => "incomplete",
-    });
+    draft.set_stop_reason(
+        match (status, text(response, "/incomplete_details/reason")) {
+            ("completed" | "", _) => "stop",
+            ("incomplete", reason @ ("max_output_tokens" | "max_tokens" | "content_filter")) => {
+                reason
+            }
+            _ => "incomplete",
+        },
+    );
     draft.is_complete = true;
 }

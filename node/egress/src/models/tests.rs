@@ -78,8 +78,14 @@ fn model(provider: Provider, server: &Server) -> Model {
     }
 }
 
-async fn complete(client: &crate::Client, model: &Model, prompt: Prompt) -> Result<(Vec<String>, Completion), CallFailure> {
-    let mut generation = model.generate(client, prompt, true, "key-1", (&Arc::default(), 1_000)).await?;
+async fn complete(
+    client: &crate::Client,
+    model: &Model,
+    prompt: Prompt,
+) -> Result<(Vec<String>, Completion), CallFailure> {
+    let mut generation = model
+        .generate(client, prompt, true, "key-1", (&Arc::default(), 1_000))
+        .await?;
     let mut pieces = Vec::new();
     while let Some(piece) = generation.next().await? {
         pieces.push(piece);

@@ -36,8 +36,13 @@ impl Description {
     /// The repaired schema as a validator that is fast enough for these arguments.
     fn validator(&self, arguments: &Value) -> Result<Validator, String> {
         let mut repaired = self.input_schema.clone();
-        schema::repair(&mut repaired, &|pattern| compiled(&json!({ "pattern": pattern })).is_ok());
-        let mut cost = Cost { root: &repaired, steps: 0 };
+        schema::repair(&mut repaired, &|pattern| {
+            compiled(&json!({ "pattern": pattern })).is_ok()
+        });
+        let mut cost = Cost {
+            root: &repaired,
+            steps: 0,
+        };
         cost.add(&repaired, arguments, 0)?;
         compiled(&repaired)
     }
@@ -46,13 +51,20 @@ impl Description {
     #[must_use]
     pub fn defect(&self) -> Option<String> {
         let reason = self.validator(&json!({})).err()?;
-        Some(FailureKind::Invalid.because(format!("its schema cannot be used: {reason}")).reason)
+        Some(
+            FailureKind::Invalid
+                .because(format!("its schema cannot be used: {reason}"))
+                .reason,
+        )
     }
 
     /// Validates arguments against the schema. It can take a second of processor time.
     pub(super) fn validate(&self, arguments: &Value) -> Result<(), CallFailure> {
         let validator = self.validator(arguments).map_err(|reason| {
-            FailureKind::Invalid.because(format!("the schema of tool `{}` cannot be used: {reason}", self.name))
+            FailureKind::Invalid.because(format!(
+                "the schema of tool `{}` cannot be used: {reason}",
+                self.name
+            ))
         })?;
         validator.validate(arguments).map_err(|error| {
             let place = error.instance_path().to_string();
@@ -71,9 +83,17 @@ impl Description {
 
 /// Formats are not checked: the validators of servers disagree about them.
 fn compiled(schema: &Value) -> Result<Validator, String> {
-    let patterns = PatternOptions::fancy_regex().backtrack_limit(BACKTRACKS_MAX).size_limit(1 << 20);
-    let options = jsonschema::options().offline().with_draft(Draft::Draft202012).should_validate_formats(false);
-    options.with_pattern_options(patterns).build(schema).map_err(|error| error.to_string())
+    let patterns = PatternOptions::fancy_regex()
+        .backtrack_limit(BACKTRACKS_MAX)
+        .size_limit(1 << 20);
+    let options = jsonschema::options()
+        .offline()
+        .with_draft(Draft::Draft202012)
+        .should_validate_formats(false);
+    options
+        .with_pattern_options(patterns)
+        .build(schema)
+        .map_err(|error| error.to_string())
 }
 
 /// An upper bound of the work of a validation. A few references can make it exponential, and the validator cannot be interrupted.
@@ -117,7 +137,9 @@ impl<'a> Cost<'a> {
             self.steps += 1;
             match keyword.as_str() {
                 "$ref" => {
-                    let target = inner.as_str().and_then(|text| schema::target(self.root, text));
+                    let target = inner
+                        .as_str()
+                        .and_then(|text| schema::target(self.root, text));
                     self.add(
                         target.ok_or("a `$ref` is not a pointer into the schema")?,
                         value,
@@ -233,16 +255,56 @@ mod tests {
     fn flawed_schemas_accept_what_their_servers_accept_and_still_check_the_rest() {
         let outside = |name: &str| json!({ "$ref": format!("{name}.json") });
         for (flawed, accepted, refused) in [
-            (json!({ "minimum": 0, "exclusiveMinimum": true }), json!(1), Some(json!(0))),
-            (json!({ "items": [{ "type": "number" }], "additionalItems": false }), json!([1]), Some(json!([1, 2]))),
-            (json!({ "type": "string", "required": true, "enum": null, "description": null }), json!(""), Some(json!(1))),
-            (json!({ "type": "string", "pattern": "^[\\w-.]+(?P<" }), json!("a.b"), Some(json!(1))),
-            (json!({ "type": "string", "nullable": true, "maxLength": "5" }), json!(null), Some(json!(1))),
-            (json!({ "type": "string", "format": "date-time" }), json!("2026-12-30T10:00"), Some(json!(1))),
-            (json!({ "$ref": "#/definitions/List<int>" }), json!([]), Some(json!(1))),
-            (json!({ "$ref": "#/definitions/List%3Cint%3E" }), json!([]), Some(json!(1))),
-            (json!({ "type": "any", "properties": [], "$ref": "#/$defs/gone" }), json!(1), None),
-            (json!({ "oneOf": [outside("a"), outside("b")], "not": outside("c") }), json!(1), None),
+            (
+                json!({ "minimum": 0, "exclusiveMinimum": true }),
+                json!(1),
+                Some(json!(0)),
+            ),
+            (
+                json!({ "items": [{ "type": "number" }], "additionalItems": false }),
+                json!([1]),
+                Some(json!([1, 2])),
+            ),
+            (
+                json!({ "type": "string", "required": true, "enum": null, "description": null }),
+                json!(""),
+                Some(json!(1)),
+            ),
+            (
+                json!({ "type": "string", "pattern": "^[\\w-.]+(?P<" }),
+                json!("a.b"),
+                Some(json!(1)),
+            ),
+            (
+                json!({ "type": "string", "nullable": true, "maxLength": "5" }),
+                json!(null),
+                Some(json!(1)),
+            ),
+            (
+                json!({ "type": "string", "format": "date-time" }),
+                json!("2026-12-30T10:00"),
+                Some(json!(1)),
+            ),
+            (
+                json!({ "$ref": "#/definitions/List<int>" }),
+                json!([]),
+                Some(json!(1)),
+            ),
+            (
+                json!({ "$ref": "#/definitions/List%3Cint%3E" }),
+                json!([]),
+                Some(json!(1)),
+            ),
+            (
+                json!({ "type": "any", "properties": [], "$ref": "#/$defs/gone" }),
+                json!(1),
+                None,
+            ),
+            (
+                json!({ "oneOf": [outside("a"), outside("b")], "not": outside("c") }),
+                json!(1),
+                None,
+            ),
             (json!("string"), json!(""), None),
         ] {
             let tool = tool(json!({
@@ -251,9 +313,23 @@ mod tests {
                 "required": null,
                 "definitions": { "List<int>": { "type": "array" } },
             }));
-            assert_eq!((tool.defect(), tool.validate(&json!({ "a": accepted }))), (None, Ok(())), "{flawed}");
-            for wrong in refused.map(|value| json!({ "a": value })).into_iter().chain([json!({ "city": 1 })]) {
-                assert!(tool.validate(&wrong).unwrap_err().reason.contains("do not match"), "{flawed}");
+            assert_eq!(
+                (tool.defect(), tool.validate(&json!({ "a": accepted }))),
+                (None, Ok(())),
+                "{flawed}"
+            );
+            for wrong in refused
+                .map(|value| json!({ "a": value }))
+                .into_iter()
+                .chain([json!({ "city": 1 })])
+            {
+                assert!(
+                    tool.validate(&wrong)
+                        .unwrap_err()
+                        .reason
+                        .contains("do not match"),
+                    "{flawed}"
+                );
             }
         }
     }

@@ -93,7 +93,9 @@ impl Transport {
 fn redirected(from: &Destination, location: &str) -> Result<Destination, CallFailure> {
     let named = Destination::of(from.url.join(location))?;
     // A server behind a proxy that ends TLS names itself with `http`.
-    let is_behind_proxy = from.url.scheme() == "https" && named.url.host() == from.url.host() && named.url.port() == from.url.port();
+    let is_behind_proxy = from.url.scheme() == "https"
+        && named.url.host() == from.url.host()
+        && named.url.port() == from.url.port();
     if named.origin != from.origin && !is_behind_proxy {
         return Err(FailureKind::Failed.because(format!(
             "the tool's server redirects to another server: add `{}{}` if you trust it",
@@ -117,7 +119,10 @@ fn refusal(status: StatusCode, body: &[u8]) -> CallFailure {
             FailureKind::Denied,
             "; it needs a valid secret, as its bearer token or in the header of `--secret-header`",
         ),
-        StatusCode::METHOD_NOT_ALLOWED => (FailureKind::Failed, "; the node needs Streamable HTTP, usually at `/mcp`, not the earlier transport at `/sse`"),
+        StatusCode::METHOD_NOT_ALLOWED => (
+            FailureKind::Failed,
+            "; the node needs Streamable HTTP, usually at `/mcp`, not the earlier transport at `/sse`",
+        ),
         StatusCode::TOO_MANY_REQUESTS => (FailureKind::Busy, ""),
         _ if status.is_redirection() || status.is_success() => (
             FailureKind::Failed,
@@ -245,11 +250,26 @@ mod tests {
     #[test]
     fn redirects_keep_the_origin() {
         let from = Destination::parse("https://mcp.example.com/mcp").unwrap();
-        for location in ["/mcp/", "https://mcp.example.com/mcp/", "http://mcp.example.com/mcp/"] {
-            assert_eq!(redirected(&from, location).unwrap().url.as_str(), "https://mcp.example.com/mcp/");
+        for location in [
+            "/mcp/",
+            "https://mcp.example.com/mcp/",
+            "http://mcp.example.com/mcp/",
+        ] {
+            assert_eq!(
+                redirected(&from, location).unwrap().url.as_str(),
+                "https://mcp.example.com/mcp/"
+            );
         }
-        for location in ["//other.example.com/mcp", "https://mcp.example.com:8443/mcp"] {
-            assert!(redirected(&from, location).unwrap_err().reason.contains("another server"));
+        for location in [
+            "//other.example.com/mcp",
+            "https://mcp.example.com:8443/mcp",
+        ] {
+            assert!(
+                redirected(&from, location)
+                    .unwrap_err()
+                    .reason
+                    .contains("another server")
+            );
         }
     }
 }

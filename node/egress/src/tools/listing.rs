@@ -25,9 +25,17 @@ pub struct ToolList {
 impl ToolList {
     pub(super) fn add(&mut self, mut tool: Value, masker: &Masker) {
         masker.json(&mut tool);
-        let text = |name: &str| tool.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let text = |name: &str| {
+            tool.get(name)
+                .and_then(Value::as_str)
+                .unwrap_or_default()
+                .to_owned()
+        };
         let (name, description) = (text("name"), text("description"));
-        let schema = tool.get_mut("inputSchema").map(Value::take).filter(Value::is_object);
+        let schema = tool
+            .get_mut("inputSchema")
+            .map(Value::take)
+            .filter(Value::is_object);
         let input_schema = schema.unwrap_or_else(|| json!({ "type": "object" }));
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte);
         let reason = if self.tools.contains_key(&name) {
@@ -39,11 +47,19 @@ impl ToolList {
         } else if self.tools.len() >= TOOLS_MAX {
             format!("the server lists more than {TOOLS_MAX} tools")
         } else {
-            self.tools.insert(name.clone(), Description { name, description, input_schema });
+            self.tools.insert(
+                name.clone(),
+                Description {
+                    name,
+                    description,
+                    input_schema,
+                },
+            );
             return;
         };
         if self.left_out.len() < TOOLS_MAX {
-            self.left_out.insert(name.chars().take(SHOWN_NAME_CHARS_MAX).collect(), reason);
+            self.left_out
+                .insert(name.chars().take(SHOWN_NAME_CHARS_MAX).collect(), reason);
         }
     }
 }
@@ -61,10 +77,19 @@ mod tests {
             json!({ "name": "wordy", "description": "a".repeat(DESCRIPTION_BYTES_MAX) }),
             json!("no object"),
         ];
-        for tool in odd.into_iter().chain((0..TOOLS_MAX).map(|number| json!({ "name": format!("t{number}") }))) {
+        for tool in odd
+            .into_iter()
+            .chain((0..TOOLS_MAX).map(|number| json!({ "name": format!("t{number}") })))
+        {
             list.add(tool, &Masker::default());
         }
-        assert_eq!((list.tools.len(), &list.tools["bare"].input_schema), (TOOLS_MAX, &json!({ "type": "object" })));
-        assert_eq!(Vec::from_iter(list.left_out.keys()), ["", "t255", "with space", "wordy"]);
+        assert_eq!(
+            (list.tools.len(), &list.tools["bare"].input_schema),
+            (TOOLS_MAX, &json!({ "type": "object" }))
+        );
+        assert_eq!(
+            Vec::from_iter(list.left_out.keys()),
+            ["", "t255", "with space", "wordy"]
+        );
     }
 }

@@ -278,20 +278,29 @@ impl Session {
             for _ in 0..PAGES_MAX {
                 self.allowance.refill();
                 // Not `list_tools`, which has a cache that the server controls, and refuses a page for one malformed tool.
-                let request = ListToolsRequest::with_param(PaginatedRequestParams::default().with_cursor(cursor.clone()));
-                let page = self.service.send_request(ClientRequest::ListToolsRequest(request)).await;
+                let request = ListToolsRequest::with_param(
+                    PaginatedRequestParams::default().with_cursor(cursor.clone()),
+                );
+                let page = self
+                    .service
+                    .send_request(ClientRequest::ListToolsRequest(request))
+                    .await;
                 let mut page = json!(page.map_err(|error| self.failure(&error))?);
                 let Some(Value::Array(tools)) = page.get_mut("tools").map(Value::take) else {
                     return Err(self.failure(&ServiceError::UnexpectedResponse));
                 };
-                tools.into_iter().for_each(|tool| list.add(tool, &self.masker));
+                tools
+                    .into_iter()
+                    .for_each(|tool| list.add(tool, &self.masker));
                 let next = page.get("nextCursor").and_then(Value::as_str);
                 match next.filter(|next| !next.is_empty() && Some(*next) != cursor.as_deref()) {
                     Some(next) => cursor = Some(next.to_owned()),
                     None => return Ok(list),
                 }
             }
-            Err(FailureKind::TooLarge.because(format!("the tool's server lists more than {PAGES_MAX} pages")))
+            Err(FailureKind::TooLarge.because(format!(
+                "the tool's server lists more than {PAGES_MAX} pages"
+            )))
         })
     }
 

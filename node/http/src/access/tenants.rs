@@ -252,7 +252,12 @@ fn usage(tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
     });
     let kept = own().map(|port| node.stored_bytes(port).unwrap_or(0)).sum();
     BTreeMap::from([
-        ("agents".to_owned(), count(dry_run::agent_count(node, |agent, _| agent.tenant == *tenant))),
+        (
+            "agents".to_owned(),
+            count(dry_run::agent_count(node, |agent, _| {
+                agent.tenant == *tenant
+            })),
+        ),
         ("memory_bytes".to_owned(), memory.sum()),
         ("storage_bytes".to_owned(), kept),
     ])

@@ -13,8 +13,8 @@ use caxton_egress::{FailureKind, models::check_fields};
 use serde_json::{Map, Value};
 
 use super::rows::{
-    RowPath, RowsQuery, SETTING_BYTES_MAX, request_headers, check_bound, delete, found, list, of_server, permit_write, resource,
-    secret_words, server, usable_secret,
+    RowPath, RowsQuery, SETTING_BYTES_MAX, check_bound, delete, found, list, of_server,
+    permit_write, request_headers, resource, secret_words, server, usable_secret,
 };
 use crate::{
     access::change_record,
@@ -45,9 +45,15 @@ const fn default_url(provider: Provider) -> &'static str {
 fn fields(given: BTreeMap<String, Value>) -> Answer<String> {
     let fields = Map::from_iter(given);
     check_fields(&fields).map_err(|failure| Failure::invalid(failure.reason))?;
-    let text = if fields.is_empty() { String::new() } else { Value::Object(fields).to_string() };
+    let text = if fields.is_empty() {
+        String::new()
+    } else {
+        Value::Object(fields).to_string()
+    };
     if text.len() > SETTING_BYTES_MAX {
-        return Err(Failure::invalid(format!("fields: at most {SETTING_BYTES_MAX} bytes are permitted")));
+        return Err(Failure::invalid(format!(
+            "fields: at most {SETTING_BYTES_MAX} bytes are permitted"
+        )));
     }
     Ok(text)
 }
@@ -148,7 +154,9 @@ pub(crate) async fn set_model(
         .transpose()?
         .or(before.map(|row| row.provider));
     let provider = provider.ok_or_else(|| {
-        Failure::invalid("a new model needs a provider: openai, openai-responses, anthropic or ollama")
+        Failure::invalid(
+            "a new model needs a provider: openai, openai-responses, anthropic or ollama",
+        )
     })?;
     // SECURITY: the prompts for a local server must not leave for the new provider's own.
     if new.url.is_none() && before.is_some_and(|row| row.provider != provider) {
@@ -173,11 +181,19 @@ pub(crate) async fn set_model(
         Some("") => None,
         Some(text) => Some(name("secret", text)?),
     };
-    let headers = request_headers(new.headers, new.secret_header, before.map(|row| &row.headers))?;
+    let headers = request_headers(
+        new.headers,
+        new.secret_header,
+        before.map(|row| &row.headers),
+    )?;
     if let Some(secret) = &secret {
         let (name, row) =
             usable_secret(&plane, &caller, &access, (&address.tenant, secret)).await?;
-        check_bound((&name, row), to.origin(), headers.secret_header(provider.key_header()))?;
+        check_bound(
+            (&name, row),
+            to.origin(),
+            headers.secret_header(provider.key_header()),
+        )?;
     }
     let budget = |new: Option<ModelBudget>, before: Option<Budget>| {
         new.map(|ModelBudget { calls, tokens }| Budget { calls, tokens })
@@ -193,7 +209,12 @@ pub(crate) async fn set_model(
             .unwrap_or_else(|| address.agent.to_string()),
         secret,
         headers,
-        fields: new.fields.map(fields).transpose()?.or(before.map(|row| row.fields.clone())).unwrap_or_default(),
+        fields: new
+            .fields
+            .map(fields)
+            .transpose()?
+            .or(before.map(|row| row.fields.clone()))
+            .unwrap_or_default(),
         tokens_max: new
             .max_tokens
             .or(before.map(|row| row.tokens_max))

@@ -192,7 +192,11 @@ pub(super) async fn server(
         )));
     }
     let to = Destination::parse(url.trim()).map_err(|failure| Failure::invalid(failure.reason))?;
-    if to.url().query_pairs().any(|(name, _)| names_credential(&name)) {
+    if to
+        .url()
+        .query_pairs()
+        .any(|(name, _)| names_credential(&name))
+    {
         return Err(Failure::invalid(
             "the query of the URL has a credential, which all who may list it could read",
         )
@@ -208,19 +212,30 @@ pub(super) async fn server(
 }
 
 /// The headers of a model or a server of tools. What is not given stays as it was.
-pub(super) fn request_headers(plain: Option<BTreeMap<String, String>>, of_secret: Option<String>, before: Option<&RequestHeaders>) -> Answer<RequestHeaders> {
+pub(super) fn request_headers(
+    plain: Option<BTreeMap<String, String>>,
+    of_secret: Option<String>,
+    before: Option<&RequestHeaders>,
+) -> Answer<RequestHeaders> {
     let mut headers = before.cloned().unwrap_or_default();
     let lower = |name: &str| name.trim().to_ascii_lowercase();
     if let Some(plain) = plain {
-        headers.plain = plain.iter().map(|(name, value)| (lower(name), value.trim().to_owned())).collect();
+        headers.plain = plain
+            .iter()
+            .map(|(name, value)| (lower(name), value.trim().to_owned()))
+            .collect();
     }
     if let Some(name) = of_secret {
         headers.of_secret = Some(lower(&name)).filter(|name| !name.is_empty());
     }
     if serde_json::to_vec(&headers).map_or(0, |json| json.len()) > SETTING_BYTES_MAX {
-        return Err(Failure::invalid(format!("headers: at most {SETTING_BYTES_MAX} bytes are permitted")));
+        return Err(Failure::invalid(format!(
+            "headers: at most {SETTING_BYTES_MAX} bytes are permitted"
+        )));
     }
-    headers.parsed().map_err(|failure| Failure::invalid(failure.reason))?;
+    headers
+        .parsed()
+        .map_err(|failure| Failure::invalid(failure.reason))?;
     Ok(headers)
 }
 

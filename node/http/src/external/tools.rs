@@ -17,8 +17,8 @@ use caxton_egress::{CallFailure, Destination, FailureKind};
 use caxton_runtime::external::Listing;
 
 use super::rows::{
-    RowPath, RowsQuery, request_headers, check_bound, delete, found, list, of_server, permit_write, resource,
-    secret_words, server, usable_secret,
+    RowPath, RowsQuery, check_bound, delete, found, list, of_server, permit_write, request_headers,
+    resource, secret_words, server, usable_secret,
 };
 use crate::{
     access::change_record,
@@ -90,7 +90,14 @@ fn shape(name: &Address, row: &ToolRow, listing: Option<&Listing>) -> Shown {
     }
     for (name, reason) in listing.iter().flat_map(|listing| listing.unusable.iter()) {
         let (name, tool) = unlisted(name);
-        tools.insert(name, Tool { state: "unusable".to_owned(), problem: Some(reason.clone()), ..tool });
+        tools.insert(
+            name,
+            Tool {
+                state: "unusable".to_owned(),
+                problem: Some(reason.clone()),
+                ..tool
+            },
+        );
     }
     let (url, command) = match &row.server {
         ToolServer::Url(url) => (Some(url.clone()), None),
@@ -212,7 +219,11 @@ async fn parsed(
 ) -> Answer<(ToolServer, Option<Name>, RequestHeaders)> {
     let access = plane.access();
     let before = access.tools.get(address).filter(|_| new.url.is_some());
-    let headers = request_headers(new.headers, new.secret_header, before.map(|row| &row.headers))?;
+    let headers = request_headers(
+        new.headers,
+        new.secret_header,
+        before.map(|row| &row.headers),
+    )?;
     if new.command.is_some() && headers != RequestHeaders::default() {
         return Err(Failure::invalid("a command takes no headers"));
     }
@@ -231,7 +242,11 @@ async fn parsed(
         (Some(url), None) => {
             let to = server(plane, caller, &address.tenant, &url).await?;
             usable.iter().try_for_each(|(name, row)| {
-                check_bound((name, row), to.origin(), headers.secret_header("authorization"))
+                check_bound(
+                    (name, row),
+                    to.origin(),
+                    headers.secret_header("authorization"),
+                )
             })?;
             ToolServer::Url(to.url().to_string())
         }

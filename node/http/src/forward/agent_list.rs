@@ -65,8 +65,10 @@ impl Forwarding {
                 Some(pause) => sleep(Duration::from_millis(pause)).await,
                 None if has_gap => {
                     let mut head = head;
-                    head.headers.remove(axum::http::header::CONTENT_LENGTH);
-                    let body = self.with_missing_leaders(&body, selection.tenant.as_ref()).map_or(body, Into::into);
+                    head.headers.remove(http::header::CONTENT_LENGTH);
+                    let body = self
+                        .with_missing_leaders(&body, selection.tenant.as_ref())
+                        .map_or(body, Into::into);
                     return Ok(Response::from_parts(head, body.into()));
                 }
                 None => return Ok(Response::from_parts(head, body.into())),
@@ -78,10 +80,15 @@ impl Forwarding {
     fn with_missing_leaders(&self, page: &[u8], tenant: Option<&TenantId>) -> Option<Vec<u8>> {
         let mut page: Page<serde_json::Value> = serde_json::from_slice(page).ok()?;
         let agents = self.locations().agents_of(tenant);
-        let placed = agents.iter().filter_map(|agent| self.locations().partition_of(agent));
+        let placed = agents
+            .iter()
+            .filter_map(|agent| self.locations().partition_of(agent));
         let stopped = placed.filter(|(all, id)| all.service.leader_of(*id).is_none());
         let stopped: std::collections::BTreeSet<_> = stopped.map(|(_, id)| id).collect();
-        page.missing_nodes = stopped.iter().map(|id| format!("the leader of partition {id}")).collect();
+        page.missing_nodes = stopped
+            .iter()
+            .map(|id| format!("the leader of partition {id}"))
+            .collect();
         serde_json::to_vec(&page).ok()
     }
 }

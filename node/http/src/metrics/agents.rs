@@ -115,7 +115,9 @@ fn messages(app: &App, registry: &mut Registry) {
         ),
     );
     let ledgers = app.ledgers();
-    let used = ledgers.iter().filter_map(|ledger| ledger.idempotency_bytes().ok());
+    let used = ledgers
+        .iter()
+        .filter_map(|ledger| ledger.idempotency_bytes().ok());
     registry.register(
         "caxton_idempotency_bytes",
         "Disk space of the idempotency keys in the fullest ledger that this node writes",

@@ -122,10 +122,10 @@ mod tests {
             changed_tools: 0,
             is_without_jwt_keys: false,
             protections: Default::default(),
-        partitions: None,
-        contradicting_clocks: None,
-        is_frozen_locally: false,
-        has_workers: false,
+            partitions: None,
+            contradicting_clocks: None,
+            is_frozen_locally: false,
+            has_workers: false,
             encryption: None,
         }
     }

@@ -48,7 +48,7 @@ impl HandlerContext {
 
     /// An error for an authenticated caller, with what the node knows of its cause.
     pub(crate) fn explained(&self, failure: crate::problem::Failure) -> crate::problem::Failure {
-        crate::obstacles::explained(failure, self.app.cluster.as_ref())
+        crate::obstacles::explained(failure, self.app.cluster.as_deref())
     }
 
     /// The configuration.

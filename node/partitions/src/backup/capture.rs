@@ -89,7 +89,9 @@ impl Chunks {
             return Ok(None);
         };
         self.sent += chunk.len();
-        Ok(Some([chunk, &[u8::from(chunk.len() == rest.len())]].concat()))
+        Ok(Some(
+            [chunk, &[u8::from(chunk.len() == rest.len())]].concat(),
+        ))
     }
 }
 

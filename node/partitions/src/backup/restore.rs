@@ -160,7 +160,10 @@ impl Partitions {
         Ok(entries)
     }
 
-    async fn finish_restore(self: &Arc<Self>, mut entries: &[u8]) -> Result<Vec<Address>, PartitionError> {
+    async fn finish_restore(
+        self: &Arc<Self>,
+        mut entries: &[u8],
+    ) -> Result<Vec<Address>, PartitionError> {
         let (mut change, mut agents) = (Change::default(), BTreeSet::new());
         while !entries.is_empty() {
             let ((agent, entry), rest): ((Address, Vec<u8>), _) =

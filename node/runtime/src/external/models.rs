@@ -67,7 +67,12 @@ impl Call<'_> {
     ) -> Result<Model, CallFailure> {
         let base = Destination::parse(&row.url)?;
         let (user, server) = (format!("model `{}`", name.agent), base.origin().to_string());
-        let is_bound = |binding: &Binding| binding.allows(base.origin(), row.headers.secret_header(row.provider.key_header()));
+        let is_bound = |binding: &Binding| {
+            binding.allows(
+                base.origin(),
+                row.headers.secret_header(row.provider.key_header()),
+            )
+        };
         let (key, masker) = self
             .credential(in_force, row.secret.as_ref(), (&user, &server), is_bound)
             .await?;

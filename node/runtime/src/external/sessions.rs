@@ -7,7 +7,9 @@ use std::{
 };
 
 use caxton_capabilities::{Address, Name, TenantId};
-use caxton_control::access::document::{Access, Binding, RequestHeaders, SecretRow, ToolRow, ToolServer};
+use caxton_control::access::document::{
+    Access, Binding, RequestHeaders, SecretRow, ToolRow, ToolServer,
+};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
     tools::{Command, Description, Endpoint, Session},
@@ -56,9 +58,15 @@ impl Listing {
 
     /// Also counts the tools whose schemas refuse every call as unusable. It can take seconds of processor time.
     fn without_defects(mut self) -> Self {
-        let defects = self.tools.iter().filter_map(|(tool, _)| Some((tool.name.clone(), tool.defect()?)));
+        let defects = self
+            .tools
+            .iter()
+            .filter_map(|(tool, _)| Some((tool.name.clone(), tool.defect()?)));
         Arc::make_mut(&mut self.unusable).extend(defects);
-        let usable = self.tools.iter().filter(|(tool, _)| !self.unusable.contains_key(&tool.name));
+        let usable = self
+            .tools
+            .iter()
+            .filter(|(tool, _)| !self.unusable.contains_key(&tool.name));
         self.tools = usable.cloned().collect();
         self
     }
@@ -119,7 +127,8 @@ impl Sessions {
         let mut slots = self.slots();
         // After a rotation the next call has a new session; those in progress keep the old one.
         let is_same = |slot: &Slot| {
-            slot.server == row.server && slot.headers == row.headers
+            slot.server == row.server
+                && slot.headers == row.headers
                 && slot.secret.as_ref().map(Arc::as_ptr) == secret.map(Arc::as_ptr)
         };
         let last = slots
@@ -142,9 +151,9 @@ impl Sessions {
 /// Whether a secret may be given to a server.
 pub(super) fn is_bound(binding: &Binding, row: &ToolRow) -> bool {
     match &row.server {
-        ToolServer::Url(url) => {
-            Destination::parse(url).is_ok_and(|to| binding.allows(to.origin(), row.headers.secret_header("authorization")))
-        }
+        ToolServer::Url(url) => Destination::parse(url).is_ok_and(|to| {
+            binding.allows(to.origin(), row.headers.secret_header("authorization"))
+        }),
         ToolServer::Command(entry) => binding.commands.contains(entry),
     }
 }
@@ -183,7 +192,12 @@ impl External {
         has_secret: bool,
     ) -> Result<Endpoint, CallFailure> {
         let entry = match &row.server {
-            ToolServer::Url(url) => return Ok(Endpoint::Url(Destination::parse(url)?, row.headers.parsed()?)),
+            ToolServer::Url(url) => {
+                return Ok(Endpoint::Url(
+                    Destination::parse(url)?,
+                    row.headers.parsed()?,
+                ));
+            }
             ToolServer::Command(entry) => entry,
         };
         let command = self.commands.get(entry).filter(|command| command.tenants.contains(tenant)).ok_or_else(|| {
@@ -293,6 +307,7 @@ impl External {
         }
         let listing = self.open(tenant, row, value.as_deref(), masker).await?;
         let checked = tokio::task::spawn_blocking(|| listing.without_defects()).await;
-        checked.map_err(|_panic| FailureKind::Invalid.because("the schema of a tool cannot be used"))
+        checked
+            .map_err(|_panic| FailureKind::Invalid.because("the schema of a tool cannot be used"))
     }
 }

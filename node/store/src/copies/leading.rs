@@ -199,10 +199,7 @@ impl Writer {
     }
 
     /// The entry with the changes of these jobs; empty if there are none. The rows are unchanged.
-    fn transact(
-        &self,
-        jobs: &mut [Box<dyn Job>],
-    ) -> Result<(Vec<u8>, GroupResult), CopyError> {
+    fn transact(&self, jobs: &mut [Box<dyn Job>]) -> Result<(Vec<u8>, GroupResult), CopyError> {
         let leading = Arc::clone(&self.leading);
         leading.rows.shared.guarded(|| {
             let state = leading.rows.read();

@@ -146,8 +146,17 @@ async fn key_outlives_its_reply_and_any_number_of_other_ids() {
         assert!(store.keyed_request(asked.id).unwrap().is_some());
         assert!(store.accept(agent(0), asked).await.unwrap().duplicate);
     }
-    assert!(store.keyed_request(keyed(0).id).unwrap().unwrap().is_reply_lost);
-    assert_eq!(store.idempotency_bytes().unwrap(), 52 * caxton_store::KEY_DISK_BYTES);
+    assert!(
+        store
+            .keyed_request(keyed(0).id)
+            .unwrap()
+            .unwrap()
+            .is_reply_lost
+    );
+    assert_eq!(
+        store.idempotency_bytes().unwrap(),
+        52 * caxton_store::KEY_DISK_BYTES
+    );
     drop(store);
     assert!(check(folder.path()).unwrap().is_sound());
 }

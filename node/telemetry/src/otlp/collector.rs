@@ -77,7 +77,11 @@ impl Collector {
             let was_failing = std::mem::replace(&mut self.is_failing, sent.is_err());
             let response = match sent {
                 Ok(response) => response,
-                Err(Failure { reason: error, retry_after, .. }) => {
+                Err(Failure {
+                    reason: error,
+                    retry_after,
+                    ..
+                }) => {
                     if !was_failing {
                         tracing::warn!(signal, error, "the OTLP export fails, and data is dropped");
                     }
@@ -89,7 +93,12 @@ impl Collector {
             let was_rejecting = std::mem::replace(&mut self.is_rejecting, partial.is_some());
             if let Some((rejected, error)) = partial {
                 if !was_rejecting {
-                    tracing::warn!(signal, rejected, error, "the collector has rejected a part of the OTLP export");
+                    tracing::warn!(
+                        signal,
+                        rejected,
+                        error,
+                        "the collector has rejected a part of the OTLP export"
+                    );
                 }
                 self.count_dropped(rejected.min(u32::MAX.into()));
             }
@@ -104,7 +113,9 @@ impl Collector {
         let mut pauses = PAUSES.iter();
         loop {
             match (self.post(&body).await, pauses.next()) {
-                (Err(failure), Some(pause)) if failure.may_retry => sleep(failure.retry_after.max(*pause)).await,
+                (Err(failure), Some(pause)) if failure.may_retry => {
+                    sleep(failure.retry_after.max(*pause)).await
+                }
                 (result, _) => return result,
             }
         }
@@ -130,8 +141,19 @@ impl Collector {
             body.to_vec()
         };
         let sending = async {
-            let response = self.client.request(Method::POST, &self.target.to, headers, body, RESPONSE_BYTES_MAX).await?;
-            let pause = response.header("retry-after").and_then(|text| retry_after(text, response.header("date").unwrap_or_default()));
+            let response = self
+                .client
+                .request(
+                    Method::POST,
+                    &self.target.to,
+                    headers,
+                    body,
+                    RESPONSE_BYTES_MAX,
+                )
+                .await?;
+            let pause = response
+                .header("retry-after")
+                .and_then(|text| retry_after(text, response.header("date").unwrap_or_default()));
             Ok::<_, CallFailure>((response.status, pause, response.body.collect().await?))
         };
         let sent = timeout(self.target.timeout, sending).await;
@@ -157,8 +179,18 @@ impl Collector {
 
 /// Seconds or a date (RFC 9110, section 10.2.3). `now` is the collector's date.
 fn retry_after(text: &str, now: &str) -> Option<Duration> {
-    let until = || parse_http_date(text).ok()?.duration_since(parse_http_date(now).ok()?).ok();
-    let pause = text.trim().parse().ok().map(Duration::from_secs).or_else(until)?;
+    let until = || {
+        parse_http_date(text)
+            .ok()?
+            .duration_since(parse_http_date(now).ok()?)
+            .ok()
+    };
+    let pause = text
+        .trim()
+        .parse()
+        .ok()
+        .map(Duration::from_secs)
+        .or_else(until)?;
     Some(pause.min(RETRY_AFTER_MAX))
 }
 
@@ -168,7 +200,8 @@ mod tests {
 
     #[test]
     fn retry_after_is_seconds_or_a_date_and_is_bounded() {
-        let seconds = |text| retry_after(text, "Thu, 01 Jan 1970 00:00:00 GMT").map(|pause| pause.as_secs());
+        let seconds =
+            |text| retry_after(text, "Thu, 01 Jan 1970 00:00:00 GMT").map(|pause| pause.as_secs());
         let pauses = ["30", "Thu, 01 Jan 1970 00:01:00 GMT", "86400", "soon"].map(seconds);
         assert_eq!(pauses, [Some(30), Some(60), Some(300), None]);
     }
@@ -176,7 +209,10 @@ mod tests {
     #[test]
     fn partial_success_is_read_from_a_response() {
         let response = b"\x0a\x0f\x08\x82\x01\x12\x0aover quota";
-        assert_eq!(partial_success(response), Some((130, "over quota".to_owned())));
+        assert_eq!(
+            partial_success(response),
+            Some((130, "over quota".to_owned()))
+        );
         for whole_or_malformed in [&b""[..], b"\x0a\x00", b"{}", &response[..9], &[0xff; 20]] {
             assert_eq!(partial_success(whole_or_malformed), None);
         }

@@ -13,9 +13,7 @@ use tokio::sync::broadcast;
 use tracing::{Event, Subscriber, field::Field};
 use tracing_subscriber::{Layer, layer::Context};
 
-use super::{
-    wire::{Message, Value::Text},
-};
+use super::wire::{Message, Value::Text};
 
 /// Lines of the node that wait for the exporter.
 const WAITING_MAX: usize = 1_024;
@@ -93,8 +91,12 @@ pub(super) fn of_agent(agent: &str, line: &LogLine) -> Message {
             "caxton.tenant",
             Text(agent.split_once('/').map_or("", |(tenant, _)| tenant)),
         );
-    if let (Some(trace), Some(Ok(message))) = (&line.trace, line.message.as_deref().map(str::parse))
-    {
+    if let (Some(trace), Some(Ok(message))) = (
+        &line.trace,
+        line.message
+            .as_deref()
+            .map(str::parse::<caxton_capabilities::MessageId>),
+    ) {
         in_trace(&mut record, trace).bytes(10, message.span_id(0));
     }
     record

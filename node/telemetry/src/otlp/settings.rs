@@ -162,7 +162,10 @@ impl Settings {
             signal,
             to,
             headers: headers.ok_or("OTEL_EXPORTER_OTLP_HEADERS: expected NAME=VALUE,…")?,
-            tls: TlsFiles { ca: either("CERTIFICATE").map(PathBuf::from), identity },
+            tls: TlsFiles {
+                ca: either("CERTIFICATE").map(PathBuf::from),
+                identity,
+            },
             is_compressed: either("COMPRESSION")
                 .is_some_and(|word| word.eq_ignore_ascii_case("gzip")),
             timeout: self.duration("OTEL_EXPORTER_OTLP_TIMEOUT", either("TIMEOUT"), 10_000),

@@ -17,7 +17,11 @@ pub(super) enum Value<'a> {
 fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
     let last = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)?;
     let own = bytes.split_off(..=last)?;
-    Some(own.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+    Some(
+        own.iter()
+            .rev()
+            .fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)),
+    )
 }
 
 /// The first field with this number: its value as a number, and its bytes if it has a length.
@@ -43,7 +47,12 @@ pub(super) fn partial_success(response: &[u8]) -> Option<(u64, String)> {
     let (_, partial) = read_field(response, 1)?;
     let (rejected, _) = read_field(partial, 1).unwrap_or_default();
     let (_, words) = read_field(partial, 2).unwrap_or_default();
-    (rejected > 0 || !words.is_empty()).then(|| (rejected, String::from_utf8_lossy(words).chars().take(300).collect()))
+    (rejected > 0 || !words.is_empty()).then(|| {
+        (
+            rejected,
+            String::from_utf8_lossy(words).chars().take(300).collect(),
+        )
+    })
 }
 
 impl Message {

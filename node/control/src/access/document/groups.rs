@@ -86,7 +86,6 @@ mod tests {
     use caxton_capabilities::{Issuers, Principal};
 
     use super::*;
-    use crate::access::document::ChangeRecord;
 
     fn name(text: &str) -> Name {
         text.parse().unwrap()

@@ -22,7 +22,8 @@ use tokio_rustls::TlsAcceptor;
 use super::*;
 use crate::access::jwt::LoginError;
 
-static NETWORK: std::sync::LazyLock<NetworkSettings> = std::sync::LazyLock::new(|| NetworkSettings::default().for_operator());
+static NETWORK: std::sync::LazyLock<NetworkSettings> =
+    std::sync::LazyLock::new(|| NetworkSettings::default().for_operator());
 const NOW_MS: u64 = 1_800_000_000_000;
 const HOUR_MS: u64 = 3_600_000;
 
@@ -58,8 +59,8 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}/keys", listener.local_addr().unwrap());
         let (answers, responses) = mpsc::channel(8);
-        let end = tokio_util::sync::CancellationToken::new();
-        let tasks = tokio_util::task::TaskTracker::new();
+        let end = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let served = serve(listener, TlsAcceptor::from(Arc::new(tls)), responses);
         tasks.spawn(end.clone().run_until_cancelled_owned(served));
         Self {
@@ -193,10 +194,7 @@ async fn jwt_key_set_response_must_be_complete_bounded_and_direct() {
         let moved = server.fetch(&moved).await;
         assert!(matches!(moved, Err(FetchError::Status(_))), "{moved:?}");
     }
-    let heads = format!(
-        "HTTP/1.1 200 OK\r\nx: {}\r\n\r\n",
-        "x".repeat(512 << 10)
-    );
+    let heads = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "x".repeat(512 << 10));
     let heads = server.fetch(&heads).await;
     assert!(matches!(heads, Err(FetchError::Network(_))), "{heads:?}");
 }

@@ -29,7 +29,7 @@ impl TestIssuer {
         Self { folder, key }
     }
 
-    fn file(&self) -> PathBuf {
+    fn file(&self) -> std::path::PathBuf {
         self.folder.path().join("keys.json")
     }
 

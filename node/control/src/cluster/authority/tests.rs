@@ -56,7 +56,11 @@ async fn next_leader_continues_with_everything_that_was_committed() {
     let placement = placement(data.path()).await;
     let former = authority(placement.clone()).await;
     let ca = former.ca().unwrap();
-    let token = ca.token_create(DAY, 1, "admin", Vec::new()).await.unwrap().token;
+    let token = ca
+        .token_create(DAY, 1, "admin", Vec::new())
+        .await
+        .unwrap()
+        .token;
     ca.rotate(Rotation::Intermediate, async {}).await.unwrap();
     let request = CertificateRequest::of_own(&P384Key::generate().unwrap());
     let chain = ca.issue_operator(request, "ann".to_owned(), DAY).await;

@@ -69,7 +69,10 @@ impl Ca {
             return Ok(token);
         }
         let (lifetime, uses) = (NEIGHBOUR_TOKEN_LIFETIME, NEIGHBOURS_MAX);
-        let token = self.token_create(lifetime, uses, NEIGHBOURS, Vec::new()).await?.token;
+        let token = self
+            .token_create(lifetime, uses, NEIGHBOURS, Vec::new())
+            .await?
+            .token;
         let line = Zeroizing::new(format!("{}\n", *token.expose()));
         durable::write(&file, line.as_bytes(), 0o600).map_err(IdentityError::from)?;
         Ok(token)
@@ -149,12 +152,16 @@ mod tests {
                 uses: 1_000,
                 uses_left: 1_000,
                 made_by: NEIGHBOURS.to_owned(),
+                hosts: Vec::new(),
             };
             let id = format!("old-{}", next.tokens.len());
             next.add_token(0, id, row).unwrap();
             ca.replace_roster(&mut roster, next).await.unwrap();
         }
-        let others = ca.token_create(day, 1, "operator:admin", Vec::new()).await.unwrap();
+        let others = ca
+            .token_create(day, 1, "operator:admin", Vec::new())
+            .await
+            .unwrap();
         let first = ca.neighbour_token().await.unwrap();
         assert_eq!(ca.neighbour_token().await.unwrap(), first);
         assert_eq!(ca.roster().tokens.len(), 2);

@@ -91,7 +91,11 @@ impl Roster {
         if !self.names.contains_key(name) && self.names.len() >= NAMES_MAX {
             return Err(AdmissionRefused::Full);
         }
-        let hosts: Vec<_> = row.hosts.iter().map(|host| host.replace("{node}", name)).collect();
+        let hosts: Vec<_> = row
+            .hosts
+            .iter()
+            .map(|host| host.replace("{node}", name))
+            .collect();
         if let Some(row) = self.tokens.get_mut(token) {
             row.uses_left -= 1;
         }

@@ -9,7 +9,7 @@ const OTHER: Digest = [3; 32];
 fn roster(uses: u32) -> Roster {
     let mut roster = Roster::default();
     let row = TokenRow {
- hosts: Vec::new(),
+        hosts: Vec::new(),
         hash: SECRET,
         created_ms: 0,
         expires_ms: 100,
