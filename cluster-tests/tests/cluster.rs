@@ -509,3 +509,22 @@ fn dev_up_starts_a_cluster_and_dev_down_stops_it() -> Result<()> {
     home.run(["cluster", "status"])?.expect(6)?;
     Ok(())
 }
+
+#[test]
+fn doctor_reports_plain_members_and_one_leaves_by_its_name() -> Result<()> {
+    let mut home = Home::new(BINARY)?;
+    let key = home.path().join("data.key");
+    fs::write(&key, "5a".repeat(32))?;
+    fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+    let first = home.start_node(&[])?;
+    home.set("CAXTON_ENCRYPTION_KEY_FILE", key.display().to_string());
+    let second = home.start_node(&["--join", &first.mesh_address()?])?;
+    healthy(&home, "node-2")?;
+    let report = home.run(["--context", "node-2", "doctor"])?.text();
+    let is_warning = |line: &str| line.starts_with("[warn]") && line.contains("encrypt");
+    ensure!(report.lines().any(is_warning), "{report}");
+    home.run(["--context", "dev", "cluster", "leave", "node-2", "--yes"])?
+        .expect(0)?;
+    ensure!(second.wait()?.success());
+    Ok(())
+}

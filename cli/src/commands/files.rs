@@ -40,7 +40,17 @@ pub(crate) fn read_bounded(
     }
     let mut bytes = Vec::with_capacity(length.saturating_add(1));
     let mut from = from.take(u64::try_from(bytes_max).unwrap_or(u64::MAX));
-    from.read_to_end(&mut bytes)?;
+    // A pipe has no length. Doubling the buffer up to the limit would need twice the limit.
+    let first = length.max(1 << 20);
+    if from
+        .by_ref()
+        .take(first as u64 + 1)
+        .read_to_end(&mut bytes)?
+        > first
+    {
+        bytes.try_reserve_exact(bytes_max - bytes.len())?;
+        from.read_to_end(&mut bytes)?;
+    }
     // Read apart, so that one more byte does not double the buffer.
     if bytes.len() == bytes_max && io::copy(&mut from.into_inner().take(1), &mut io::sink())? > 0 {
         return Err(too_large());

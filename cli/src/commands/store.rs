@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use caxton_api::types::counted;
 use serde::Serialize;
 use serde_json::json;
 
@@ -73,8 +74,9 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     let of_partitions = match copies.copies {
         0 => String::new(),
         count => format!(
-            "; copies of {count} partitions with {} agents",
-            copies.agents
+            "; copies of {} with {}",
+            counted(count, "partition"),
+            counted(copies.agents, "agent")
         ),
     };
     let verdict = json!({
@@ -96,15 +98,21 @@ fn check(app: &App, flags: &NodeFlags) -> Result<Exit, CliError> {
     app.terminal.item_as(&shapes::VERDICT, &verdict, |_| {
         if sound {
             return format!(
-                "✓ {shown} is sound: {} agents, {} messages waiting, {} dead letters, {} keys{of_partitions}\n",
-                report.agents, report.pending, report.dead_letters, report.keys
+                "✓ {shown} is sound: {}, {} waiting, {}, {}{of_partitions}\n",
+                counted(report.agents, "agent"),
+                counted(report.pending, "message"),
+                counted(report.dead_letters, "dead letter"),
+                counted(report.keys, "key")
             );
         }
         let findings = report
             .findings
             .iter()
             .map(|finding| format!("  {finding}\n"));
-        let mut text = format!("✗ {shown} is damaged: {}\n", caxton_api::types::counted(report.wrong, "finding"));
+        let mut text = format!(
+            "✗ {shown} is damaged: {}\n",
+            counted(report.wrong, "finding")
+        );
         text.extend(findings);
         text
     })?;

@@ -245,7 +245,7 @@ async fn operations_are_refused_while_the_audit_log_cannot_be_written() -> Resul
     let events = fs::read_to_string(segment)?;
     let lost = accepted.iter().find(|trace| !events.contains(*trace));
     ensure!(lost.is_none(), "{lost:?} of {}", accepted.len());
-    ensure!(events.matches("operator.revoked").count() == 1, "{events}");
+    ensure!(events.matches("operator_revoked").count() == 1, "{events}");
     let key = home.path().join("audit.pub");
     head(&home, &key)?;
     verify(&home, &seen, &key, &["--growing"])?.expect(0)?;

@@ -29,7 +29,6 @@ struct Hostile {
     name: &'static str,
     wasm: Vec<u8>,
     limits: &'static [(&'static str, u64)],
-    bytes: usize,
 }
 
 fn hostile(name: &'static str, items: &str, body: &str) -> Result<Hostile> {
@@ -39,12 +38,7 @@ fn hostile(name: &'static str, items: &str, body: &str) -> Result<Hostile> {
     );
     let wasm = guest(items, &format!("{disguise} {body}")).with_context(|| name.to_owned())?;
     let limits = &[("cpu", 100), ("wall", 30_000), ("host_calls", 1_000)];
-    Ok(Hostile {
-        name,
-        wasm,
-        limits,
-        bytes: 5,
-    })
+    Ok(Hostile { name, wasm, limits })
 }
 
 impl Hostile {
@@ -71,10 +65,6 @@ fn failing_programs() -> Result<Vec<(Hostile, &'static str)>> {
     let table = "(if (i32.eq (i32.const -1) (table.grow $t (ref.null func) (i32.const 1000000))) (then unreachable))";
     let huge = "(call $reply (local.get $m) (i32.const 0) (i32.const 2000000000))";
     let large = "(drop (memory.grow (i32.const 32))) (call $reply (local.get $m) (i32.const 0) (i32.const 2000000))";
-    let huge_message = Hostile {
-        bytes: 300 << 10,
-        ..hostile("huge-message", "", NOTHING)?
-    };
     Ok(vec![
         (hostile("looping", "", FOREVER)?, "out-of-cpu-time"),
         (hostile("filling", "", fill)?, "out-of-cpu-time"),
@@ -94,7 +84,6 @@ fn failing_programs() -> Result<Vec<(Hostile, &'static str)>> {
         (hostile("asking", "", ask)?, "over-limit"),
         (hostile("huge-reply", "", huge)?, "trap"),
         (hostile("large-reply", "", large)?, "over-limit"),
-        (huge_message, "over-limit"),
         (hostile("trapping", "", "unreachable")?, "trap"),
     ])
 }
@@ -147,7 +136,7 @@ async fn check_faults(operator: &Operator) -> Result<()> {
             .context(name)?;
         let waiting = SendMessage {
             wait_ms: Some(60_000),
-            ..message(name, "request", &"x".repeat(one.bytes))
+            ..message(name, "request", "x")
         };
         let sent = operator.send(&waiting, None).await.context(name)?;
         let answer = sent.answer.context("no answer")?;

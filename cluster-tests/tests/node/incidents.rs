@@ -47,11 +47,8 @@ fn incident_requests_work_as_runbooks_write_them() -> Result<()> {
     ] {
         assert_eq!(post(&home, &node, request)?, "200", "{request}");
     }
-    let revoked = succeed(
-        &home,
-        "caxton revoke list --jq '.items[] | .kind + \" \" + .id'",
-    )?;
-    assert_eq!(revoked, "agent default/ping\noperator mallory");
+    let revoked = succeed(&home, "caxton revoke list --jq '.items[].id'")?;
+    assert_eq!(revoked, "default/ping\nmallory");
     let blocked = run(&home, "caxton whoami --api-key-file mallory.key")?;
     assert!(blocked.stderr.contains("CX0401"), "{blocked:?}");
     let form = "$URL/api/v1/agents/ping/revoke -d reason=compromised";
@@ -93,7 +90,7 @@ fn full_access_document_refuses_growth_and_takes_emergency_actions() -> Result<(
             home.path().join(&file),
             rule.to_owned() + &comment.repeat(lines),
         )?;
-        let outcome = run(&home, &format!("caxton policy apply {file} --yes"))?;
+        let outcome = run(&home, &format!("caxton policy apply {file}"))?;
         if outcome.code == 0 {
             applied += 1;
         } else {

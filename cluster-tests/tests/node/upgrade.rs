@@ -81,7 +81,7 @@ async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> 
     let refused = start(&joining).unwrap_err().to_string();
     assert!(refused.contains("upgrade the cluster first"), "{refused}");
 
-    old.set_server_config(None);
+    old.close(0_u8.into(), b"");
     start(&["--name", "node-2"])?;
     assert!(data.join("version").exists());
     Ok(())

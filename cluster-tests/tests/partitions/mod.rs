@@ -1,5 +1,6 @@
 //! Agents survive the loss of a machine: production clusters of real processes, in network namespaces.
 
+mod advice;
 mod backups;
 mod faults;
 mod operations;

@@ -187,3 +187,48 @@ async fn assistant_answers_with_a_model_and_a_tool() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fields_and_headers_reach_models_and_tools_and_outlast_other_changes() -> Result<()> {
+    let site = with_model(
+        "",
+        "--field reasoning_effort=low --header 'X-Team: blue' --secret-header api-key",
+    )
+    .await?;
+    site.sh("caxton model add default --max-tokens 50")?;
+    site.expect("one", "model default hello", "answer is hello")
+        .await?;
+    let arrived = site.server.last()?;
+    assert_eq!(
+        ["x-team", "api-key", "authorization"].map(|name| arrived.header(name)),
+        ["blue", "model-key-1", ""]
+    );
+    contains(&arrived.body, r#""reasoning_effort":"low""#)?;
+    contains(&site.sh("caxton model show default")?, "x-team: blue")?;
+    site.refuses(
+        "caxton model add default --field max_tokens=9",
+        "sets the field `max_tokens` itself",
+    )?;
+    site.refuses(
+        "caxton model add default --header 'X-Api-Key: k'",
+        "--secret-header x-api-key",
+    )?;
+    site.refuses(
+        "caxton model add default --secret-header x-other",
+        "not bound to the header `x-other`",
+    )?;
+    site.sh("caxton tool add math --url URL/mcp --secret key --secret-header x-api-key --header 'X-Team: red'")?;
+    site.sh("caxton agent deploy demo:script --name three --right 'tool math'")?;
+    site.expect(
+        "three",
+        r#"tool math/add {"a": 2, "b": 3}"#,
+        r#""text":"5""#,
+    )
+    .await?;
+    let arrived = site.server.last()?;
+    assert_eq!(
+        ["x-team", "x-api-key"].map(|name| arrived.header(name)),
+        ["red", "model-key-1"]
+    );
+    Ok(())
+}

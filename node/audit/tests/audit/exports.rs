@@ -44,7 +44,7 @@ fn exports_are_verified_without_the_log_and_changes_are_reported() {
     let report = judged(&lines, &note, Some(&older)).unwrap();
     assert_eq!(
         (report.verdict, report.lines, report.erased),
-        (Integrity::Ok, 16, 5)
+        (Integrity::Ok, 17, 5)
     );
     let changed = |change: &dyn Fn(&mut Vec<String>)| {
         let mut lines = lines.clone();

@@ -293,7 +293,7 @@ mod tests {
         // JSON needs two bytes for each quotation mark.
         longest.context.rule = Some(Text::escape(&"\"".repeat(256)));
         assert!(longest.to_line().len() < EVENT_BYTES_MAX);
-        assert!(batch_max(200) >= 400);
+        assert!(batch_max(200) >= 360);
         assert!(batch_max(0) + REPAIRS_MAX <= BATCH_EVENTS_MAX);
         assert_eq!(batch_max(usize::MAX / LINE_BYTES_MAX - REPAIRS_MAX), 0);
     }

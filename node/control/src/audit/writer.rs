@@ -39,6 +39,8 @@ const IDLE: Duration = Duration::from_secs(60);
 /// How often it is checked whether a window of counted denials has ended.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
+/// Events of completed actions that wait for a log that cannot be written. Further ones are only counted.
+const KEPT_MAX: usize = 1_024;
 /// How long after the start old text is first erased, and how often after that.
 const ERASE_AFTER: Duration = Duration::from_secs(60 * 60);
 const ERASE_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -165,17 +167,26 @@ struct Batch {
     events: Vec<Event>,
     waiting: Vec<Waiting>,
     /// Successful events that nobody waits for. The recorder counts denials itself.
-    unawaited: u64,
+    unawaited: Vec<Event>,
 }
 
 type Waiting = oneshot::Sender<Result<(), Unaudited>>;
 
 impl Writer {
     pub(super) fn run(mut self, commands: &Receiver<LogCommand>) {
-        let mut is_open = true;
+        // The events of actions that have happened while the log could not be written, oldest first.
+        let (mut is_open, mut kept) = (true, Vec::new());
         while is_open {
-            let mut batch = Batch::default();
-            let wait = self.messages.schedule(Environment::instant());
+            let unawaited: Vec<Event> = kept.drain(..kept.len().min(BATCH_MAX / 2)).collect();
+            let mut wait = self.messages.schedule(Environment::instant());
+            if !unawaited.is_empty() {
+                wait = wait.min(RETRY);
+            }
+            let mut batch = Batch {
+                events: unawaited.clone(),
+                waiting: Vec::new(),
+                unawaited,
+            };
             match commands.recv_timeout(wait) {
                 Ok(command) => is_open = self.take(command, &mut batch),
                 Err(RecvTimeoutError::Timeout) => {}
@@ -212,8 +223,10 @@ impl Writer {
                 let _not_awaited = done.send(written);
             }
             if written.is_err() {
-                self.pending.add_missing(batch.unawaited);
+                kept.splice(..0, batch.unawaited);
             }
+            let dropped = kept.split_off(kept.len().min(if is_open { KEPT_MAX } else { 0 }));
+            self.pending.add_missing(dropped.len() as u64);
             if is_complete {
                 self.record_missing(moment);
                 let counted = self.recorder.tell_counts(moment, until);
@@ -285,7 +298,9 @@ impl Writer {
             }
             LogCommand::Append(event) => {
                 self.pending.release();
-                batch.unawaited += u64::from(event.outcome.result == Ending::Success);
+                if event.outcome.result == Ending::Success {
+                    batch.unawaited.push((*event).clone());
+                }
                 event
             }
             LogCommand::Wake => return true,
@@ -421,7 +436,7 @@ mod tests {
         messages.update_marker(begun, at(30_000));
         assert!(events.is_accepting());
         let gap = events.gap(at(31_000), at(100_000)).unwrap().unwrap();
-        assert_eq!(gap.from, at(30_000));
+        assert_eq!(gap.from, at(28_000));
     }
 
     #[test]

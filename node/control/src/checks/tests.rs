@@ -30,7 +30,7 @@ pub(crate) fn healthy() -> Facts {
         frozen_since: None,
         is_store_writable: true,
         is_audit_writable: true,
-        audit_month_bytes: 49 * GIB,
+        audit_month_bytes: 0,
         audit_queue: Fill {
             used: 1,
             max: 4_096,
@@ -343,6 +343,7 @@ fn node_with_a_revoked_certificate_is_not_ready() {
 
 #[test]
 fn audit_log_that_fills_the_disk_within_a_month_warns() {
+    assert!(found(|facts| facts.audit_month_bytes = 49 * GIB).is_empty());
     let found = found(|facts| facts.audit_month_bytes = 51 * GIB);
     let text = "audit-log: warn: at its current rate the audit log fills the disk within a month: it needs 51.0 GiB, and 50.0 GiB are free";
     assert_eq!(found, [text]);

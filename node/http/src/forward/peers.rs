@@ -422,7 +422,7 @@ mod tests {
         check(
             SendError::NotLeader,
             "CX0503",
-            "nothing was changed: an election",
+            "reaches no leader of the cluster now, so nothing was changed",
         );
     }
 }
