@@ -255,6 +255,10 @@ mod tests {
     }
 
     #[tokio::test]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the thread must stand still within a poll"
+    )]
     async fn reaction_that_loses_its_core_continues_at_normal_priority() {
         let lane = SlowLane::start(1, true).unwrap();
         let clock = Arc::new(PollClock::new());

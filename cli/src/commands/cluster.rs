@@ -344,8 +344,8 @@ fn show(app: &App, status: &ClusterStatus) -> Result<(), CliError> {
         ];
         fields.retain(|name, value| {
             let is_none = *value == 0 || *value == false;
-            !["is_ca", "local_health", "gossip_restarts"].contains(&name.as_str())
-                && !(is_none && usually_none.contains(&name.as_str()))
+            let is_internal = ["is_ca", "local_health", "gossip_restarts"].contains(&name.as_str());
+            !(is_internal || (is_none && usually_none.contains(&name.as_str())))
         });
     }
     app.terminal.item(&shapes::CLUSTER, &shown)

@@ -141,10 +141,8 @@ impl Writer {
             let open = self.take(&mut jobs, until);
             if !jobs.is_empty() {
                 self.perform(&mut jobs);
-            } else if open && now() >= next_sweep {
-                if !self.sweep() {
-                    next_sweep = now() + SWEEP_EVERY;
-                }
+            } else if open && now() >= next_sweep && !self.sweep() {
+                next_sweep = now() + SWEEP_EVERY;
             }
             if !open {
                 self.finish();
