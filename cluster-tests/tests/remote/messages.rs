@@ -279,7 +279,7 @@ async fn standard_streams_and_mcp_are_programs_too() -> Result<()> {
             .stdin(std::fs::File::open(device.home.path().join("asks"))?)
             .output()?,
     )
-    .expect(0)?
+    .expect(1)?
     .text();
     assert_eq!(
         (

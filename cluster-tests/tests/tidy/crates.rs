@@ -47,6 +47,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-capabilities",
             "caxton-config",
             "caxton-consensus",
+            "caxton-egress",
             "caxton-files",
             "caxton-jwt",
             "caxton-mesh",

@@ -30,7 +30,7 @@ pub(crate) fn explained(failure: Failure, cluster: Option<&Cluster>) -> Failure 
         let failure =
             failure.finding("most control nodes are down, so no election can succeed".to_owned());
         return failure
-            .remedy(LOST_MAJORITY)
+            .finding(LOST_MAJORITY.to_owned())
             .command("caxton cluster members -o wide");
     }
     let view = cluster.mesh.view().borrow().clone();
