@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{Home, clock::home_with_clock, polls};
 use caxton_control::{cluster::files::Membership, environment::Environment};
 use caxton_mesh::{Trust, quic_server};
+use quinn::rustls;
 
 use crate::node::{BINARY, shell::succeed};
 
@@ -38,7 +39,16 @@ fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
 fn member_of_0_1(data: &Path, address: &str) -> Result<quinn::Endpoint> {
     let membership = Membership::read(data, Environment::new().now())?.context("no member")?;
     let trust = Arc::new(Trust::new(membership.state.bundle.mesh_roots().to_vec()));
-    let (mut tls, _refusal) = membership.credentials()?.answering(&trust);
+    let (profile, _refusal) = membership.credentials()?.answering(&trust);
+    // QUIC protects its first packets with a suite that the profile lacks.
+    let mut provider = rustls::crypto::CryptoProvider::clone(profile.crypto_provider());
+    provider
+        .cipher_suites
+        .push(rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256);
+    let mut tls = rustls::ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .with_no_client_auth()
+        .with_cert_resolver(profile.cert_resolver);
     tls.alpn_protocols = vec![b"caxton-mesh/1".to_vec(), b"caxton-join/1".to_vec()];
     let config = quinn::ServerConfig::with_crypto(Arc::new(quic_server(tls)));
     Ok(quinn::Endpoint::server(config, address.parse()?)?)

@@ -131,10 +131,7 @@ async fn server_that_is_no_tool_server_is_not_added() -> Result<()> {
         "caxton tool add page --url URL/small",
         "which is no response of MCP",
     )?;
-    site.refuses(
-        "caxton tool add page --url URL/redirect",
-        "check its URL: small",
-    )?;
+    site.refuses("caxton tool add page --url URL/redirect", "answers 200 OK")?;
     site.refuses(
         "caxton tool add page --url 'URL/mcp?apiKey=abc'",
         "has a credential",

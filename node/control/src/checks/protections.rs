@@ -45,14 +45,22 @@ fn uneven(
 pub(super) fn encryption(facts: &Facts) -> Option<Check> {
     let (own, others) = (facts.encryption.as_ref(), facts.protections.encryption);
     let remedy = "set encryption.key_file on every node; caxton doctor names those without it";
-    uneven(
+    let uneven = uneven(
         "encryption",
         own.is_some(),
         others,
         "no encryption at rest",
         remedy,
-    )
-    .or_else(|| own.map(encryption::check))
+    );
+    // While nodes are encrypted one after the other, the operator waits for the state of this one.
+    match (own.map(encryption::check), uneven) {
+        (Some(own), Some(uneven)) => Some(Check {
+            text: format!("{}; {}", uneven.text, own.text),
+            remedy: own.remedy.or(uneven.remedy),
+            ..uneven
+        }),
+        (own, uneven) => own.or(uneven),
+    }
 }
 
 pub(super) fn workers(facts: &Facts) -> Option<Check> {
