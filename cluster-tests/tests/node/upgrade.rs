@@ -127,11 +127,11 @@ fn expect(home: &Home, command: &str, text: &str) -> Result<()> {
 
 fn expect_released_agents(home: &Home) -> Result<()> {
     for (command, text) in [
-        ("kv get tally tally/apples", "3"),
-        ("kv get ledger tally/apples", "2"),
-        ("kv get pinned tally/apples", "4"),
-        ("kv get tally tally/apples --tenant acme", "1"),
-        ("kv get script greeting", "grüß dich"),
+        ("agent kv get tally tally/apples", "3"),
+        ("agent kv get ledger tally/apples", "2"),
+        ("agent kv get pinned tally/apples", "4"),
+        ("agent kv get tally tally/apples --tenant acme", "1"),
+        ("agent kv get script greeting", "grüß dich"),
         ("agent show script -o json", "new-year"),
         (
             "message dead-letters list -o json",
@@ -141,7 +141,7 @@ fn expect_released_agents(home: &Home) -> Result<()> {
         ("policy list", "messages"),
         // Five messages wait for it.
         ("agent start waiting -o json", "waiting"),
-        ("kv get waiting tally/apples", "6"),
+        ("agent kv get waiting tally/apples", "6"),
     ] {
         expect(home, command, text)?;
     }
