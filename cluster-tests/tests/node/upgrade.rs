@@ -165,8 +165,12 @@ fn cluster_of_0_1_opens_with_all_its_data() -> Result<()> {
     };
     whoami("laptop.key")?.expect(0)?;
     assert!(whoami("stolen.key")?.stderr.contains("CX0401"));
-    home.run(["audit", "verify", "--context", "dev"])?
-        .expect(0)?;
+    succeed(
+        &home,
+        &format!(
+            "cd {NODES}/node-1; caxton audit verify --dir audit --key-file audit.pub --growing"
+        ),
+    )?;
     Ok(())
 }
 
