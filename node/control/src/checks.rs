@@ -172,7 +172,7 @@ pub struct ControlGroup {
 }
 
 impl ControlGroup {
-    /// Whether so many of them are down that none can be elected.
+    /// Whether too few voters run to elect a leader.
     pub const fn lacks_majority(&self) -> bool {
         self.members > 1
             && 2 * self.running <= self.members

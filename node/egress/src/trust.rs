@@ -20,7 +20,7 @@ pub struct Trust {
 fn public_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    // SECURITY: whoever names a store trusts no other.
+    // SECURITY: an explicitly configured trust store disables the bundled roots, even if it is empty.
     let is_named = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
         .into_iter()
         .any(|name| std::env::var_os(name).is_some());

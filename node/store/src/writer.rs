@@ -213,7 +213,7 @@ impl Writer {
         }
     }
 
-    /// Deletes a batch of old rows, and returns whether more are due. Nobody waits for the result, so a failure is
+    /// Deletes a batch of old rows, and returns whether more are due. No caller awaits the commit, so a failure is
     /// reported by the next operation.
     fn sweep(&mut self) -> bool {
         let groups = self.counters.groups;
