@@ -13,7 +13,7 @@ use crate::ports::{Ledger, LedgerError, Mark, Settlement};
 /// Keys to set (`Some`) and to delete (`None`).
 pub type Writes = BTreeMap<String, Option<Vec<u8>>>;
 
-/// The committed keys of one agent.
+/// The keys of one agent.
 #[derive(Clone, Copy)]
 pub(crate) struct OwnKeys<'a> {
     pub(crate) ledger: &'a dyn Ledger,
@@ -45,6 +45,7 @@ impl OwnKeys<'_> {
             writes,
             outgoing: Vec::new(),
             replies: Vec::new(),
+            refused: Vec::new(),
         }
     }
 }

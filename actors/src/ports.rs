@@ -22,7 +22,7 @@ pub use agents::{
     TokenAuthority, Version,
 };
 pub use ledger::{
-    Acceptance, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,
+    Acceptance, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,
     has_client_key, has_idempotency_key, time_for, with_stored_reply,
 };
 pub use partitions::{COMMON_OUTBOX, Carried, CarriedMessage, Leaders, PartitionId, Submission};

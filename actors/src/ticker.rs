@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use crate::supervision::BoundedRef;
+use crate::supervision::{BoundedRef, TrySendError};
 
 /// Sends a message periodically until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Ticker(JoinHandle<()>);
 
 impl Ticker {
-    /// Sends `make()` to `mailbox` at each interval `every`. If the mailbox is full, the tick is skipped.
+    /// Sends `make()` to `mailbox` as soon as its actor runs, and then at each interval `every`. If the mailbox is full, the tick is skipped.
     pub(crate) fn start<M: Send + 'static>(
         mailbox: &BoundedRef<M>,
         every: Duration,
@@ -21,6 +21,11 @@ impl Ticker {
         let beat = async move {
             let mut interval = tokio::time::interval(every);
             interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+            interval.tick().await;
+            // The actor that starts a ticker gets its mailbox a moment later, and the next tick can be an hour away.
+            while let Err(TrySendError::Gone(_)) = mailbox.try_send_control(make()) {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
             loop {
                 interval.tick().await;
                 let _skipped = mailbox.try_send_control(make());

@@ -111,7 +111,7 @@ impl Node {
         let store = Arc::new(store);
         cluster::upgrade::record(&folder);
         remove_drafts(&folder);
-        let orphans = store.dead_letter_orphans(unix_ms(environment.now())).await;
+        let orphans = store.finish_removals(unix_ms(environment.now())).await;
         if let Ok(agents @ 1..) = orphans {
             tracing::warn!(agents, "removed remaining data of deleted agents");
         }
@@ -329,6 +329,7 @@ impl Node {
                 Partitions::start(PartitionsParts {
                     own: config.node.name.clone(),
                     labels: config.node.labels.0.clone(),
+                    partitions_min: config.cluster.partitions,
                     data: folder.clone(),
                     options: store_options(&config),
                     program_bytes_max: config.api.program_bytes_max,

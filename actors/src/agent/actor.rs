@@ -110,6 +110,7 @@ impl Actor for AgentActor {
         arguments: AgentArguments,
     ) -> Result<OwnedState, ActorProcessingErr> {
         let port = Arc::clone(&arguments.port);
+        port.commits.begin_again().await;
         let state = AgentState::restore(arguments).map_err(|error| {
             port.status.note_outage(Some(&error));
             outage(error.into())
@@ -203,6 +204,20 @@ impl AgentState {
         message: Admitted<AgentMessage>,
     ) -> Result<(), ActorProcessingErr> {
         let (message, place) = message.into_parts();
+        let commits = &self.arguments.port.commits;
+        if !commits.are_done() {
+            let is_reaction = matches!(
+                message,
+                AgentMessage::Deliver(_) | AgentMessage::CatchUp(_) | AgentMessage::Continue
+            );
+            // After a failure a message that is not durable still reaches its reaction, which answers it.
+            if !is_reaction || self.is_draining() || commits.failure().is_some() {
+                let done = Box::pin(commits.done()).await;
+                if !matches!(&message, AgentMessage::Deliver(job) if job.sequence.is_none()) {
+                    done?;
+                }
+            }
+        }
         self.adopt();
         if self.is_handed_over() {
             // They are older than this message.

@@ -38,6 +38,7 @@ impl AgentState {
     /// Leaves what is only in memory to the next leader: waiting messages, and open conversations. Without one, the senders of the
     /// messages are told.
     pub(super) async fn hand_over(&mut self) {
+        let is_committed = self.arguments.port.commits.done().await.is_ok();
         if !self.is_handed_over() {
             for job in self.core.take_parked() {
                 self.leave(&job);
@@ -45,7 +46,7 @@ impl AgentState {
             return;
         }
         self.leave_parked();
-        if !self.core.has_conversations() {
+        if !self.core.has_conversations() || !is_committed {
             return;
         }
         let AgentArguments { gateway, port, .. } = &self.arguments;
@@ -53,12 +54,9 @@ impl AgentState {
             gateway.carry_waiting(&port.home, conversation);
         }
         self.core.store_conversations(&self.interrupted);
-        if let Some(settlement) =
-            self.settlement(Mark::None, BTreeMap::new(), Vec::new(), Vec::new())
-        {
-            // If the leadership is lost already, they end as after a crash.
-            let _deposed = self.write(settlement).await;
-        }
+        // If the leadership is lost already, they end as after a crash.
+        let settled = self.settle(Mark::None, BTreeMap::new(), Vec::new(), Vec::new());
+        let _deposed = settled.await;
     }
 
     /// Whether a message that waits is left because the node drains: a durable one, or one that follows it in its

@@ -8,15 +8,16 @@ use std::{
     time::Duration,
 };
 
-use caxton_capabilities::{AgentId, ConversationId, MessageId};
-use futures_util::future::join_all;
+use caxton_capabilities::{AgentId, ConversationId, MessageId, Refusal as Why};
 use ractor::ActorProcessingErr;
 
 use super::{
     actor::{AgentArguments, AgentState},
+    commits::Commits,
     core::{AfterFault, Job},
     journal::Journal,
     message::AgentMessage,
+    release::{Reacted, not_durable, refused_message},
     subscriptions,
 };
 use crate::{
@@ -31,23 +32,15 @@ use crate::{
     timers::TimerChanges,
 };
 
-fn refused_message(envelope: Arc<Envelope>, refusal: &Refusal) -> RefusedMessage {
-    RefusedMessage {
-        envelope,
-        kind: refusal.kind(),
-        reason: refusal.to_string(),
-    }
-}
-
 impl AgentState {
-    /// Applies a reaction: writes durable effects, then sends its messages.
+    /// Applies a reaction: writes durable effects, and sends its messages when those are committed.
     pub(super) async fn finish(
         &mut self,
         job: Job,
         reaction: Reaction,
         usage: Usage,
     ) -> Result<(), ActorProcessingErr> {
-        let mut now = self.arguments.gateway.now();
+        let now = self.arguments.gateway.now();
         let mut drafts = Vec::with_capacity(reaction.sent.len());
         for draft in reaction.sent {
             let has_no_protocol = draft.protocol == ProtocolChoice::None;
@@ -65,7 +58,7 @@ impl AgentState {
             drafts.push((result, has_no_protocol));
         }
         let mut prepared = Vec::with_capacity(drafts.len());
-        let mut unsent = Vec::new();
+        let (mut unsent, mut refused) = (Vec::new(), Vec::new());
         for (result, has_no_protocol) in drafts {
             match result {
                 Ok(ready) => {
@@ -80,7 +73,10 @@ impl AgentState {
                         }),
                     }
                 }
-                Err((envelope, refusal)) => unsent.push(refused_message(envelope, &refusal)),
+                Err((envelope, refusal)) => {
+                    refused.extend(self.dead_letter_of(&envelope, &refusal));
+                    unsent.push(refused_message(envelope, &refusal));
+                }
             }
         }
         let answers: Vec<_> = (unsent.iter())
@@ -91,11 +87,7 @@ impl AgentState {
             .chain(answers.iter().flatten().filter_map(FinalAnswer::outgoing))
             .collect();
         let gateway = &self.arguments.gateway;
-        // An outbox can read the durable ones as soon as they are stored.
-        let on_their_way: Vec<_> = (prepared.iter())
-            .filter(|ready| !durable.is_empty() && ready.durable_for().is_none())
-            .map(|ready| gateway.in_flight(&ready.envelope))
-            .collect();
+        let has_durable = !durable.is_empty();
         gateway.note_label(&job.envelope);
         let replies = prepared
             .iter()
@@ -111,66 +103,60 @@ impl AgentState {
         let mut writes = reaction.writes;
         self.close(&job, &mark, reaction.timers, &mut writes)?;
         subscriptions::write(&reaction.subscriptions, &mut writes);
-        let acceptances = match self.settlement(mark, writes, durable, replies) {
-            None => Vec::new(),
-            // Boxed, because most reactions have no durable effects.
-            Some(settlement) => {
-                let written = Box::pin(self.write(settlement)).await;
-                now = self.arguments.gateway.now();
-                match written {
-                    Ok(acceptances) => acceptances,
-                    Err(error) => return Err(self.not_durable(&job, error)),
-                }
-            }
+        let settlement = self.settlement(mark, writes, durable, replies, refused);
+        let reacted = Reacted {
+            job,
+            usage,
+            prepared,
+            unsent,
+            answers,
         };
         let is_listed = reaction.subscriptions.is_empty();
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        if settlement.is_none() && port.commits.are_done() {
+            reacted.release(gateway, port, Vec::new(), now);
+            return Ok(());
+        }
+        // The device of a remote agent receives its next message only after the commit.
+        if is_listed
+            && !self.version.is_remote()
+            && reacted.may_overlap()
+            && let Some(follows) = port.commits.room_for(&reacted)
+        {
+            let ledger = port.home.ledger();
+            let early = (settlement.as_ref()).and_then(|one| ledger.settle_early(one, follows));
+            if early.is_some() || settlement.is_none() {
+                Commits::add(gateway, port, reacted, early);
+                return Ok(());
+            }
+        }
+        Box::pin(self.commit(reacted, settlement, has_durable, is_listed)).await
+    }
+
+    /// Waits for the commit of a reaction, and releases it.
+    async fn commit(
+        &mut self,
+        reacted: Reacted,
+        settlement: Option<Settlement>,
+        has_durable: bool,
+        is_listed: bool,
+    ) -> Result<(), ActorProcessingErr> {
+        // An outbox can read the durable ones as soon as they are stored.
+        let _on_their_way: Vec<_> = (reacted.prepared.iter())
+            .filter(|ready| has_durable && ready.durable_for().is_none())
+            .map(|ready| self.arguments.gateway.in_flight(&ready.envelope))
+            .collect();
+        let acceptances = match self.write_if_any(settlement).await {
+            Ok(acceptances) => acceptances,
+            Err(error) => return Err(self.not_durable(&reacted.job, error)),
+        };
         let listed = if is_listed {
             Ok(())
         } else {
-            Box::pin(self.list_subscriptions()).await
+            self.list_subscriptions().await
         };
-        let gateway = &self.arguments.gateway;
-        let handled = Step::Handled {
-            cpu: usage.cpu,
-            wall: usage.wall,
-            host_calls: usage.host_calls,
-            memory: usage.memory_peak,
-        };
-        gateway.record_at(now, &job.envelope, handled);
-        let status = &self.arguments.port.status;
-        status.handled.fetch_add(1, Ordering::Relaxed);
-        status.recent.add(now, job.since.elapsed());
-        let cause = job.envelope.id;
-        drop(job); // Frees its capacity before the messages it caused are delivered.
-        let mut acceptances = acceptances.into_iter();
-        let mut refused = Vec::new();
-        for ready in prepared {
-            let acceptance = ready.durable_for().and_then(|_| acceptances.next());
-            let envelope = Arc::clone(&ready.envelope);
-            if let Err(refusal) = gateway.dispatch(ready, acceptance, Some(cause), now) {
-                refused.push(refused_message(envelope, &refusal));
-            }
-        }
-        drop(on_their_way);
-        for (message, answer) in unsent.iter().zip(&answers) {
-            gateway.record_unsent(message, cause);
-            if let Some(answer) = answer {
-                gateway.deliver_final(answer);
-            }
-        }
-        for message in &refused {
-            let (kind, reason) = (message.kind, &message.reason);
-            gateway.answer_for(&message.envelope, Performative::Refuse, kind, reason);
-        }
-        unsent.append(&mut refused);
-        // A publication is only for those who are there to receive it.
-        unsent.retain(|one| {
-            one.envelope.topic().is_none() || !["stopped", "unknown-receiver"].contains(&one.kind)
-        });
-        self.report_refused(&unsent);
-        if !unsent.is_empty() {
-            Box::pin(self.dead_letter_unsent(unsent, cause)).await;
-        }
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        reacted.release(gateway, port, acceptances, gateway.now());
         Ok(listed?)
     }
 
@@ -191,28 +177,41 @@ impl AgentState {
         self.change_timers(&job.envelope, timers, writes)
     }
 
-    /// Keeps the durable messages that a limit of their receiver has refused: the reaction that sent them stands.
-    async fn dead_letter_unsent(&mut self, messages: Vec<RefusedMessage>, cause: MessageId) {
-        let (ledger, at_ms) = (self.arguments.port.home.ledger(), self.now_ms());
-        let is_kept = |message: &RefusedMessage| {
-            message.envelope.delivery == Delivery::AtLeastOnce && message.kind == Refusal::BUSY
+    /// The dead letter of a refused durable message, if the reaction that sent it must not simply lose it: a limit of its receiver has
+    /// refused it, or it is the copy of a publication, whose publisher receives no answer.
+    fn dead_letter_of(&self, envelope: &Arc<Envelope>, refusal: &Refusal) -> Option<DeadLetter> {
+        let is_copy = envelope.topic().is_some();
+        let is_kept = match refusal {
+            Refusal::Busy { .. } => true,
+            // SECURITY: a replay asks the policies and revocations again, but not the token.
+            Refusal::Denied(denied) => {
+                is_copy
+                    && matches!(
+                        denied.refusal,
+                        Why::Restricted(_) | Why::NoRule | Why::Forbidden(_) | Why::Undecided(_)
+                    )
+            }
+            Refusal::NotAccepted { .. } | Refusal::Unsigned(_) | Refusal::TooLarge { .. } => {
+                is_copy
+            }
+            _ => false,
         };
-        let dead_lettered = messages.into_iter().filter(is_kept).map(|message| {
-            ledger.put_dead_letter(DeadLetter {
-                envelope: message.envelope,
-                at_ms,
-                attempts: 0,
-                kind: message.kind.to_owned(),
-                reason: message.reason,
-            })
-        });
-        if let Some(error) = join_all(dead_lettered)
-            .await
-            .into_iter()
-            .find_map(Result::err)
-        {
-            tracing::warn!(%cause, %error, "dead letter not stored");
+        if !is_kept || envelope.delivery != Delivery::AtLeastOnce {
+            return None;
         }
+        let (AgentArguments { gateway, port, .. }, mut envelope) =
+            (&self.arguments, Arc::clone(envelope));
+        if envelope.tokens.is_empty() {
+            // So that a revocation of the publisher's token applies to a replay.
+            Arc::make_mut(&mut envelope).tokens = gateway.own(&port.address).ok()?.ids().to_vec();
+        }
+        Some(DeadLetter {
+            envelope,
+            at_ms: self.now_ms(),
+            attempts: 0,
+            kind: refusal.kind().to_owned(),
+            reason: refusal.to_string(),
+        })
     }
 
     fn refusal_of(&self, message: &RefusedMessage) -> Option<FinalAnswer> {
@@ -224,22 +223,6 @@ impl AgentState {
             kind,
             &message.reason,
         )
-    }
-
-    /// Counts refused messages of a reaction as failures of this agent, and reports them to its author. A program may
-    /// ignore the answers, and messages such as `failure` get none.
-    fn report_refused(&self, messages: &[RefusedMessage]) {
-        let Some(last) = messages.last() else {
-            return;
-        };
-        let port = &self.arguments.port;
-        let count = u64::try_from(messages.len()).unwrap_or(u64::MAX);
-        port.status.failed.fetch_add(count, Ordering::Relaxed);
-        let (receiver, kind, reason) = (&last.envelope.receiver, last.kind, &last.reason);
-        port.status
-            .set_error(&format!("{kind}: message to {receiver} refused: {reason}"));
-        let refusals = &self.arguments.gateway.parts().refusals;
-        refusals.refused(port.id, messages);
     }
 
     fn record_failure(
@@ -298,6 +281,10 @@ impl AgentState {
         job: Job,
         fault: ProgramFailure,
     ) -> Result<(), ActorProcessingErr> {
+        // The program may have failed on the keys of a lost reaction.
+        if let Err(error) = self.arguments.port.commits.done().await {
+            return Err(self.not_durable(&job, error));
+        }
         let gateway = self.arguments.gateway.clone();
         let (envelope, waited) = (Arc::clone(&job.envelope), job.since.elapsed());
         let after = self.core.failed(job, &fault);
@@ -502,22 +489,38 @@ impl AgentState {
         outgoing: Vec<(AgentId, Arc<Envelope>)>,
         replies: Vec<(MessageId, Arc<Envelope>)>,
     ) -> Result<Vec<Acceptance>, LedgerError> {
-        match self.settlement(mark, writes, outgoing, replies) {
+        let settlement = self.settlement(mark, writes, outgoing, replies, Vec::new());
+        self.write_if_any(settlement).await
+    }
+
+    async fn write_if_any(
+        &mut self,
+        settlement: Option<Settlement>,
+    ) -> Result<Vec<Acceptance>, LedgerError> {
+        match settlement {
             Some(settlement) => self.write(settlement).await,
-            None => Ok(Vec::new()),
+            None => self
+                .arguments
+                .port
+                .commits
+                .done()
+                .await
+                .map(|()| Vec::new()),
         }
     }
 
     /// The durable effects of a message, with changes of conversations; `None` if there are none.
-    pub(super) fn settlement(
+    fn settlement(
         &mut self,
         mark: Mark,
         mut writes: BTreeMap<String, Option<Vec<u8>>>,
         outgoing: Vec<(AgentId, Arc<Envelope>)>,
         replies: Vec<(MessageId, Arc<Envelope>)>,
+        refused: Vec<DeadLetter>,
     ) -> Option<Settlement> {
         writes.extend(self.core.conversation_writes());
-        let is_empty = writes.is_empty() && outgoing.is_empty() && replies.is_empty();
+        let is_empty =
+            writes.is_empty() && outgoing.is_empty() && replies.is_empty() && refused.is_empty();
         // Without a lease the reaction may have read old keys, and only a commit shows that it has not.
         if mark == Mark::None && is_empty && self.arguments.port.home.ledger().is_leased() {
             return None;
@@ -528,13 +531,16 @@ impl AgentState {
             writes,
             outgoing,
             replies,
+            refused,
         })
     }
 
+    /// Commits a settlement, after all earlier reactions.
     pub(super) async fn write(
         &mut self,
         settlement: Settlement,
     ) -> Result<Vec<Acceptance>, LedgerError> {
+        self.arguments.port.commits.done().await?;
         let ledger = self.arguments.port.home.ledger();
         let settled = ledger.settle(settlement).await;
         let status = &self.arguments.port.status;
@@ -542,23 +548,8 @@ impl AgentState {
         settled
     }
 
-    /// The ledger failed to write a reaction, so it has no effect. The next incarnation retries a durable message;
-    /// the sender of any other gets an answer now.
     fn not_durable(&self, job: &Job, error: LedgerError) -> ActorProcessingErr {
-        self.arguments.port.status.set_error(&error.to_string());
-        if job.sequence.is_none() {
-            let gateway = &self.arguments.gateway;
-            let reason = error.to_string();
-            gateway.record(
-                &job.envelope,
-                Step::Failed {
-                    kind: "not-durable",
-                    reason: reason.clone(),
-                    retry: false,
-                },
-            );
-            gateway.answer_for(&job.envelope, Performative::Failure, "not-durable", &reason);
-        }
+        not_durable(&self.arguments.gateway, &self.arguments.port, job, &error);
         error.into()
     }
 

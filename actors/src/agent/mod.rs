@@ -4,6 +4,7 @@
 mod actor;
 mod alarm;
 mod call;
+mod commits;
 mod core;
 mod drain;
 mod effect;
@@ -13,6 +14,7 @@ mod late_reply;
 mod message;
 mod offline;
 mod order;
+mod release;
 mod run;
 mod shared;
 pub(crate) mod subscriptions;
@@ -21,6 +23,7 @@ mod trial;
 
 pub(crate) use actor::{AgentActor, AgentArguments};
 pub(crate) use call::failure_in;
+pub(crate) use commits::Commits;
 pub(crate) use core::Job;
 pub use core::RetryPolicy;
 pub(crate) use held::may_keep;

@@ -160,7 +160,15 @@ impl AgentState {
         let (mut read, mut arrived) = (self.reading.arrived, sequence);
         while read + 1 < sequence && !self.is_draining() && !self.core.is_offline {
             let port = &self.arguments.port;
-            let next = port.home.ledger().pending(port.id, read, 1)?.pop();
+            let ledger = port.home.ledger();
+            // Nearly always it is `job` itself.
+            if ledger
+                .next_pending(port.id, read)?
+                .is_none_or(|next| next >= sequence)
+            {
+                break;
+            }
+            let next = ledger.pending(port.id, read, 1)?.pop();
             let Some(pending) = next.filter(|pending| pending.sequence < sequence) else {
                 break;
             };

@@ -259,6 +259,11 @@ impl AgentState {
             },
         };
         let number = self.version_of(role).number;
+        if self.version.is_remote()
+            && let Some(lost) = Box::pin(until_stored(&self.arguments, job)).await
+        {
+            return lost;
+        }
         let started = Step::Started {
             waited: job.since.elapsed(),
             version: number,
@@ -304,6 +309,13 @@ impl AgentState {
     }
 }
 
+/// Waits until the reaction may act outside its ledger. Returns its end if what it has read was lost.
+async fn until_stored(arguments: &AgentArguments, job: &Job) -> Option<Attempt> {
+    let error = arguments.port.until_stored(job.envelope.id).await.err()?;
+    let fault = ProgramFailure::unavailable(error.to_string());
+    Some(Attempt::Ended(without_instance(fault, Usage::default()), 0))
+}
+
 /// Continues a reaction of version `number` from its first call to its end.
 async fn continue_with(
     arguments: &AgentArguments,
@@ -311,6 +323,9 @@ async fn continue_with(
     number: u64,
     mut progress: Progress,
 ) -> Attempt {
+    if let Some(lost) = until_stored(arguments, job).await {
+        return lost;
+    }
     let mut caller = Caller::new(arguments, job);
     let reacting = async {
         loop {

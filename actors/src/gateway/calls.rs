@@ -214,7 +214,7 @@ impl Gateway {
     pub(crate) async fn send_call(
         &self,
         from: &AgentPort,
-        request: Prepared,
+        mut request: Prepared,
         cause: Option<MessageId>,
         writes: Writes,
     ) -> Result<Option<Acceptance>, Refusal> {
@@ -222,12 +222,14 @@ impl Gateway {
             let now = request.at;
             return self.dispatch(request, None, cause, now).map(|()| None);
         };
+        request.is_awaited = false;
         let settled = from.home.ledger().settle(Settlement {
             agent: from.id,
             mark: Mark::None,
             writes,
             outgoing: vec![stored],
             replies: Vec::new(),
+            refused: Vec::new(),
         });
         let gateway = self.clone();
         let sent = self.0.tasks.spawn(async move {

@@ -70,11 +70,7 @@ impl Gateway {
         port: &Arc<AgentPort>,
         changes: impl FnOnce() -> Result<Option<Writes>, LedgerError>,
     ) -> Result<bool, CancelError> {
-        let locked = timeout(
-            REACTION_ENDS_WITHIN,
-            Arc::clone(&port.reacting).lock_owned(),
-        )
-        .await;
+        let locked = timeout(REACTION_ENDS_WITHIN, port.between_reactions()).await;
         let lock = locked.map_err(|_elapsed| CancelError::Reacting)?;
         let Some(writes) = changes()? else {
             return Ok(false);

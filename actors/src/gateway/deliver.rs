@@ -215,9 +215,9 @@ impl Gateway {
             .map_err(|reason| self.not_sent(&route_request, Some(envelope.trace.trace), reason))
     }
 
-    /// Stores and delivers a message. For a durable one a task of the gateway does both, so that a sender that is
-    /// cancelled in between does not leave a stored message undelivered.
-    pub(super) async fn commit(&self, prepared: Prepared) -> Result<Accepted, Refusal> {
+    /// Stores and delivers a message, and returns when it is committed. If it cannot be delivered before that, a task of the gateway
+    /// does both, so that a sender that is cancelled in between does not leave a stored message undelivered.
+    pub(super) async fn commit(&self, mut prepared: Prepared) -> Result<Accepted, Refusal> {
         let Some((agent, envelope)) = prepared.stored() else {
             if let Destination::Remote(path) = prepared.to {
                 let (envelope, is_awaited) = (prepared.envelope, prepared.is_awaited);
@@ -226,6 +226,15 @@ impl Gateway {
             }
             return self.move_on(prepared, None);
         };
+        if let Destination::Agent { port, .. } = &prepared.to
+            && let Some(early) = port.home.ledger().accept_early(agent, &envelope)
+        {
+            // An idle agent reacts in here, so that one entry has the message and its result.
+            let accepted = self.move_on(prepared, Some(early.result));
+            early.committed.await.map_err(Refusal::NotDurable)?;
+            return accepted;
+        }
+        prepared.is_awaited = false;
         let gateway = self.clone();
         let accepted = prepared
             .home()
@@ -355,10 +364,7 @@ impl Gateway {
                 job.epoch = permit.epoch();
                 job.missed = port.missed.last();
                 let message = AgentMessage::Deliver(Box::new(job));
-                if is_awaited
-                    && sequence.is_none()
-                    && let Some(turn) = port.begin()
-                {
+                if is_awaited && let Some(turn) = port.begin() {
                     turn.handle(place.admitted(message), &port.mailbox);
                     return Ok(());
                 }

@@ -12,11 +12,11 @@ mod transit;
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use caxton_capabilities::{Address, Name, Principal};
+use caxton_capabilities::{Address, MessageId, Name, Principal};
 use tokio::sync::watch;
 
 use self::transit::Transit;
@@ -32,6 +32,24 @@ pub(super) struct Slot {
     since: Mutex<tokio::time::Instant>,
     home: ArcSwapOption<Home>,
     transit: Mutex<Transit>,
+    /// Requests of this node that have their replies, which the partition still stores.
+    finished: Mutex<Vec<MessageId>>,
+}
+
+impl Slot {
+    /// Requests beyond this number expire in the partition, like those that are never reported: 16 KiB in a submission.
+    const FINISHED_MAX: usize = 1_024;
+
+    fn finish(&self, request: MessageId) {
+        let mut finished = self.finished.lock().unwrap_or_else(PoisonError::into_inner);
+        if finished.len() < Self::FINISHED_MAX {
+            finished.push(request);
+        }
+    }
+
+    fn take_finished(&self) -> Vec<MessageId> {
+        std::mem::take(&mut self.finished.lock().unwrap_or_else(PoisonError::into_inner))
+    }
 }
 
 /// What the gateway knows of partitions.
@@ -77,6 +95,7 @@ impl Gateway {
                 since: Mutex::new(tokio::time::Instant::now()),
                 home: ArcSwapOption::empty(),
                 transit: Mutex::default(),
+                finished: Mutex::default(),
             });
             slots.rcu(|known| {
                 let mut next = HashMap::clone(known);
@@ -98,7 +117,7 @@ impl Gateway {
                 .slot(partition)
                 .since
                 .lock()
-                .unwrap_or_else(std::sync::PoisonError::into_inner) = tokio::time::Instant::now();
+                .unwrap_or_else(PoisonError::into_inner) = tokio::time::Instant::now();
             self.0.partitions.changed.send_replace(());
         }
     }
@@ -111,7 +130,7 @@ impl Gateway {
         (!is_led).then(|| {
             slot.since
                 .lock()
-                .unwrap_or_else(std::sync::PoisonError::into_inner)
+                .unwrap_or_else(PoisonError::into_inner)
                 .elapsed()
         })
     }

@@ -27,7 +27,7 @@ use super::{
     recent::RecentMessages,
 };
 use crate::{
-    agent::{AgentMessage, Job, SharedState, Turn},
+    agent::{AgentMessage, Commits, Job, SharedState, Turn},
     canary::RunningCanary,
     envelope::Envelope,
     own_keys::OwnKeys,
@@ -148,7 +148,9 @@ pub struct AgentPort {
     pub(crate) changed: Notify,
     /// The call whose reply its reaction waits for.
     pub(crate) awaiting: Awaiting,
-    /// Locked during a reaction and its commit, and by whoever changes keys, timers or subscriptions between two reactions.
+    /// Its reactions that wait for their commits.
+    pub(crate) commits: Commits,
+    /// Locked during a reaction, and by whoever changes keys, timers or subscriptions between two reactions.
     pub(crate) reacting: Arc<tokio::sync::Mutex<()>>,
     /// The topics to which its program has subscribed.
     pub(crate) subscribed: ArcSwap<BTreeSet<Topic>>,
@@ -191,6 +193,7 @@ impl AgentPort {
     ) -> Self {
         let port = Self {
             awaiting: Awaiting::default(),
+            commits: Commits::default(),
             reacting: Arc::default(),
             subscribed: ArcSwap::from_pointee(record.subscribed.clone()),
             clock_stepped: AtomicBool::new(false),
@@ -220,7 +223,7 @@ impl AgentPort {
         port
     }
 
-    /// Its committed timers.
+    /// Its timers, with those of reactions that wait for their commits.
     #[must_use]
     pub fn timers(&self) -> StoredTimers<'_> {
         StoredTimers::of(&**self.home.ledger(), self.id)

@@ -123,6 +123,24 @@ pub struct Settlement {
     pub outgoing: Vec<(AgentId, Arc<Envelope>)>,
     /// Replies to requests with an idempotency key, each with the id of the request. Only the first reply is stored.
     pub replies: Vec<(MessageId, Arc<Envelope>)>,
+    /// Durable messages that the reaction sent, and that were refused.
+    pub refused: Vec<DeadLetter>,
+}
+
+/// A write that the ledger has applied, and has not committed yet.
+pub struct Early<T> {
+    /// Its result, if it is committed.
+    pub result: T,
+    /// The number of its entry, from 1.
+    pub entry: u64,
+    /// Its commit, which MUST be awaited: the first poll requests it.
+    pub committed: BoxFuture<'static, Result<(), LedgerError>>,
+}
+
+impl<T> std::fmt::Debug for Early<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Early").field(&self.entry).finish()
+    }
 }
 
 /// A request with an idempotency key, as the ledger remembers it.
@@ -188,6 +206,8 @@ pub struct DeadLetter {
 ///
 /// If the future of a write is dropped, the write is still applied completely or not at all; the caller does not learn
 /// which.
+///
+/// The messages of an agent, and the keys that it has written [early](Self::settle_early), are read also before their commit.
 pub trait Ledger: Send + Sync + 'static {
     /// Whether reads are known to be current: no other node can lead the partition now. If not, an empty settlement finds out.
     fn is_leased(&self) -> bool {
@@ -200,6 +220,33 @@ pub trait Ledger: Send + Sync + 'static {
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>>;
+
+    /// [`Self::accept`] with the result at once, so that the agent can react before the commit. `None` if nothing was done:
+    /// then [`Self::accept`] stores the message, or says why it cannot.
+    fn accept_early(
+        &self,
+        _agent: AgentId,
+        _envelope: &Arc<Envelope>,
+    ) -> Option<Early<Acceptance>> {
+        None
+    }
+
+    /// The same for [`Self::settle`]. It is committed only if the entry that it `follows` is; 0 stands for none.
+    fn settle_early(
+        &self,
+        _settlement: &Settlement,
+        _follows: u64,
+    ) -> Option<Early<Vec<Acceptance>>> {
+        None
+    }
+
+    /// Waits until a message that an agent has received is committed. Fails if it was lost.
+    fn stored(&self, _message: MessageId) -> BoxFuture<'static, Result<(), LedgerError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// May delete the replies to these requests, whose keys a node has made and no longer uses.
+    fn forget_requests(&self, _requests: &[MessageId]) {}
 
     /// [`Self::accept`] for a message of another node, which may send its last ones again after any time: these are
     /// duplicates also when their ids are no longer remembered.
@@ -231,6 +278,17 @@ pub trait Ledger: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<Pending>, LedgerError>;
 
+    /// The sequence of the first of them, without reading the message.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn next_pending(&self, agent: AgentId, after: u64) -> Result<Option<u64>, LedgerError> {
+        Ok(self
+            .pending(agent, after, 1)?
+            .pop()
+            .map(|next| next.sequence))
+    }
+
     /// The sequence of the last pending message of `agent`; 0 if it has none.
     ///
     /// # Errors
@@ -243,7 +301,7 @@ pub trait Ledger: Send + Sync + 'static {
     /// The store cannot be read.
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError>;
 
-    /// The committed value of a key of `agent`. Reads come from memory or the page cache.
+    /// The value of a key of `agent`. Reads come from memory or the page cache.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -255,7 +313,7 @@ pub trait Ledger: Send + Sync + 'static {
     /// The store cannot be read.
     fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError>;
 
-    /// Committed keys of `agent` that start with `prefix`, in byte order, after `after`, at most `limit`.
+    /// Keys of `agent` that start with `prefix`, in byte order, after `after`, at most `limit`.
     ///
     /// # Errors
     /// The store cannot be read.

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use caxton_capabilities::{AgentId, ConversationId, Name};
+use caxton_capabilities::{AgentId, ConversationId, MessageId, Name};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::Builder;
@@ -28,8 +28,13 @@ pub const COMMON_OUTBOX: AgentId =
 /// A request of an operator for the leader of a partition.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Submission {
-    /// Stores a durable message, once for each id. Its `reply_by` is the time that is left, in milliseconds.
-    Message(Arc<Envelope>),
+    /// Stores a durable message, once for each id.
+    Message {
+        /// The message. Its `reply_by` is the time that is left, in milliseconds.
+        envelope: Arc<Envelope>,
+        /// Earlier requests whose replies the asking node no longer needs.
+        finished: Vec<MessageId>,
+    },
     /// Sends the reply to a stored request, now or when there is one. Stores nothing.
     Repeated(RepeatedRequest),
 }

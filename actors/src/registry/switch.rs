@@ -145,11 +145,7 @@ impl Runner {
         let Some(port) = self.gateway.routes().get(&record.address) else {
             return Ok(None);
         };
-        let paused = timeout(
-            REACTION_ENDS_WITHIN,
-            Arc::clone(&port.reacting).lock_owned(),
-        )
-        .await;
+        let paused = timeout(REACTION_ENDS_WITHIN, port.between_reactions()).await;
         paused
             .map(Some)
             .map_err(|_elapsed| RegistryError::Reacting(record.address.clone()))

@@ -10,6 +10,7 @@ use caxton_capabilities::Principal;
 
 use crate::{
     remote::{ASKER, HELPER, until},
+    script::{Do, add, pass},
     stage::{Stage, draft},
 };
 
@@ -90,5 +91,39 @@ async fn durable_refusals_count_towards_the_backlog_until_they_are_handled() {
         until(|| stage.ledger.pending(port.id, 0, 1).unwrap().is_empty()).await;
         let stored = std::mem::take(&mut *refusals.lock().unwrap());
         assert!((7_000..=8_192).contains(&stored), "{stored} of {SENT}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_copy_of_a_durable_publication_is_a_dead_letter_of_the_same_commit() {
+    let stage = Stage::scripted(&["writer", "reader", "revoked"]).await;
+    for agent in ["reader", "revoked"] {
+        let subscribe = [Do::Subscribe("news".to_owned(), true)];
+        stage.run(agent, &subscribe, Delivery::AtLeastOnce).await;
+    }
+    let revoked = "acme/revoked".parse().unwrap();
+    stage
+        .change_snapshot(|snapshot| snapshot.revoked_agents.extend([revoked]))
+        .await;
+    let publish = [add("n"), Do::Publish("news".to_owned(), vec![add("seen")])];
+    stage.run("writer", &publish, Delivery::AtMostOnce).await;
+    assert_eq!(stage.letters(), [""; 0]);
+    *stage.ledger.history.lock().unwrap() = Some(Vec::new());
+    stage.run("writer", &publish, Delivery::AtLeastOnce).await;
+    pass(1).await;
+    assert_eq!(stage.keys(), ["reader/seen=2", "writer/n=2"]);
+    assert_eq!(stage.letters(), ["denied"]);
+    for content in stage.ledger.history.lock().unwrap().take().unwrap() {
+        let has_reacted = content
+            .kv
+            .iter()
+            .any(|((_, key), value)| key == "n" && value == b"2");
+        assert_eq!(content.letters.len(), usize::from(has_reacted));
+        assert!(
+            content
+                .letters
+                .iter()
+                .all(|letter| !letter.envelope.tokens.is_empty())
+        );
     }
 }

@@ -12,13 +12,13 @@ use caxton_actors::{
     envelope::Envelope,
     own_keys::Writes,
     ports::{
-        Acceptance, AgentRecord, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending,
-        Settlement, has_idempotency_key,
+        Acceptance, AgentRecord, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark,
+        Pending, Settlement, has_idempotency_key,
     },
 };
 use caxton_capabilities::{AgentId, Digest, MessageId};
 use futures_util::future::BoxFuture;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 #[derive(Clone, Default)]
 pub(crate) struct Content {
@@ -44,9 +44,106 @@ pub(crate) struct Memory {
     pub(crate) fails_next_late: AtomicBool,
     /// If set, the content before each write: all that a crash could leave.
     pub(crate) history: Mutex<Option<Vec<Content>>>,
+    /// While commits are held: the committed content, and the result of all later writes.
+    pub(crate) held: Mutex<Option<(Content, watch::Sender<Outcome>)>>,
 }
 
+type Outcome = Option<Result<(), LedgerError>>;
+
 impl Memory {
+    /// From now on messages and reactions are applied, and not committed.
+    pub(crate) fn hold_commits(&self) {
+        let committed = self.content.lock().unwrap().clone();
+        *self.held.lock().unwrap() = Some((committed, watch::Sender::new(None)));
+    }
+
+    /// Commits them, or loses them.
+    pub(crate) fn end_commits(&self, result: Result<(), LedgerError>) {
+        let (committed, outcome) = self.held.lock().unwrap().take().unwrap();
+        if result.is_err() {
+            let mut content = self.content.lock().unwrap();
+            let next = content.next;
+            *content = Content { next, ..committed };
+        }
+        outcome.send_replace(Some(result));
+    }
+
+    /// `result`, once all that was applied so far is committed.
+    fn committed<T: Send + 'static>(
+        &self,
+        result: T,
+    ) -> BoxFuture<'static, Result<T, LedgerError>> {
+        let held = self.held.lock().unwrap();
+        let outcome = held.as_ref().map(|(_, outcome)| outcome.subscribe());
+        Box::pin(async move {
+            if let Some(mut outcome) = outcome {
+                outcome
+                    .wait_for(Option::is_some)
+                    .await
+                    .unwrap()
+                    .clone()
+                    .unwrap()?;
+            }
+            Ok(result)
+        })
+    }
+
+    fn early<T>(&self, result: T) -> Early<T> {
+        let committed = self.committed(());
+        let committed = Box::pin(async move {
+            tokio::task::yield_now().await;
+            committed.await
+        });
+        Early {
+            result,
+            entry: 1,
+            committed,
+        }
+    }
+
+    fn accept_now(
+        &self,
+        agent: AgentId,
+        envelope: Arc<Envelope>,
+    ) -> Result<Acceptance, LedgerError> {
+        let accepted = self.write();
+        let accepted = accepted.map(|mut content| content.accept(agent, envelope));
+        if self.fills_with_next.swap(false, Ordering::Relaxed) {
+            self.is_full.store(true, Ordering::Relaxed);
+        }
+        accepted
+    }
+
+    fn settle_now(&self, settlement: Settlement) -> Result<Vec<Acceptance>, LedgerError> {
+        let mut content = self.write()?;
+        if !content.mark(settlement.mark) {
+            let before = Acceptance {
+                sequence: 0,
+                duplicate: true,
+            };
+            return Ok(vec![before; settlement.outgoing.len()]);
+        }
+        content.write_keys(settlement.agent, settlement.writes);
+        for (id, reply) in settlement.replies {
+            if let Some(request) = content.requests.get_mut(&id) {
+                request.reply.get_or_insert(reply);
+            }
+        }
+        content.letters.extend(settlement.refused);
+        let accept = |(agent, envelope)| content.accept(agent, envelope);
+        Ok(settlement.outgoing.into_iter().map(accept).collect())
+    }
+
+    fn later<T: Send + 'static>(
+        &self,
+        applied: Result<T, LedgerError>,
+    ) -> BoxFuture<'static, Result<T, LedgerError>> {
+        match applied {
+            Ok(result) => self.committed(result),
+            Err(error) => Box::pin(async move { Err(error) }),
+        }
+    }
+
     fn write(&self) -> Result<MutexGuard<'_, Content>, LedgerError> {
         if self.is_full.load(Ordering::Relaxed) {
             Err(LedgerError::DiskFull)
@@ -69,6 +166,7 @@ impl Default for Memory {
             fills_with_next: AtomicBool::new(false),
             fails_next_late: AtomicBool::new(false),
             history: Mutex::default(),
+            held: Mutex::default(),
         }
     }
 }
@@ -167,12 +265,32 @@ impl Ledger for Memory {
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
-        let accepted = self.write();
-        let accepted = accepted.map(|mut content| content.accept(agent, envelope));
-        if self.fills_with_next.swap(false, Ordering::Relaxed) {
-            self.is_full.store(true, Ordering::Relaxed);
+        self.later(self.accept_now(agent, envelope))
+    }
+
+    fn accept_early(&self, agent: AgentId, envelope: &Arc<Envelope>) -> Option<Early<Acceptance>> {
+        if self.is_full.load(Ordering::Relaxed)
+            || self.content.lock().unwrap().known.contains(&envelope.id)
+        {
+            return None;
         }
-        Box::pin(async move { accepted })
+        Some(self.early(self.accept_now(agent, Arc::clone(envelope)).ok()?))
+    }
+
+    fn settle_early(
+        &self,
+        settlement: &Settlement,
+        _follows: u64,
+    ) -> Option<Early<Vec<Acceptance>>> {
+        Some(self.early(self.settle_now(settlement.clone()).ok()?))
+    }
+
+    fn stored(&self, message: MessageId) -> BoxFuture<'static, Result<(), LedgerError>> {
+        if self.content.lock().unwrap().known.contains(&message) {
+            self.committed(())
+        } else {
+            done(())
+        }
     }
 
     /// This ledger forgets no id.
@@ -198,25 +316,7 @@ impl Ledger for Memory {
         &self,
         settlement: Settlement,
     ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
-        let mut content = match self.write() {
-            Ok(content) => content,
-            Err(error) => return Box::pin(async move { Err(error) }),
-        };
-        if !content.mark(settlement.mark) {
-            let before = Acceptance {
-                sequence: 0,
-                duplicate: true,
-            };
-            return done(vec![before; settlement.outgoing.len()]);
-        }
-        content.write_keys(settlement.agent, settlement.writes);
-        for (id, reply) in settlement.replies {
-            if let Some(request) = content.requests.get_mut(&id) {
-                request.reply.get_or_insert(reply);
-            }
-        }
-        let accept = |(agent, envelope)| content.accept(agent, envelope);
-        done(settlement.outgoing.into_iter().map(accept).collect())
+        self.later(self.settle_now(settlement))
     }
 
     fn pending(

@@ -14,6 +14,7 @@ mod ledger;
 mod missed;
 mod order;
 mod outage;
+mod overlap;
 mod registry;
 mod remote;
 mod remote_replies;

@@ -186,7 +186,7 @@ pub struct Bench {
     /// Duration of each part
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = crate::values::parse_duration)]
     pub time: Duration,
-    /// Numbers of agents that the part `agents` starts
+    /// Numbers of agents that the part `agents` starts; `partitions` has no more than the least
     #[arg(long, value_name = "N,N", value_delimiter = ',', default_values_t = [1_000, 10_000])]
     pub agents: Vec<usize>,
     /// Number of remote agents that the part `sessions` connects
@@ -195,6 +195,9 @@ pub struct Bench {
     /// Folder for the data of the nodes, on the disk to measure
     #[arg(long, value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
     pub data: Option<PathBuf>,
+    /// Program of etcd 3.4 or later, beside which the part `partitions` is measured
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    pub etcd: Option<PathBuf>,
     /// Also run in an unoptimized build, to test the benchmarks; each figure is marked
     #[arg(long)]
     pub allow_quick_build: bool,
@@ -221,7 +224,7 @@ pub enum BenchPart {
     Neighbour,
     /// Durable messages, messages between two nodes, revocations on five, and an idle node
     Cluster,
-    /// Durable requests with three copies, a drain, and an idle node with 64 partitions
+    /// Durable requests with three copies, a failover, a drain, and an idle node of three
     Partitions,
     /// Process isolation and encryption at rest, each next to a node without it
     Isolation,

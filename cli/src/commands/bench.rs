@@ -1,8 +1,9 @@
-//! `caxton bench`: benchmarks nodes on this machine. This file, `api`, `revocation`, `sessions` and `idle` measure node processes from
+//! `caxton bench`: benchmarks nodes on this machine. This file, `api`, `replicated`, `revocation`, `sessions` and `idle` measure node processes from
 //! outside; the other parts are measured by the code of the node.
 
 mod api;
 mod idle;
+mod replicated;
 mod revocation;
 mod sessions;
 
@@ -144,6 +145,13 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
             }
             BenchPart::Cluster => figures.extend(cluster(&args, &progress).await?),
             BenchPart::Partitions => {
+                progress.step("  measuring three nodes …");
+                let keys = args
+                    .agents
+                    .iter()
+                    .fold(replicated::KEYS, |most, one| most.min(*one));
+                let measured = replicated::measure(keys.max(1), args.etcd.as_deref(), args.time);
+                figures.extend(Box::pin(measured).await?);
                 figures.extend(inside(&args, &progress, Part::Partitions).await?);
                 progress.step("  watching an idle node with partitions …");
                 figures.extend(idle::with_partitions(PROCESS_TIMES * args.time).await?);

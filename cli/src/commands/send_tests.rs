@@ -20,6 +20,7 @@ fn sent(answer: Option<(&str, &str)>) -> Sent {
     Sent {
         partition: None,
         state: None,
+        leader: None,
         sequence: None,
         message: "msg_1".into(),
         conversation: "cnv_1".into(),

@@ -232,6 +232,7 @@ async fn agent_that_was_deployed_with_a_clock_that_was_ahead_sends_after_a_resta
         Ok((operator.agent("tool").await?.handled == 1).then_some(()))
     })
     .await
+    .map_err(|error| error.context(home.log().unwrap_or_default()))
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@
 mod access;
 mod actor_restarts;
 mod audit;
+mod batches;
 mod calls;
 mod certificates;
 mod changes;
@@ -27,6 +28,7 @@ mod exceptions;
 mod external;
 mod forwarding;
 mod full_disk;
+mod growth;
 mod hostile;
 mod incidents;
 mod input;

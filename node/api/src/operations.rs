@@ -50,6 +50,8 @@ pub struct Operation {
     pub has_secret: bool,
     /// Whether the body has a field `dry_run` too. A dry run is then answered with the usual response.
     pub has_dry_run_field: bool,
+    /// Whether it has an effect, and yet no dry run.
+    pub lacks_dry_run: bool,
     /// Headers, and the parameters of the path that need a description of their own.
     pub parameters: Vec<Parameter>,
     /// The query, without `dry_run`.
@@ -223,7 +225,7 @@ impl Operation {
     /// Whether the operation takes `dry_run=true`: every change, and every message of an authenticated caller.
     #[must_use]
     pub fn has_dry_run(&self) -> bool {
-        self.effect != Effect::Read && self.access != Access::Public
+        self.effect != Effect::Read && self.access != Access::Public && !self.lacks_dry_run
     }
 
     /// The actions of which a caller needs one.

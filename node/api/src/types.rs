@@ -47,8 +47,9 @@ pub use external::{
 };
 pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{
-    DeadLetter, DeadLetterBatch, DeadLetterSelection, Message, MessageEvent, MessageStatus,
-    ReplyEvent, SendMessage, Sent, Trace, TraceSummary, TracedContent, TracedMessage,
+    BatchResult, BatchResults, DeadLetter, DeadLetterBatch, DeadLetterSelection, Leader, Message,
+    MessageBatch, MessageEvent, MessageStatus, ReplyEvent, SendMessage, Sent, Trace, TraceSummary,
+    TracedContent, TracedMessage,
 };
 pub use observation::{AgentChange, Alert, Flow, NodeAlerts, NodeHistory, NodeTraffic, Sample};
 pub use operations::{

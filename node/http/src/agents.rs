@@ -181,6 +181,14 @@ pub(crate) async fn remove_agent(call: &Call) -> Answer<Plan<'_>> {
         if let Some(devices) = node.devices.as_ref().filter(|_| before.remote.is_some()) {
             devices.release_name(&record.address).await;
         }
+        if let Some(partitions) = node
+            .partitions
+            .as_ref()
+            .filter(|_| record.partition.is_none())
+        {
+            // A mark that remains is deleted when the cluster grows.
+            let _remains = partitions.keep_in_place(&record.address).await;
+        }
         node.logs.forget(record.id);
         node.freed.notify_one();
         let (details, sequence) = (format!("was version {}", record.current), record.sequence);

@@ -201,7 +201,10 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
     let node = node?;
     let (dry_run, grant) = (body.dry_run, body.grant);
     let partition = home_for(node, &address, &wanted, dry_run).await?;
-    let existing = node.tree.registry.get(address.clone()).await.ok();
+    let (existing, asked) = (
+        node.tree.registry.get(address.clone()).await.ok(),
+        Wanted::of(&body)?,
+    );
     existing.as_ref().map(refuse_remote).transpose()?;
     let (deployment, imports) =
         checked(context, caller, node, address.clone(), body, manifest).await?;
@@ -243,7 +246,23 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
         if let Some(partition) = partition {
             Box::pin(partitions(node)?.distribute(partition, deployment.program)).await?;
         }
+        let marked = match (
+            node.partitions.as_ref().filter(|_| partition.is_none()),
+            asked,
+        ) {
+            (Some(partitions), Wanted::Default) if existing.is_none() => {
+                Some(partitions.replicate_later(&address))
+            }
+            (Some(partitions), Wanted::Pinned(_)) => {
+                partitions.keep_in_place(&address).await?;
+                None
+            }
+            _ => None,
+        };
         let plan = registry.deploy_in(partition, deployment, false).await?;
+        if let Some(marked) = marked {
+            marked.await?;
+        }
         if plan.outcome == PlanResult::Updated {
             node.freed.notify_one(); // An old version may have been dropped.
         }

@@ -115,6 +115,7 @@ mod local_socket;
 mod log_search;
 mod logs;
 mod members;
+mod message_batch;
 mod message_path;
 mod messages;
 mod metrics;

@@ -10,7 +10,7 @@ use super::{
     convert,
     extract::Caller,
     messages::{refuse_on_excluded_node, refuse_on_full_disk, refused},
-    new_message::{idempotency_key, new_message, wait},
+    new_message::{key_of, new_message, wait},
     permit::{HandlerContext, RequestedAction},
     problem::Answer,
 };
@@ -26,12 +26,12 @@ pub(super) async fn plan(
 ) -> Answer<DryRun> {
     wait(body.wait_ms)?;
     let is_signed = body.signature.take().is_some();
-    let (key, now_ms) = (idempotency_key(headers)?, unix_ms(context.now()));
+    let (key, now_ms) = (key_of(headers, &body)?, unix_ms(context.now()));
     let mut message = new_message(
         body,
         &caller.principal,
         receiver.clone(),
-        key,
+        key.as_deref(),
         trace,
         now_ms,
     )?;

@@ -12,18 +12,19 @@ use caxton_actors::{
     envelope::{Delivery, Envelope},
     gateway::{Accepted, Observer, Refusal, RequestError},
     new_message::NewMessage,
-    ports::{KeyedRequest, Ledger as _, unix_ms},
+    ports::{KeyedRequest, Ledger as _, PartitionId, unix_ms},
 };
 use caxton_api::{
     codes, paths,
     queries::StreamQuery,
-    types::{MessageEvent, MessageStatus, SendMessage, Sent},
+    types::{Leader, MessageEvent, MessageStatus, SendMessage, Sent},
 };
 use caxton_capabilities::{
     Address, Digest, MessageId, Moment, PolicyAction, Principal, Reason, ResourceId, TraceId,
 };
 use caxton_files::full_disk;
 use caxton_store::{MessageState, StoredLedger};
+use serde::Serialize;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 
 use super::{
@@ -33,7 +34,7 @@ use super::{
     extract::{Caller, name},
     forward::Resend,
     message_path,
-    new_message::{idempotency_key, new_message, receiver, wait},
+    new_message::{key_of, new_message, receiver, wait},
     permit::{HandlerContext, Permitted},
     problem::{Answer, Failure},
     streams::{self, Next, Source, StreamRights},
@@ -98,9 +99,17 @@ pub(crate) async fn send_message(call: &Call) -> Answer<Response> {
         return Ok(Json(Box::pin(plan).await?).into_response());
     }
     let (status, sent) = send_here(context, caller, trace, headers, receiver, body, None).await?;
-    // `Json` would grow its buffer several times.
-    let mut body = Vec::with_capacity(SENT_BYTES);
-    serde_json::to_writer(&mut body, &sent)
+    respond(status, &sent, 1)
+}
+
+/// A response with the results of this many messages. `Json` would grow its buffer several times.
+pub(super) fn respond(
+    status: StatusCode,
+    results: &impl Serialize,
+    messages: usize,
+) -> Answer<Response> {
+    let mut body = Vec::with_capacity(messages * SENT_BYTES);
+    serde_json::to_writer(&mut body, results)
         .map_err(|error| Failure::internal("the answer cannot be encoded", &error))?;
     let json = HeaderValue::from_static("application/json");
     Ok((status, [(header::CONTENT_TYPE, json)], Body::from(body)).into_response())
@@ -118,7 +127,8 @@ pub(super) async fn send_here(
 ) -> Answer<(StatusCode, Sent)> {
     let mut wait = wait(body.wait_ms)?;
     let (signature, is_queued) = (body.signature.take(), body.queue);
-    let key = idempotency_key(headers)?;
+    let key = key_of(headers, &body)?;
+    let key = key.as_deref();
     let now_ms = unix_ms(context.now());
     let sender = &caller.principal;
     let mut outgoing = new_message(body, sender, receiver.clone(), key, trace, now_ms)?;
@@ -176,7 +186,7 @@ pub(super) async fn send_here(
         };
         let accepted = accepted.map_err(refused)?;
         refuse_other(&node, &accepted, keyed.as_ref())?;
-        let mut sent = sent(&accepted);
+        let mut sent = sent(&node, &accepted);
         if is_queued && accepted.partition.is_none() && gateway.partition_of(&receiver).is_some() {
             (sent.state, sent.durable) = (Some("queued".to_owned()), false);
         }
@@ -200,7 +210,7 @@ pub(super) async fn send_here(
                 Sent {
                     answer,
                     took_us,
-                    ..sent(&accepted)
+                    ..sent(&node, &accepted)
                 },
             ))
         }
@@ -212,7 +222,7 @@ pub(super) async fn send_here(
             && waited < wait
             && (accepted.partition.is_some() || is_removed()) =>
         {
-            Ok((StatusCode::ACCEPTED, sent(&accepted)))
+            Ok((StatusCode::ACCEPTED, sent(&node, &accepted)))
         }
         Err(error @ (RequestError::NoAnswer { .. } | RequestError::NodeStopped { .. })) => {
             let failure = Failure::from(error);
@@ -313,6 +323,7 @@ fn earlier(node: &Permitted, id: MessageId, keyed: &KeyedMessage) -> Answer<Earl
         sequence: None,
         partition: None,
         state: None,
+        leader: None,
         duplicate: true,
         answer: Some(message(&reply)),
         took_us: None,
@@ -326,8 +337,21 @@ pub(super) fn refused(node: &Permitted, receiver: &Address, refusal: Refusal) ->
     }
 }
 
-fn sent(accepted: &Accepted) -> Sent {
+/// The other node that leads a partition.
+fn leader(node: &Permitted, partition: PartitionId) -> Option<Leader> {
+    let leader = node.tree.gateway.leader_of(partition);
+    let leader = leader.filter(|leader| *leader != node.about.name)?;
+    let view = Arc::clone(&node.cluster.as_ref()?.mesh.view().borrow());
+    let api = view.member(leader.as_str())?.facts.get("api")?.clone();
+    let node = leader.to_string();
+    Some(Leader { node, api })
+}
+
+fn sent(node: &Permitted, accepted: &Accepted) -> Sent {
     Sent {
+        leader: accepted
+            .partition
+            .and_then(|partition| leader(node, partition)),
         message: accepted.id.to_string(),
         conversation: accepted.conversation.to_string(),
         trace: accepted.trace.to_string(),

@@ -26,7 +26,7 @@ use super::{
 /// The tenant of an agent that is given without one.
 pub(super) const DEFAULT_TENANT: &str = "default";
 /// Longest wait for a reply, in milliseconds. A waiting request holds a connection and a slot in the gateway.
-const WAIT_MS_MAX: u64 = 600_000;
+pub(super) const WAIT_MS_MAX: u64 = 600_000;
 /// Longest idempotency key in bytes: enough for a UUID and a hash.
 const KEY_BYTES_MAX: usize = 128;
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -187,6 +187,24 @@ fn content_type(text: &str) -> Answer<&str> {
     )))
 }
 
+/// The idempotency key of a message, in the headers or in its body.
+pub(super) fn key_of(headers: &HeaderMap, body: &SendMessage) -> Answer<Option<String>> {
+    match (idempotency_key(headers)?, body.idempotency_key.as_deref()) {
+        (key, None) => Ok(key.map(str::to_owned)),
+        (None, Some(key)) if is_key(key) => Ok(Some(key.to_owned())),
+        (None, Some(_)) => Err(Failure::invalid(format!(
+            "idempotency_key must have 1 to {KEY_BYTES_MAX} visible ASCII characters"
+        ))),
+        (Some(_), Some(_)) => Err(Failure::invalid(
+            "give the header Idempotency-Key or the field idempotency_key, not both",
+        )),
+    }
+}
+
+fn is_key(text: &str) -> bool {
+    (1..=KEY_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
 /// The idempotency key in the headers.
 pub(super) fn idempotency_key(headers: &HeaderMap) -> Answer<Option<&str>> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
@@ -195,9 +213,7 @@ pub(super) fn idempotency_key(headers: &HeaderMap) -> Answer<Option<&str>> {
         (Some(value), None) => value.to_str().unwrap_or_default(),
         (Some(_), Some(_)) => "",
     };
-    let sound = (1..=KEY_BYTES_MAX).contains(&value.len())
-        && value.bytes().all(|byte| byte.is_ascii_graphic());
-    if sound {
+    if is_key(value) {
         Ok(Some(value))
     } else {
         Err(Failure::invalid(format!(

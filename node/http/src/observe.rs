@@ -9,7 +9,6 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use caxton_api::{
-    codes,
     operations::{self, Effect, Timeout},
     paths,
 };
@@ -59,7 +58,7 @@ pub(super) async fn observe(
         timeout_class,
     );
     // A span is formatted when it is created, which costs as much as a program's reaction to a message.
-    let span = if line.route == paths::MESSAGES {
+    let span = if is_for_messages(&line.route) {
         tracing::debug_span!("request", %trace)
     } else {
         tracing::info_span!("request", %trace)
@@ -86,6 +85,10 @@ pub(super) async fn observe(
     line.status = Some(answer.status());
     set_headers(answer.headers_mut(), trace);
     answer
+}
+
+fn is_for_messages(route: &str) -> bool {
+    matches!(route, paths::MESSAGES | paths::MESSAGE_BATCHES)
 }
 
 /// The log line of a request, written when this is dropped, also if the client disconnects before the response.
@@ -141,13 +144,8 @@ impl Line {
             None if is_json(answer.headers()) => return answer,
             None => Failure::of_status(status),
         };
-        let (code, route) = (failure.code(), &self.route);
-        if code == codes::INTERNAL {
-            let error = failure.cause().unwrap_or("unknown cause");
-            tracing::error!(code = code.code, %trace, route, error, "request failed: internal error");
-        } else if let Some(error) = failure.cause() {
-            tracing::warn!(code = code.code, %trace, route, error, "request refused");
-        }
+        let code = failure.code();
+        failure.log_cause(trace, &self.route);
         // SECURITY: the name of the node would show that an agent exists which the caller may not read.
         let failure = if self.is_forwarded && code.status != 403 {
             // The client sent the request to another node, to which "this node" and "the disk" do not apply.
@@ -178,7 +176,7 @@ impl Drop for Line {
         let peer = peer.map(tracing::field::display);
         let is_probe = matches!(&**route, paths::LIVE | paths::READY | paths::METRICS);
         // Thousands a second, and each is in the traces.
-        let is_message = &**route == paths::MESSAGES && status < 400;
+        let is_message = is_for_messages(route) && status < 400;
         if is_probe || is_message || (self.is_page && status < 400) {
             tracing::debug!(method, route = &**route, status, ms, peer, %trace, "request");
         } else {
@@ -317,7 +315,7 @@ mod tests {
     fn a_panic_becomes_a_500_without_its_message() {
         let payload: Box<dyn Any + Send> = Box::new("index out of bounds".to_owned());
         let failure = panicked(&*payload);
-        assert_eq!(failure.code(), codes::INTERNAL);
+        assert_eq!(failure.code(), caxton_api::codes::INTERNAL);
         assert_eq!(failure.cause(), Some("panic: index out of bounds"));
     }
 }

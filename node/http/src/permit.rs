@@ -41,6 +41,7 @@ use super::{
     forward::Forwarding,
     history::History,
     limits::Limits,
+    message_batch::Batched,
     metrics::Measures,
     problem::{Answer, Failure},
     request_events,
@@ -65,6 +66,7 @@ pub(super) struct HandlerState {
     /// INVARIANT: private; [`HandlerContext::permit`] is the only access to it.
     app: Arc<App>,
     streams: Arc<Semaphore>,
+    pub(super) batched: Batched,
     /// Metrics of requests.
     pub(super) measures: Measures,
     /// Authentication.
@@ -147,6 +149,7 @@ impl HandlerContext {
             begun: Instant::now(),
             app,
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            batched: Batched::default(),
             measures: Measures::default(),
         })
     }

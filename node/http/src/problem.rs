@@ -172,6 +172,17 @@ impl Failure {
         self.0.cause.as_deref()
     }
 
+    /// Logs what the client is not told.
+    pub(super) fn log_cause(&self, trace: TraceId, route: &str) {
+        let code = self.code();
+        if code == codes::INTERNAL {
+            let error = self.cause().unwrap_or("unknown cause");
+            tracing::error!(code = code.code, %trace, route, error, "request failed: internal error");
+        } else if let Some(error) = self.cause() {
+            tracing::warn!(code = code.code, %trace, route, error, "request refused");
+        }
+    }
+
     /// The response body.
     pub(super) fn problem(&self, trace: TraceId) -> Problem {
         let Inside {

@@ -19,7 +19,7 @@ use super::{
     convert,
     forward::Resend,
     messages::{send_here, send_message},
-    new_message::{id_of, idempotency_key, receiver},
+    new_message::{id_of, key_of, receiver},
     permit::RequestedAction,
     problem::{Answer, Failure},
     streams::{self, Next, Source, StreamRights},
@@ -54,7 +54,7 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
     }
     // `send_here` authorizes the request; until then the listener receives nothing.
     let node = context.seen(caller);
-    let keyed = idempotency_key(headers)?.map(|key| id_of(&caller.principal, key));
+    let keyed = key_of(headers, &body)?.map(|key| id_of(&caller.principal, &key));
     let id = keyed.unwrap_or_else(|| {
         let id = node.environment.message();
         // The next leader of a partition finds a durable request by its stored reply.

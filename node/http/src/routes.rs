@@ -95,6 +95,7 @@ pub(super) fn respond(call: &Call) -> BoxFuture<'_, Answer<Response>> {
         "search_logs" => read(call, log_search::search_logs),
         "follow_logs" => read(call, log_search::follow_logs),
         "send_message" => read(call, messages::send_message),
+        "send_messages" => read(call, crate::message_batch::send_messages),
         "stream_messages" => read(call, messages::stream_messages),
         "get_message" => read(call, messages::get_message),
         "list_traces" => read(call, trace_search::list_traces),

@@ -109,7 +109,7 @@ impl LedAgents {
         let entries = Entries::new(&self.partitions, self.partition, Arc::clone(&authority));
         let home = Home::of_partition(
             self.partition,
-            Arc::new(self.ledger.clone()),
+            Arc::new(self.ledger.for_agents()),
             authority,
             Arc::new(entries.clone()),
         );

@@ -91,7 +91,7 @@ impl Leaders for Submitter {
         submission: Submission,
     ) -> BoxFuture<'static, Result<Accepted, NotDelivered>> {
         let (service, node) = (Arc::clone(&self.0), node.clone());
-        let urgency = if matches!(submission, Submission::Message(_)) {
+        let urgency = if matches!(submission, Submission::Message { .. }) {
             Urgency::Commit
         } else {
             Urgency::Immediate

@@ -1,12 +1,24 @@
 //! The rows of the control group that assign copies to nodes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
 use caxton_control::replicated::{CopyRow, DISKS, DiskRow, PARTITIONS, PartitionRow};
 
 use crate::ports::Cluster;
+
+/// The numbers of partitions with a constraint. Each costs its nodes heartbeats, also when it is empty.
+pub(crate) const CONSTRAINED: RangeInclusive<u16> = 65..=256;
+
+/// The most partitions without a constraint.
+const UNCONSTRAINED_MAX: usize = 1_024;
+
+/// Their numbers, in the order in which they are used.
+pub(crate) fn unconstrained() -> impl Iterator<Item = PartitionId> {
+    let numbers = (1..).filter(|number| !CONSTRAINED.contains(number));
+    numbers.take(UNCONSTRAINED_MAX).map(PartitionId)
+}
 
 /// All partitions and disks at one revision. Rows of a later format are missing.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +49,16 @@ impl Layout {
         });
         layout.disks = disks.collect();
         layout
+    }
+
+    /// The partitions for agents without a constraint: those that exist, and further ones up to `wanted`. Creating one of them
+    /// does not change the result.
+    pub(crate) fn for_any_agent(&self, wanted: usize) -> Vec<PartitionId> {
+        let (mut all, unused): (Vec<_>, Vec<_>) =
+            unconstrained().partition(|id| self.partitions.contains_key(id));
+        let missing = wanted.saturating_sub(all.len());
+        all.extend(unused.into_iter().take(missing));
+        all
     }
 
     /// The newest copy of a partition on this disk.

@@ -14,7 +14,7 @@
 //! | `calls` | requests between hosts |
 //! | `programs` | brings programs to all copies |
 //! | `placement` | chooses the partition of a new agent |
-//! | `unpin` | moves a pinned agent into a partition |
+//! | `unpin`, `growth` | move a pinned agent into a partition: on request, and when the cluster has three nodes |
 //! | [`backup`] | copies all ledgers, and brings their agents back |
 #![forbid(unsafe_code)]
 #![expect(
@@ -28,6 +28,7 @@ pub mod backup;
 mod calls;
 mod entries;
 mod folder;
+mod growth;
 pub mod health;
 pub mod layout;
 mod member;

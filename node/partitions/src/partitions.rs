@@ -47,6 +47,8 @@ pub struct PartitionsParts {
     /// The name of this node.
     pub own: Name,
     pub labels: BTreeMap<String, String>,
+    /// The least number of partitions over which new agents are spread.
+    pub partitions_min: usize,
     /// The data folder.
     pub data: PathBuf,
     pub options: Options,
@@ -115,6 +117,7 @@ impl Partitions {
         parts.cluster.partition_calls.register(&partitions);
         service.start(&(Arc::clone(&partitions) as Arc<dyn Host>));
         service.spawn(Arc::clone(&partitions).discard_moved());
+        service.spawn(Arc::clone(&partitions).replicate_marked());
         let gateway = parts.gateway.clone();
         service.spawn(async move { gateway.run_common_outbox(gateway.node_home()).await });
         Ok(partitions)

@@ -2,20 +2,19 @@
 //!
 //! Decision: by the hash of the address, not of the id. So two deployments of one name meet on one leader, and a repeated one
 //! finds the first.
+//!
+//! Decision: one partition for each node. An entry costs its three nodes as much as a dozen requests, so few partitions with large
+//! entries are several times as fast as many with small ones. The price: agents keep their partitions, so those that were deployed on
+//! three nodes run on three at a time, however many join. The setting `cluster.partitions` provides for that.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use caxton_actors::ports::{Digest, PartitionId};
 use caxton_capabilities::{Address, Name};
 use caxton_control::replicated::Constraint;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    calls::PartitionError,
-    partitions::Partitions,
-    planner::COPIES,
-    service::{Creation, HASHED},
-};
+use crate::{calls::PartitionError, partitions::Partitions, planner::COPIES, service::Creation};
 
 /// How long a deployment waits until a node that has just started or joined has published its disk.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(3);
@@ -44,10 +43,10 @@ fn stem(agent: &Address) -> &str {
         .trim_end_matches(|one: char| one.is_ascii_digit() || one == '-')
 }
 
-/// The partitions without a constraint, from that of the agent's hash on.
-fn hashed(agent: &Address) -> impl Iterator<Item = PartitionId> + Clone + use<> {
-    let first = hash(agent) % HASHED;
-    (0..HASHED).map(move |step| PartitionId(1 + (first + step) % HASHED))
+/// Sorts partitions by how well they suit an agent (rendezvous hashing). A further partition takes only its own share of the names.
+fn ranked(agent: &Address, mut partitions: Vec<PartitionId>) -> Vec<PartitionId> {
+    partitions.sort_by_cached_key(|id| Reverse(Digest::of(format!("{agent} {id}").as_bytes()).0));
+    partitions
 }
 
 impl Partitions {
@@ -132,6 +131,18 @@ impl Partitions {
         Ok(partition)
     }
 
+    /// The partitions for an agent without a constraint, the most suitable first. Some may not exist yet.
+    fn candidates(&self, agent: &Address) -> Vec<PartitionId> {
+        let nodes = self.service.cluster().members().len();
+        let wanted = nodes.max(self.parts.partitions_min);
+        ranked(agent, self.service.layout().for_any_agent(wanted))
+    }
+
+    fn hashed(&self, agent: &Address) -> Creation {
+        let first = self.candidates(agent).first().copied();
+        Creation::Hashed(first.unwrap_or(PartitionId(1)), None)
+    }
+
     async fn choose(
         &self,
         agent: &Address,
@@ -147,13 +158,7 @@ impl Partitions {
         };
         let constrained = |position| Creation::Constrained(placement.constraint.clone(), position);
         match (placement.constraint.is_empty(), placement.spread) {
-            (true, false) => {
-                create(Creation::Hashed(
-                    PartitionId(1 + hash(agent) % HASHED),
-                    None,
-                ))
-                .await
-            }
+            (true, false) => create(self.hashed(agent)).await,
             (true, true) => create(self.spread(agent)).await,
             (false, false) => create(constrained(usize::from(hash(agent)) % COPIES)).await,
             (false, true) => {
@@ -204,19 +209,17 @@ impl Partitions {
             .filter(|(node, _)| layout.disks.get(node).is_some_and(|disk| !disk.is_leaving))
             .collect();
         nodes.sort_by_key(|(node, is_up)| (!is_up, crowding.get(node).copied()));
-        let free = hashed(agent).find(|id| !layout.partitions.contains_key(id));
+        let candidates = self.candidates(agent);
+        let free = (candidates.iter()).find(|id| !layout.partitions.contains_key(id));
         let led_by = |node: &Name| {
-            hashed(agent)
-                .find(|id| layout.preferred_leader(*id) == Some(node))
-                .or(free)
+            let mut all = candidates.iter();
+            let led = all.find(|id| layout.preferred_leader(**id) == Some(node));
+            led.or(free).copied()
         };
         let chosen = nodes
             .into_iter()
             .find_map(|(node, _)| Some(Creation::Hashed(led_by(&node)?, Some(node))));
-        chosen.unwrap_or(Creation::Hashed(
-            PartitionId(1 + hash(agent) % HASHED),
-            None,
-        ))
+        chosen.unwrap_or_else(|| self.hashed(agent))
     }
 }
 
@@ -224,16 +227,26 @@ impl Partitions {
 mod tests {
     use super::*;
 
+    use crate::layout::Layout;
+
+    fn first(number: usize, partitions: usize) -> u16 {
+        let agent = format!("acme/worker-{number}").parse().unwrap();
+        ranked(&agent, Layout::default().for_any_agent(partitions))[0].0
+    }
+
     #[test]
-    fn addresses_spread_over_all_hashed_partitions() {
-        let first = |number| {
-            hashed(&format!("acme/worker-{number}").parse().unwrap())
-                .next()
-                .unwrap()
-                .0
-        };
-        let used: std::collections::BTreeSet<u16> = (0..1_000).map(first).collect();
-        assert!(used.into_iter().eq(1..=HASHED));
+    fn addresses_spread_evenly_and_a_further_partition_takes_only_its_share() {
+        for id in 1..=3 {
+            let count = (0..900).filter(|number| first(*number, 3) == id).count();
+            assert!((250..350).contains(&count), "{count}");
+        }
+        assert!((0..900).all(|number| [first(number, 3), 4].contains(&first(number, 4))));
+    }
+
+    #[test]
+    fn cluster_of_more_than_64_nodes_has_a_partition_for_each() {
+        let all = Layout::default().for_any_agent(100);
+        assert_eq!((all.len(), all[63].0, all[64].0), (100, 64, 257));
     }
 
     #[test]

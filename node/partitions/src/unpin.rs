@@ -214,6 +214,7 @@ impl Partitions {
             };
             view.export_agents(std::slice::from_ref(&own), &mut sink)?;
             sink(own.id, view.arrivals()?)?;
+            sink(own.id, view.next_sequence()?)?;
             sink(own.id, AgentPart::record(&own)?)
         });
         let mut entry = Vec::new();

@@ -162,7 +162,7 @@ async fn measure(
         Part::Durable => throughput::durable(&rig, time).await,
         Part::Neighbour => neighbour::measure(&rig, time).await,
         Part::Cluster => cluster::measure(&rig, &config, time).await,
-        Part::Partitions => partitions::measure(&rig, &config, time).await,
+        Part::Partitions => partitions::measure(&rig, &config).await,
         Part::Isolation => isolation::measure(&rig, &config, time).await,
         Part::Calls => calls::measure(&rig, &config, time).await,
         Part::Fetch => fetch::measure(&rig, time).await,

@@ -1,5 +1,4 @@
-//! Agents with three copies, on three nodes in this process: durable requests beside the entries that the same copies commit
-//! without agents, and the delay that a handover adds.
+//! Agents with three copies, on three nodes in this process: the delay that a handover adds.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,15 +16,12 @@ use super::{
     cluster::{found, joining},
     figure::{Figure, Target, Times},
     rig::{Rig, address, content},
-    throughput::{Load, middle, per_second},
+    throughput::Load,
 };
 
-/// Requests in flight, and the agents that share them: as for one node, and so in nearly all partitions.
-const IN_FLIGHT: (usize, usize) = (512, 256);
-/// Alternations of requests and bare entries.
-const TURNS: u32 = 3;
-/// The targets: the share of the bare entries, and the longest request during a handover in milliseconds.
-const SHARE_MIN: f64 = 0.4;
+/// The agents of the cluster, of which a drain moves a third.
+const AGENTS: usize = 256;
+/// The target: the longest request during a handover in milliseconds.
 const HANDOVER_MS_MAX: f64 = 50.0;
 /// Drains that are measured.
 const DRAINS: usize = 9;
@@ -45,11 +41,7 @@ fn partitions(rig: &Rig) -> Result<&Arc<Partitions>, BenchError> {
 }
 
 /// Measures the node of `first` with two others.
-pub(super) async fn measure(
-    first: &Rig,
-    config: &Config,
-    time: Duration,
-) -> Result<Vec<Figure>, BenchError> {
+pub(super) async fn measure(first: &Rig, config: &Config) -> Result<Vec<Figure>, BenchError> {
     let cluster = first
         .node()
         .app
@@ -58,7 +50,7 @@ pub(super) async fn measure(
         .ok_or_else(|| failed("the node has no cluster"))?;
     let second = Rig::start(joining(config, &cluster, "node-2")?).await?;
     let third = Rig::start(joining(config, &cluster, "node-3")?).await?;
-    let measured = on_three(first, &[first, &second, &third], time).await;
+    let measured = on_three(first, &[first, &second, &third]).await;
     tokio::join!(second.stop(), third.stop());
     measured
 }
@@ -91,8 +83,8 @@ async fn leader<'a>(rigs: &[&'a Rig], partition: PartitionId) -> Result<&'a Rig,
     Err(failed("a partition has no leader"))
 }
 
-async fn on_three(first: &Rig, rigs: &[&Rig], time: Duration) -> Result<Vec<Figure>, BenchError> {
-    let (own, (in_flight, agents)) = (partitions(first)?, IN_FLIGHT);
+async fn on_three(first: &Rig, rigs: &[&Rig]) -> Result<Vec<Figure>, BenchError> {
+    let own = partitions(first)?;
     until_healthy(own).await?;
     let (mut load, mut ids) = (
         Load {
@@ -102,7 +94,7 @@ async fn on_three(first: &Rig, rigs: &[&Rig], time: Duration) -> Result<Vec<Figu
         },
         Vec::new(),
     );
-    for number in 0..agents {
+    for number in 0..AGENTS {
         let agent = address("copies", &format!("echo-{number}"))?;
         let partition = own
             .place(&agent, &Placement::default())
@@ -118,51 +110,8 @@ async fn on_three(first: &Rig, rigs: &[&Rig], time: Duration) -> Result<Vec<Figu
         ids.push(partition);
     }
     until_healthy(own).await?;
-    let (mut requests, mut bare, mut times) = (Vec::new(), Vec::new(), Times::default());
-    for _ in 0..TURNS {
-        let (rate, answered) = load
-            .run(in_flight, Delivery::AtLeastOnce, time / TURNS)
-            .await?;
-        requests.push(rate);
-        times.append(answered);
-        bare.push(entry_rate(rigs, &ids, time / TURNS).await?);
-    }
-    let (_, mut single) = load.run(1, Delivery::AtLeastOnce, time / TURNS).await?;
-    let bare = middle(bare);
-    let mut figures = vec![
-        Figure::new(
-            "durable requests, three copies, 512 in flight",
-            "requests/s",
-            middle(requests),
-        )
-        .beside("entries that three copies commit", bare)
-        .held_to(Target::AtLeast(SHARE_MIN * bare)),
-        Figure::of_times("  durable request and reply, 512 in flight", &mut times),
-        Figure::of_times("  durable request and reply, 1 in flight", &mut single),
-    ];
-    if let Some(partition) = ids.first() {
-        figures.push(handovers(rigs, *partition, &load).await?);
-    }
-    Ok(figures)
-}
-
-/// Entries per second, with as many in flight as there were requests.
-async fn entry_rate(rigs: &[&Rig], ids: &[PartitionId], time: Duration) -> Result<f64, BenchError> {
-    let (begun, mut proposers) = (Instant::now(), JoinSet::new());
-    for partition in ids.iter().copied().cycle().take(IN_FLIGHT.0) {
-        let service = Arc::clone(&partitions(leader(rigs, partition).await?)?.service);
-        proposers.spawn(async move {
-            let mut count = 0;
-            while begun.elapsed() < time && service.commit_nothing(partition).await {
-                count += 1;
-            }
-            count
-        });
-    }
-    Ok(per_second(
-        proposers.join_all().await.into_iter().sum(),
-        begun.elapsed(),
-    ))
+    let partition = ids.first().ok_or_else(|| failed("no agent"))?;
+    Ok(vec![handovers(rigs, *partition, &load).await?])
 }
 
 /// The slowest request to the first agent during each drain of its node.

@@ -179,6 +179,7 @@ async fn durable(store: &Arc<Store>, in_flight: u64, agents: u128) -> (u64, Vec<
                     mark: Mark::Done(id),
                     writes: BTreeMap::new(),
                     outgoing: Vec::new(),
+                    refused: Vec::new(),
                 };
                 store.settle(settlement).await.unwrap();
                 times.push(begun.elapsed());

@@ -1,32 +1,32 @@
 //! The rows that a group writes, as an entry of the log.
 //!
-//! A group writes only to `LoggedTable`s, which record each row, so an entry contains all changes of its group. Times
-//! and numbers were decided before, so applying the entries in order gives the same tables again. The format is described
+//! Times and numbers were decided before, so applying the entries in order gives the same tables again. The format is described
 //! in `docs/internals/formats/store.md`.
 
 use std::cell::RefCell;
 
 use redb::StorageError;
 
-use super::transaction::Group;
+/// Version of entries that say of each row whether it existed before, so that they are applied without reading the database.
+const ENTRY_VERSION: u8 = 2;
 
-/// Version of the format of entries.
-const ENTRY_VERSION: u8 = 1;
+/// Version of entries that do not: the rows of a whole ledger, and the entries of Caxton 0.1.
+const ROWS_VERSION: u8 = 1;
+
+/// Is added to the number of the table if the row existed.
+const EXISTED: u8 = 0x80;
 
 /// A table in an entry. Numbers are never reused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct TableNumber(u8);
 
 impl TableNumber {
-    pub(super) const MESSAGES: Self = Self(1);
-    pub(super) const PENDING: Self = Self(2);
-    pub(super) const KV: Self = Self(3);
-    pub(super) const USAGE: Self = Self(4);
     pub(super) const AGENTS: Self = Self(5);
-    pub(super) const DEAD: Self = Self(6);
-    pub(super) const REQUESTS: Self = Self(7);
-    pub(super) const REQUEST_TIMES: Self = Self(8);
-    pub(super) const META: Self = Self(9);
+
+    /// Its position among all tables.
+    pub(super) fn position(self) -> Option<usize> {
+        usize::from(self.0).checked_sub(1)
+    }
 
     /// The number of the table at this position among all.
     pub(super) fn at(position: usize) -> Self {
@@ -53,8 +53,13 @@ pub(super) enum ApplyError {
 pub(super) struct Changes(RefCell<Vec<u8>>);
 
 impl Changes {
-    /// No rows, with memory for an entry of `bytes`.
-    pub(super) fn with_capacity(bytes: usize) -> Self {
+    /// For the rows of a ledger.
+    pub(super) fn of_rows() -> Self {
+        Self(RefCell::new(vec![ROWS_VERSION]))
+    }
+
+    /// For the changes of a group, with memory for `bytes`.
+    pub(super) fn of_group(bytes: usize) -> Self {
         let mut entry = Vec::with_capacity(bytes.saturating_add(1));
         entry.push(ENTRY_VERSION);
         Self(RefCell::new(entry))
@@ -75,6 +80,18 @@ impl Changes {
         self.len() <= 1
     }
 
+    /// Adds a change of a group.
+    pub(super) fn record_change(
+        &self,
+        table: TableNumber,
+        key: &[u8],
+        row: Option<&[u8]>,
+        existed: bool,
+    ) {
+        let mark = if existed { EXISTED } else { 0 };
+        self.record(TableNumber(table.0 | mark), key, row);
+    }
+
     /// Adds a row, or its deletion.
     pub(super) fn record(&self, table: TableNumber, key: &[u8], row: Option<&[u8]>) {
         let mut entry = self.0.borrow_mut();
@@ -86,37 +103,33 @@ impl Changes {
     }
 }
 
-impl Group<'_> {
-    /// Writes the rows of an earlier group. After an error this group must be dropped.
-    pub(super) fn apply(&mut self, entry: &[u8]) -> Result<(), ApplyError> {
-        let mut rest = match entry.split_first() {
-            Some((&ENTRY_VERSION, rows)) => rows,
-            Some((&newer, _)) => return Err(ApplyError::Version(newer)),
-            None => return Err(ApplyError::Damaged),
-        };
-        while !rest.is_empty() {
-            let (table, key, row) = take_change(&mut rest).ok_or(ApplyError::Damaged)?;
-            match table {
-                TableNumber::MESSAGES => self.messages.restore(key, row)?,
-                TableNumber::PENDING => self.pending.restore(key, row)?,
-                TableNumber::KV => self.kv.restore(key, row)?,
-                TableNumber::USAGE => self.usage.restore(key, row)?,
-                TableNumber::AGENTS => self.agents.restore(key, row)?,
-                TableNumber::DEAD => self.dead.restore(key, row)?,
-                TableNumber::REQUESTS => self.requests.restore(key, row)?,
-                TableNumber::REQUEST_TIMES => self.request_times.restore(key, row)?,
-                TableNumber::META => self.meta.restore(key, row)?,
-                TableNumber(_) => return Err(ApplyError::Damaged),
-            }
-        }
-        Ok(())
-    }
+/// A change in an entry.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Change<'entry> {
+    pub(super) table: TableNumber,
+    pub(super) key: &'entry [u8],
+    /// `None` if it was deleted.
+    pub(super) row: Option<&'entry [u8]>,
+    /// Whether the table had the key before; `None` if the entry does not say.
+    pub(super) existed: Option<bool>,
 }
 
-/// The next change in an entry: table, key, and row unless it was deleted.
-type Change<'entry> = (TableNumber, &'entry [u8], Option<&'entry [u8]>);
+/// The changes of an entry, in their order.
+pub(super) fn parse(entry: &[u8]) -> Result<Vec<Change<'_>>, ApplyError> {
+    let (has_marks, mut rest) = match entry.split_first() {
+        Some((&ENTRY_VERSION, rows)) => (true, rows),
+        Some((&ROWS_VERSION, rows)) => (false, rows),
+        Some((&newer, _)) => return Err(ApplyError::Version(newer)),
+        None => return Err(ApplyError::Damaged),
+    };
+    let mut changes = Vec::new();
+    while !rest.is_empty() {
+        changes.push(take_change(&mut rest, has_marks).ok_or(ApplyError::Damaged)?);
+    }
+    Ok(changes)
+}
 
-fn take_change<'entry>(rest: &mut &'entry [u8]) -> Option<Change<'entry>> {
+fn take_change<'entry>(rest: &mut &'entry [u8], has_marks: bool) -> Option<Change<'entry>> {
     let (table, after) = rest.split_first()?;
     *rest = after;
     let length = take_number(rest)?;
@@ -125,7 +138,12 @@ fn take_change<'entry>(rest: &mut &'entry [u8]) -> Option<Change<'entry>> {
         Some(length) => Some(take_bytes(rest, length)?),
         None => None,
     };
-    Some((TableNumber(*table), key, row))
+    Some(Change {
+        table: TableNumber(if has_marks { table & !EXISTED } else { *table }),
+        key,
+        row,
+        existed: has_marks.then_some(table & EXISTED != 0),
+    })
 }
 
 fn take_bytes<'entry>(rest: &mut &'entry [u8], length: usize) -> Option<&'entry [u8]> {
@@ -164,37 +182,41 @@ fn take_number(rest: &mut &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
 
+    const KV: TableNumber = TableNumber(3);
+
     #[test]
     fn changes_are_read_as_written() {
-        let changes = Changes::with_capacity(0);
-        let long = vec![7; 70_000];
-        changes.record(TableNumber::KV, b"key", Some(&long));
-        changes.record(TableNumber::META, b"", Some(b""));
-        changes.record(TableNumber::DEAD, &long, None);
-        let entry = changes.into_entry();
-        let (version, mut rest) = entry.split_first().unwrap();
-        assert_eq!(*version, ENTRY_VERSION);
-        let expected: [Change<'_>; 3] = [
-            (TableNumber::KV, b"key", Some(&long)),
-            (TableNumber::META, b"", Some(b"")),
-            (TableNumber::DEAD, &long, None),
+        let (changes, long) = (Changes::of_group(0), vec![7; 70_000]);
+        let written: [(&[u8], Option<&[u8]>, bool); 3] = [
+            (b"key", Some(&long), false),
+            (b"", Some(b""), true),
+            (&long, None, true),
         ];
-        for change in expected {
-            assert_eq!(take_change(&mut rest), Some(change));
+        for (key, row, existed) in written {
+            changes.record_change(KV, key, row, existed);
         }
-        assert_eq!(rest, b"");
+        let expected = written.map(|(key, row, existed)| Change {
+            table: KV,
+            key,
+            row,
+            existed: Some(existed),
+        });
+        assert_eq!(parse(&changes.into_entry()).unwrap(), expected);
     }
 
     /// Later versions read these entries: a change of the bytes needs a new version.
     #[test]
     fn encoding_of_entries_is_stable() {
-        let changes = Changes::with_capacity(0);
-        changes.record(TableNumber::KV, b"ab", Some(b"c"));
-        changes.record(TableNumber::MESSAGES, b"d", None);
+        let changes = Changes::of_group(0);
+        changes.record_change(KV, b"ab", Some(b"c"), false);
+        changes.record_change(TableNumber(1), b"d", None, true);
         assert_eq!(
             changes.into_entry(),
-            [1, 3, 2, b'a', b'b', 2, b'c', 1, 1, b'd', 0]
+            [2, 3, 2, b'a', b'b', 2, b'c', 0x81, 1, b'd', 0]
         );
+        let rows = Changes::of_rows();
+        rows.record(KV, b"ab", Some(b"c"));
+        assert_eq!(rows.into_entry(), [1, 3, 2, b'a', b'b', 2, b'c']);
         let mut entry = Vec::new();
         put_number(&mut entry, 300);
         assert_eq!(entry, [0xac, 2]);
@@ -202,11 +224,11 @@ mod tests {
 
     #[test]
     fn cut_changes_are_rejected() {
-        let changes = Changes::with_capacity(0);
-        changes.record(TableNumber::KV, b"key", Some(&[7; 200]));
+        let changes = Changes::of_group(0);
+        changes.record_change(KV, b"key", Some(&[7; 200]), false);
         let entry = changes.into_entry();
         for end in 2..entry.len() {
-            assert_eq!(take_change(&mut &entry[1..end]), None, "cut at {end}");
+            assert!(parse(&entry[..end]).is_err(), "cut at {end}");
         }
     }
 }

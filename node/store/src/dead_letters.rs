@@ -161,7 +161,7 @@ impl StoredLedger {
     /// How many dead letters were deleted because there were too many, since the store was created.
     #[must_use]
     pub fn dead_letters_dropped(&self) -> u64 {
-        match &self.0 {
+        match &self.source {
             Source::Node(shared, _) => shared.dropped.load(Ordering::Acquire),
             Source::Partition(_) | Source::View(_) => {
                 self.read(|reader| reader.dropped_count()).unwrap_or(0)

@@ -103,7 +103,7 @@ impl Group<'_> {
         }
         let added = self.settled_now.len();
         self.migrate()?;
-        let (keys, others) = mem::take(&mut self.settled_now)
+        let (keys, others) = mem::take(self.settled_now)
             .into_iter()
             .partition(is_client_key);
         self.advance(KEYS, keys, u64::MAX, added)?;

@@ -4,6 +4,7 @@
 //! data but leaves it readable; after a power failure any part of the unflushed data may be on the disk. It contains the
 //! database and the log, whose calls are counted together. Each run fails at a different call.
 
+mod early;
 mod failing_disk;
 mod full_disk;
 mod parts;
@@ -404,6 +405,7 @@ async fn work(store: &Store) -> Result<Acknowledged, String> {
                 mark: Mark::Done(envelope.id),
                 writes: BTreeMap::from([("last".into(), Some(number.to_be_bytes().to_vec()))]),
                 outgoing: Vec::new(),
+                refused: Vec::new(),
             };
             persist(|| store.settle(settlement.clone())).await?;
             acknowledged.settled.push(number);

@@ -23,7 +23,9 @@ use super::{
     read::{KvUsage, MessageState, ReadError, Reader},
     recent::Tables,
     store::SMALL_BYTES,
+    tables::NODE_PREFIX,
     transaction::{Applied, Group},
+    uncommitted::Uncommitted,
     writer::{Access, Shared},
 };
 
@@ -45,7 +47,11 @@ pub(super) enum Source {
 /// Reads see all acknowledged writes. Writes are sent to the writer when they are called, before their future is polled, and
 /// in the order of the calls.
 #[derive(Clone)]
-pub struct StoredLedger(pub(super) Source);
+pub struct StoredLedger {
+    pub(super) source: Source,
+    /// See [`Self::for_agents`].
+    is_for_agents: bool,
+}
 
 impl fmt::Debug for StoredLedger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -72,10 +78,19 @@ impl Source {
     }
 
     /// The error for an operation whose writer has ended.
-    const fn ended(&self) -> LedgerError {
+    pub(super) const fn ended(&self) -> LedgerError {
         match self {
             Self::Partition(_) => LedgerError::Deposed,
             Self::Node(..) | Self::View(_) => LedgerError::Closed,
+        }
+    }
+
+    /// Whether the data of agents is likely to be committed.
+    pub(super) fn is_writable(&self) -> bool {
+        match self {
+            Self::Node(shared, _) => shared.is_writable(),
+            Self::Partition(leading) => !leading.is_disk_short(),
+            Self::View(_) => false,
         }
     }
 
@@ -98,13 +113,39 @@ impl Source {
 
 impl StoredLedger {
     pub(super) const fn of_node(shared: Arc<Shared>, commands: SyncSender<Command>) -> Self {
-        Self(Source::Node(shared, commands))
+        Self::new(Source::Node(shared, commands))
+    }
+
+    pub(super) const fn new(source: Source) -> Self {
+        Self {
+            source,
+            is_for_agents: false,
+        }
+    }
+
+    /// The handle for the actors of its agents, which can write early. It reads the messages of an agent also before they are
+    /// committed, and so the keys that the agent has written early. Outboxes and replies are read as they are committed.
+    #[must_use]
+    pub fn for_agents(&self) -> Self {
+        Self {
+            source: self.source.clone(),
+            is_for_agents: true,
+        }
+    }
+
+    /// What is not committed yet, if this handle uses it.
+    pub(super) fn uncommitted(&self) -> Option<&Uncommitted> {
+        match &self.source {
+            Source::Node(shared, _) if self.is_for_agents => Some(&shared.uncommitted),
+            Source::Partition(leading) if self.is_for_agents => Some(leading.uncommitted()),
+            Source::Node(..) | Source::Partition(_) | Source::View(_) => None,
+        }
     }
 
     /// The partition that this node leads through this handle, if any.
     #[must_use]
     pub fn partition(&self) -> Option<PartitionId> {
-        match &self.0 {
+        match &self.source {
             Source::Partition(leading) => Some(leading.partition()),
             Source::Node(..) | Source::View(_) => None,
         }
@@ -115,8 +156,8 @@ impl StoredLedger {
     /// # Errors
     /// The store cannot be read.
     pub fn view(&self) -> Result<Self, LedgerError> {
-        let tables = self.read(|reader| reader.0.select(Tables::clone))?;
-        Ok(Self(Source::View(Arc::new(tables))))
+        let tables = self.read(|reader| reader.select(Tables::clone))?;
+        Ok(Self::new(Source::View(Arc::new(tables))))
     }
 
     /// The programs of all versions of its agents, also of those that are moving.
@@ -180,6 +221,23 @@ impl StoredLedger {
         })
     }
 
+    /// Deletes such a value.
+    pub fn meta_remove(&self, name: &str) -> BoxFuture<'static, Result<(), LedgerError>> {
+        let name = format!("{NODE_PREFIX}{name}");
+        self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
+            group.changed |= group.meta.remove(&name)?.is_some();
+            Ok(())
+        })
+    }
+
+    /// The names of the values that start with `prefix`.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn meta_names(&self, prefix: &str) -> Result<Vec<String>, LedgerError> {
+        self.read(|reader| reader.fact_names(prefix))
+    }
+
     /// Returns when all earlier writes are durable. On the leader of a partition that confirms that it still leads.
     pub fn flush(&self) -> BoxFuture<'static, Result<(), LedgerError>> {
         self.submit(SMALL_BYTES, WAITING_MAX, |_group| Ok(()))
@@ -190,13 +248,14 @@ impl StoredLedger {
         &self,
         read: impl Fn(&Reader<'_>) -> Result<T, ReadError>,
     ) -> Result<T, LedgerError> {
-        let mut done = read(&Reader(&self.0));
+        let mut done = read(&Reader(self));
         for _ in 0..REOPENINGS_MAX {
-            let (Err(ReadError::Reopening(_)), Source::Node(shared, _)) = (&done, &self.0) else {
+            let (Err(ReadError::Reopening(_)), Source::Node(shared, _)) = (&done, &self.source)
+            else {
                 break;
             };
             let waited = self.reopen(shared).recv_timeout(REOPENING_MAX);
-            done = read(&Reader(&self.0));
+            done = read(&Reader(self));
             if waited == Err(RecvTimeoutError::Timeout)
                 || shared.stays_closed.load(Ordering::Acquire)
             {
@@ -205,7 +264,7 @@ impl StoredLedger {
         }
         let done = done.map_err(LedgerError::from);
         // After a failed read redb returns only errors. The caller does not wait.
-        match (&done, &self.0) {
+        match (&done, &self.source) {
             (Err(LedgerError::Unreadable(_)), Source::Node(shared, _)) => drop(self.reopen(shared)),
             (Err(LedgerError::Unreadable(reason)), Source::Partition(leading)) => {
                 leading.fail(reason);
@@ -239,7 +298,10 @@ impl StoredLedger {
     {
         let (reply, answer) = oneshot::channel();
         let job = Box::new(Task::new(bytes, work, reply));
-        let (sent, ended) = (self.0.send(bytes, waiting_max, job), self.0.ended());
+        let (sent, ended) = (
+            self.source.send(bytes, waiting_max, job),
+            self.source.ended(),
+        );
         Box::pin(async move {
             sent?;
             // The writer drops the reply if it has ended before the operation.

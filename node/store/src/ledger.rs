@@ -6,8 +6,8 @@ use caxton_actors::{
     envelope::Envelope,
     own_keys::Writes,
     ports::{
-        Acceptance, AgentRecord, DeadLetter, KeyedRequest, Ledger, LedgerError, Mark, Pending,
-        Settlement, has_idempotency_key,
+        Acceptance, AgentRecord, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark,
+        Pending, Settlement, has_idempotency_key,
     },
 };
 use caxton_capabilities::{AgentId, MessageId, Name};
@@ -20,10 +20,12 @@ use super::{
     letters::letter_row,
     moving::Remains,
     queue::{WAITING_MAX, WAITING_NEW_MAX},
+    recent::Order,
     requests::{RequestRow, StoredReply},
     store::{KEY_BYTES_MAX, SMALL_BYTES},
-    tables::{agent_key, encode, encode_sized, message_key},
+    tables::{agent_key, encode_sized, message_key},
     transaction::{MarkRow, SettlementRow, StoredMessage},
+    uncommitted::Uncommitted,
 };
 
 /// The usual size of an encoded message without its content.
@@ -31,7 +33,7 @@ const ENVELOPE_BYTES: usize = 256;
 
 impl Ledger for StoredLedger {
     fn is_leased(&self) -> bool {
-        match &self.0 {
+        match &self.source {
             Source::Partition(leading) => leading.is_leased(),
             Source::Node(..) | Source::View(_) => true,
         }
@@ -45,10 +47,34 @@ impl Ledger for StoredLedger {
         match new_message(agent, &envelope) {
             Ok(new) => {
                 let bytes = SMALL_BYTES + new.envelope.len();
-                self.submit(bytes, WAITING_NEW_MAX, move |group| group.accept(&new))
+                let mut queued = self.uncommitted().map(Uncommitted::queue_message);
+                self.submit(bytes, WAITING_NEW_MAX, move |group| {
+                    queued.take();
+                    group.accept(&new)
+                })
             }
             Err(error) => refused(error),
         }
+    }
+
+    fn accept_early(&self, agent: AgentId, envelope: &Arc<Envelope>) -> Option<Early<Acceptance>> {
+        self.accept_now(agent, envelope)
+    }
+
+    fn settle_early(
+        &self,
+        settlement: &Settlement,
+        follows: u64,
+    ) -> Option<Early<Vec<Acceptance>>> {
+        self.settle_now(settlement, follows)
+    }
+
+    fn stored(&self, message: MessageId) -> BoxFuture<'static, Result<(), LedgerError>> {
+        self.confirm(message)
+    }
+
+    fn forget_requests(&self, requests: &[MessageId]) {
+        self.forget_now(requests);
     }
 
     fn accept_from(
@@ -91,8 +117,13 @@ impl Ledger for StoredLedger {
         self.read(|reader| reader.pending(agent, after, limit))
     }
 
+    fn next_pending(&self, agent: AgentId, after: u64) -> Result<Option<u64>, LedgerError> {
+        self.read(|reader| reader.end_of_pending(agent, after, Order::Ascending))
+    }
+
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
-        self.read(|reader| reader.last_pending(agent))
+        let last = self.read(|reader| reader.end_of_pending(agent, 0, Order::Descending));
+        Ok(last?.unwrap_or(0))
     }
 
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {
@@ -148,13 +179,7 @@ impl Ledger for StoredLedger {
         agent: AgentId,
         at_ms: u64,
     ) -> BoxFuture<'static, Result<u64, LedgerError>> {
-        if self.partition().is_some() {
-            return self.remove_in_parts(agent, Remains::DeadLettered { at_ms });
-        }
-        let agent = agent_key(agent);
-        self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
-            group.remove_agent(&agent, at_ms)
-        })
+        self.remove_in_parts(agent, Remains::DeadLettered { at_ms })
     }
 
     fn agents(&self) -> Result<Vec<AgentRecord>, LedgerError> {
@@ -194,13 +219,16 @@ pub(super) fn new_message(
     })
 }
 
-fn settlement_row(settlement: Settlement) -> Result<(usize, SettlementRow), LedgerError> {
+pub(super) fn settlement_row(
+    settlement: Settlement,
+) -> Result<(usize, SettlementRow), LedgerError> {
     let Settlement {
         agent,
         mark,
         writes,
         outgoing,
         replies,
+        refused,
     } = settlement;
     check_keys(&writes)?;
     let mark = match mark {
@@ -222,16 +250,19 @@ fn settlement_row(settlement: Settlement) -> Result<(usize, SettlementRow), Ledg
             Ok(StoredReply {
                 request: message_key(*request),
                 conversation: reply.conversation,
-                envelope: encode(&**reply)?,
+                envelope: encode_sized(&**reply, ENVELOPE_BYTES + reply.content.len())?,
             })
         })
         .collect();
+    let refused =
+        (refused.iter()).map(|letter| letter_row(message_key(letter.envelope.id), letter));
     let row = SettlementRow {
         agent: agent_key(agent),
         mark,
         writes,
         outgoing: outgoing?,
         replies: replies?,
+        refused: refused.collect::<Result<_, _>>()?,
     };
     Ok((settlement_bytes(&row), row))
 }
@@ -246,7 +277,7 @@ fn check_keys(writes: &Writes) -> Result<(), LedgerError> {
     Ok(())
 }
 
-fn written_bytes(writes: &Writes) -> usize {
+pub(super) fn written_bytes(writes: &Writes) -> usize {
     let sizes = writes
         .iter()
         .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
@@ -265,5 +296,6 @@ fn settlement_bytes(row: &SettlementRow) -> usize {
         .map(|new| SMALL_BYTES + new.envelope.len())
         .sum();
     let replies: usize = row.replies.iter().map(|reply| reply.envelope.len()).sum();
-    SMALL_BYTES + letter + writes + outgoing + replies
+    let refused: usize = row.refused.iter().map(|one| one.letter.len()).sum();
+    SMALL_BYTES + letter + writes + outgoing + replies + refused
 }

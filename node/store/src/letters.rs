@@ -13,8 +13,8 @@ use uuid::Builder;
 use super::{
     dead_letters::Replayed,
     tables::{
-        IdKey, MessageRow, PairKey, after_agent, dead_key, decode, encode, is_outbox_key,
-        pending_key, split_dead_key,
+        IdKey, MessageRow, PairKey, dead_key, decode, encode, is_outbox_key, pending_key,
+        split_dead_key,
     },
     transaction::{Applied, Group, LetterRow},
 };
@@ -178,40 +178,6 @@ impl Group<'_> {
         }
         let id = Builder::from_unix_timestamp_millis(self.now_ms, &random);
         MessageId::from_uuid(id.into_uuid())
-    }
-
-    /// Removes an agent with its record and keys. Its waiting messages become dead letters; on a full disk, as many as
-    /// the reserve has space for. Returns the sequence number of this change.
-    pub(super) fn remove_agent(&mut self, agent: &IdKey, at_ms: u64) -> Applied<u64> {
-        let waiting = self.waiting(agent)?;
-        for (key, attempts) in waiting {
-            self.dead_letter_removed(&key, at_ms, attempts)?;
-        }
-        let end = after_agent(agent);
-        match &end {
-            Some(end) => self.kv.remove_in(agent.to_vec()..end.to_vec())?,
-            None => self.kv.remove_in(agent.to_vec()..)?,
-        }
-        self.usage.remove(agent)?;
-        self.agents.remove(agent)?;
-        self.removed_now.push(*agent);
-        Ok(self.take_sequence())
-    }
-
-    /// Keys and attempts of the messages that wait for `agent`. All rows are decoded here, before the first write.
-    fn waiting(&self, agent: &IdKey) -> Applied<Vec<(PairKey, u32)>> {
-        let mut waiting = Vec::new();
-        let (first, last) = (pending_key(agent, 0), pending_key(agent, u64::MAX));
-        for row in self.pending.range(first..=last)? {
-            let (key, body) = row?;
-            let envelope: Envelope = decode("pending", body.value())?;
-            let attempts = match self.message(envelope.id.uuid().as_bytes())? {
-                Some(MessageRow::Pending { attempts, .. }) => attempts,
-                Some(_) | None => 0,
-            };
-            waiting.push((key, attempts));
-        }
-        Ok(waiting)
     }
 
     pub(super) fn dead_letter_removed(

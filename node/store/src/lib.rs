@@ -3,7 +3,8 @@
 //!
 //! - `store`: the interface for the node; `handle`: that of one ledger; `keys`, `dead_letters`: its parts for operators; `ledger`: the interface for its
 //!   actors; `options`: limits.
-//! - `writer`: the only thread that writes, in groups, with one flush per group; `queue`: operations that wait for it;
+//! - `uncommitted`: turns the operations of any ledger into entries; `early`: those that do not wait for their commit.
+//! - `writer`: the thread that commits the entries of the node's ledger, with one flush each; `queue`: operations that wait for it;
 //!   `reserve`: the last free space of the disk.
 //! - [`log`]: what makes a group durable; `changes`: the rows of a group as an entry of the log; `replay`: applies entries
 //!   that the database does not contain yet.
@@ -21,8 +22,8 @@
 //! - [`copies`]: the ledgers of partitions; `parts`: reads a ledger for another one; `moving`: agents that enter or leave one.
 //! - [`history`]: hops of messages and log lines of agents, in memory and on the disk.
 //!
-//! The one idea to know first: an operation is a closure that the writer applies to open tables. All operations that
-//! wait when the writer is free are applied in one transaction. Its rows are written to the log with one flush, and then the
+//! The one idea to know first: an operation is a closure that is applied to open tables. All operations since the
+//! last commit form a group. Its rows are written to the log as one entry with one flush, and then the
 //! operations are acknowledged together. The database follows in the background.
 //!
 //! Decision: redb, in one file, behind a log. redb has one dependency and needs no compaction, but writes several pages for
@@ -39,6 +40,7 @@ mod check;
 mod checksums;
 pub mod copies;
 mod dead_letters;
+mod early;
 mod expiry;
 mod export;
 mod file;
@@ -74,6 +76,7 @@ mod saved_checksums;
 mod store;
 mod tables;
 mod transaction;
+mod uncommitted;
 mod writer;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Changes of the tables for messages: accepting one, and settling it with everything that its agent did.
 
-use caxton_actors::ports::Acceptance;
+use caxton_actors::ports::{Acceptance, LedgerError};
 
 use super::{
     tables::{IdKey, MessageRow, decode, encode, pending_key},
@@ -8,6 +8,8 @@ use super::{
 };
 
 const MESSAGES_NAME: &str = "messages";
+
+const LOST: &str = "the message was not stored, because an earlier write has failed";
 
 impl Group<'_> {
     /// Stores a message, once for each id.
@@ -56,6 +58,11 @@ impl Group<'_> {
     pub(super) fn settle(&mut self, settlement: &SettlementRow) -> Applied<Vec<Acceptance>> {
         self.refuse_on_full_disk()?;
         self.refuse_removed(&settlement.agent)?;
+        match &settlement.mark {
+            MarkRow::None => {}
+            MarkRow::Done(id) | MarkRow::Retry { id, .. } => self.refuse_lost(id)?,
+            MarkRow::Dead(letter) => self.refuse_lost(&letter.id)?,
+        }
         // A remote agent chooses keys too.
         for new in &settlement.outgoing {
             self.refuse_new_key(new)?;
@@ -73,6 +80,11 @@ impl Group<'_> {
         for reply in &settlement.replies {
             self.put_reply(reply)?;
         }
+        for letter in &settlement.refused {
+            if self.messages.get(&letter.id)?.is_none() {
+                self.put_letter(letter)?;
+            }
+        }
         settlement
             .outgoing
             .iter()
@@ -87,6 +99,15 @@ impl Group<'_> {
                 None => self.take_in(new),
             })
             .collect()
+    }
+
+    /// Returns an error if the message was in a lost entry, and was not accepted again. Its sender was told that it has no
+    /// effect, but it may have reached its agent.
+    pub(super) fn refuse_lost(&self, id: &IdKey) -> Applied<()> {
+        if self.lost_messages.contains(id) && self.messages.get(id)?.is_none() {
+            return Err(LedgerError::Unwritable(LOST.into()).into());
+        }
+        Ok(())
     }
 
     /// Writes the mark. Returns `false`, and writes nothing, if the message is already settled.

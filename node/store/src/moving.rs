@@ -60,6 +60,8 @@ pub enum AgentPart {
     Arrivals(Vec<String>),
     /// The row of its record.
     Record(Vec<u8>),
+    /// The next sequence of the ledger that it leaves, so that those of its messages never fall. It comes before the record.
+    Sequence(u64),
 }
 
 impl AgentPart {
@@ -78,7 +80,7 @@ impl AgentPart {
             items.iter().map(|item| ROW_BYTES + bytes(item)).sum()
         }
         match self {
-            Self::Begin => ROW_BYTES,
+            Self::Begin | Self::Sequence(_) => ROW_BYTES,
             Self::Keys(keys) => sum(keys, |(_, value)| value.len()),
             Self::Messages(messages) => sum(messages, |(message, _)| message.content.len()),
             Self::Requests(requests) => sum(requests, |(_, row)| row.len()),
@@ -179,9 +181,8 @@ impl StoredLedger {
                 Bound::Included(STAGED.to_owned()),
                 Bound::Excluded(format!("{STAGED}~")),
             );
-            let rows = reader
-                .0
-                .select(|tables| tables.meta.excerpt(names, Order::Ascending, usize::MAX))?;
+            let rows =
+                reader.select(|tables| tables.meta.excerpt(names, Order::Ascending, usize::MAX))?;
             let mut staged = Vec::new();
             for row in rows.rows()? {
                 let (name, row) = row?;
@@ -198,17 +199,19 @@ impl StoredLedger {
         })
     }
 
-    /// Finishes the removals that were interrupted by the loss of a partition's leader.
+    /// Finishes the removals that a crash or the loss of a partition's leader has interrupted: the messages of agents without a
+    /// record become dead letters, and their keys are deleted. Returns the number of these agents.
     ///
     /// # Errors
     /// The ledger has failed.
-    pub async fn finish_removals(&self, at_ms: u64) -> Result<(), LedgerError> {
+    pub async fn finish_removals(&self, at_ms: u64) -> Result<usize, LedgerError> {
         let orphans = self.submit(SMALL_BYTES, WAITING_MAX, |group| group.orphans());
-        for orphan in orphans.await? {
-            self.remove_in_parts(agent_of(&orphan), Remains::DeadLettered { at_ms })
+        let orphans = orphans.await?;
+        for orphan in &orphans {
+            self.remove_in_parts(agent_of(orphan), Remains::DeadLettered { at_ms })
                 .await?;
         }
-        Ok(())
+        Ok(orphans.len())
     }
 
     /// Removes the record of an agent, and then its keys and messages. Returns the sequence of the first change.
@@ -221,13 +224,13 @@ impl StoredLedger {
         let removed = self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
             group.agents.remove(&agent)?;
             group.removed_now.push(agent);
-            let sequence = group.take_sequence();
-            Ok((sequence, group.delete_part(&agent, remains)?))
+            let is_done = group.delete_part(&agent, remains)?;
+            Ok((group.take_sequence(), is_done))
         });
         Box::pin(async move {
             let (sequence, mut is_done) = removed.await?;
             while !is_done {
-                // The agent is removed. After a failure the next leader deletes the rest.
+                // The agent is removed. After a failure the next leader or the next start deletes the rest.
                 is_done = ledger.delete_part(agent, remains).await.unwrap_or(true);
             }
             Ok(sequence)
@@ -379,6 +382,13 @@ impl Group<'_> {
                 let sequence = encode(&0_u64)?;
                 let mut names = names.iter().filter(|name| name.starts_with(ARRIVED));
                 names.try_for_each(|name| self.put_meta(name, &sequence))
+            }
+            AgentPart::Sequence(next) => {
+                // SECURITY: a wrong number must not make the counter overflow.
+                self.counters.next_sequence =
+                    self.counters.next_sequence.max(*next.min(&(1 << 53)));
+                self.changed = true;
+                Ok(())
             }
             AgentPart::Record(row) => {
                 if agent_key(decode_agent(row)?.id) != *agent {

@@ -59,16 +59,23 @@ impl Options {
         }
     }
 
-    /// The same for one partition. A node has up to 64 and more of them, so each remembers an eighth. One agent
-    /// can receive all keyed requests, so their bound stays.
+    /// The same for a partition. Many outboxes send to it, so it recognizes fewer messages of each.
     pub(super) fn partition_bounds(&self) -> Bounds {
-        const SHARE: u64 = 8;
-        let whole = self.bounds();
         Bounds {
-            tombstones_max: whole.tombstones_max / SHARE,
-            request_bytes_max: whole.request_bytes_max / SHARE,
-            arrivals_max: whole.arrivals_max / SHARE,
-            ..whole
+            arrivals_max: ARRIVALS_MAX / 8,
+            ..self.bounds()
+        }
+    }
+
+    /// The limits of a partition on a node with this many replicas. Up to eight remember as much as the node's own ledger; more share
+    /// that space, down to an eighth each. One agent can receive all keyed requests, so the bound of keys stays.
+    #[must_use]
+    pub fn for_one_of(&self, replicas: usize) -> Self {
+        let share = (replicas as u64).div_ceil(8).clamp(1, 8);
+        Self {
+            tombstones_max: self.tombstones_max / share,
+            request_bytes_max: self.request_bytes_max / share,
+            ..*self
         }
     }
 }

@@ -20,6 +20,7 @@ use super::{
     recent::{Order, Table, TableKey, Tables},
     requests::RequestRow,
     tables::{IdKey, MessageRow, decode, is_outbox_key, split_pending_key},
+    transaction::Counters,
 };
 
 /// A part ends with the row that makes it this large.
@@ -57,13 +58,13 @@ impl RowParts {
     /// # Errors
     /// The store cannot be read.
     pub fn next_part(&mut self) -> Result<Option<Vec<u8>>, LedgerError> {
-        let changes = Changes::with_capacity(0);
+        let changes = Changes::of_rows();
         while changes.len() < PART_BYTES {
             let read = |tables: &Tables| {
                 let after = self.after.as_deref();
                 tables.record_rows(self.table, after, &changes, PART_BYTES)
             };
-            match self.view.0.select(read)?.map_err(ReadError::from)? {
+            match self.view.source.select(read)?.map_err(ReadError::from)? {
                 None => break,
                 Some(Some(last)) => self.after = Some(last),
                 Some(None) => (self.table, self.after) = (self.table + 1, None),
@@ -253,6 +254,15 @@ impl StoredLedger {
         Ok(AgentPart::Arrivals(names))
     }
 
+    /// The part by which another ledger continues the sequences of this one.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn next_sequence(&self) -> Result<AgentPart, LedgerError> {
+        let counters = self.read(|reader| Ok(reader.select(Counters::of)??))?;
+        Ok(AgentPart::Sequence(counters.next_sequence))
+    }
+
     /// Whether an agent of this ledger has received the message, as far as it is remembered.
     ///
     /// # Errors
@@ -273,7 +283,7 @@ impl StoredLedger {
         let unreadable = |error: ReadError| LedgerError::from(error);
         let all = (Bound::Unbounded, Bound::Unbounded);
         let select = |tables: &Tables| table(tables).excerpt(all, Order::Ascending, usize::MAX);
-        let rows = self.0.select(select).map_err(unreadable)?;
+        let rows = self.source.select(select).map_err(unreadable)?;
         for row in rows.rows().map_err(|error| unreadable(error.into()))? {
             let (key, row) = row.map_err(|error| unreadable(error.into()))?;
             take(key, row.value())?;

@@ -1,4 +1,4 @@
-//! Reads the durable rows, on the callers' threads.
+//! Reads the rows of a ledger, on the callers' threads.
 //!
 //! A read holds the lock of the tables only while it copies recent rows, so the writer never waits for a reader's disk access.
 
@@ -15,13 +15,14 @@ use super::{
     dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter},
     expiry::{KEYS, Queue},
     file::damage,
-    handle::Source,
+    handle::StoredLedger,
     letters::REMOVED_KIND,
-    recent::{Order, Tables},
+    recent::{Draft, Drafts, Excerpt, Keys, Lookup, Order, Table, TableKey, Tables},
     requests::RequestRow,
     tables::{
-        META_DROPPED, MessageRow, NODE_PREFIX, RowError, UsageRow, agent_key, dead_key, decode,
-        kv_key, message_key, pending_key, raw, split_pending_key, split_stamp,
+        IdKey, META_DROPPED, MessageRow, NODE_PREFIX, PairKey, RowError, UsageRow, agent_key,
+        dead_key, decode, is_outbox_key, kv_key, message_key, pending_key, raw, split_pending_key,
+        split_stamp,
     },
 };
 
@@ -101,12 +102,73 @@ impl From<StorageError> for ReadError {
 }
 
 /// Reads a store. Each row and each range is read as it was at one moment.
-pub(super) struct Reader<'store>(pub(super) &'store Source);
+pub(super) struct Reader<'store>(pub(super) &'store StoredLedger);
+
+fn lookup<K: TableKey>(table: &Table<K>, draft: Option<&Draft<K>>, key: K) -> Lookup<K> {
+    match draft {
+        Some(draft) => draft.lookup(table, key),
+        None => table.lookup(key),
+    }
+}
+
+fn excerpt<K: TableKey>(
+    table: &Table<K>,
+    draft: Option<&Draft<K>>,
+    keys: Keys<K>,
+    order: Order,
+    limit: usize,
+) -> Excerpt<K> {
+    match draft {
+        Some(draft) => draft.excerpt(table, keys, order, limit),
+        None => table.excerpt(keys, order, limit),
+    }
+}
 
 impl Reader<'_> {
     /// Selects rows. `select` MUST NOT read the disk.
-    fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
-        self.0.select(select)
+    pub(super) fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
+        self.0.source.select(select)
+    }
+
+    /// [`Self::select`] for the messages of an agent, with those that are not committed.
+    ///
+    /// INVARIANT: not for an outbox, because nothing leaves a ledger before its commit.
+    fn select_messages<T>(
+        &self,
+        agent: &IdKey,
+        select: impl FnOnce(&Tables, Option<&Drafts>) -> T,
+    ) -> Result<T, ReadError> {
+        let uncommitted = self.0.uncommitted().filter(|_| !is_outbox_key(agent));
+        let locked = uncommitted.map(|uncommitted| uncommitted.lock());
+        self.select(|tables| select(tables, locked.as_ref().and_then(|locked| locked.drafts())))
+    }
+
+    /// [`Self::select`] for the keys of an agent. Only an agent that waits for a commit of its own reads uncommitted ones: what
+    /// another one sends is not held back.
+    fn select_keys<T>(
+        &self,
+        agent: &IdKey,
+        select: impl FnOnce(&Tables, Option<&Drafts>) -> T,
+    ) -> Result<T, ReadError> {
+        let uncommitted = (self.0.uncommitted()).filter(|uncommitted| uncommitted.has_writers());
+        let locked = uncommitted.map(|uncommitted| uncommitted.lock());
+        let locked = locked.filter(|locked| locked.is_writer(agent));
+        self.select(|tables| select(tables, locked.as_ref().and_then(|locked| locked.drafts())))
+    }
+
+    fn select_pending(
+        &self,
+        agent: &IdKey,
+        first: Bound<u64>,
+        order: Order,
+        limit: usize,
+    ) -> Result<Excerpt<PairKey>, ReadError> {
+        let first = first.map(|sequence| pending_key(agent, sequence));
+        let keys = (first, Bound::Included(pending_key(agent, u64::MAX)));
+        self.select_messages(agent, |tables, drafts| {
+            let draft = drafts.map(|drafts| &drafts.pending);
+            excerpt(&tables.pending, draft, keys, order, limit)
+        })
     }
 
     pub(super) fn message(&self, id: MessageId) -> Result<Option<MessageRow>, ReadError> {
@@ -123,19 +185,22 @@ impl Reader<'_> {
         limit: usize,
     ) -> Result<Vec<Pending>, ReadError> {
         let agent = agent_key(agent);
-        let (first, last) = (pending_key(&agent, after), pending_key(&agent, u64::MAX));
-        let keys = (Bound::Excluded(first), Bound::Included(last));
         let mut found = Vec::new();
-        if first == last {
+        if after == u64::MAX {
             return Ok(found); // A range must not start after its end.
         }
         let waiting =
-            self.select(|tables| tables.pending.excerpt(keys, Order::Ascending, limit))?;
+            self.select_pending(&agent, Bound::Excluded(after), Order::Ascending, limit)?;
         for row in waiting.rows()? {
             let (key, body) = row?;
             let (_, sequence) = split_pending_key(&key);
             let envelope: Arc<Envelope> = Arc::new(decode("pending", body.value())?);
-            let attempts = match self.message(envelope.id)? {
+            let state = self.select_messages(&agent, |tables, drafts| {
+                let draft = drafts.map(|drafts| &drafts.messages);
+                lookup(&tables.messages, draft, message_key(envelope.id))
+            })?;
+            let state = state.row()?.map(|row| decode("messages", row.value()));
+            let attempts = match state.transpose()? {
                 Some(MessageRow::Pending { attempts, .. }) => attempts,
                 Some(_) | None => 0,
             };
@@ -169,14 +234,19 @@ impl Reader<'_> {
         Ok(count)
     }
 
-    /// The sequence of the last unsettled message of `agent`; 0 if it has none.
-    pub(super) fn last_pending(&self, agent: AgentId) -> Result<u64, ReadError> {
-        let agent = agent_key(agent);
-        let (first, last) = (pending_key(&agent, 0), pending_key(&agent, u64::MAX));
-        let keys = (Bound::Included(first), Bound::Included(last));
-        let waiting = self.select(|tables| tables.pending.excerpt(keys, Order::Descending, 1))?;
+    /// The sequence of the first or the last unsettled message of `agent` after `after`.
+    pub(super) fn end_of_pending(
+        &self,
+        agent: AgentId,
+        after: u64,
+        order: Order,
+    ) -> Result<Option<u64>, ReadError> {
+        let Some(first) = after.checked_add(1) else {
+            return Ok(None);
+        };
+        let waiting = self.select_pending(&agent_key(agent), Bound::Included(first), order, 1)?;
         let row = waiting.rows()?.next().transpose()?;
-        Ok(row.map_or(0, |(key, _)| split_pending_key(&key).1))
+        Ok(row.map(|(key, _)| split_pending_key(&key).1))
     }
 
     /// The state of a message.
@@ -227,8 +297,11 @@ impl Reader<'_> {
 
     /// A key of `agent`.
     pub(super) fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, ReadError> {
-        let key = kv_key(&agent_key(agent), key);
-        let found = self.select(|tables| tables.kv.lookup(key))?;
+        let agent = agent_key(agent);
+        let key = kv_key(&agent, key);
+        let found = self.select_keys(&agent, |tables, drafts| {
+            lookup(&tables.kv, drafts.map(|drafts| &drafts.kv), key)
+        })?;
         let Some(row) = found.row()? else {
             return Ok(None);
         };
@@ -268,7 +341,10 @@ impl Reader<'_> {
             None => Bound::Included(head.clone()),
         };
         let keys = (start, Bound::Excluded(end));
-        let found = self.select(|tables| tables.kv.excerpt(keys, Order::Ascending, limit))?;
+        let found = self.select_keys(&agent, |tables, drafts| {
+            let draft = drafts.map(|drafts| &drafts.kv);
+            excerpt(&tables.kv, draft, keys, Order::Ascending, limit)
+        })?;
         let mut entries = Vec::new();
         for row in found.rows()? {
             let (key, value) = row?;
@@ -289,7 +365,10 @@ impl Reader<'_> {
 
     /// Number and size of the keys of `agent`.
     pub(super) fn usage(&self, agent: AgentId) -> Result<KvUsage, ReadError> {
-        let found = self.select(|tables| tables.usage.lookup(agent_key(agent)))?;
+        let agent = agent_key(agent);
+        let found = self.select_keys(&agent, |tables, drafts| {
+            lookup(&tables.usage, drafts.map(|drafts| &drafts.usage), agent)
+        })?;
         let Some(row) = found.row()? else {
             return Ok(KvUsage::default());
         };
@@ -411,6 +490,19 @@ impl Reader<'_> {
         let found = self.select(|tables| tables.meta.lookup(META_DROPPED.to_owned()))?;
         let count = found.row()?.map(|row| decode("meta", row.value()));
         Ok(count.transpose()?.unwrap_or(0))
+    }
+
+    /// The names of the node's own values that start with `prefix`.
+    pub(super) fn fact_names(&self, prefix: &str) -> Result<Vec<String>, ReadError> {
+        let first = format!("{NODE_PREFIX}{prefix}");
+        let end = format!("{first}{}", char::MAX);
+        let keys = (Bound::Included(first), Bound::Excluded(end));
+        let found =
+            self.select(|tables| tables.meta.excerpt(keys, Order::Ascending, usize::MAX))?;
+        let names = found
+            .rows()?
+            .map(|row| Ok(row?.0.split_off(NODE_PREFIX.len())));
+        names.collect()
     }
 
     /// A value of the node itself.

@@ -17,40 +17,39 @@ use super::{
     transaction::{Applied, Failure, Group, LetterRow, StoredMessage},
 };
 
-/// Removed agents that are remembered, at 16 bytes each. Senders do not wait between lookup and write, so one for each
-/// concurrent sender would be enough.
+/// Ids that are remembered, at 32 bytes each. Senders do not wait between lookup and write, and an entry has a few thousand
+/// messages.
 const REMEMBERED_MAX: usize = 65_536;
 
-/// Agents removed since the store was opened. No sender can still know earlier ones.
+/// The last ids that were added, since the ledger was opened: of removed agents, or of lost messages.
 #[derive(Debug, Default)]
-pub(super) struct Removed {
-    agents: HashSet<IdKey>,
+pub(super) struct IdSet {
+    ids: HashSet<IdKey>,
     order: VecDeque<IdKey>,
 }
 
-impl Removed {
-    pub(super) fn contains(&self, agent: &IdKey) -> bool {
-        !self.agents.is_empty() && self.agents.contains(agent)
+impl IdSet {
+    pub(super) fn contains(&self, id: &IdKey) -> bool {
+        !self.ids.is_empty() && self.ids.contains(id)
     }
 
-    pub(super) fn extend(&mut self, agents: impl IntoIterator<Item = IdKey>) {
-        for agent in agents {
-            if self.agents.insert(agent) {
-                self.order.push_back(agent);
+    pub(super) fn extend(&mut self, ids: impl IntoIterator<Item = IdKey>) {
+        for id in ids {
+            if self.ids.insert(id) {
+                self.order.push_back(id);
             }
         }
         while self.order.len() > REMEMBERED_MAX {
             if let Some(oldest) = self.order.pop_front() {
-                self.agents.remove(&oldest);
+                self.ids.remove(&oldest);
             }
         }
     }
 
-    /// Forgets agents that have returned to this ledger.
-    pub(super) fn forget(&mut self, agents: &[IdKey]) {
-        for agent in agents {
-            if self.agents.remove(agent) {
-                self.order.retain(|other| other != agent);
+    pub(super) fn forget(&mut self, ids: &[IdKey]) {
+        for id in ids {
+            if self.ids.remove(id) {
+                self.order.retain(|other| other != id);
             }
         }
     }
@@ -91,16 +90,6 @@ impl Group<'_> {
             Ok(Some(letter_row(new.id, &letter)?))
         };
         outgoing.iter().map(letter).collect()
-    }
-
-    /// Removes messages and keys of agents without a record: the process or the disk may have failed between a
-    /// removal and the last message in flight. Returns the number of these agents.
-    pub(super) fn dead_letter_orphans(&mut self, at_ms: u64) -> Applied<u64> {
-        let orphans = self.orphans()?;
-        for orphan in &orphans {
-            self.remove_agent(orphan, at_ms)?;
-        }
-        Ok(u64::try_from(orphans.len()).unwrap_or(u64::MAX))
     }
 
     /// The agents that have messages or keys, but no record, and are not moving.

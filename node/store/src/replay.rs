@@ -13,15 +13,14 @@ use std::{
 use redb::{Database, DatabaseError};
 
 use super::{
-    changes::{ApplyError, Changes},
-    file::{self, Found, OpenStoreError, adopt_log, damaged, explain, invalid, read_counters},
+    changes::ApplyError,
+    file::{self, Found, OpenStoreError, adopt_log, explain, invalid},
     log::{GroupId, GroupLog, Log, LogError, OpenLogError, Record},
     medium::{Medium, Verify, log_folder},
     recent::OpenDatabase,
-    removed::Removed,
     saved_checksums::system_id,
-    tables::{FORMAT, StoreId, decode},
-    transaction::{Bounds, Counters, Group},
+    tables::{FORMAT, StoreId},
+    transaction::Counters,
 };
 
 /// A random id that Linux creates at each read.
@@ -172,19 +171,10 @@ fn with_entries(
 /// Writes nothing to the database, so a store can be read again although its disk has no space for these rows.
 fn apply(database: Database, entries: &BTreeMap<u64, Vec<u8>>) -> Result<Complete, ApplyError> {
     let mut open = Box::new(OpenDatabase::open(database)?);
-    let (changes, removed) = (Changes::with_capacity(0), Removed::default());
     for entry in entries.values() {
-        let counters = Counters::default();
-        let mut group = Group::new(&open.tables, &changes, &removed, counters, Bounds::NONE, 0);
-        group.apply(entry)?;
-        let written = group.into_written();
-        open.tables.add(written);
+        open.tables.apply(entry)?;
     }
-    let counters = read_counters(|name| {
-        let row = open.tables.meta.get(&name.to_owned())?;
-        let number = row.map(|row| decode("meta", row.value()));
-        number.transpose().map_err(damaged)
-    })?;
+    let counters = Counters::of(&open.tables)?;
     Ok(Complete {
         open,
         counters,

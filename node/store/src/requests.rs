@@ -13,12 +13,15 @@ use serde::{Deserialize, Serialize};
 use super::{
     expiry::{AHEAD_MS, BATCH_ROWS, is_client_key},
     recent::Order,
-    tables::{IdKey, PairKey, RowError, dead_key, decode, encode, raw, split_dead_key},
+    tables::{IdKey, PairKey, RowError, dead_key, decode, encode_sized, raw, split_dead_key},
     transaction::{Applied, Group},
 };
 
 /// Stands in the place of a deleted reply. No envelope begins with it.
 const DELETED: u8 = 0;
+
+/// The usual size of a row without its reply.
+const ROW_BYTES: usize = 192;
 
 /// The row of a request.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -127,6 +130,19 @@ impl Group<'_> {
         }
     }
 
+    /// Deletes a request whose key a node has made, and for whose reply that node no longer waits. Its message stays known.
+    pub(super) fn forget_finished(&mut self, id: &IdKey) -> Applied<()> {
+        // SECURITY: another node names the requests, and a client may repeat its own key for the whole window.
+        if !is_client_key(id)
+            && let Some(at_ms) = self.remembered_ms(id)?
+        {
+            self.request_times.remove(&dead_key(at_ms, id))?;
+            self.remove_request(id)?;
+            self.changed = true;
+        }
+        Ok(())
+    }
+
     /// Deletes requests that are older than `horizon_ms`.
     pub(super) fn drop_old_requests(&mut self, horizon_ms: u64) -> Applied<()> {
         for _ in 0..BATCH_ROWS {
@@ -182,7 +198,7 @@ impl Group<'_> {
     }
 
     fn put_request(&mut self, id: &IdKey, row: &RequestRow) -> Applied<()> {
-        let row = encode(row)?;
+        let row = encode_sized(row, ROW_BYTES + row.reply.len())?;
         let before = self.requests.insert(id, row.as_slice())?;
         let before = before.map_or(0, |before| size(before.value()));
         self.counters.request_bytes =

@@ -15,7 +15,6 @@ use std::{
 };
 
 use caxton_actors::ports::{Clock, Digest, LedgerError};
-use futures_util::future::BoxFuture;
 
 use super::{
     file::{self, OpenStoreError},
@@ -26,8 +25,8 @@ use super::{
     options::Options,
     programs::{ProgramError, ProgramFolder},
     queue::{Command, Gate, WAITING_MAX},
-    removed::Removed,
     replay,
+    uncommitted::Uncommitted,
     writer::{Access, FreePages, Shared, Unsaved, Writer},
 };
 
@@ -135,6 +134,7 @@ impl Store {
         let shared = Arc::new(Shared {
             access: RwLock::new(Access::Open(complete.open)),
             gate: Gate::default(),
+            uncommitted: Uncommitted::new(Arc::clone(&clock), options.bounds()),
             trouble: RwLock::new(None),
             has_failed_read: AtomicBool::new(false),
             stays_closed: AtomicBool::new(false),
@@ -149,15 +149,12 @@ impl Store {
             log: log.clone(),
             unsaved: Unsaved::opened(complete.unsaved),
             path,
-            clock: Arc::clone(&clock),
-            bounds: options.bounds(),
             counters,
-            removed: Removed::default(),
             pause: None,
             damage: None,
             is_from_reserve: false,
             free_pages: FreePages::default(),
-            entry_bytes: 0,
+            job_bytes: 0,
         };
         let thread = thread::Builder::new()
             .name("caxton-store".into())
@@ -197,10 +194,10 @@ impl Store {
         }
     }
 
-    /// The ledger of the agents that are pinned to this node.
+    /// The ledger of the agents that are pinned to this node, [as they use it](StoredLedger::for_agents).
     #[must_use]
     pub fn ledger(&self) -> Arc<StoredLedger> {
-        Arc::new(self.ledger.clone())
+        Arc::new(self.ledger.for_agents())
     }
 
     /// The log of the node. Other groups than [`GroupId::LEDGER`](super::log::GroupId::LEDGER) can use it.
@@ -217,14 +214,6 @@ impl Store {
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
-    }
-
-    /// Removes the remaining data of deleted agents: their messages become dead letters, and their keys are
-    /// deleted. Returns the number of these agents. For the start of a node.
-    pub fn dead_letter_orphans(&self, at_ms: u64) -> BoxFuture<'static, Result<u64, LedgerError>> {
-        self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
-            group.dead_letter_orphans(at_ms)
-        })
     }
 
     /// Stores a program. It is durable when this returns, and is kept for [`UNUSED_KEPT`] even if no agent uses

@@ -140,7 +140,8 @@ impl From<RowError> for LedgerError {
 /// # Errors
 /// The value cannot be encoded, which cannot happen with our types. Nothing was written.
 pub(super) fn encode<T: Serialize>(row: &T) -> Result<Vec<u8>, LedgerError> {
-    encode_as(ROW_VERSION, row)
+    // Most rows are smaller, and are then written without growing their buffer.
+    encode_sized(row, 48)
 }
 
 /// [`encode`] for a large row of about this size.

@@ -14,15 +14,14 @@ use redb::{Builder, backends::InMemoryBackend};
 use uuid::Uuid;
 
 use super::{
-    changes::Changes,
     expiry::BATCH_ROWS,
     file::initialize,
     queue::{Gate, WAITING_BYTES_MAX, WAITING_MAX, WAITING_NEW_MAX},
     recent::OpenDatabase,
-    removed::Removed,
     requests::RequestRow,
     tables::{MessageRow, RowError, agent_key, decode, encode, message_key},
     transaction::{Bounds, Group, MarkRow, SettlementRow, StoredMessage},
+    uncommitted::Uncommitted,
 };
 
 /// A clock that stands still.
@@ -89,18 +88,24 @@ pub(super) fn at<T>(
     now_ms: u64,
     work: impl FnOnce(&mut Group<'_>) -> T,
 ) -> T {
-    let number = |name: &str| {
-        let row = open.tables.meta.get(&name.to_owned())?;
-        Ok(row.map(|row| decode("meta", row.value()).unwrap()))
-    };
-    let counters = crate::file::read_counters(number).unwrap();
-    let (changes, removed) = (Changes::with_capacity(0), Removed::default());
-    let mut group = Group::new(&open.tables, &changes, &removed, counters, BOUNDS, now_ms);
-    let answer = work(&mut group);
-    group.expire().unwrap();
-    let written = group.finish(counters).unwrap().written;
-    open.tables.add(written);
-    answer
+    let (uncommitted, mut answer) = (Uncommitted::new(Arc::new(At(now_ms)), BOUNDS), None);
+    let sealed = uncommitted.lock().seal(&open.tables, None, 0, |group| {
+        answer = Some(work(group));
+        Ok(())
+    });
+    let entry = sealed.unwrap().entry;
+    if !entry.is_empty() {
+        open.tables.apply(&entry).unwrap();
+    }
+    answer.unwrap()
+}
+
+struct At(u64);
+
+impl Clock for At {
+    fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.0)
+    }
 }
 
 fn done(id: MessageId) -> SettlementRow {
@@ -111,6 +116,7 @@ fn done(id: MessageId) -> SettlementRow {
         writes: [].into(),
         outgoing: Vec::new(),
         replies: Vec::new(),
+        refused: Vec::new(),
     }
 }
 
@@ -155,7 +161,7 @@ fn damaged_row_of_a_sent_message_does_not_fail_a_settlement_after_its_first_writ
     let mut database = database();
     let (asked, sent, removed) = (message(1), message(2), agent_key(agent(9)));
     at(&mut database, 1_000, |group| {
-        group.remove_agent(&removed, 1_000).unwrap();
+        group.removed_now.push(removed);
         let id = message_key(sent.id);
         group.messages.insert(&id, [0xff_u8].as_slice()).unwrap();
         let outgoing = StoredMessage {

@@ -1,7 +1,7 @@
 //! One write transaction: its tables, counters and limits, and the rows that operations pass to it.
 //!
 //! The operations are in `messages`, `agent_keys`, `letters`, `removed` and `requests`, and the deletion of old rows is in
-//! `expiry`. Threads, channels and commits are in `writer`.
+//! `expiry`. Commits are in `uncommitted`.
 //!
 //! INVARIANT: an operation returns [`Failure::Operation`] only before its first write, so that a failed operation has
 //! no effect on the transaction that it shares with others.
@@ -12,15 +12,16 @@ use caxton_actors::ports::LedgerError;
 use redb::StorageError;
 
 use super::{
-    changes::{Changes, TableNumber},
+    file::{damaged, read_counters},
     keys::KvExpected,
-    recent::{LoggedTable, Tables, Written},
-    removed::Removed,
+    recent::{Drafts, LoggedTable, Tables},
+    removed::IdSet,
     requests::{RequestRow, StoredReply},
     tables::{
         IdKey, META_DROPPED, META_GROUPS, META_NEXT_SEQUENCE, META_REQUEST_BYTES, NODE_PREFIX,
-        PairKey, RowError, encode, value_row,
+        PairKey, RowError, decode, encode, value_row,
     },
+    uncommitted::Sealed,
 };
 
 /// Why an operation was not applied.
@@ -88,6 +89,7 @@ pub(super) struct SettlementRow {
     pub(super) writes: BTreeMap<String, Option<Vec<u8>>>,
     pub(super) outgoing: Vec<StoredMessage>,
     pub(super) replies: Vec<StoredReply>,
+    pub(super) refused: Vec<LetterRow>,
 }
 
 /// A write of a single key.
@@ -99,7 +101,7 @@ pub(super) struct KeyRow {
     pub(super) expected: KvExpected,
 }
 
-/// Counters that the writer keeps between groups. A group works on a copy, which is adopted after the commit.
+/// The counters of a ledger, which are rows of `meta`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Counters {
     pub(super) next_sequence: u64,
@@ -110,16 +112,15 @@ pub(super) struct Counters {
     pub(super) request_bytes: u64,
 }
 
-/// The result of a group.
-pub(super) struct GroupResult {
-    pub(super) written: Written,
-    pub(super) counters: Counters,
-    /// Agents that were removed.
-    pub(super) removed: Vec<IdKey>,
-    /// Agents that were removed earlier, and have returned.
-    pub(super) returned: Vec<IdKey>,
-    /// Whether there is anything to commit.
-    pub(super) changed: bool,
+impl Counters {
+    /// The counters in these tables.
+    pub(super) fn of(tables: &Tables) -> Result<Self, StorageError> {
+        read_counters(|name| {
+            let row = tables.meta.get(&name.to_owned())?;
+            let number = row.map(|row| decode("meta", row.value()));
+            number.transpose().map_err(damaged)
+        })
+    }
 }
 
 /// Limits that operations must keep.
@@ -136,20 +137,127 @@ pub(crate) struct Bounds {
     pub(super) arrivals_max: u64,
 }
 
-impl Bounds {
-    /// For transactions without operations.
-    pub(super) const NONE: Self = Self {
-        kv_bytes_max: 0,
-        dead_letters_max: 0,
-        tombstones_max: 0,
-        tombstone_window_ms: 0,
-        keys_max: 0,
-        request_bytes_max: 0,
-        arrivals_max: 1,
-    };
+/// What operations read besides their transaction.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'txn> {
+    pub(super) tables: &'txn Tables,
+    /// The number of the open entry.
+    pub(super) entry: u64,
+    pub(super) removed: &'txn IdSet,
+    pub(super) lost_messages: &'txn IdSet,
+    pub(super) bounds: Bounds,
+    pub(super) now_ms: u64,
+    pub(super) reserve: Option<usize>,
 }
 
-/// The open tables of one write transaction, and the counters of its group.
+/// What operations have changed since the last commit. It lasts until an entry is lost.
+pub(super) struct Transaction {
+    drafts: Drafts,
+    counters: Counters,
+    /// The counters before the open entry.
+    before: Counters,
+    removed_now: Vec<IdKey>,
+    returned_now: Vec<IdKey>,
+    settled_now: Vec<IdKey>,
+    changed: bool,
+}
+
+impl Transaction {
+    /// Begins on the committed rows, with no sequence below `sequence_min`.
+    pub(super) fn begin(tables: &Tables, sequence_min: u64) -> Result<Self, StorageError> {
+        let mut counters = Counters::of(tables)?;
+        counters.next_sequence = counters.next_sequence.max(sequence_min);
+        Ok(Self {
+            drafts: Drafts::of(tables),
+            counters,
+            before: counters,
+            removed_now: Vec::new(),
+            returned_now: Vec::new(),
+            settled_now: Vec::new(),
+            changed: false,
+        })
+    }
+
+    pub(super) const fn drafts(&self) -> &Drafts {
+        &self.drafts
+    }
+
+    pub(super) const fn next_sequence(&self) -> u64 {
+        self.counters.next_sequence
+    }
+
+    /// Applies operations to the open entry.
+    pub(super) fn run<T>(
+        &mut self,
+        context: Context<'_>,
+        work: impl FnOnce(&mut Group<'_>) -> T,
+    ) -> T {
+        let (Context { tables, entry, .. }, drafts) = (context, &mut self.drafts);
+        let mut group = Group {
+            messages: LoggedTable::new(&tables.messages, &mut drafts.messages, entry),
+            pending: LoggedTable::new(&tables.pending, &mut drafts.pending, entry),
+            kv: LoggedTable::new(&tables.kv, &mut drafts.kv, entry),
+            usage: LoggedTable::new(&tables.usage, &mut drafts.usage, entry),
+            agents: LoggedTable::new(&tables.agents, &mut drafts.agents, entry),
+            dead: LoggedTable::new(&tables.dead, &mut drafts.dead, entry),
+            requests: LoggedTable::new(&tables.requests, &mut drafts.requests, entry),
+            request_times: LoggedTable::new(
+                &tables.request_times,
+                &mut drafts.request_times,
+                entry,
+            ),
+            meta: LoggedTable::new(&tables.meta, &mut drafts.meta, entry),
+            removed: context.removed,
+            lost_messages: context.lost_messages,
+            removed_now: &mut self.removed_now,
+            returned_now: &mut self.returned_now,
+            settled_now: &mut self.settled_now,
+            first_sequence: self.before.next_sequence,
+            counters: &mut self.counters,
+            bounds: context.bounds,
+            now_ms: context.now_ms,
+            changed: self.changed,
+            reserve: context.reserve,
+        };
+        let result = work(&mut group);
+        self.changed = group.changed;
+        result
+    }
+
+    /// Ends the open entry, which has about `bytes`.
+    pub(super) fn seal(
+        &mut self,
+        context: Context<'_>,
+        bytes: usize,
+    ) -> Result<Sealed, StorageError> {
+        let before = self.before;
+        let finished = self.run(context, |group| {
+            group.expire()?;
+            group.put_counters(before)
+        });
+        finished.map_err(|failure| match failure {
+            Failure::Group(error) => error,
+            Failure::Operation(error) => StorageError::Corrupted(error.to_string()),
+        })?;
+        self.before = self.counters;
+        let has_changed = mem::take(&mut self.changed);
+        let entry = has_changed.then(|| self.drafts.entry(bytes));
+        Ok(Sealed {
+            entry: entry.unwrap_or_default(),
+            counters: self.counters,
+        })
+    }
+
+    /// Forgets the sealed `entry`, which the tables have now.
+    pub(super) fn commit(&mut self, entry: u64, removed: &mut IdSet) {
+        self.drafts.forget(entry);
+        // Only queued operations remove agents, so none of these is of the open entry.
+        removed.forget(&mem::take(&mut self.returned_now));
+        removed.extend(self.removed_now.drain(..));
+    }
+}
+
+/// The tables and counters that the operations of an entry change.
 pub(super) struct Group<'txn> {
     pub(super) messages: LoggedTable<'txn, IdKey>,
     pub(super) pending: LoggedTable<'txn, PairKey>,
@@ -161,15 +269,17 @@ pub(super) struct Group<'txn> {
     pub(super) request_times: LoggedTable<'txn, PairKey>,
     pub(super) meta: LoggedTable<'txn, String>,
     /// Agents removed before this group, and by it.
-    pub(super) removed: &'txn Removed,
-    pub(super) removed_now: Vec<IdKey>,
+    pub(super) removed: &'txn IdSet,
+    pub(super) removed_now: &'txn mut Vec<IdKey>,
+    /// Messages whose rows were in a lost entry.
+    pub(super) lost_messages: &'txn IdSet,
     /// Agents that have returned to the ledger in this group.
-    pub(super) returned_now: Vec<IdKey>,
+    pub(super) returned_now: &'txn mut Vec<IdKey>,
     /// Messages that this group has settled.
-    pub(super) settled_now: Vec<IdKey>,
+    pub(super) settled_now: &'txn mut Vec<IdKey>,
     /// The sequence of this group's first change.
     pub(super) first_sequence: u64,
-    pub(super) counters: Counters,
+    pub(super) counters: &'txn mut Counters,
     pub(super) bounds: Bounds,
     pub(super) now_ms: u64,
     /// Whether there is anything to commit.
@@ -178,43 +288,7 @@ pub(super) struct Group<'txn> {
     pub(super) reserve: Option<usize>,
 }
 
-impl<'txn> Group<'txn> {
-    /// A group on these tables. What it writes is added to `changes`.
-    pub(super) fn new(
-        tables: &'txn Tables,
-        changes: &'txn Changes,
-        removed: &'txn Removed,
-        counters: Counters,
-        bounds: Bounds,
-        now_ms: u64,
-    ) -> Self {
-        Self {
-            messages: LoggedTable::new(&tables.messages, TableNumber::MESSAGES, changes),
-            pending: LoggedTable::new(&tables.pending, TableNumber::PENDING, changes),
-            kv: LoggedTable::new(&tables.kv, TableNumber::KV, changes),
-            usage: LoggedTable::new(&tables.usage, TableNumber::USAGE, changes),
-            agents: LoggedTable::new(&tables.agents, TableNumber::AGENTS, changes),
-            dead: LoggedTable::new(&tables.dead, TableNumber::DEAD, changes),
-            requests: LoggedTable::new(&tables.requests, TableNumber::REQUESTS, changes),
-            request_times: LoggedTable::new(
-                &tables.request_times,
-                TableNumber::REQUEST_TIMES,
-                changes,
-            ),
-            meta: LoggedTable::new(&tables.meta, TableNumber::META, changes),
-            removed,
-            removed_now: Vec::new(),
-            returned_now: Vec::new(),
-            settled_now: Vec::new(),
-            first_sequence: counters.next_sequence,
-            counters,
-            bounds,
-            now_ms,
-            changed: false,
-            reserve: None,
-        }
-    }
-
+impl Group<'_> {
     /// Returns an error on a full disk, whose reserve is not for the data of agents.
     pub(super) fn refuse_on_full_disk(&self) -> Applied<()> {
         if self.reserve.is_some() {
@@ -223,8 +297,8 @@ impl<'txn> Group<'txn> {
         Ok(())
     }
 
-    /// Writes the counters of the group, and returns its result, which is valid after the commit.
-    pub(super) fn finish(mut self, before: Counters) -> Applied<GroupResult> {
+    /// Writes the counters that have changed.
+    fn put_counters(&mut self, before: Counters) -> Applied<()> {
         if self.counters.next_sequence != before.next_sequence {
             self.put_meta(META_NEXT_SEQUENCE, &encode(&self.counters.next_sequence)?)?;
         }
@@ -238,28 +312,7 @@ impl<'txn> Group<'txn> {
             self.counters.groups += 1;
             self.put_meta(META_GROUPS, &encode(&self.counters.groups)?)?;
         }
-        Ok(GroupResult {
-            counters: self.counters,
-            removed: mem::take(&mut self.removed_now),
-            returned: mem::take(&mut self.returned_now),
-            changed: self.changed,
-            written: self.into_written(),
-        })
-    }
-
-    /// The rows that the group has written.
-    pub(super) fn into_written(self) -> Written {
-        Written {
-            messages: self.messages.into_written(),
-            pending: self.pending.into_written(),
-            kv: self.kv.into_written(),
-            usage: self.usage.into_written(),
-            agents: self.agents.into_written(),
-            dead: self.dead.into_written(),
-            requests: self.requests.into_written(),
-            request_times: self.request_times.into_written(),
-            meta: self.meta.into_written(),
-        }
+        Ok(())
     }
 
     /// Takes the sequence number of the next change.

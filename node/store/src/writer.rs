@@ -1,5 +1,5 @@
-//! The only thread that writes: applies all waiting operations in one transaction, writes its changes to the log with one
-//! flush, makes them visible to readers and acknowledges them.
+//! The thread that commits the ledger of the node: seals an entry with all waiting operations (`uncommitted`), writes it to the log
+//! with one flush, makes it visible to readers and acknowledges its operations.
 //!
 //! It does not know what an operation does (`transaction`). The database file follows later (`saving`). If the log refuses a
 //! group, nothing of it remains, and the writer tries again with the next operations, after a longer pause each time. After
@@ -21,18 +21,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use caxton_actors::ports::{Clock, LedgerError, unix_ms};
+use caxton_actors::ports::LedgerError;
 use redb::StorageError;
 
 use super::{
-    changes::Changes,
+    changes::ApplyError,
     file::storage,
     log::{GroupId, Log, LogError, Record},
     medium::Medium,
     queue::{Command, Gate, Job},
     recent::{OpenDatabase, Tables},
-    removed::Removed,
-    transaction::{Bounds, Counters, Failure, Group, GroupResult},
+    transaction::{Counters, Group},
+    uncommitted::{Sealed, Uncommitted},
 };
 use recovery::{refusal, unwritable};
 pub(super) use saving::Unsaved;
@@ -61,6 +61,7 @@ pub(super) enum Access {
 pub(super) struct Shared {
     pub(super) access: RwLock<Access>,
     pub(super) gate: Gate,
+    pub(super) uncommitted: Uncommitted,
     /// Why the last group was not committed; `None` while writes succeed.
     pub(super) trouble: RwLock<Option<Arc<str>>>,
     /// Number of dead letters that were deleted because there were too many.
@@ -93,12 +94,17 @@ impl Shared {
     }
 
     /// Changes the tables while readers wait. Only the writer closes the database, so it is still open.
-    fn change_tables(&self, change: impl FnOnce(&mut Tables)) {
-        if let Access::Open(open) =
-            &mut *self.access.write().unwrap_or_else(PoisonError::into_inner)
-        {
-            change(&mut open.tables);
+    fn change_tables<T>(&self, change: impl FnOnce(&mut Tables) -> T) -> Option<T> {
+        match &mut *self.access.write().unwrap_or_else(PoisonError::into_inner) {
+            Access::Open(open) => Some(change(&mut open.tables)),
+            Access::Failed(_) | Access::Closed => None,
         }
+    }
+
+    /// Whether the last attempts to write have succeeded.
+    pub(super) fn is_writable(&self) -> bool {
+        let trouble = self.trouble.read();
+        trouble.unwrap_or_else(PoisonError::into_inner).is_none()
     }
 
     fn set_trouble(&self, trouble: Option<Arc<str>>) {
@@ -115,10 +121,8 @@ pub(super) struct Writer {
     /// Groups that are in the log, but not in the database file.
     pub(super) unsaved: Unsaved,
     pub(super) path: PathBuf,
-    pub(super) clock: Arc<dyn Clock>,
-    pub(super) bounds: Bounds,
+    /// The counters after the last committed entry.
     pub(super) counters: Counters,
-    pub(super) removed: Removed,
     /// The end of the current pause, and the length of the next.
     pub(super) pause: Option<(Instant, Duration)>,
     /// The last damage that was logged.
@@ -127,8 +131,8 @@ pub(super) struct Writer {
     pub(super) is_from_reserve: bool,
     /// The free pages of the database while the disk is full.
     pub(super) free_pages: FreePages,
-    /// Size of the last entry, as the expected size of the next.
-    pub(super) entry_bytes: usize,
+    /// Size of the operations that are being committed.
+    pub(super) job_bytes: usize,
 }
 
 impl Writer {
@@ -145,6 +149,7 @@ impl Writer {
                 next_sweep = now() + SWEEP_EVERY;
             }
             if !open {
+                self.shared.uncommitted.close();
                 self.finish();
                 self.shared.set_access(Access::Closed);
                 return;
@@ -189,6 +194,7 @@ impl Writer {
 
     /// Applies, flushes and acknowledges jobs.
     fn perform(&mut self, jobs: &mut Vec<Box<dyn Job>>) {
+        self.job_bytes = jobs.iter().map(|job| job.bytes()).sum();
         self.save_many();
         self.look_at_disk();
         let mut committed =
@@ -239,14 +245,25 @@ impl Writer {
         &mut self,
         work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
     ) -> Result<(), LedgerError> {
+        let committed = self.try_commit(work);
+        match &committed {
+            Ok(()) => self.shared.uncommitted.commit(),
+            Err(error) => self.shared.uncommitted.lock().lose(error),
+        }
+        committed
+    }
+
+    fn try_commit(
+        &mut self,
+        work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
+    ) -> Result<(), LedgerError> {
         if let Some(reason) = self.paused() {
             return Err(unwritable(reason));
         }
         // redb should not panic. If it does, this thread must continue, because no other can write.
-        let transact = || self.shared.with_open(|open| self.transact(open, work));
-        match catch_unwind(AssertUnwindSafe(transact)) {
-            Ok(Ok(done)) => {
-                self.settle(done);
+        match catch_unwind(AssertUnwindSafe(|| self.transact(work))) {
+            Ok(Ok(sealed)) => {
+                self.note_committed(&sealed);
                 Ok(())
             }
             Ok(Err(Refusal::Log(error))) => Err(self.refuse(refusal(&error))),
@@ -255,24 +272,12 @@ impl Writer {
         }
     }
 
-    /// Takes over the result of a transaction, and makes its rows visible.
-    fn settle(&mut self, done: Option<Transacted>) {
-        if let Some(Transacted {
-            outcome,
-            entry_bytes,
-        }) = done
-        {
-            self.shared
-                .change_tables(|tables| tables.add(outcome.written));
-            self.counters = outcome.counters;
-            self.entry_bytes = entry_bytes.min(GROUP_BYTES_MAX);
-            self.unsaved.add(entry_bytes);
-            self.use_free_pages(entry_bytes);
-            self.removed.forget(&outcome.returned);
-            self.removed.extend(outcome.removed);
-            self.shared
-                .dropped
-                .store(outcome.counters.dropped, Ordering::Release);
+    fn note_committed(&mut self, Sealed { entry, counters }: &Sealed) {
+        if !entry.is_empty() {
+            self.counters = *counters;
+            self.unsaved.add(entry.len());
+            self.use_free_pages(entry.len());
+            (self.shared.dropped).store(counters.dropped, Ordering::Release);
         }
         if self.pause.take().is_some() {
             tracing::info!("the store accepts writes again");
@@ -288,46 +293,36 @@ impl Writer {
         )
     }
 
-    /// Makes the rows that `work` writes durable. `None` if it changes nothing, so that no flush is needed.
+    /// Makes the early operations and the rows that `work` writes durable, and visible. Without changes no flush is needed.
     fn transact(
         &self,
-        open: &OpenDatabase,
         work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
-    ) -> Result<Option<Transacted>, Refusal> {
-        if self.shared.has_failed_read.swap(false, Ordering::AcqRel) {
+    ) -> Result<Sealed, Refusal> {
+        let shared = &self.shared;
+        if shared.has_failed_read.swap(false, Ordering::AcqRel) {
             // A group may need no page of the database, but redb begins no transaction after an I/O error.
-            open.database.begin_write().map_err(storage)?.abort()?;
+            shared.with_open(|open| open.database.begin_write().map_err(storage)?.abort())?;
         }
-        let changes = Changes::with_capacity(self.entry_bytes);
-        let now_ms = unix_ms(self.clock.now());
-        let (counters, bounds) = (self.counters, self.bounds);
-        let mut group = Group::new(
-            &open.tables,
-            &changes,
-            &self.removed,
-            counters,
-            bounds,
-            now_ms,
-        );
-        group.reserve = self.is_from_reserve.then_some(RESERVE_LETTER_BYTES_MAX);
-        work(&mut group)?;
-        group.expire()?;
-        let outcome = group.finish(counters)?;
-        if !outcome.changed {
-            return Ok(None);
+        let reserve = self.is_from_reserve.then_some(RESERVE_LETTER_BYTES_MAX);
+        let mut uncommitted = shared.uncommitted.lock();
+        let sealed = shared
+            .with_open(|open| uncommitted.seal(&open.tables, reserve, self.job_bytes, work))?;
+        drop(uncommitted);
+        if sealed.entry.is_empty() {
+            return Ok(sealed);
         }
-        let entry = changes.into_entry();
-        let entry_bytes = entry.len();
         let entry = Record::Entry {
             group: GroupId::LEDGER,
-            index: outcome.counters.groups,
-            bytes: entry,
+            index: sealed.counters.groups,
+            bytes: sealed.entry.clone(),
         };
         self.log.commit(vec![entry]).map_err(Refusal::Log)?;
-        Ok(Some(Transacted {
-            outcome,
-            entry_bytes,
-        }))
+        let applied = shared.change_tables(|tables| tables.apply(&sealed.entry));
+        applied.transpose().map_err(|error| match error {
+            ApplyError::Database(error) => error,
+            other => StorageError::Corrupted(other.to_string()),
+        })?;
+        Ok(sealed)
     }
 }
 
@@ -337,13 +332,6 @@ impl Writer {
 )]
 fn now() -> Instant {
     Instant::now()
-}
-
-/// The result of a transaction that is durable.
-struct Transacted {
-    outcome: GroupResult,
-    /// Its size in the log.
-    entry_bytes: usize,
 }
 
 /// Why a transaction has no effect.
@@ -357,14 +345,5 @@ enum Refusal {
 impl From<StorageError> for Refusal {
     fn from(error: StorageError) -> Self {
         Self::Database(error)
-    }
-}
-
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Self {
-        Self::Database(match failure {
-            Failure::Group(error) => error,
-            Failure::Operation(error) => StorageError::Corrupted(error.to_string()),
-        })
     }
 }

@@ -1,7 +1,8 @@
 //! Durable messages of operators to agents in partitions. The node that was asked stores nothing: it acknowledges a message when
 //! the partition has committed it, and repeats it under the same id while the leader changes.
 //!
-//! The reply to a request is stored with the reaction, so that the next leader can send it to a client that still waits.
+//! The reply to a request is stored with the reaction, so that the next leader can send it to a client that still waits. Unless
+//! the client chose the key, the asking node has that reply deleted with a later request, usually before the database has it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +21,7 @@ use crate::{
     },
     new_message::NewMessage,
     ports::{
-        LedgerError, PartitionId, Submission,
+        LedgerError, PartitionId, Submission, has_client_key, has_idempotency_key,
         remote::{NotDelivered, RepeatedRequest},
         time_for, with_stored_reply,
     },
@@ -94,12 +95,17 @@ impl Gateway {
             Some(mut ticket) => tokio::select! {
                 biased;
                 answer = self.0.timers.timeout_at(begun + timeout, ticket.answer()) => answer.flatten(),
-                () = self.keep_asking(partition, &asked, leaders) => None,
+                () = self.keep_asking(partition, &asked, leaders, accepted.duplicate) => None,
             },
             None => None,
         };
         match answer {
-            Some(answer) => Ok((accepted, answer)),
+            Some(answer) => {
+                if !has_client_key(asked.id) {
+                    self.slot(partition).finish(asked.id);
+                }
+                Ok((accepted, answer))
+            }
             None if self.is_draining() && begun.elapsed() < timeout => {
                 Err(RequestError::NodeStopped { accepted })
             }
@@ -145,8 +151,10 @@ impl Gateway {
         partition: PartitionId,
         asked: &Arc<Envelope>,
         mut leaders: watch::Receiver<Option<Name>>,
+        is_repeated: bool,
     ) {
-        let mut pause = ASK_EVERY;
+        // The reply to a repeated request may be deleted, and then there is nothing to wait for.
+        let mut pause = if is_repeated { PAUSES.1 } else { ASK_EVERY };
         loop {
             let _changed_or_due = timeout_at(Instant::now() + pause, leaders.changed()).await;
             let Some(repeated) = RepeatedRequest::of(asked) else {
@@ -188,7 +196,10 @@ impl Gateway {
             }
             tokio::time::sleep(PAUSES.0).await;
         }
-        let submission = Submission::Message(in_transit(envelope, || self.now()));
+        let submission = Submission::Message {
+            envelope: in_transit(envelope, || self.now()),
+            finished: self.slot(partition).take_finished(),
+        };
         let accepted = self.at_leader(partition, envelope, &submission, is_signed, deadline);
         let accepted = accepted.await?;
         Ok(Accepted {
@@ -327,7 +338,12 @@ impl Gateway {
         let home = self.home_of(partition).filter(|home| home.is_open());
         let home = home.ok_or(Refusal::Moved(Principal::Node))?;
         let envelope = match submission {
-            Submission::Message(envelope) => envelope,
+            Submission::Message { envelope, finished } => {
+                if !finished.is_empty() {
+                    home.ledger().forget_requests(&finished);
+                }
+                envelope
+            }
             Submission::Repeated(repeated) => {
                 let first = self.repeat_in(&home, from, &repeated, None)?;
                 return first.ok_or(Refusal::Forgotten);
@@ -372,13 +388,15 @@ impl Gateway {
     ) -> Result<Accepted, Refusal> {
         let receiver = envelope.receiver.clone();
         let prepared = self.prepare(home, envelope, None, is_signed, self.now());
-        let prepared = prepared.map_err(|(_unsent, refusal)| match refusal {
+        let mut prepared = prepared.map_err(|(_unsent, refusal)| match refusal {
             Refusal::NotKnownYet(_) => self.absent(&receiver),
             refusal => refusal,
         })?;
         if !prepared.is_for_agent_in(home) {
             return Err(self.absent(&receiver));
         }
+        // Each request whose client waits has a key.
+        prepared.is_awaited = has_idempotency_key(prepared.envelope.id);
         self.commit(prepared)
             .await
             .map_err(|refusal| match refusal {

@@ -460,6 +460,7 @@ impl Gateway {
             writes: BTreeMap::new(),
             outgoing: Vec::new(),
             replies: vec![(request, Arc::clone(reply))],
+            refused: Vec::new(),
         });
         let (gateway, operator, reply) = (self.clone(), operator.clone(), Arc::clone(reply));
         self.0.tasks.spawn(async move {

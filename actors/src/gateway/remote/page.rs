@@ -357,5 +357,6 @@ fn settle(
         writes: BTreeMap::new(),
         outgoing: Vec::from_iter(answer.and_then(FinalAnswer::outgoing)),
         replies: Vec::from_iter(answer.and_then(FinalAnswer::reply)),
+        refused: Vec::new(),
     })
 }

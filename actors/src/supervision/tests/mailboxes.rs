@@ -178,3 +178,17 @@ async fn control_message_behind_a_slow_one_takes_no_slot_of_the_senders() {
     until(|| mailbox.queued() == 0).await;
     tree.stop(GRACE).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn first_tick_waits_for_the_actor() {
+    let mailbox = BoundedRef::new(1, 1);
+    let never = || WorkerCommand::Hold(Arc::default());
+    let _ticker = crate::ticker::Ticker::start(&mailbox, Duration::from_secs(3_600), never);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let workers = vec![worker("late", &mailbox, &Diary::default())];
+    let _tree = Supervisor::start(spec(Strategy::OneForOne, workers))
+        .await
+        .unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(mailbox.queued(), 1);
+}

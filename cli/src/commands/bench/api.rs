@@ -131,7 +131,7 @@ async fn rate(
 }
 
 /// The node under test, and how to authenticate there.
-struct Server {
+pub(super) struct Server {
     address: SocketAddr,
     connector: TlsConnector,
     /// The headers of each request. They contain the API key.
@@ -139,7 +139,7 @@ struct Server {
 }
 
 impl Server {
-    fn new(target: &Target) -> Result<Self, CliError> {
+    pub(super) fn new(target: &Target) -> Result<Self, CliError> {
         let address = target.server.trim_start_matches("https://");
         let address: Result<SocketAddr, _> = address.parse();
         let address = address.map_err(|error| cannot("the node has no IP address", &error))?;
@@ -165,18 +165,29 @@ impl Server {
             wait_ms: Some(values::millis(TIMEOUT)),
             ..SendMessage::default()
         };
-        let body = serde_json::to_string(&message);
+        self.post(paths::MESSAGES, &message)
+    }
+
+    pub(super) fn address(&self) -> String {
+        self.address.to_string()
+    }
+
+    pub(super) fn post(
+        &self,
+        path: &str,
+        body: &impl serde::Serialize,
+    ) -> Result<Arc<[u8]>, CliError> {
+        let body = serde_json::to_string(body);
         let body = body.map_err(|error| cannot("the message cannot be encoded", &error))?;
         let request = format!(
-            "POST {} HTTP/1.1\r\n{}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-            paths::MESSAGES,
+            "POST {path} HTTP/1.1\r\n{}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             self.headers,
             body.len()
         );
         Ok(request.into_bytes().into())
     }
 
-    async fn connect(&self) -> Result<Connection, CliError> {
+    pub(super) async fn connect(&self) -> Result<Connection, CliError> {
         let connected = async {
             let stream = TcpStream::connect(self.address).await?;
             stream.set_nodelay(true)?;
@@ -193,14 +204,14 @@ impl Server {
 }
 
 /// An open connection, which keeps the last response.
-struct Connection {
+pub(super) struct Connection {
     stream: TlsStream<TcpStream>,
     response: Vec<u8>,
 }
 
 impl Connection {
     /// Sends a request and returns how long the whole response took, in microseconds.
-    async fn ask(&mut self, request: &[u8]) -> Result<f64, CliError> {
+    pub(super) async fn ask(&mut self, request: &[u8]) -> Result<f64, CliError> {
         let begun = Instant::now();
         let answered = tokio::time::timeout(TIMEOUT, self.exchange(request)).await;
         let took = begun.elapsed().as_secs_f64() * 1e6;
@@ -212,6 +223,11 @@ impl Connection {
         let response = String::from_utf8_lossy(&self.response);
         let refused = std::io::Error::other(response.lines().last().unwrap_or_default().to_owned());
         Err(cannot("the node refused a request", &refused))
+    }
+
+    /// How often the last response contains a text.
+    pub(super) fn count(&self, text: &str) -> usize {
+        str::from_utf8(&self.response).map_or(0, |response| response.matches(text).count())
     }
 
     async fn exchange(&mut self, request: &[u8]) -> std::io::Result<()> {

@@ -20,9 +20,9 @@ use crate::{
 const INTERVALS: u32 = 12;
 /// The target: percent of a core.
 const PERCENT_MAX: f64 = 0.5;
-const PARTITIONS_PERCENT_MAX: f64 = 8.0;
+const PARTITIONS_PERCENT_MAX: f64 = 1.5;
 /// The partitions of agents without a constraint, and more agents than it takes to have one in each.
-const PARTITIONS: u64 = 64;
+const PARTITIONS: u64 = 3;
 const AGENTS_MAX: usize = 2_000;
 
 /// Starts a node, lets it settle for half of `time`, and measures it for `time`. No figure if the kernel does not count the
@@ -46,23 +46,16 @@ pub(super) async fn with_partitions(time: Duration) -> Result<Option<Figure>, Cl
     // A partition is created with its first agent.
     for number in 0..AGENTS_MAX {
         super::deploy_and_ask(&client, &format!("echo-{number}")).await?;
-        if number % 16 == 0
-            && client
-                .call::<ClusterStatus>(Request::get(paths::CLUSTER))
-                .await?
-                .partitions
-                == PARTITIONS
+        if client
+            .call::<ClusterStatus>(Request::get(paths::CLUSTER))
+            .await?
+            .partitions
+            == PARTITIONS
         {
             break;
         }
     }
-    figure(
-        nodes,
-        time,
-        "idle node with 64 partitions",
-        PARTITIONS_PERCENT_MAX,
-    )
-    .await
+    figure(nodes, time, "idle node of three", PARTITIONS_PERCENT_MAX).await
 }
 
 async fn figure(

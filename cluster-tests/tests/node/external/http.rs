@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
+use caxton_api::types::SendMessage;
 use caxton_cluster_tests::{
     Home,
     operator::{Operator, durable, message, until},
 };
+use rustix::process::Signal;
 
 use super::{Site, configure, contains, server::Server};
 use crate::node::{
@@ -323,8 +325,49 @@ async fn each_call_is_in_the_trace_and_the_metrics() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn leader_without_a_majority_makes_no_call_for_a_message_that_it_cannot_commit() -> Result<()>
+{
+    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    configure(&mut home, &server, "")?;
+    let nodes = three_nodes(&home)?;
+    let deploy = format!(
+        "caxton agent deploy demo:script --name one --right 'http {}/*'",
+        server.url()
+    );
+    succeed(&home, &deploy)?;
+    let fetch = SendMessage {
+        wait_ms: Some(1_000),
+        ..durable(
+            "one",
+            "request",
+            &format!("fetch GET {}/small", server.url()),
+        )
+    };
+    let first = Operator {
+        client: home.client()?,
+    };
+    first.ask(fetch.clone()).await?;
+    let name = first.agent("one").await?.node;
+    let leader = ["node-2", "node-3"]
+        .iter()
+        .position(|other| *other == name)
+        .map_or(0, |at| at + 1);
+    let operator = Operator {
+        client: home.client_of(Some(if leader == 0 { "dev" } else { &name }))?,
+    };
+    let others = || nodes.iter().enumerate().filter(|(at, _)| *at != leader);
+    others().try_for_each(|(_, node)| node.signal(Signal::STOP))?;
+    let unanswered = operator.send(&fetch, None).await;
+    let calls = server.received().len();
+    others().try_for_each(|(_, node)| node.signal(Signal::CONT))?;
+    assert_eq!((unanswered.unwrap_err().status, calls), (Some(504), 1));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn partition_returns_to_its_node_only_after_a_call_has_ended() -> Result<()> {
     let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    home.set("CAXTON_CLUSTER_PARTITIONS", "12");
     configure(&mut home, &server, "")?;
     let _nodes = three_nodes(&home)?;
     let operator = Operator {

@@ -229,6 +229,7 @@ async fn secrets_and_budgets_are_those_of_the_whole_cluster() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_the_key_hands_over_only_the_partitions_that_need_it() -> Result<()> {
     let (mut home, server) = (home()?, Server::start().await?);
+    home.set("CAXTON_CLUSTER_PARTITIONS", "12");
     configure(&mut home, &server, FIRST)?;
     let first = home.start_node(&[])?;
     let join = ["--join", &first.mesh_address()?];

@@ -261,6 +261,9 @@ fn messages() -> Vec<Row> {
         row("POST", paths::MESSAGES, Agent, Allowed::Roles("apd"))
             .body(r#"{"to":"{tenant}/{agent}","content":"x"}"#)
             .sent(),
+        row("POST", paths::MESSAGE_BATCHES, Agent, Allowed::Roles("apd"))
+            .body(r#"{"messages":[{"to":"{tenant}/{agent}","content":"x"}]}"#)
+            .sent(),
         row("POST", paths::REPLY_STREAM, Agent, Allowed::Roles("apd"))
             .body(r#"{"to":"{tenant}/{agent}","content":"x","wait_ms":1}"#)
             .sent(),

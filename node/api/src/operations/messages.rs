@@ -12,8 +12,8 @@ use super::{
 use crate::{
     queries::{DeadLettersQuery, StreamQuery},
     types::{
-        DeadLetter, DeadLetterBatch, DeadLetterSelection, MessageEvent, MessageStatus, Publication,
-        Publish, Published, ReplyEvent, SendMessage, Sent,
+        BatchResults, DeadLetter, DeadLetterBatch, DeadLetterSelection, MessageBatch, MessageEvent,
+        MessageStatus, Publication, Publish, Published, ReplyEvent, SendMessage, Sent,
     },
 };
 
@@ -21,6 +21,7 @@ pub const TOPIC_MESSAGES: &str = "/api/v1/tenants/{tenant}/topics/{topic}/messag
 pub const TOPIC_STREAM: &str = "/api/v1/tenants/{tenant}/topics/{topic}/stream";
 pub const REPLY_STREAM: &str = "/api/v1/replies/stream";
 pub const MESSAGES: &str = "/api/v1/messages";
+pub const MESSAGE_BATCHES: &str = "/api/v1/message-batches";
 pub const MESSAGES_STREAM: &str = "/api/v1/messages/stream";
 pub const MESSAGE: &str = "/api/v1/messages/{message}";
 pub const DEAD_LETTERS: &str = "/api/v1/dead-letters";
@@ -108,6 +109,22 @@ fn messages() -> Vec<Operation> {
                 504,
                 "The message was accepted, but no reply arrived in time",
             ),
+        post("send_messages", MESSAGE_BATCHES)
+            .doc(
+                "Sends up to 256 messages, and returns when each has its result.\n\n\
+                 Each message is limited, authorized, audited and traced by itself. Messages \
+                 that name the same `conversation` are sent one after the other, all others at \
+                 once. Replies beyond 16 MiB in all are omitted, with the status 202. If all \
+                 messages are denied, the response is that error.",
+            )
+            .access(Access::OneOf(&[Send]))
+            .sends()
+            .without_dry_run()
+            .limit(LimitClass::Message)
+            .body::<MessageBatch>()
+            .json::<BatchResults>(200, "The result of each message")
+            .status(413, "The body is too large")
+            .status(422, OUT_OF_BOUNDS),
         get("stream_messages", MESSAGES_STREAM)
             .doc(
                 "Streams messages as they are accepted, without their content.\n\n\

@@ -59,6 +59,7 @@ fn row(id: &'static str, method: Method, path: &'static str) -> Operation {
         is_local: false,
         has_secret: false,
         has_dry_run_field: false,
+        lacks_dry_run: false,
         parameters: Vec::new(),
         query: None,
         body: None,
@@ -123,6 +124,12 @@ impl Operation {
 
     pub(super) fn with_dry_run_field(mut self) -> Self {
         self.has_dry_run_field = true;
+        self
+    }
+
+    /// It has no dry run, because another operation shows what each of its parts would do.
+    pub(super) const fn without_dry_run(mut self) -> Self {
+        self.lacks_dry_run = true;
         self
     }
 

@@ -85,7 +85,16 @@ fn granting_authority_or_starting_something_has_no_reserve() {
 fn only_sent_messages_use_the_limit_of_messages() {
     let rows = all().iter().filter(|row| row.limit == LimitClass::Message);
     let ids: BTreeSet<_> = rows.map(|row| row.id).collect();
-    assert_eq!(ids, ["deliver_hook", "send_message", "stream_reply"].into());
+    assert_eq!(
+        ids,
+        [
+            "deliver_hook",
+            "send_message",
+            "send_messages",
+            "stream_reply"
+        ]
+        .into()
+    );
 }
 
 /// No policy applies on the local socket.

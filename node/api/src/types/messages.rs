@@ -55,6 +55,40 @@ pub struct SendMessage {
     /// Whether a durable message is only stored on this node, until its receiver's partition can be reached. It is lost with this node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub queue: bool,
+    /// The same as the header `Idempotency-Key`, which a message of a batch cannot have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idempotency_key: Option<String>,
+}
+
+/// Messages to send in one request.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct MessageBatch {
+    /// 1 to 256 messages.
+    pub messages: Vec<SendMessage>,
+}
+
+/// The results of a batch.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct BatchResults {
+    /// One for each message, in their order.
+    pub results: Vec<BatchResult>,
+}
+
+/// The result of one message of a batch. It has `sent` or `problem`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct BatchResult {
+    /// The HTTP status that a request with only this message would have had.
+    pub status: u16,
+    /// The message, if it was accepted, with its reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent: Option<Sent>,
+    /// Why it was refused, or has no reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<super::Problem>,
 }
 
 /// An accepted message.
@@ -88,6 +122,19 @@ pub struct Sent {
     /// `queued` if only this node has it, which is no acknowledgement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
+    /// The node that leads the receiver's partition, if that is another one. Later messages are faster there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<Leader>,
+}
+
+/// The node that leads a partition. This is only a hint: every node accepts every message.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct Leader {
+    /// Its name.
+    pub node: String,
+    /// The address of its API, `HOST:PORT`, as in the list of members.
+    pub api: String,
 }
 
 /// An event of a streamed reply. It has one of its fields.

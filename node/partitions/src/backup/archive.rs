@@ -195,6 +195,7 @@ impl Archive {
                 AgentPart::Begin
                 | AgentPart::Requests(_)
                 | AgentPart::Arrivals(_)
+                | AgentPart::Sequence(_)
                 | AgentPart::Record(_) => {}
             }
             bytes += part.bytes();

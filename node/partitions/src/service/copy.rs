@@ -81,7 +81,6 @@ impl Transport for Route {
 /// What a copy has while it leads.
 #[derive(Default)]
 pub(super) struct Leading {
-    pub(super) term: u64,
     /// Present while its agents receive messages.
     pub(super) ledger: Option<StoredLedger>,
     pub(super) handovers: Option<mpsc::Sender<Handover>>,

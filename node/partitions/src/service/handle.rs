@@ -192,15 +192,6 @@ impl CopyService {
             .collect()
     }
 
-    /// Commits an entry without rows in a partition that this node leads, to measure what three copies can do.
-    pub async fn commit_nothing(&self, partition: PartitionId) -> bool {
-        let Some(copy) = self.copy(partition) else {
-            return false;
-        };
-        let term = locked(&copy.leading).term;
-        copy.replica.commit(term, Vec::new()).await
-    }
-
     /// The programs that the copies use; `None` if they cannot be read now.
     pub fn used_programs(&self) -> Option<HashSet<Digest>> {
         let Some(session) = self.session.load_full() else {

@@ -120,8 +120,9 @@ impl LocalCopy {
             term,
             service: Arc::clone(service),
         };
-        let (options, clock) = (&service.parts.options, Arc::clone(&service.parts.clock));
-        let (ledger, writer) = self.replica.rows().lead(Arc::new(commits), options, clock);
+        let options = (service.parts.options).for_one_of(service.layout().copies_on(service.own()));
+        let clock = Arc::clone(&service.parts.clock);
+        let (ledger, writer) = self.replica.rows().lead(Arc::new(commits), &options, clock);
         let agents = Arc::clone(host).agents(self.partition, ledger.clone());
         let serving = async {
             if let Err(error) = agents.load().await {
@@ -135,7 +136,6 @@ impl LocalCopy {
             }
             let (requests, handovers) = mpsc::channel(1);
             *locked(&self.leading) = Leading {
-                term,
                 ledger: Some(ledger.clone()),
                 handovers: Some(requests),
                 is_settled: false,

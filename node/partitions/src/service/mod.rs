@@ -24,4 +24,4 @@ pub(crate) mod wire;
 
 pub use handle::{CopyService, ServiceParts};
 pub use links::Urgency;
-pub use planning::{Creation, HASHED};
+pub use planning::Creation;

@@ -14,17 +14,11 @@ use super::{
     wire::{Call, decode, encode},
 };
 use crate::{
-    layout::Layout,
+    layout::{CONSTRAINED, Layout, unconstrained},
     locked,
     planner::{COPIES, Planner, Presence},
     ports::{CallError, Refusal},
 };
-
-/// The partitions 1 to this have no constraint.
-pub const HASHED: u16 = 64;
-
-/// The highest number of a partition. Each costs its nodes heartbeats, also when it is empty.
-const PARTITIONS_MAX: u16 = 256;
 
 const PLAN_EVERY: Duration = Duration::from_millis(500);
 
@@ -177,13 +171,13 @@ impl CopyService {
                 return Err(Refusal::NotLeader);
             }
             let (id, row) = match creation {
-                Creation::Hashed(id, leader) if (1..=HASHED).contains(&id.0) => {
+                Creation::Hashed(id, leader) if unconstrained().any(|one| one == *id) => {
                     (*id, planner.create(Constraint::default(), leader.as_ref()))
                 }
                 Creation::Constrained(constraint, position)
                     if *position < COPIES && !constraint.is_empty() =>
                 {
-                    let mut free = (HASHED + 1..=PARTITIONS_MAX).map(PartitionId);
+                    let mut free = CONSTRAINED.map(PartitionId);
                     let free = free.find(|id| !planner.layout.partitions.contains_key(id));
                     let id = free.ok_or(
                         "the cluster has too many different placements: use one that exists",

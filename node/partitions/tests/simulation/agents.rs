@@ -1,8 +1,9 @@
 //! The host of a simulated node. Each partition has one agent that keeps a journal; those of the first partitions forward each
-//! message through their outbox.
+//! message through their outbox. Like real agents, they react before a message is committed, and do not wait for the commit of a
+//! reaction.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashSet, VecDeque},
     sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
@@ -10,8 +11,8 @@ use std::{
 use caxton_actors::{
     envelope::{Delivery, Envelope, Performative, TraceParent},
     ports::{
-        AgentRecord, COMMON_OUTBOX, Carried, Desired, Digest, Ledger as _, LedgerError, Mark,
-        PartitionId, Settlement,
+        Acceptance, AgentRecord, COMMON_OUTBOX, Carried, Desired, Digest, Early, Ledger as _,
+        LedgerError, Mark, PartitionId, Settlement,
     },
 };
 use caxton_capabilities::{AgentId, ConversationId, MessageId, Name, Principal, TraceId};
@@ -94,6 +95,7 @@ fn settlement(mark: Mark) -> Settlement {
         writes: BTreeMap::new(),
         outgoing: Vec::new(),
         replies: Vec::new(),
+        refused: Vec::new(),
     }
 }
 
@@ -102,7 +104,12 @@ pub(crate) struct SimulatedHost {
     pub(crate) service: OnceLock<Weak<CopyService>>,
     pub(crate) bug: Option<Bug>,
     pub(crate) led: Mutex<BTreeMap<PartitionId, Weak<Led>>>,
+    /// What the instance of each agent has counted, which only a bug keeps after a lost entry.
+    pub(crate) counted: Mutex<BTreeMap<PartitionId, u64>>,
 }
+
+/// A reaction to a message, with its reply.
+type Reacted = (Early<Vec<Acceptance>>, Message, u64);
 
 pub(crate) struct Led {
     host: Arc<SimulatedHost>,
@@ -111,6 +118,9 @@ pub(crate) struct Led {
     arrived: Notify,
     forwarded: Notify,
     waiting: Mutex<BTreeMap<Message, oneshot::Sender<u64>>>,
+    /// The reactions that wait for their commits.
+    uncommitted: Mutex<VecDeque<Reacted>>,
+    reacted: Notify,
 }
 
 impl SimulatedHost {
@@ -124,15 +134,20 @@ impl SimulatedHost {
         let Some(led) = self.led(partition) else {
             return Outcome::Refused;
         };
-        let accepted = led.ledger.accept(AGENT, envelope(message, false));
-        if let (Some(Bug::RepliesBeforeCommit), Ok(count), false) =
-            (self.bug, count(&led.ledger), led.ledger.is_leased())
-        {
-            return Outcome::Replied(count + 1);
-        }
-        let (reply, replied) = oneshot::channel();
+        let (asked, (reply, replied)) = (envelope(message, false), oneshot::channel());
         locked(&led.waiting).insert(message, reply);
-        let Ok(acceptance) = accepted.await else {
+        let accepted = match led.ledger.accept_early(AGENT, &asked) {
+            Some(_) if self.bug == Some(Bug::RepliesBeforeCommit) => {
+                led.arrived.notify_one();
+                return replied.await.map_or(Outcome::Unknown, Outcome::Replied);
+            }
+            Some(early) => {
+                led.arrived.notify_one();
+                early.committed.await.map(|()| early.result)
+            }
+            None => led.ledger.accept(AGENT, asked).await,
+        };
+        let Ok(acceptance) = accepted else {
             return Outcome::Unknown;
         };
         led.arrived.notify_one();
@@ -152,7 +167,9 @@ impl Host for SimulatedHost {
         let led = Arc::new(Led {
             host: Arc::clone(&self),
             partition,
-            ledger,
+            ledger: ledger.for_agents(),
+            uncommitted: Mutex::default(),
+            reacted: Notify::new(),
             arrived,
             forwarded,
             waiting: Mutex::default(),
@@ -202,7 +219,13 @@ impl Host for SimulatedHost {
 
 impl Led {
     async fn react(&self, message: Message, mark: Mark) -> Result<(), LedgerError> {
-        let (count, mut settlement) = (count(&self.ledger)? + 1, settlement(mark));
+        let (mut count, mut settlement) = (count(&self.ledger)? + 1, settlement(mark));
+        if self.host.bug == Some(Bug::KeepsLostReaction) {
+            let mut counted = locked(&self.host.counted);
+            let counted = counted.entry(self.partition).or_default();
+            count = count.max(*counted + 1);
+            *counted = count;
+        }
         settlement
             .writes
             .insert(format!("{count:012}"), postcard::to_allocvec(&message).ok());
@@ -212,11 +235,36 @@ impl Led {
         settlement
             .outgoing
             .extend((self.partition.0 <= PAIRS).then(|| (COMMON_OUTBOX, envelope(message, true))));
+        // A lost entry ends the ledger of a partition, so no reaction can follow one.
+        if let Some(early) = self.ledger.settle_early(&settlement, 0) {
+            if self.host.bug == Some(Bug::RepliesBeforeCommit) {
+                self.release(message, count);
+            }
+            locked(&self.uncommitted).push_back((early, message, count));
+            self.reacted.notify_one();
+            return Ok(());
+        }
         self.ledger.settle(settlement).await?;
+        self.release(message, count);
+        Ok(())
+    }
+
+    fn release(&self, message: Message, count: u64) {
         self.forwarded.notify_one();
         locked(&self.waiting)
             .remove(&message)
             .map(|reply| reply.send(count));
+    }
+
+    async fn release_next(&self) -> Result<(), LedgerError> {
+        let next = locked(&self.uncommitted).pop_front();
+        match next {
+            Some((early, message, count)) => {
+                early.committed.await?;
+                self.release(message, count);
+            }
+            None => self.reacted.notified().await,
+        }
         Ok(())
     }
 
@@ -328,6 +376,7 @@ impl Agents for Led {
         Box::pin(async {
             tokio::join!(
                 repeat(|| self.handle_next()),
+                repeat(|| self.release_next()),
                 repeat(|| self.forward_next())
             );
         })

@@ -29,7 +29,7 @@ async fn successor_does_not_send_the_entries_that_all_copies_have() {
     let world = World::new(1, None).await;
     let sent = || locked(&world.state).request_bytes;
     // No pause follows, because the simulated log is purged within seconds.
-    send_many(&world, 300).await;
+    send_many(&world, 1_000).await;
     let before = sent();
     world.with(0, |machine| machine.is_drained = true);
     assert_eq!(world.node(0).unwrap().service.hand_over().await, 0);

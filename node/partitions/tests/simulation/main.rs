@@ -13,6 +13,7 @@ mod disk;
 mod faults;
 mod leaders;
 mod planted;
+mod scale;
 mod view;
 mod world;
 
@@ -23,6 +24,7 @@ enum Bug {
     VoteNotFlushed,
     AppliesTwiceAfterRestart,
     RepliesBeforeCommit,
+    KeepsLostReaction,
     ReusesIdentityWithEmptyDisk,
     LosesOutbox,
 }

@@ -92,6 +92,25 @@ async fn reply_from_the_state_of_a_deposed_leader_is_found() {
     .await;
 }
 
+/// Node 0 reacts while it is cut off, and leads again later.
+#[tokio::test(start_paused = true)]
+async fn reaction_that_is_kept_after_its_entry_was_lost_is_found() {
+    let scenario = async |world: &Arc<World>| {
+        world.cut(0, &[1, 2]);
+        world.send(0, FIRST, (0, 0)).await;
+        sleep(ELECTION).await;
+        locked(&world.state).cuts.clear();
+        while world.leaders(FIRST) != [0] {
+            sleep(Duration::from_millis(10)).await;
+        }
+        world.send(0, FIRST, (1, 0)).await;
+    };
+    check(Bug::KeepsLostReaction, scenario, |found| {
+        matches!(found, Violation::WrongSum)
+    })
+    .await;
+}
+
 /// Nodes 0 and 1 commit a message. Node 1 returns empty, and elects node 2.
 #[tokio::test(start_paused = true)]
 async fn reusing_an_identity_with_an_empty_disk_is_found() {

@@ -89,6 +89,12 @@ pub(super) async fn perform(
     request: ExternalCall,
     events: mpsc::Sender<ExternalEvent>,
 ) {
+    let stored = (caller.node.gateway).until_stored(&caller.address, caller.handled.id);
+    if let Err(error) = stored.await {
+        let failed = CallError::new("stopped", format!("the reaction has no effect: {error}"));
+        let _ended = events.send(ExternalEvent::Failed(failed)).await;
+        return;
+    }
     let result = match request {
         ExternalCall::Part(content_type, content) => caller.send_part(content_type, content).await,
         request => {

@@ -1,14 +1,13 @@
-//! The ledger of a partition on its leader. All operations that wait are applied to the committed rows, their changes become
-//! one entry, and they are acknowledged when that entry is committed.
+//! The ledger of a partition on its leader: passes its entries to the replicas, and acknowledges their operations when they are
+//! committed.
 //!
-//! Decision: one entry of a partition is under way at a time, so that no operation reads rows that may never be committed. The
-//! price is that an operation can wait for two commits.
+//! Decision: one entry of a partition is under way at a time, and the next one is gathered meanwhile (`uncommitted`). So entries
+//! grow with the load. The price is that an operation can wait for two commits.
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_actors::ports::{Clock, LedgerError, PartitionId, unix_ms};
+use caxton_actors::ports::{Clock, LedgerError, PartitionId};
 use futures_util::future::BoxFuture;
-use redb::StorageError;
 use tokio::{
     sync::mpsc::{self, error::TrySendError},
     task::yield_now,
@@ -17,15 +16,11 @@ use tokio::{
 
 use super::{CopyError, CopyRows};
 use crate::{
-    changes::Changes,
-    file::{damaged, read_counters},
     handle::{Source, StoredLedger},
     options::Options,
     queue::{Gate, Job, WAITING_MAX},
     recent::Tables,
-    removed::Removed,
-    tables::decode,
-    transaction::{Bounds, Failure, Group, GroupResult},
+    uncommitted::Uncommitted,
 };
 
 /// The largest entry: a reaction with many large messages. Each copy has it in memory several times.
@@ -61,6 +56,7 @@ pub(crate) struct Leading {
     rows: Arc<CopyRows>,
     jobs: mpsc::Sender<Box<dyn Job>>,
     gate: Gate,
+    uncommitted: Uncommitted,
     replication: Arc<dyn Replication>,
 }
 
@@ -71,6 +67,14 @@ impl Leading {
 
     pub(crate) fn is_leased(&self) -> bool {
         !self.jobs.is_closed() && self.replication.is_leased()
+    }
+
+    pub(crate) const fn uncommitted(&self) -> &Uncommitted {
+        &self.uncommitted
+    }
+
+    pub(crate) fn is_disk_short(&self) -> bool {
+        self.replication.is_disk_short()
     }
 
     pub(crate) fn fail(&self, reason: &str) {
@@ -118,17 +122,15 @@ impl CopyRows {
             rows: Arc::clone(self),
             jobs,
             gate: Gate::default(),
+            uncommitted: Uncommitted::new(clock, options.partition_bounds()),
             replication,
         });
         let writer = Writer {
             leading: Arc::clone(&leading),
             waiting,
-            clock,
-            bounds: options.partition_bounds(),
-            removed: Removed::default(),
         };
         (
-            StoredLedger(Source::Partition(leading)),
+            StoredLedger::new(Source::Partition(leading)),
             Box::pin(writer.run()),
         )
     }
@@ -137,9 +139,14 @@ impl CopyRows {
 struct Writer {
     leading: Arc<Leading>,
     waiting: mpsc::Receiver<Box<dyn Job>>,
-    clock: Arc<dyn Clock>,
-    bounds: Bounds,
-    removed: Removed,
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        // In this order, so that no agent reads the keys from before its own writes.
+        self.waiting.close();
+        self.leading.uncommitted.close();
+    }
 }
 
 impl Writer {
@@ -154,26 +161,27 @@ impl Writer {
             };
             let (place, is_sweep) = (shared.rounds.join().await, first.is_none());
             self.take(first, &mut jobs);
-            let Ok((entry, result)) = self.transact(&mut jobs) else {
+            let Ok(entry) = self.seal(&mut jobs) else {
                 return;
             };
-            if is_sweep && !result.changed {
+            if is_sweep && entry.is_empty() {
                 next_sweep = Instant::now() + SWEEP_EVERY;
             }
             let replication = &self.leading.replication;
             let committed = if entry.len() > ENTRY_BYTES_MAX {
-                Err(LedgerError::Quota {
+                let error = LedgerError::Quota {
                     what: "bytes in one reaction",
                     max: ENTRY_BYTES_MAX as u64,
-                })
+                };
+                self.leading.uncommitted.lock().lose(&error);
+                Err(error)
             } else {
                 // Without changes the operations have only read, which needs no commit while the lease holds.
                 let is_needed = !entry.is_empty() || !replication.is_leased();
                 if is_needed && !replication.commit(entry).await {
                     return;
                 }
-                self.removed.forget(&result.returned);
-                self.removed.extend(result.removed);
+                self.leading.uncommitted.commit();
                 Ok(())
             };
             drop(place);
@@ -198,49 +206,17 @@ impl Writer {
         }
     }
 
-    /// The entry with the changes of these jobs; empty if there are none. The rows are unchanged.
-    fn transact(&self, jobs: &mut [Box<dyn Job>]) -> Result<(Vec<u8>, GroupResult), CopyError> {
-        let leading = Arc::clone(&self.leading);
+    /// The entry with the early operations and these jobs; empty if they change nothing.
+    fn seal(&self, jobs: &mut [Box<dyn Job>]) -> Result<Vec<u8>, CopyError> {
+        let leading = &self.leading;
         leading.rows.shared.guarded(|| {
-            let state = leading.rows.read();
-            let counters = read_counters(|name| {
-                let row = state.tables.meta.get(&name.to_owned())?;
-                let number = row.map(|row| decode("meta", row.value()));
-                number.transpose().map_err(damaged)
-            })?;
-            let changes = Changes::with_capacity(
-                jobs.iter()
-                    .map(|job| 2 * job.bytes())
-                    .sum::<usize>()
-                    .min(BYTES_MAX),
-            );
-            let now_ms = unix_ms(self.clock.now());
-            let mut group = Group::new(
-                &state.tables,
-                &changes,
-                &self.removed,
-                counters,
-                self.bounds,
-                now_ms,
-            );
-            let is_short = leading.replication.is_disk_short();
-            group.reserve = is_short.then_some(RESERVE_LETTER_BYTES_MAX);
-            jobs.iter_mut().try_for_each(|job| job.apply(&mut group))?;
-            group.expire().map_err(failed)?;
-            let result = group.finish(counters).map_err(failed)?;
-            let entry = if result.changed {
-                changes.into_entry()
-            } else {
-                Vec::new()
-            };
-            Ok((entry, result))
+            let bytes = jobs.iter().map(|job| job.bytes()).sum();
+            let reserve = leading.is_disk_short().then_some(RESERVE_LETTER_BYTES_MAX);
+            let mut uncommitted = leading.uncommitted.lock();
+            let sealed = uncommitted.seal(&leading.rows.read().tables, reserve, bytes, |group| {
+                jobs.iter_mut().try_for_each(|job| job.apply(group))
+            });
+            Ok(sealed?.entry)
         })
-    }
-}
-
-fn failed(failure: Failure) -> StorageError {
-    match failure {
-        Failure::Group(error) => error,
-        Failure::Operation(error) => StorageError::Corrupted(error.to_string()),
     }
 }

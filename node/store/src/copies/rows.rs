@@ -15,12 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::database::{CopyError, Shared, clear_tables, delete_tables, prefix, write_head};
 use crate::{
-    changes::{ApplyError, Changes},
     file::storage,
     handle::{Source, StoredLedger},
     recent::Tables,
-    removed::Removed,
-    transaction::{Bounds, Counters, Group},
 };
 
 /// What an entry counts besides its rows, so that one without rows is saved too.
@@ -68,27 +65,6 @@ impl fmt::Debug for CopyRows {
             .field("partition", &self.partition)
             .finish_non_exhaustive()
     }
-}
-
-/// Applies the rows of an entry. Returns whether it has changed the record of an agent.
-fn apply(tables: &mut Tables, entry: &[u8]) -> Result<bool, ApplyError> {
-    if entry.is_empty() {
-        return Ok(false);
-    }
-    let (changes, removed) = (Changes::with_capacity(0), Removed::default());
-    let mut group = Group::new(
-        tables,
-        &changes,
-        &removed,
-        Counters::default(),
-        Bounds::NONE,
-        0,
-    );
-    group.apply(entry)?;
-    let written = group.into_written();
-    let has_agents = !written.agents.is_unchanged();
-    tables.add(written);
-    Ok(has_agents)
 }
 
 impl CopyRows {
@@ -160,7 +136,7 @@ impl CopyRows {
     pub fn apply(&self, entry: &[u8], head: Head) -> Result<(), CopyError> {
         self.shared.guarded(|| {
             let mut state = self.write();
-            if apply(&mut state.tables, entry)? {
+            if !entry.is_empty() && state.tables.apply(entry)? {
                 self.agent_changes.fetch_add(1, Ordering::AcqRel);
             }
             state.saved.head = head;
@@ -173,7 +149,7 @@ impl CopyRows {
     #[must_use]
     pub fn view(&self) -> (StoredLedger, Head) {
         let state = self.read();
-        let view = StoredLedger(Source::View(Arc::new(state.tables.clone())));
+        let view = StoredLedger::new(Source::View(Arc::new(state.tables.clone())));
         (view, state.saved.head.clone())
     }
 
@@ -246,7 +222,9 @@ impl Installation {
     pub fn add(&self, part: &[u8]) -> Result<(), CopyError> {
         self.transact(|txn, prefix| {
             let mut tables = self.copy.shared.tables(prefix)?;
-            apply(&mut tables, part)?;
+            if !part.is_empty() {
+                tables.apply(part)?;
+            }
             Ok(tables.write(txn)?)
         })
     }

@@ -1,7 +1,7 @@
 //! An open database with all its tables, and the transaction that writes their recent rows to it.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashMap},
     sync::{Mutex, PoisonError},
 };
 
@@ -10,9 +10,9 @@ use redb::{
     TableDefinition, TableError, TableHandle as _, WriteTransaction,
 };
 
-use super::{Table, layer::Layer, table::RecentRows};
+use super::{Table, table::RecentRows};
 use crate::{
-    changes::{Changes, TableNumber},
+    changes::{self, ApplyError, Changes, TableNumber},
     file::storage,
     tables::{
         AGENTS, DEAD, IdKey, KV, MESSAGES, META, PENDING, PairKey, REQUEST_TIMES, REQUESTS, USAGE,
@@ -31,19 +31,6 @@ pub(crate) struct Tables {
     pub(crate) requests: Table<IdKey>,
     pub(crate) request_times: Table<PairKey>,
     pub(crate) meta: Table<String>,
-}
-
-/// The rows that a group has written.
-pub(crate) struct Written {
-    pub(crate) messages: Layer<IdKey>,
-    pub(crate) pending: Layer<PairKey>,
-    pub(crate) kv: Layer<Vec<u8>>,
-    pub(crate) usage: Layer<IdKey>,
-    pub(crate) agents: Layer<IdKey>,
-    pub(crate) dead: Layer<PairKey>,
-    pub(crate) requests: Layer<IdKey>,
-    pub(crate) request_times: Layer<PairKey>,
-    pub(crate) meta: Layer<String>,
 }
 
 /// Creates the tables that a database does not have yet.
@@ -158,22 +145,50 @@ impl Tables {
             .transpose()
     }
 
-    /// Makes the rows of a group visible. It MUST be durable, and have read these tables as they are now.
-    pub(crate) fn add(&mut self, written: Written) {
-        self.messages.recent.add(written.messages);
-        self.pending.recent.add(written.pending);
-        self.kv.recent.add(written.kv);
-        self.usage.recent.add(written.usage);
-        self.agents.recent.add(written.agents);
-        self.dead.recent.add(written.dead);
-        self.requests.recent.add(written.requests);
-        self.request_times.recent.add(written.request_times);
-        self.meta.recent.add(written.meta);
+    /// Applies a committed entry. Returns whether it has changed the record of an agent.
+    ///
+    /// # Errors
+    /// Nothing was applied.
+    pub(crate) fn apply(&mut self, entry: &[u8]) -> Result<bool, ApplyError> {
+        let (mut changes, mut earlier) = (changes::parse(entry)?, HashMap::new());
+        let tables = self.all();
+        for change in &mut changes {
+            let table = (change.table.position()).and_then(|position| tables.get(position));
+            let table = table.filter(|table| table.is_key(change.key));
+            let table = table.ok_or(ApplyError::Damaged)?;
+            if change.existed.is_none() {
+                // Such an entry can change a row several times.
+                let before = earlier.insert((change.table, change.key), change.row.is_some());
+                change.existed = Some(before.map_or_else(|| table.contains(change.key), Ok)?);
+            }
+        }
+        let mut tables = self.all_mut();
+        for change in &changes {
+            let table = (change.table.position()).and_then(|position| tables.get_mut(position));
+            if let Some(table) = table {
+                table.set(change.key, change.row, change.existed == Some(true));
+            }
+        }
+        Ok((changes.iter()).any(|change| change.table == TableNumber::AGENTS))
     }
 
     /// The number of rows that the database lacks, or has although they were deleted.
     pub(crate) fn recent_count(&self) -> usize {
         self.all().iter().map(|table| table.count()).sum()
+    }
+
+    fn all_mut(&mut self) -> [&mut dyn RecentRows; 9] {
+        [
+            &mut self.messages,
+            &mut self.pending,
+            &mut self.kv,
+            &mut self.usage,
+            &mut self.agents,
+            &mut self.dead,
+            &mut self.requests,
+            &mut self.request_times,
+            &mut self.meta,
+        ]
     }
 
     /// In the order of their numbers in an entry.

@@ -79,9 +79,6 @@ pub(crate) struct Layer<K> {
     pub(super) changes: BTreeMap<K, Change>,
     /// Rows of the whole table.
     pub(super) len: u64,
-    /// No row is outside of these keys. Without them, a table that is emptied from one end would be searched through all
-    /// deleted rows each time.
-    pub(super) span: Keys<K>,
 }
 
 impl<K: TableKey> Layer<K> {
@@ -90,37 +87,23 @@ impl<K: TableKey> Layer<K> {
         Self {
             changes: BTreeMap::new(),
             len,
-            span: (Bound::Unbounded, Bound::Unbounded),
         }
     }
 
-    /// Whether it has no changes.
-    pub(crate) fn is_unchanged(&self) -> bool {
-        self.changes.is_empty()
-    }
-
-    /// An empty layer for later changes.
-    pub(super) fn above(&self) -> Self {
-        Self {
-            span: self.span.clone(),
-            ..Self::new(self.len)
-        }
-    }
-
-    /// Takes over the changes of the layer [above](Self::above).
-    pub(super) fn add(&mut self, above: Self) {
-        for (key, change) in above.changes {
-            let is_needed = change.row.is_some() || change.is_stored;
-            match self.changes.entry(key) {
-                Entry::Occupied(mut known) if is_needed => drop(known.insert(change)),
-                Entry::Occupied(known) => drop(known.remove()),
-                Entry::Vacant(place) if is_needed => {
-                    place.insert(change);
-                }
-                Entry::Vacant(_) => {}
+    /// Writes or deletes a row. The caller knows whether it `existed`, so that the database need not be read.
+    pub(super) fn set(&mut self, key: K, row: Option<Arc<[u8]>>, existed: bool) {
+        self.len = (self.len + u64::from(row.is_some())).saturating_sub(existed.into());
+        match self.changes.entry(key) {
+            Entry::Occupied(mut known) if row.is_some() || known.get().is_stored => {
+                known.get_mut().row = row;
             }
+            Entry::Occupied(known) => drop(known.remove()),
+            Entry::Vacant(place) if row.is_some() || existed => {
+                let is_stored = existed;
+                place.insert(Change { row, is_stored });
+            }
+            Entry::Vacant(_) => {}
         }
-        (self.len, self.span) = (above.len, above.span);
     }
 
     /// Notes that the database is about to receive these changes, so that a later deletion is not forgotten.
@@ -144,34 +127,21 @@ impl<K: TableKey> Layer<K> {
         });
     }
 
-    /// Extends the span to a new row.
-    pub(super) fn include(&mut self, key: &K) {
-        if let Bound::Included(first) = &mut self.span.0
-            && key < first
-        {
-            first.clone_from(key);
-        }
-        if let Bound::Included(last) = &mut self.span.1
-            && key > last
-        {
-            last.clone_from(key);
-        }
-    }
-
     /// The changes in a range.
     pub(super) fn range<'layer>(
         &'layer self,
         keys: &Keys<K>,
         order: Order,
-    ) -> impl Iterator<Item = (&'layer K, &'layer Change)> + use<'layer, K> {
-        order.of(self.changes.range((keys.0.as_ref(), keys.1.as_ref())))
+    ) -> impl Iterator<Item = (&'layer K, &'layer Option<Arc<[u8]>>)> + use<'layer, K> {
+        let changes = self.changes.range((keys.0.as_ref(), keys.1.as_ref()));
+        order.of(changes.map(|(key, change)| (key, &change.row)))
     }
 }
 
 /// The rows `below` after `changes`. Both MUST be in this order.
 pub(super) fn merged<'table, K: TableKey>(
     below: impl Iterator<Item = Scanned<'table, K>>,
-    changes: impl Iterator<Item = (&'table K, &'table Change)>,
+    changes: impl Iterator<Item = (&'table K, &'table Option<Arc<[u8]>>)>,
     order: Order,
 ) -> impl Iterator<Item = Scanned<'table, K>> {
     let (mut below, mut changes) = (below.peekable(), changes.peekable());
@@ -189,9 +159,8 @@ pub(super) fn merged<'table, K: TableKey>(
                 Some(Err(_)) => return below.next(),
                 None => {}
             }
-            let (key, change) = changes.next()?;
-            if let Some(row) = change.row() {
-                return Some(Ok((key.clone(), row)));
+            if let (key, Some(row)) = changes.next()? {
+                return Some(Ok((key.clone(), Row::Recent(Arc::clone(row)))));
             }
         }
     })

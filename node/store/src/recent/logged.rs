@@ -1,4 +1,4 @@
-//! One table as a group sees it. What the group writes is recorded for the log, and hidden from readers until it is durable.
+//! One table as a group sees it: the committed rows, and above them the draft into which it writes.
 
 use std::{
     collections::btree_map::Entry,
@@ -10,32 +10,30 @@ use std::{
 use redb::StorageError;
 
 use super::{
-    Order, Table, TableKey,
-    layer::{Change, Keys, Layer, Row, Scanned, merged},
+    Draft, Order, Table, TableKey,
+    draft::Drafted,
+    layer::{Keys, Row, Scanned, merged},
 };
-use crate::changes::{ApplyError, Changes, TableNumber};
 
-/// A table whose changes are recorded. Dropping it discards them.
+/// A table whose changes become a part of an entry.
 pub(crate) struct LoggedTable<'txn, K: TableKey> {
     table: &'txn Table<K>,
-    written: Layer<K>,
-    number: TableNumber,
-    changes: &'txn Changes,
+    written: &'txn mut Draft<K>,
+    /// The number of that entry.
+    entry: u64,
 }
 
 impl<'txn, K: TableKey> LoggedTable<'txn, K> {
-    pub(crate) fn new(table: &'txn Table<K>, number: TableNumber, changes: &'txn Changes) -> Self {
+    pub(crate) const fn new(
+        table: &'txn Table<K>,
+        written: &'txn mut Draft<K>,
+        entry: u64,
+    ) -> Self {
         Self {
             table,
-            written: table.recent.above(),
-            number,
-            changes,
+            written,
+            entry,
         }
-    }
-
-    /// What the group has written.
-    pub(crate) fn into_written(self) -> Layer<K> {
-        self.written
     }
 
     /// The number of rows.
@@ -46,7 +44,7 @@ impl<'txn, K: TableKey> LoggedTable<'txn, K> {
     /// The row with this key.
     pub(crate) fn get(&self, key: &K) -> Result<Option<Row<'txn>>, StorageError> {
         match self.written.changes.get(key) {
-            Some(change) => Ok(change.row()),
+            Some(change) => Ok(change.row.clone().map(Row::Recent)),
             None => self.table.get(key),
         }
     }
@@ -91,23 +89,12 @@ impl<'txn, K: TableKey> LoggedTable<'txn, K> {
         key: &K,
         row: &[u8],
     ) -> Result<Option<Row<'txn>>, StorageError> {
-        self.changes.record(self.number, key.as_ref(), Some(row));
         self.replace(key.clone(), Some(row))
     }
 
     /// Deletes a row and returns it.
     pub(crate) fn remove(&mut self, key: &K) -> Result<Option<Row<'txn>>, StorageError> {
-        self.changes.record(self.number, key.as_ref(), None);
         self.replace(key.clone(), None)
-    }
-
-    /// Deletes all rows of a range.
-    pub(crate) fn remove_in(&mut self, keys: impl RangeBounds<K>) -> Result<(), StorageError> {
-        let keys = self.range(keys)?.map(|row| Ok(row?.0));
-        for key in keys.collect::<Result<Vec<K>, StorageError>>()? {
-            self.remove(&key)?;
-        }
-        Ok(())
     }
 
     /// Deletes the row with the lowest key, and returns the key.
@@ -119,30 +106,28 @@ impl<'txn, K: TableKey> LoggedTable<'txn, K> {
         Ok(first)
     }
 
-    /// Writes or deletes a row of an entry that is in the log already.
-    pub(crate) fn restore(&mut self, key: &[u8], row: Option<&[u8]>) -> Result<(), ApplyError> {
-        self.replace(K::parse(key).ok_or(ApplyError::Damaged)?, row)?;
-        Ok(())
-    }
-
     fn replace(&mut self, key: K, row: Option<&[u8]>) -> Result<Option<Row<'txn>>, StorageError> {
         let (added, row) = (u64::from(row.is_some()), row.map(Arc::from));
         if row.is_some() {
             self.written.include(&key);
         }
+        let entry = self.entry;
         let before = match self.written.changes.entry(key) {
-            Entry::Occupied(mut known) => {
-                mem::replace(&mut known.get_mut().row, row).map(Row::Recent)
+            Entry::Occupied(known) => {
+                let known = known.into_mut();
+                if known.entry != entry {
+                    (known.entry, known.existed) = (entry, known.row.is_some());
+                }
+                mem::replace(&mut known.row, row).map(Row::Recent)
             }
             Entry::Vacant(place) => {
-                let (is_stored, before) = match self.table.recent.changes.get(place.key()) {
-                    Some(change) => (change.is_stored, change.row()),
-                    None => {
-                        let stored = self.table.stored.get(place.key())?;
-                        (stored.is_some(), stored)
-                    }
-                };
-                place.insert(Change { row, is_stored });
+                let before = self.table.get(place.key())?;
+                let existed = before.is_some();
+                place.insert(Drafted {
+                    row,
+                    entry,
+                    existed,
+                });
                 before
             }
         };

@@ -2,7 +2,7 @@
 //! the log and not in the database yet.
 //!
 //! - `layer`: changed rows in memory, and their order among those below; `key`: the kinds of keys.
-//! - `table`: one table for readers; `logged`: one table for a group, whose rows readers see only once they are durable.
+//! - `table`: one table for readers; `draft`: rows that are not committed yet; `logged`: one table for a group, which writes those.
 //! - `database`: all tables, and the transaction that writes their recent rows.
 //!
 //! Decision: a group does not write to redb. A transaction of redb costs more than a flush of the log, and most rows of a
@@ -10,6 +10,7 @@
 //! merged from two or three sources.
 
 mod database;
+mod draft;
 mod key;
 mod layer;
 mod logged;
@@ -17,8 +18,9 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub(super) use database::{OpenDatabase, Tables, Written, create_tables, create_tables_in};
+pub(super) use database::{OpenDatabase, Tables, create_tables, create_tables_in};
+pub(super) use draft::{Draft, Drafts};
 pub(super) use key::TableKey;
-pub(super) use layer::Order;
+pub(super) use layer::{Keys, Order};
 pub(super) use logged::LoggedTable;
-pub(super) use table::Table;
+pub(super) use table::{Excerpt, Lookup, Table};

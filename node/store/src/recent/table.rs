@@ -10,7 +10,7 @@ use redb::{
 use super::{
     Order, TableKey,
     key::Borrowed,
-    layer::{Change, Keys, Layer, Row, Scanned, merged},
+    layer::{Keys, Layer, Row, Scanned, merged},
 };
 use crate::{
     changes::{Changes, TableNumber},
@@ -101,7 +101,7 @@ impl<K: TableKey> Table<K> {
     /// Prepares [`Self::get`] without reading the disk.
     pub(crate) fn lookup(&self, key: K) -> Lookup<K> {
         Lookup(match self.recent.changes.get(&key) {
-            Some(change) => Source::Recent(change.clone()),
+            Some(change) => Source::Memory(change.row.clone()),
             None => Source::Stored(Arc::clone(&self.stored), key),
         })
     }
@@ -109,16 +109,17 @@ impl<K: TableKey> Table<K> {
     /// The first `limit` rows of a range as they are now, without reading the disk.
     pub(crate) fn excerpt(&self, keys: Keys<K>, order: Order, limit: usize) -> Excerpt<K> {
         let (mut changes, mut rows) = (Vec::new(), 0);
-        for (key, change) in self.recent.range(&keys, order) {
+        for (key, row) in self.recent.range(&keys, order) {
             if rows == limit {
                 break;
             }
-            rows += usize::from(change.row.is_some());
-            changes.push((key.clone(), change.clone()));
+            rows += usize::from(row.is_some());
+            changes.push((key.clone(), row.clone()));
         }
         Excerpt {
             stored: Arc::clone(&self.stored),
             changes,
+            above: Vec::new(),
             keys,
             order,
             limit,
@@ -130,6 +131,15 @@ impl<K: TableKey> Table<K> {
 pub(super) trait RecentRows {
     /// Their number, with the deleted ones.
     fn count(&self) -> usize;
+
+    /// Whether the table can have this key.
+    fn is_key(&self, key: &[u8]) -> bool;
+
+    /// Whether the table has a row with this key.
+    fn contains(&self, key: &[u8]) -> Result<bool, StorageError>;
+
+    /// Writes or deletes a row, which `existed` or not.
+    fn set(&mut self, key: &[u8], row: Option<&[u8]>, existed: bool);
 
     /// Writes them to the database.
     fn write(&self, txn: &WriteTransaction) -> Result<(), StorageError>;
@@ -170,6 +180,20 @@ impl<K: TableKey> RecentRows for Table<K> {
         Ok(None)
     }
 
+    fn is_key(&self, key: &[u8]) -> bool {
+        K::parse(key).is_some()
+    }
+
+    fn contains(&self, key: &[u8]) -> Result<bool, StorageError> {
+        K::parse(key).map_or(Ok(false), |key| Ok(self.get(&key)?.is_some()))
+    }
+
+    fn set(&mut self, key: &[u8], row: Option<&[u8]>, existed: bool) {
+        if let Some(key) = K::parse(key) {
+            self.recent.set(key, row.map(Arc::from), existed);
+        }
+    }
+
     fn count(&self) -> usize {
         self.recent.changes.len()
     }
@@ -202,14 +226,18 @@ impl<K: TableKey> RecentRows for Table<K> {
 pub(crate) struct Lookup<K: TableKey>(Source<K>);
 
 enum Source<K: TableKey> {
-    Recent(Change),
+    Memory(Option<Arc<[u8]>>),
     Stored(Arc<Stored<K>>, K),
 }
 
 impl<K: TableKey> Lookup<K> {
+    pub(super) const fn in_memory(row: Option<Arc<[u8]>>) -> Self {
+        Self(Source::Memory(row))
+    }
+
     pub(crate) fn row(&self) -> Result<Option<Row<'_>>, StorageError> {
         match &self.0 {
-            Source::Recent(change) => Ok(change.row()),
+            Source::Memory(row) => Ok(row.clone().map(Row::Recent)),
             Source::Stored(stored, key) => stored.get(key),
         }
     }
@@ -218,16 +246,29 @@ impl<K: TableKey> Lookup<K> {
 /// A range of a table, which later changes do not affect.
 pub(crate) struct Excerpt<K: TableKey> {
     stored: Arc<Stored<K>>,
-    changes: Vec<(K, Change)>,
+    changes: Vec<(K, Option<Arc<[u8]>>)>,
+    /// Later changes, which are not committed yet.
+    above: Vec<(K, Option<Arc<[u8]>>)>,
     keys: Keys<K>,
     order: Order,
     limit: usize,
 }
 
 impl<K: TableKey> Excerpt<K> {
+    /// The first `limit` rows after the changes `above`.
+    pub(super) fn below(self, above: Vec<(K, Option<Arc<[u8]>>)>, limit: usize) -> Self {
+        Self {
+            above,
+            limit,
+            ..self
+        }
+    }
+
     pub(crate) fn rows(&self) -> Result<impl Iterator<Item = Scanned<'_, K>>, StorageError> {
         let stored = self.stored.range(&self.keys, self.order)?;
-        let changes = self.changes.iter().map(|(key, change)| (key, change));
-        Ok(merged(stored, changes, self.order).take(self.limit))
+        let changes = self.changes.iter().map(|(key, row)| (key, row));
+        let above = self.above.iter().map(|(key, row)| (key, row));
+        let committed = merged(stored, changes, self.order);
+        Ok(merged(committed, above, self.order).take(self.limit))
     }
 }

@@ -166,7 +166,7 @@ async fn messages_for_another_node_are_no_remaining_data() {
     let store = open(folder.path());
     let outbox = outbox_of(&"node-2".parse().unwrap());
     store.accept(outbox, message(1)).await.unwrap();
-    assert_eq!(store.dead_letter_orphans(9).await.unwrap(), 0);
+    assert_eq!(store.finish_removals(9).await.unwrap(), 0);
     assert_eq!(store.pending(outbox, 0, 10).unwrap().len(), 1);
 }
 
@@ -186,8 +186,8 @@ async fn data_of_agents_without_a_record_is_removed() {
             .await
             .unwrap();
     }
-    assert_eq!(store.dead_letter_orphans(9).await.unwrap(), 3);
-    assert_eq!(store.dead_letter_orphans(9).await.unwrap(), 0);
+    assert_eq!(store.finish_removals(9).await.unwrap(), 3);
+    assert_eq!(store.finish_removals(9).await.unwrap(), 0);
     nothing_is_left_for_the_removed(&store);
     assert_eq!(store.pending(agent(SENDER), 0, 10).unwrap().len(), 1);
     assert_eq!(

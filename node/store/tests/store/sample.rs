@@ -93,6 +93,7 @@ pub(crate) fn settlement(of: u8, mark: Mark) -> Settlement {
         mark,
         writes: BTreeMap::new(),
         outgoing: Vec::new(),
+        refused: Vec::new(),
     }
 }
 

@@ -1,0 +1,64 @@
+//! A cluster that grows to many nodes while some of them fail.
+
+use std::time::Duration;
+
+use caxton_actors::ports::PartitionId;
+use caxton_partitions::service::Creation;
+use caxton_testing::rounds::few_or_all;
+use tokio::time::sleep;
+
+use crate::{
+    locked,
+    world::{World, below, name},
+};
+
+#[tokio::test(start_paused = true)]
+async fn replicas_and_leaders_spread_over_all_nodes_that_join_under_faults() {
+    let (nodes, world) = (few_or_all(12_usize, 100), World::new(1, None).await);
+    let service = world.node(0).unwrap().service;
+    world.start_clients();
+    let mut ids = (5..=64).chain(257..).map(PartitionId);
+    // The partitions of the first half are there before the second half, so their replicas must move.
+    for (joining, created) in [(3..nodes / 2, nodes - 4), (nodes / 2..nodes, 0)] {
+        joining.clone().for_each(|node| world.start(node));
+        while service.layout().disks.len() < joining.end {
+            sleep(Duration::from_millis(100)).await;
+        }
+        for id in ids.by_ref().take(created) {
+            service.partition(Creation::Hashed(id, None)).await.unwrap();
+        }
+    }
+    for _ in 0..3 {
+        let [crashed, cut] = [(); 2].map(|()| {
+            let chosen = below(&mut locked(&world.state).chance, nodes as u64 - 1);
+            1 + usize::try_from(chosen).unwrap()
+        });
+        world.crash(&[crashed]).await;
+        world.cut(cut, &world.members());
+        sleep(Duration::from_secs(3)).await;
+        world.heal();
+    }
+    let is_even = || {
+        let layout = service.layout();
+        (0..nodes).all(|node| (2..=4).contains(&layout.copies_on(&name(node))))
+    };
+    for _ in 0..120 {
+        if is_even() {
+            break;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert!(is_even(), "{:#?}", service.layout().partitions);
+    world.until_healthy().await;
+    let layout = service.layout();
+    let led_by = |node| {
+        (layout.partitions.keys())
+            .filter(|id| layout.preferred_leader(**id) == Some(&name(node)))
+            .count()
+    };
+    assert!((0..nodes).all(|node| led_by(node) <= 2));
+    for history in world.finish().await {
+        assert_eq!(history.violations(), []);
+        assert!(history.first.count > 10);
+    }
+}
