@@ -230,10 +230,6 @@ cluster:
   # of one and 5 that of two. Set the same number on all nodes.
   #voters: 3
 
-  # New agents are spread over a partition for each node, or over this many if that is more, 1 to 1024. An agent keeps its
-  # partition, so set the number of nodes that the cluster will grow to. Set the same number on all nodes.
-  #partitions: 3
-
 # Certificates issued by the cluster's own CA.
 security:
   # Validity period of the nodes' certificates, 1m to 100d. The setting of the node that leads applies.

@@ -25,7 +25,7 @@ pub use ledger::{
     Acceptance, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,
     has_client_key, has_idempotency_key, time_for, with_stored_reply,
 };
-pub use partitions::{COMMON_OUTBOX, Carried, CarriedMessage, Leaders, PartitionId, Submission};
+pub use partitions::{Carried, CarriedMessage, Leaders, PartitionId, Submission};
 pub use programs::{
     Authorship, Call, CallFailure, CallResult, Delivered, Instance, ProgramFailure, Programs,
     Progress, Reaction, Rest, StartOrder, Usage,

@@ -35,10 +35,16 @@ impl AgentKeys {
     /// The key of `agent`.
     #[must_use]
     pub fn of(&self, agent: &Address) -> HolderKey {
+        HolderKey::from_secret(&self.secret_of(agent))
+    }
+
+    /// The secret of that key. It reveals no other one.
+    #[must_use]
+    pub fn secret_of(&self, agent: &Address) -> Zeroizing<[u8; 32]> {
         let named = [AGENT_KEY, agent.to_string().as_bytes()].concat();
         let mut secret = Zeroizing::new([0; 32]);
         secret.copy_from_slice(hmac::sign(&self.0, &named).as_ref()); // HMAC-SHA-256 gives 32 bytes.
-        HolderKey::from_secret(&secret)
+        secret
     }
 }
 

@@ -329,7 +329,6 @@ impl Node {
                 Partitions::start(PartitionsParts {
                     own: config.node.name.clone(),
                     labels: config.node.labels.0.clone(),
-                    partitions_min: config.cluster.partitions,
                     data: folder.clone(),
                     options: store_options(&config),
                     program_bytes_max: config.api.program_bytes_max,

@@ -11,7 +11,7 @@ use caxton_control::{
     access::issuer::TokenIssuer,
     cluster::start::Cluster,
     directory::{Directory, DirectoryParts, OwnEntries},
-    lanes::{Lanes, run_outboxes},
+    lanes::Lanes,
     replicated::ControlState,
 };
 use caxton_http::app::App;
@@ -19,7 +19,6 @@ use caxton_http::app::App;
 /// The directory and the lanes of a node in a cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Remote {
-    own: Name,
     pub(crate) directory: Arc<Directory>,
     lanes: Arc<Lanes>,
 }
@@ -39,7 +38,6 @@ impl Remote {
             trust_domain: issuer.trust_domain().clone(),
         });
         Self {
-            own: own.clone(),
             directory,
             lanes: Lanes::new(&cluster.mesh),
         }
@@ -54,7 +52,7 @@ impl Remote {
         });
     }
 
-    /// Receives messages for the agents of this node, and delivers the durable ones that wait. Call it when agents are
+    /// Receives messages for the agents of this node. Call it when agents are
     /// loaded, and before they can be deployed.
     pub(crate) fn start(&self, app: &App, cluster: &Cluster) -> Result<(), LedgerError> {
         let (gateway, stop) = (&app.tree.gateway, &app.stop);
@@ -69,13 +67,6 @@ impl Remote {
         app.tasks.spawn(repairing);
         app.tasks
             .spawn(Arc::clone(&self.lanes).follow(stop.clone()));
-        let outboxes = run_outboxes(
-            gateway.clone(),
-            self.own.clone(),
-            cluster.state(),
-            stop.clone(),
-        );
-        app.tasks.spawn(outboxes);
         let lanes = &cluster.lanes;
         lanes.register(gateway.clone(), Arc::clone(directory));
         Ok(())

@@ -187,7 +187,7 @@ async fn release_all(gateway: Gateway, port: Arc<AgentPort>) {
 
 impl AgentPort {
     /// Waits until no reaction runs or waits for its commit, and keeps the next one from beginning.
-    pub(crate) async fn between_reactions(&self) -> OwnedMutexGuard<()> {
+    pub async fn between_reactions(&self) -> OwnedMutexGuard<()> {
         let lock = Arc::clone(&self.reacting).lock_owned().await;
         // The ledger does not contain a lost reaction, so its keys are current in both cases.
         let _lost = self.commits.done().await;

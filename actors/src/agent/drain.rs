@@ -15,9 +15,11 @@ use super::{
 use crate::ports::{Desired, Mark};
 
 impl AgentState {
-    /// Whether the node drains, or the agent leaves all messages. The agent then stops in any case.
+    /// Whether the node drains, or the agent moves or leaves all messages. The agent then stops in any case.
     pub(super) fn is_draining(&self) -> bool {
-        self.arguments.gateway.is_draining() || self.leaves_all()
+        self.arguments.gateway.is_draining()
+            || self.arguments.port.is_leaving()
+            || self.leaves_all()
     }
 
     /// The same, or an operator stops the agent.
@@ -39,7 +41,8 @@ impl AgentState {
     /// messages are told.
     pub(super) async fn hand_over(&mut self) {
         let is_committed = self.arguments.port.commits.done().await.is_ok();
-        if !self.is_handed_over() {
+        let is_handed_over = self.is_handed_over();
+        if !is_handed_over && !self.arguments.port.is_leaving() {
             for job in self.core.take_parked() {
                 self.leave(&job);
             }
@@ -49,9 +52,11 @@ impl AgentState {
         if !self.core.has_conversations() || !is_committed {
             return;
         }
-        let AgentArguments { gateway, port, .. } = &self.arguments;
-        for conversation in self.core.open_conversations() {
-            gateway.carry_waiting(&port.home, conversation);
+        if is_handed_over {
+            let AgentArguments { gateway, port, .. } = &self.arguments;
+            for conversation in self.core.open_conversations() {
+                gateway.carry_waiting(&port.home, conversation);
+            }
         }
         self.core.store_conversations(&self.interrupted);
         // If the leadership is lost already, they end as after a crash.

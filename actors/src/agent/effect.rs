@@ -37,10 +37,12 @@ impl AgentState {
     pub(super) async fn finish(
         &mut self,
         job: Job,
-        reaction: Reaction,
+        mut reaction: Reaction,
         usage: Usage,
     ) -> Result<(), ActorProcessingErr> {
-        let now = self.arguments.gateway.now();
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        let now = gateway.now();
+        gateway.order_sent(port, &job.envelope, &mut reaction.sent);
         let mut drafts = Vec::with_capacity(reaction.sent.len());
         for draft in reaction.sent {
             let has_no_protocol = draft.protocol == ProtocolChoice::None;
@@ -87,7 +89,6 @@ impl AgentState {
             .chain(answers.iter().flatten().filter_map(FinalAnswer::outgoing))
             .collect();
         let gateway = &self.arguments.gateway;
-        let has_durable = !durable.is_empty();
         gateway.note_label(&job.envelope);
         let replies = prepared
             .iter()
@@ -130,7 +131,7 @@ impl AgentState {
                 return Ok(());
             }
         }
-        Box::pin(self.commit(reacted, settlement, has_durable, is_listed)).await
+        Box::pin(self.commit(reacted, settlement, is_listed)).await
     }
 
     /// Waits for the commit of a reaction, and releases it.
@@ -138,14 +139,8 @@ impl AgentState {
         &mut self,
         reacted: Reacted,
         settlement: Option<Settlement>,
-        has_durable: bool,
         is_listed: bool,
     ) -> Result<(), ActorProcessingErr> {
-        // An outbox can read the durable ones as soon as they are stored.
-        let _on_their_way: Vec<_> = (reacted.prepared.iter())
-            .filter(|ready| has_durable && ready.durable_for().is_none())
-            .map(|ready| self.arguments.gateway.in_flight(&ready.envelope))
-            .collect();
         let acceptances = match self.write_if_any(settlement).await {
             Ok(acceptances) => acceptances,
             Err(error) => return Err(self.not_durable(&reacted.job, error)),

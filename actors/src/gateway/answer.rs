@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use super::{
     core::{Route, RouteRequest},
     handle::Gateway,
-    remote::Target,
     routes::AgentPort,
 };
 use crate::{
@@ -183,7 +182,7 @@ impl Gateway {
         let Ok((permit, to)) = authorized else { return };
         self.record_accepted(envelope, &permit, Some(asked), now);
         match to {
-            Route::Runtime | Route::Outbox => {}
+            Route::Runtime => {}
             Route::Edge(name) => {
                 let is_answered = self.0.waiting.answer(&name, envelope);
                 if is_answered {
@@ -191,10 +190,7 @@ impl Gateway {
                 }
                 self.answer_remotely(&name, envelope, Some(asked), is_answered);
             }
-            Route::Remote(node) => self.answer_agent(&Target::Node(node), envelope, asked),
-            Route::Partition(partition) => {
-                self.answer_agent(&Target::Partition(partition), envelope, asked)
-            }
+            Route::Channel { .. } => self.answer_agent(envelope, asked),
             Route::Local(port) if port.awaiting.offer(envelope, false) => {}
             Route::Local(port) => {
                 let job = Job::new(Arc::clone(envelope), None, None, Instant::now());

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     envelope::{Delivery, Envelope, Performative},
-    ports::{Desired, PartitionId, remote::RemoteAgents},
+    ports::{Desired, remote::RemoteAgents},
 };
 
 /// Where a permitted message goes.
@@ -21,12 +21,8 @@ use crate::{
 pub(super) enum Route {
     /// To an agent of this node.
     Local(Arc<AgentPort>),
-    /// To an agent of another node.
-    Remote(Name),
-    /// To the leader of a partition.
-    Partition(PartitionId),
-    /// To an agent of this node in another ledger than the sender's, through the common outbox.
-    Outbox,
+    /// To an agent through its channel. `is_here`: it runs on this node.
+    Channel { is_here: bool },
     /// To a waiting request of the API.
     Edge(Name),
     /// To the runtime, which ignores it: a late answer to a health message.
@@ -112,12 +108,14 @@ pub(super) fn route(
     let route = match route_request.receiver {
         Principal::Agent(address) => match routes.get(address) {
             Some(port)
-                if port.home.is_open() || shares_home(routes, route_request.sender, &port) =>
+                if stays(&port, route_request)
+                    && (port.home.is_open()
+                        || shares_home(routes, route_request.sender, &port)) =>
             {
                 accepted_by(port, &permit, route_request)?
             }
-            Some(port) => Route::Partition(port.home.partition().ok_or(NoRoute::UnknownReceiver)?),
-            None => elsewhere(by, address).ok_or(NoRoute::UnknownReceiver)?,
+            None if !is_elsewhere(by, address) => return Err(NoRoute::UnknownReceiver),
+            Some(_) | None => Route::Channel { is_here: false },
         },
         Principal::Operator(name) => Route::Edge(name.clone()),
         Principal::Node => Route::Runtime,
@@ -131,11 +129,17 @@ fn shares_home(routes: &Routes, sender: &Principal, receiver: &AgentPort) -> boo
     sender.is_some_and(|sender| Arc::ptr_eq(&sender.home, &receiver.home))
 }
 
-/// The route to an agent that does not run on this node.
-fn elsewhere(by: &By<'_>, agent: &Address) -> Option<Route> {
-    let agents = by.agents?;
-    let partition = agents.partition_of(agent).map(Route::Partition);
-    partition.or_else(|| agents.node_of(agent).map(Route::Remote))
+/// Whether an agent takes the message in this ledger. One that moves still takes those that its reactions need.
+fn stays(port: &AgentPort, route_request: &RouteRequest<'_>) -> bool {
+    !port.is_moving()
+        || route_request.answers_call
+        || route_request.sender == route_request.receiver
+}
+
+/// Whether the directory has an agent that does not run on this node.
+fn is_elsewhere(by: &By<'_>, agent: &Address) -> bool {
+    by.agents
+        .is_some_and(|all| all.partition_of(agent).is_some() || all.node_of(agent).is_some())
 }
 
 /// [`route`] for a message that another node sent to an agent or a waiting request of this one. It is never forwarded again.
@@ -151,7 +155,9 @@ pub(super) fn route_arrived(
     let permit = authorize(by, route_request, token).map_err(NoRoute::Denied)?;
     let route = match route_request.receiver {
         Principal::Agent(address) => {
-            let port = routes.get(address).filter(|port| port.home.is_open());
+            let port = routes
+                .get(address)
+                .filter(|port| port.home.is_open() && stays(port, route_request));
             let port = port.ok_or(NoRoute::UnknownReceiver)?;
             accepted_by(port, &permit, route_request)?
         }
@@ -177,7 +183,8 @@ fn accepted_by(
     }
     // Durable messages wait until the agent is started; others would be lost.
     // The agents of a closed home are stopped only because the next leader runs them.
-    let is_stopped = port.desired() == Desired::Stopped && !port.home.is_closed();
+    let is_stopped =
+        port.desired() == Desired::Stopped && !port.home.is_closed() && !port.is_leaving();
     if is_stopped && route_request.delivery == Delivery::AtMostOnce {
         return Err(NoRoute::Stopped);
     }

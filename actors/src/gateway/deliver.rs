@@ -14,7 +14,6 @@ use super::{
     core::{Route, RouteRequest},
     handle::Gateway,
     order::{Accepted, Refusal},
-    remote::Target,
     reservation::Destination,
     routes::AgentPort,
     waiting::not_awaited,
@@ -24,7 +23,7 @@ use crate::{
     envelope::{Delivery, Envelope, Step, TraceParent},
     labels::is_durable_call,
     new_message::NewMessage,
-    ports::{Acceptance, COMMON_OUTBOX, LedgerError},
+    ports::{Acceptance, LedgerError, remote::OutboxId},
 };
 
 /// A message that was accepted and has its capacity reserved, but is not delivered yet.
@@ -48,7 +47,7 @@ impl Prepared {
             Destination::Agent { port, .. }
             | Destination::Backlog(port)
             | Destination::Caller(port) => Some(port.id),
-            Destination::Remote(path) => Some(path.outbox()),
+            Destination::Remote(path) => path.outbox(),
             Destination::Edge(_) | Destination::Runtime => None,
         }
     }
@@ -150,7 +149,7 @@ impl Gateway {
         }
         let route = self.in_order(from, &mut envelope, route);
         let envelope = Arc::new(envelope);
-        match self.placed(from, &envelope, &permit, route) {
+        match route.and_then(|route| self.placed(from, &envelope, &permit, route)) {
             Ok(to) => Ok(Prepared {
                 envelope,
                 permit,
@@ -245,9 +244,7 @@ impl Gateway {
             let accepted = accepted.await;
             let acceptance = accepted.map_err(|error| match error {
                 // The agent was removed between routing and storing.
-                LedgerError::AgentRemoved => {
-                    Refusal::UnknownReceiver(prepared.envelope.receiver.clone())
-                }
+                LedgerError::AgentRemoved => gateway.absent(&prepared.envelope.receiver),
                 error => Refusal::NotDurable(error),
             })?;
             gateway.move_on(prepared, Some(acceptance))
@@ -312,6 +309,12 @@ impl Gateway {
             return Err(Refusal::UnknownReceiver(envelope.receiver.clone()));
         }
         let sequence = acceptance.map(|acceptance| acceptance.sequence);
+        if let Destination::Agent { port, .. } | Destination::Backlog(port) = &to
+            && sequence.is_some()
+            && port.is_leaving()
+        {
+            self.wake(&port.home, &port.address);
+        }
         if let Destination::Agent { port, .. }
         | Destination::Backlog(port)
         | Destination::Caller(port) = &to
@@ -342,9 +345,7 @@ impl Gateway {
                 Ok(())
             }
             Destination::Remote(path) => {
-                if acceptance.is_some() {
-                    self.wake_outbox(&path.home, &path.to);
-                } else {
+                if acceptance.is_none() {
                     self.send_remote(&envelope, *path, cause);
                 }
                 Ok(())
@@ -386,10 +387,9 @@ impl Gateway {
                     port.miss(sequence);
                     return Ok(());
                 }
-                if let Some(partition) = port.home.partition().filter(|_| port.home.is_closed()) {
-                    // The partition was handed over since the message was admitted.
-                    let to = Target::Partition(partition);
-                    let path = self.path_to(&port.home, to, &job.envelope, &permit)?;
+                if port.home.is_closed() || port.is_leaving() {
+                    // The agent has begun to move since the message was admitted.
+                    let path = self.path_to(&port.home, true, &job.envelope, &permit)?;
                     self.send_remote(&job.envelope, path, cause);
                     return Ok(());
                 }
@@ -475,22 +475,20 @@ impl Gateway {
     #[must_use]
     pub fn stored_under(&self, home: &Arc<Home>, agent: &Address) -> Option<AgentId> {
         match self.0.routes.get(agent) {
-            Some(port) if Arc::ptr_eq(&port.home, home) => Some(port.id),
-            Some(_) => Some(COMMON_OUTBOX),
-            None => Some(self.target_of(agent)?.outbox(home)),
+            Some(port) if Arc::ptr_eq(&port.home, home) && !port.is_leaving() => Some(port.id),
+            None if !self.is_elsewhere(agent) => None,
+            Some(_) | None => Some(OutboxId::of(agent).id),
         }
     }
 
     /// Delivers the messages that were stored for `agent` in the ledger of `home` without passing the gateway.
     pub fn wake(&self, home: &Arc<Home>, agent: &Address) {
-        match self.0.routes.get(agent) {
-            Some(port) if Arc::ptr_eq(&port.home, home) => port.wake(),
-            Some(_) | None => {
-                self.wake_outbox(home, &Target::Outbox);
-                if let Some(target) = self.target_of(agent) {
-                    self.wake_outbox(home, &target);
-                }
-            }
+        let port = self.0.routes.get(agent);
+        let port = port.filter(|port| Arc::ptr_eq(&port.home, home));
+        if port.as_ref().is_none_or(|port| port.is_leaving()) {
+            home.outboxes.wake(&OutboxId::of(agent));
+            home.outboxes.wake(&OutboxId::of_replies(agent));
         }
+        port.inspect(|port| port.wake());
     }
 }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use super::{Home, core::RouteRequest, handle::Gateway, repeated::replied};
 use crate::{
     envelope::{Delivery, Envelope, Performative},
-    ports::{COMMON_OUTBOX, Desired},
+    ports::{Desired, remote::OutboxId},
 };
 
 /// Answers that share a flush.
@@ -75,12 +75,14 @@ impl Gateway {
         answer: &Envelope,
     ) -> Option<AgentId> {
         let port = self.0.routes.get(agent);
-        // A stopped agent causes no further answers.
-        let Some(port) = port.filter(|port| port.desired() == Desired::Running) else {
-            return self.stored_under(home, agent);
+        let port = port.filter(|port| Arc::ptr_eq(&port.home, home) && !port.is_leaving());
+        let Some(port) = port else {
+            let outbox = OutboxId::for_message(answer).filter(|_| self.exists(agent));
+            return outbox.map(|outbox| outbox.id);
         };
-        if !Arc::ptr_eq(&port.home, home) {
-            return Some(COMMON_OUTBOX);
+        // A stopped agent causes no further answers.
+        if port.desired() == Desired::Stopped {
+            return Some(port.id);
         }
         port.backlog.has_room().then(|| {
             port.backlog.add(answer);

@@ -12,9 +12,10 @@ use std::{
     },
 };
 
-use tokio::sync::Notify;
+use caxton_capabilities::{Address, HolderPublic};
 use tokio_util::sync::CancellationToken;
 
+use super::remote::Outboxes;
 use crate::ports::{Carried, Ledger, PartitionId, TokenAuthority, remote::AgentDirectory};
 
 /// A ledger, with what its agents share.
@@ -25,13 +26,10 @@ pub struct Home {
     /// Enters the agents of a partition in the cluster's directory.
     pub(crate) directory: Option<Arc<dyn AgentDirectory>>,
     is_open: AtomicBool,
-    /// Whether the messages that this node held for the partition are delivered, so that later ones need not follow them.
-    is_direct: AtomicBool,
     /// The state of `closed`, which is read for each message, without its lock.
     is_closed: AtomicBool,
     closed: CancellationToken,
-    /// Notified when a message was stored in the common outbox.
-    pub(super) outbox: Notify,
+    pub(super) outboxes: Outboxes,
     /// Messages that agents have left to the next leader. Their mailboxes bound the number.
     carried: Mutex<Vec<Carried>>,
 }
@@ -54,10 +52,9 @@ impl Home {
             authority,
             directory: None,
             is_open: AtomicBool::new(true),
-            is_direct: AtomicBool::new(true),
             is_closed: AtomicBool::new(false),
             closed: CancellationToken::new(),
-            outbox: Notify::new(),
+            outboxes: Outboxes::default(),
             carried: Mutex::default(),
         }
     }
@@ -74,7 +71,6 @@ impl Home {
             partition: Some(partition),
             directory: Some(directory),
             is_open: AtomicBool::new(false),
-            is_direct: AtomicBool::new(false),
             ..Self::of_node(ledger, authority)
         }
     }
@@ -91,6 +87,12 @@ impl Home {
         &self.ledger
     }
 
+    /// The key that holds the tokens of one of its agents.
+    #[must_use]
+    pub fn holder_of(&self, agent: &Address) -> HolderPublic {
+        self.authority.key(agent).public()
+    }
+
     /// Whether its agents receive messages.
     #[must_use]
     pub fn is_open(&self) -> bool {
@@ -104,14 +106,6 @@ impl Home {
 
     pub(super) fn set_open(&self) {
         self.is_open.store(true, Ordering::Release);
-    }
-
-    pub(super) fn is_direct(&self) -> bool {
-        self.is_direct.load(Ordering::Acquire)
-    }
-
-    pub(super) fn set_direct(&self) {
-        self.is_direct.store(true, Ordering::Release);
     }
 
     /// Ends the home: its agents begin no further reaction, and new messages go to the next leader.

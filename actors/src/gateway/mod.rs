@@ -58,7 +58,7 @@ pub use observers::Observer;
 pub use order::{Accepted, Refusal, RequestError};
 pub use pause::Pause;
 pub use recent::{RecentMessages, RecentWork};
-pub use remote::{InboundOrder, OutboxPause, Stored, Storing, from_outbox};
+pub use remote::{InboundOrder, OutboxPause, OutboxWriter, Stored, Storing, from_outbox};
 pub(crate) use repeated::replied;
 pub use routes::{AgentPort, Handover, PortStatus, Routes};
 pub use topics::{COPIES_MAX, DURABLE_COPY_BYTES_MAX};

@@ -2,12 +2,10 @@
 //!
 //! - this file: which node leads each partition, and the homes of those that this node leads
 //! - `submit`: durable messages of operators, which are acknowledged only when the partition has committed them
-//! - `transit`: messages that are not durable, which wait while the leader changes
-//! - `carry`: the same for those that were in mailboxes already
+//! - `carry`: messages that are not durable, and wait in mailboxes when the leader changes
 
 mod carry;
 mod submit;
-mod transit;
 
 use std::{
     collections::HashMap,
@@ -19,19 +17,16 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use caxton_capabilities::{Address, MessageId, Name, Principal};
 use tokio::sync::watch;
 
-use self::transit::Transit;
 use super::{AgentPort, Gateway, Home, Refusal};
 use crate::ports::{Leaders, PartitionId};
 
 /// One partition, as this gateway knows it.
 pub(super) struct Slot {
-    id: PartitionId,
     /// The node that leads. Also notifies when the home on this node is opened.
     leader: watch::Sender<Option<Name>>,
     /// When that changed last.
     since: Mutex<tokio::time::Instant>,
     home: ArcSwapOption<Home>,
-    transit: Mutex<Transit>,
     /// Requests of this node that have their replies, which the partition still stores.
     finished: Mutex<Vec<MessageId>>,
 }
@@ -90,11 +85,9 @@ impl Gateway {
                 return Arc::clone(slot);
             }
             let slot = Arc::new(Slot {
-                id,
                 leader: watch::Sender::new(None),
                 since: Mutex::new(tokio::time::Instant::now()),
                 home: ArcSwapOption::empty(),
-                transit: Mutex::default(),
                 finished: Mutex::default(),
             });
             slots.rcu(|known| {
@@ -125,14 +118,15 @@ impl Gateway {
     /// For how long this node has known no leader of a partition; `None` while it knows one.
     #[must_use]
     pub fn time_without_leader(&self, partition: PartitionId) -> Option<std::time::Duration> {
+        let is_led = self.slot(partition).leader.borrow().is_some();
+        (!is_led).then(|| self.time_since_election(partition))
+    }
+
+    /// For how long this node has known the same leader of a partition, or none.
+    pub(super) fn time_since_election(&self, partition: PartitionId) -> std::time::Duration {
         let slot = self.slot(partition);
-        let is_led = slot.leader.borrow().is_some();
-        (!is_led).then(|| {
-            slot.since
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .elapsed()
-        })
+        let since = slot.since.lock().unwrap_or_else(PoisonError::into_inner);
+        since.elapsed()
     }
 
     /// The node that leads a partition, as far as this one knows.
@@ -193,9 +187,7 @@ impl Gateway {
             return;
         };
         let slot = self.slot(partition);
-        self.recall_unsent(home);
         home.set_open();
-        slot.end_transit_if_idle();
         slot.leader.send_modify(|_same| {});
         self.0.partitions.changed.send_replace(());
         for port in self.0.routes.in_home(home) {
@@ -207,15 +199,6 @@ impl Gateway {
     #[must_use]
     pub fn open_port(&self, agent: &Address) -> Option<Arc<AgentPort>> {
         self.0.routes.get(agent).filter(|port| port.home.is_open())
-    }
-
-    /// Whether a pinned agent of this node is on its way into a partition.
-    pub(super) fn is_unpinning(&self, receiver: &Principal) -> bool {
-        receiver.as_agent().is_some_and(|agent| {
-            let port = self.0.routes.get(agent);
-            port.is_none_or(|port| port.home.partition().is_none())
-                && self.partition_of(agent).is_some()
-        })
     }
 
     /// The refusal for a receiver without an open port. The directory decides whether an agent of a partition exists: this

@@ -6,22 +6,16 @@
 //! - this file: sends messages to agents on other nodes, and replies to operators who wait there
 //! - `arrival`: admits messages of other nodes; `tokens`: checks their tokens
 //! - `origins`: remembers where operators wait
-//! - `outbox`: reads durable messages; `page`: delivers them
-//! - `path`: the way of a message to another node or ledger
+//! - `channel`: the way of a message to an agent in another ledger
 //! - `refusal`: refusals as gateways send them to each other
-//! - `sequence`: keeps messages from overtaking durable ones; `unanswered`: the other way round
 //! - `inbound_order`: keeps the order of the durable messages that arrive together
 
 mod arrival;
+mod channel;
 mod inbound_order;
 mod origins;
-mod outbox;
-mod page;
-mod path;
 mod refusal;
-mod sequence;
 mod tokens;
-mod unanswered;
 
 use std::{
     fmt,
@@ -34,20 +28,18 @@ use caxton_capabilities::{
     TenantId,
 };
 use tokio::{
-    sync::oneshot,
+    sync::{RwLock, oneshot},
     time::{Instant, sleep},
 };
 
 pub(super) use arrival::is_well_formed;
 pub use arrival::{Stored, Storing};
+pub use channel::{OutboxPause, OutboxWriter, from_outbox};
+pub(super) use channel::{Outboxes, RemotePath};
+use channel::{Posted, Target, Transits};
 pub use inbound_order::InboundOrder;
 use origins::{Origin, Origins};
-use outbox::Outboxes;
-pub use outbox::{OutboxPause, from_outbox};
-pub(super) use path::{Posted, RemotePath, Target};
-use sequence::Unsent;
 pub(super) use tokens::{ArrivedTokens, is_about_issuer, issued_by_its_node};
-use unanswered::Unanswered;
 
 use super::{
     handle::Gateway,
@@ -74,9 +66,9 @@ pub(super) struct Remote {
     /// Absent outside a cluster.
     others: OnceLock<OtherNodes>,
     origins: Origins,
-    outboxes: Outboxes,
-    unsent: Unsent,
-    unanswered: Unanswered,
+    transits: Transits,
+    /// Locked for writing while the outboxes are paused.
+    outboxes_run: Arc<RwLock<()>>,
 }
 
 impl fmt::Debug for Remote {
@@ -90,9 +82,8 @@ impl Remote {
         Self {
             others: OnceLock::new(),
             origins: Origins::new(),
-            outboxes: Outboxes::default(),
-            unsent: Unsent::new(),
-            unanswered: Unanswered::default(),
+            transits: Transits::default(),
+            outboxes_run: Arc::default(),
         }
     }
 }
@@ -143,7 +134,7 @@ impl Gateway {
                 .is_some_and(|all| !all.gateways.is_down(&node)),
             // Another copy takes over within seconds, and messages wait for it.
             Some(Target::Partition(_)) => true,
-            Some(Target::Outbox) | None => false,
+            None => false,
         }
     }
 
@@ -233,31 +224,30 @@ impl Gateway {
             partition: None,
             duplicate: false,
         };
-        let (to, mut posted) = (path.to.clone(), path.posted(&envelope, None));
-        let node = to.clone();
+        let mut posted = path.posted(&envelope, None);
         if is_awaited {
             let (gateway, asked) = (self.clone(), Arc::clone(&envelope));
             let done = move |result: Result<(), NotDelivered>| {
                 let Err(error) = result else { return };
                 let is_unknown = matches!(error, NotDelivered::Unknown(_));
-                let refusal = node.refusal(error, &asked.receiver);
+                let refusal = gateway.undelivered(error, &asked.receiver);
                 gateway.record_refused(&asked, &refusal);
                 let refusal = (!is_unknown).then_some(refusal);
                 gateway.0.waiting.refuse(&asked, refusal);
             };
-            self.post(&to, posted, Box::new(done));
+            self.post(posted, Box::new(done));
             return Ok(accepted);
         }
         let (done, result) = oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
         posted.is_hurried = true;
-        self.post(&to, posted, done);
+        self.post(posted, done);
         // The channel is closed only if the node stops.
         let result = result.await.unwrap_or_else(|_stopping| {
             Err(NotDelivered::Unknown("this node is stopping".to_owned()))
         });
         result.map_err(|error| {
-            let refusal = node.refusal(error, &envelope.receiver);
+            let refusal = self.undelivered(error, &envelope.receiver);
             self.record_refused(&envelope, &refusal);
             refusal
         })?;
@@ -271,10 +261,8 @@ impl Gateway {
         path: RemotePath,
         cause: Option<MessageId>,
     ) {
-        let (gateway, sent, node) = (self.clone(), Arc::clone(envelope), path.to.clone());
-        let in_flight = self.in_flight(envelope);
+        let (gateway, sent) = (self.clone(), Arc::clone(envelope));
         let done = move |result: Result<(), NotDelivered>| {
-            drop(in_flight);
             if let Err(error) = result {
                 // Without an answer of the other node the message may have been handled.
                 let performative = if matches!(error, NotDelivered::Unknown(_)) {
@@ -282,15 +270,11 @@ impl Gateway {
                 } else {
                     Performative::Refuse
                 };
-                let refusal = node.refusal(error, &sent.receiver);
+                let refusal = gateway.undelivered(error, &sent.receiver);
                 gateway.report_undelivered(&sent, &refusal, performative);
             }
         };
-        self.post(
-            &path.to.clone(),
-            path.posted(envelope, cause),
-            Box::new(done),
-        );
+        self.post(path.posted(envelope, cause), Box::new(done));
     }
 
     /// Reports a message that another node did not accept in the same way as one that this node refuses.
@@ -355,7 +339,7 @@ impl Gateway {
     }
 
     /// Sends an answer of the runtime to an agent on another node.
-    pub(super) fn answer_agent(&self, to: &Target, answer: &Arc<Envelope>, asked: MessageId) {
+    pub(super) fn answer_agent(&self, answer: &Arc<Envelope>, asked: MessageId) {
         let (gateway, sent) = (self.clone(), Arc::clone(answer));
         let done = move |result: Result<(), NotDelivered>| {
             if let Err(error) = result {
@@ -364,7 +348,6 @@ impl Gateway {
             }
         };
         self.post(
-            to,
             Posted::plain(Arc::clone(answer), Some(asked)),
             Box::new(done),
         );

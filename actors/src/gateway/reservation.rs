@@ -11,7 +11,7 @@ use super::{
     handle::Gateway,
     order::Refusal,
     rates::Counted,
-    remote::{RemotePath, Target},
+    remote::RemotePath,
     routes::AgentPort,
 };
 use crate::{
@@ -96,14 +96,11 @@ impl Gateway {
         permit: &Permit,
         route: Route,
     ) -> Result<Destination, Refusal> {
-        let remote = |to| {
-            let path = self.path_to(from, to, envelope, permit)?;
-            Ok(Destination::Remote(Box::new(path)))
-        };
         let port = match route {
-            Route::Remote(node) => return remote(Target::Node(node)),
-            Route::Partition(partition) => return remote(Target::Partition(partition)),
-            Route::Outbox => return remote(Target::Outbox),
+            Route::Channel { is_here } => {
+                let path = self.path_to(from, is_here, envelope, permit)?;
+                return Ok(Destination::Remote(Box::new(path)));
+            }
             Route::Edge(name) => return Ok(Destination::Edge(name)),
             Route::Runtime => return Ok(Destination::Runtime),
             Route::Local(port) if port.awaiting.expects(envelope) => {

@@ -161,6 +161,10 @@ pub struct AgentPort {
     /// Messages that the former leader of its partition has left. The actor merges them with those in the ledger.
     carried: Mutex<VecDeque<Job>>,
     desired: AtomicBool,
+    /// Whether it is about to move into another ledger.
+    is_leaving: AtomicBool,
+    /// Whether it has come from another ledger, and its actor has not started yet.
+    is_arriving: AtomicBool,
     version: ArcSwap<Version>,
     accepts: ArcSwap<Terms>,
     /// The verified token of the current version.
@@ -212,6 +216,8 @@ impl AgentPort {
             changed: Notify::new(),
             carried: Mutex::default(),
             desired: AtomicBool::new(false),
+            is_leaving: AtomicBool::new(false),
+            is_arriving: AtomicBool::new(false),
             accepts: ArcSwap::from_pointee(Terms::of(&version.accepts)),
             tokens: ArcSwapOption::empty(),
             state: ArcSwapOption::empty(),
@@ -221,6 +227,25 @@ impl AgentPort {
         };
         port.set_canary(record);
         port
+    }
+
+    /// Whether it is about to move into another ledger. New messages then wait in its channel.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Ordering::Acquire)
+    }
+
+    /// The same, or it has just moved.
+    #[must_use]
+    pub fn is_moving(&self) -> bool {
+        self.is_leaving() || self.is_arriving.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_arriving(&self, is_arriving: bool) {
+        self.is_arriving.store(is_arriving, Ordering::Release);
+    }
+
+    pub(crate) fn set_leaving(&self, is_leaving: bool) {
+        self.is_leaving.store(is_leaving, Ordering::Release);
     }
 
     /// Its timers, with those of reactions that wait for their commits.

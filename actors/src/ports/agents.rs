@@ -208,6 +208,6 @@ pub trait TokenAuthority: Send + Sync + 'static {
     /// A right is invalid, or signing failed; as a text for the deployer.
     fn issue(&self, agent: &Address, version: &Version) -> Result<Vec<u8>, String>;
 
-    /// The key with which the runtime holds the tokens of `agent`: always the same. It MUST NOT leave the node.
+    /// The key with which the runtime holds the tokens of `agent`: always the same. It MUST leave the node only with the agent.
     fn key(&self, agent: &Address) -> HolderKey;
 }

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::{Builder, Variant};
 
-use super::agents::AgentRecord;
+use super::{agents::AgentRecord, remote::OutboxId};
 use crate::envelope::Envelope;
 
 /// A ledger operation failed. It had no effect, unless the doc of the call says otherwise.
@@ -294,6 +294,27 @@ pub trait Ledger: Send + Sync + 'static {
     /// # Errors
     /// The store cannot be read.
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError>;
+
+    /// The outboxes that have messages.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn outboxes(&self) -> Result<Vec<OutboxId>, LedgerError>;
+
+    /// Whether an outbox has a message of this conversation, committed or not.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn has_unsent(
+        &self,
+        outbox: AgentId,
+        conversation: ConversationId,
+    ) -> Result<bool, LedgerError>;
+
+    /// Moves the messages in outboxes of Caxton 0.1 into those of their receivers, in their order. It can be interrupted and repeated.
+    fn upgrade_outboxes(&self) -> BoxFuture<'static, Result<(), LedgerError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// A request with an idempotency key; `None` if it was never accepted, or is no longer remembered.
     ///

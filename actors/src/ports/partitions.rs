@@ -2,10 +2,9 @@
 
 use std::{fmt, sync::Arc};
 
-use caxton_capabilities::{AgentId, ConversationId, MessageId, Name};
+use caxton_capabilities::{ConversationId, MessageId, Name};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use uuid::Builder;
 
 use super::remote::{NotDelivered, RepeatedRequest};
 use crate::{envelope::Envelope, gateway::Accepted};
@@ -19,11 +18,6 @@ impl fmt::Display for PartitionId {
         self.0.fmt(f)
     }
 }
-
-/// The pseudo agent whose pending messages are the common outbox of a ledger. Unlike the outbox for a node, it finds each
-/// receiver when it sends: the leader of a partition changes.
-pub const COMMON_OUTBOX: AgentId =
-    AgentId::from_uuid(Builder::from_custom_bytes(*b"caxton/outbox/v2").into_uuid());
 
 /// A request of an operator for the leader of a partition.
 #[derive(Clone, Debug, Serialize, Deserialize)]

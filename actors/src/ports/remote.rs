@@ -14,7 +14,7 @@ use caxton_capabilities::{
 };
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use uuid::Builder;
+use uuid::{Builder, Variant};
 
 use super::{AgentRecord, PartitionId, has_idempotency_key};
 use crate::envelope::Envelope;
@@ -26,6 +26,11 @@ pub trait RemoteAgents: Send + Sync + 'static {
 
     /// The partition of `agent`, if it has one.
     fn partition_of(&self, _agent: &Address) -> Option<PartitionId> {
+        None
+    }
+
+    /// The node to which `agent` was pinned, if that was removed from the cluster.
+    fn removed_node_of(&self, _agent: &Address) -> Option<Name> {
         None
     }
 
@@ -186,12 +191,6 @@ pub trait RemoteGateways: Send + Sync + 'static {
     /// Notes that a message of the node has arrived. Replies to it are sent although it may still count as down.
     fn heard_from(&self, _node: &Name) {}
 
-    /// Waits until the node can be reached.
-    ///
-    /// # Cancel safety
-    /// Safe: the function only waits.
-    fn reached<'a>(&'a self, node: &'a Name) -> BoxFuture<'a, ()>;
-
     /// Asks for the reply to a repeated request, which then arrives as a message. Nothing happens if the node cannot be
     /// reached.
     fn ask_again(&self, node: &Name, repeated: RepeatedRequest);
@@ -231,16 +230,47 @@ pub fn delegates() -> Option<Address> {
     "runtime/delegates".parse().ok()
 }
 
-/// The pseudo agent whose pending messages are the outbox for `node`: durable messages that wait until that node has
-/// stored them.
-#[must_use]
-pub fn outbox_of(node: &Name) -> AgentId {
-    let text = ["caxton/outbox/v1\0", node.as_str()].concat();
-    let mut bytes = [0; 16];
-    for (byte, hashed) in bytes.iter_mut().zip(Digest::of(text.as_bytes()).0) {
-        *byte = hashed;
+/// An outbox: durable messages that wait in one ledger until that of their receiver has stored them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OutboxId {
+    /// The pseudo agent whose pending messages they are.
+    pub id: AgentId,
+    /// Their receiver.
+    pub receiver: Address,
+}
+
+impl OutboxId {
+    fn named(kind: &str, receiver: &Address) -> Self {
+        let (tenant, agent) = (receiver.tenant.as_str(), receiver.agent.as_str());
+        let digest = Digest::of([kind, tenant, "/", agent].concat().as_bytes());
+        let id = Builder::from_custom_bytes(digest.0.first_chunk().copied().unwrap_or_default());
+        Self {
+            id: AgentId::from_uuid(id.with_variant(Variant::Future).into_uuid()),
+            receiver: receiver.clone(),
+        }
     }
-    AgentId::from_uuid(Builder::from_custom_bytes(bytes).into_uuid())
+
+    /// The outbox for all messages to an agent but the replies to its calls.
+    #[must_use]
+    pub fn of(receiver: &Address) -> Self {
+        Self::named("caxton/outbox/v3\0", receiver)
+    }
+
+    /// The outbox for the replies to the calls of an agent.
+    #[must_use]
+    pub fn of_replies(receiver: &Address) -> Self {
+        Self::named("caxton/replies/v3\0", receiver)
+    }
+
+    /// The outbox for a message; `None` if it is not addressed to an agent.
+    #[must_use]
+    pub fn for_message(envelope: &Envelope) -> Option<Self> {
+        let receiver = envelope.receiver.as_agent()?;
+        Some(match envelope.answered_call() {
+            Some(_) => Self::of_replies(receiver),
+            None => Self::of(receiver),
+        })
+    }
 }
 
 /// Whether this is the id of an outbox. They are the only ids of agents with version 8 (RFC 9562).
@@ -249,16 +279,29 @@ pub fn is_outbox(agent: AgentId) -> bool {
     agent.uuid().get_version_num() == 8
 }
 
+/// Whether this is the id of an outbox of Caxton 0.1, which has messages for several agents.
+#[must_use]
+pub fn is_former_outbox(agent: AgentId) -> bool {
+    is_outbox(agent) && agent.uuid().get_variant() == Variant::RFC4122
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn each_node_has_its_outbox() {
-        let outbox = |node: &str| outbox_of(&node.parse().unwrap());
-        assert_eq!(outbox("node-1"), outbox("node-1"));
-        assert_ne!(outbox("node-1"), outbox("node-2"));
-        assert!(is_outbox(outbox("node-1")));
+    fn each_receiver_has_its_outboxes() {
+        let [one, other] = ["acme/one", "acme/other"].map(|name| name.parse().unwrap());
+        let ids = [
+            OutboxId::of(&one).id,
+            OutboxId::of(&other).id,
+            OutboxId::of_replies(&one).id,
+        ];
+        assert_eq!(HashSet::from(ids).len(), 3);
+        assert!(
+            ids.iter()
+                .all(|id| is_outbox(*id) && !is_former_outbox(*id))
+        );
         let agent = Builder::from_unix_timestamp_millis(1, &[7; 10]).into_uuid();
         assert!(!is_outbox(AgentId::from_uuid(agent)));
     }

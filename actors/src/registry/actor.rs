@@ -43,7 +43,7 @@ pub(crate) enum RegistryMessage {
     Load(Arc<Home>, Vec<AgentRecord>, Reply<()>),
     /// Stop the agents of a partition.
     Release(Arc<Home>, Reply<()>),
-    /// Stop a pinned agent, and forget it.
+    /// Stop an agent, and forget it.
     Withdraw(Address, HasSent, Reply<AgentRecord>),
     /// Roll an agent back to a version.
     Rollback {

@@ -63,7 +63,7 @@ pub enum RegistryError {
     /// Another node leads the partition, or none.
     #[error("partition {0} is changing its leader: try again")]
     NotLeader(PartitionId),
-    /// The agent cannot move while its messages wait in an outbox of this node.
+    /// The agent cannot move while its messages wait in an outbox.
     #[error(
         "durable messages of agent `{0}` still wait for their receivers: start those, and try again"
     )]
@@ -157,16 +157,17 @@ impl Registry {
             .await
     }
 
-    /// Stops a pinned agent and forgets it, once `has_sent` finds none of its messages in an outbox. The ledger is unchanged.
+    /// Stops an agent that is about to move, and forgets it if `has_sent` then finds none of its messages in an outbox. The ledger is
+    /// unchanged.
     ///
     /// # Errors
     /// The agent runs as before.
     pub async fn withdraw(
         &self,
         address: Address,
-        has_sent: impl Fn() -> bool + Send + Sync + 'static,
+        has_sent: impl Future<Output = bool> + Send + 'static,
     ) -> Result<AgentRecord, RegistryError> {
-        self.ask(|reply| RegistryMessage::Withdraw(address, Box::new(has_sent), reply))
+        self.ask(|reply| RegistryMessage::Withdraw(address, Box::pin(has_sent), reply))
             .await
     }
 

@@ -8,7 +8,7 @@
 //! - `switch`: tests a version, migrates the keys, and puts the version to use.
 //! - `rollout`: plans canaries and changes of the format of keys; pure.
 //! - `upkeep`: ends canaries, and lists the subscriptions of programs.
-//! - `moving`: loads and releases the agents of partitions, and withdraws an agent that moves into one.
+//! - `moving`: loads and releases the agents of partitions, and withdraws an agent that moves into another ledger.
 //! - `page`: selects records for a list; pure.
 //! - `revived`: stops removed agents that a restored disk contains.
 //! - `room`: checks the tenant's quota; pure.

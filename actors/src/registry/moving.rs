@@ -1,10 +1,10 @@
-//! Agents that come to this node or leave it with their data unchanged: those of a partition whose leader changes, and a pinned
-//! one that moves into a partition.
+//! Agents that come to this node or leave it with their data unchanged: those of a partition whose leader changes, and one that
+//! moves into another ledger.
 
 use std::{sync::Arc, time::Duration};
 
 use caxton_capabilities::Address;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -13,17 +13,27 @@ use super::{
     operation::{After, Runner},
 };
 use crate::{
-    gateway::Home,
-    ports::{AgentRecord, PartitionId},
+    gateway::{AgentPort, Home},
+    ports::{AgentRecord, Desired, PartitionId},
 };
 
-/// How long the outboxes may take to send the messages of an agent that is withdrawn.
-const SENT_WITHIN: Duration = Duration::from_secs(10);
+/// Waits for some time until the outboxes contain no message of an agent, and returns whether they do not. It is first polled when
+/// the agent has stopped.
+pub(crate) type HasSent = BoxFuture<'static, bool>;
 
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// How long messages wait for the actor of an agent that has arrived.
+const STARTED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Whether the outboxes contain no message of an agent.
-pub(crate) type HasSent = Box<dyn Fn() -> bool + Send + Sync>;
+/// Lets each of these agents receive messages when its actor runs: before, those that are not durable would be refused.
+async fn end_arrival(ports: Vec<Arc<AgentPort>>) {
+    let deadline = Instant::now() + STARTED_WITHIN;
+    for port in ports {
+        while port.desired() == Desired::Running && !port.is_up() && Instant::now() < deadline {
+            sleep(Duration::from_millis(1)).await;
+        }
+        port.set_arriving(false);
+    }
+}
 
 impl RegistryState {
     /// The runner for the agents of a partition, or for the pinned ones.
@@ -60,12 +70,18 @@ impl RegistryState {
             known.is_none()
         });
         // INVARIANT: no agent runs before all have a port. Otherwise its messages would take different ways to one receiver.
+        // A home that is not open yet holds back the messages of all its agents.
+        let (mut ports, is_open) = (Vec::new(), home.is_open());
         for record in &mut records {
             record.partition = home.partition();
-            runner.open(record);
+            let port = runner.new_port(record);
+            port.set_arriving(is_open);
+            runner.gateway.routes().put(&port);
+            ports.extend(is_open.then_some(port));
             self.records.insert(record.address.clone(), record.clone());
         }
         let started = join_all(records.iter().map(|record| runner.bring_up(record))).await;
+        runner.gateway.spawn(end_arrival(ports));
         let failure = started.into_iter().find_map(Result::err);
         failure.map_or(Ok(()), |error| {
             Err(RegistryError::NotStarted(error.to_string()))
@@ -118,18 +134,23 @@ impl Runner {
         has_sent: HasSent,
     ) -> (After, Result<AgentRecord, RegistryError>) {
         let routes = self.gateway.routes();
-        if let Some(port) = routes.get(&record.address)
-            && let Err(error) = self.stop(&port).await
-        {
-            return (After::Unchanged, Err(error));
-        }
-        let deadline = Instant::now() + SENT_WITHIN;
-        while !has_sent() {
-            if Instant::now() >= deadline {
-                let _as_before = self.bring_up(&record).await;
-                return (After::Unchanged, Err(RegistryError::Unsent(record.address)));
+        let port = routes.get(&record.address);
+        port.iter().for_each(|port| port.set_leaving(true));
+        let stopped = match &port {
+            Some(port) => self.stop(port).await,
+            None => Ok(()),
+        };
+        let refusal = match stopped {
+            Ok(()) => (!has_sent.await).then(|| RegistryError::Unsent(record.address.clone())),
+            Err(error) => Some(error),
+        };
+        if let Some(error) = refusal {
+            let _as_before = self.bring_up(&record).await;
+            if let Some(port) = &port {
+                port.set_leaving(false);
+                self.gateway.wake(&port.home, &port.address);
             }
-            sleep(LOOK_EVERY).await;
+            return (After::Unchanged, Err(error));
         }
         routes.remove(&record.address);
         (After::Gone, Ok(record))

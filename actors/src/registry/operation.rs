@@ -320,6 +320,13 @@ impl Runner {
 
     /// Creates the port of an agent.
     pub(super) fn open(&self, record: &AgentRecord) -> Arc<AgentPort> {
+        let port = self.new_port(record);
+        self.gateway.routes().put(&port);
+        port
+    }
+
+    /// The same, but no message finds it yet.
+    pub(super) fn new_port(&self, record: &AgentRecord) -> Arc<AgentPort> {
         let gateway = &self.gateway;
         let mailbox = BoundedRef::new(gateway.limits().mailbox_max, RESERVED);
         let budget = gateway.budget(&record.address.tenant);
@@ -344,15 +351,13 @@ impl Runner {
                 state_format: StateFormat::default(),
                 is_rejected: false,
             });
-        let port = Arc::new(AgentPort::new(
+        Arc::new(AgentPort::new(
             record,
             Arc::clone(&self.home),
             Arc::new(version),
             mailbox,
             budget,
-        ));
-        gateway.routes().put(&port);
-        port
+        ))
     }
 
     /// Starts an agent whose record is stored. A failed start is retried, not undone.

@@ -14,9 +14,10 @@ use caxton_actors::{
     ports::{
         Acceptance, AgentRecord, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark,
         Pending, Settlement, has_idempotency_key,
+        remote::{OutboxId, is_outbox},
     },
 };
-use caxton_capabilities::{AgentId, Digest, MessageId};
+use caxton_capabilities::{AgentId, ConversationId, Digest, MessageId};
 use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 
@@ -339,6 +340,25 @@ impl Ledger for Memory {
         let content = self.content.lock().unwrap();
         let mut of_agent = content.pending.range((agent, 0)..=(agent, u64::MAX));
         Ok(of_agent.next_back().map_or(0, |(_, last)| last.sequence))
+    }
+
+    fn outboxes(&self) -> Result<Vec<OutboxId>, LedgerError> {
+        let content = self.content.lock().unwrap();
+        let unsent = content.pending.iter().filter(|((id, _), _)| is_outbox(*id));
+        Ok(unsent
+            .filter_map(|(_, one)| OutboxId::for_message(&one.envelope))
+            .collect())
+    }
+
+    fn has_unsent(
+        &self,
+        outbox: AgentId,
+        conversation: ConversationId,
+    ) -> Result<bool, LedgerError> {
+        let unsent = self.pending(outbox, 0, usize::MAX)?;
+        Ok(unsent
+            .iter()
+            .any(|one| one.envelope.conversation == conversation))
     }
 
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {

@@ -4,6 +4,7 @@
 mod authority;
 mod busy_receivers;
 mod calls;
+mod channel;
 mod crashes;
 mod denied;
 mod drain;

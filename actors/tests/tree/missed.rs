@@ -9,7 +9,7 @@ use caxton_actors::{
     envelope::{Delivery, Envelope, Performative},
     gateway::Home,
     new_message::NewMessage,
-    ports::{COMMON_OUTBOX, Carried, CarriedMessage, Ids as _, Ledger as _, PartitionId, Reaction},
+    ports::{Carried, CarriedMessage, Ids as _, Ledger as _, PartitionId, Reaction},
 };
 use caxton_capabilities::{ConversationId, Principal};
 use futures_util::FutureExt as _;
@@ -254,12 +254,39 @@ async fn message_follows_those_that_the_former_leader_has_left_in_the_outbox() {
     let go = without_tokens(&node.stage, go).envelope;
     ledger.accept(records[0].id, go).await.unwrap();
     let left = node.envelope("durable 0");
-    ledger.accept(COMMON_OUTBOX, left).await.unwrap();
+    ledger
+        .accept(crate::wire::outbox_for(RECORDER), left)
+        .await
+        .unwrap();
 
     let home = partition_on(&node.stage, &former).await;
     node.stage.tree.gateway.open(&home);
     until(|| ledger.pending(records[0].id, 0, 1).unwrap().is_empty()).await;
-    let waiting = ledger.pending(COMMON_OUTBOX, 0, 9).unwrap();
+    let waiting = ledger
+        .pending(crate::wire::outbox_for(RECORDER), 0, 9)
+        .unwrap();
     let waiting: Vec<_> = waiting.iter().map(|one| &*one.envelope.content).collect();
     assert_eq!(waiting, [&b"durable 0"[..], b"1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_that_arrives_in_an_open_ledger_refuses_nothing_before_its_actor_runs() {
+    let former = Recording::new().await;
+    let (registry, gateway) = (&former.stage.tree.registry, &former.stage.tree.gateway);
+    let record = registry
+        .withdraw(RECORDER.parse().unwrap(), async { true })
+        .await;
+    let arrived = registry.load(gateway.node_home(), vec![record.unwrap()]);
+    let watched = async {
+        loop {
+            let port = gateway.routes().get(&RECORDER.parse().unwrap());
+            match port.map(|port| (port.is_moving(), port.is_up())) {
+                Some((false, is_up)) => return is_up,
+                Some((true, _)) => tokio::time::sleep(Duration::from_micros(100)).await,
+                None => tokio::task::yield_now().await,
+            }
+        }
+    };
+    let (arrived, is_up) = tokio::join!(arrived, watched);
+    assert!(arrived.is_ok() && is_up);
 }

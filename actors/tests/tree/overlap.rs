@@ -9,6 +9,7 @@ use caxton_actors::{
     ports::{Ids as _, LedgerError},
 };
 use tokio::task::JoinHandle;
+use tokio_util::task::TaskTracker;
 
 use crate::{
     script::{Do, add, ask, pass},
@@ -24,7 +25,7 @@ async fn request(stage: &Stage, steps: &[Do], delivery: Delivery) -> Reply {
         ..stage.script("one", steps, delivery)
     };
     let gateway = stage.tree.gateway.clone();
-    let reply = tokio::spawn(async move {
+    let reply = TaskTracker::new().spawn(async move {
         let answered = gateway.request(request, Duration::from_secs(600)).await;
         answered.map(|(_, reply)| reply)
     });
@@ -130,7 +131,7 @@ async fn external_call_after_a_lost_reaction_is_refused() {
     stage.ledger.hold_commits();
     let _reply = request(&stage, &[add("n")], Delivery::AtMostOnce).await;
     let (gateway, handled) = (stage.tree.gateway.clone(), stage.world.message());
-    let call = tokio::spawn(async move {
+    let call = TaskTracker::new().spawn(async move {
         gateway
             .until_stored(&"acme/one".parse().unwrap(), handled)
             .await
@@ -161,7 +162,7 @@ async fn operator_changes_keys_of_the_runtime_only_after_the_commits() {
     let _reply = request(&stage, &[add("n")], Delivery::AtMostOnce).await;
     let gateway = stage.tree.gateway.clone();
     let topic = "news".parse().unwrap();
-    let ended = tokio::spawn(async move { gateway.unsubscribe(&port, &topic).await });
+    let ended = TaskTracker::new().spawn(async move { gateway.unsubscribe(&port, &topic).await });
     pass(1).await;
     assert!(!ended.is_finished());
     stage.ledger.end_commits(Ok(()));

@@ -8,7 +8,7 @@ use std::{
 use caxton_actors::{
     envelope::{Delivery, Envelope, Performative, Step},
     gateway::{Refusal, RequestError},
-    ports::{Ids as _, Ledger as _, Reaction, remote::outbox_of},
+    ports::{Ids as _, Ledger as _, Reaction},
     registry::RegistryError,
 };
 use caxton_capabilities::{
@@ -19,7 +19,7 @@ use uuid::Builder;
 
 use crate::{
     stage::{Stage, draft},
-    wire::{Wire, name, without_tokens},
+    wire::{Wire, name, outbox_for, run_outboxes, without_tokens},
 };
 
 pub(crate) const ASKER: &str = "acme/asker";
@@ -175,7 +175,7 @@ async fn durable_messages_wait_for_a_node_and_keep_their_order() {
         let order = one.order(ASKER, content, Delivery::AtLeastOnce);
         one.tree.gateway.send(order).await.unwrap();
     }
-    let outbox = outbox_of(&name("node-2"));
+    let outbox = outbox_for(HELPER);
     let ledger = Arc::clone(&one.ledger);
     let count = move || ledger.pending(outbox, 0, 10).unwrap().len();
     until(|| count() == 3).await;
@@ -183,11 +183,7 @@ async fn durable_messages_wait_for_a_node_and_keep_their_order() {
     let one = one.restarted().await;
     wire.connect("node-1", &one);
     wire.is_cut.store(false, Ordering::Relaxed);
-    let mut outboxes = JoinSet::new();
-    for (stage, to) in [(&one, "node-2"), (&two, "node-1")] {
-        let gateway = stage.tree.gateway.clone();
-        outboxes.spawn(async move { gateway.run_outbox(name(to)).await });
-    }
+    let _outboxes = run_outboxes(&[&one, &two]);
     until(|| received.lock().unwrap().len() == 3).await;
     until(|| count() == 0).await;
     assert_eq!(*received.lock().unwrap(), ["first", "second", "third"]);
@@ -212,12 +208,10 @@ async fn messages_to_others_continue_while_an_agent_is_busy() {
     };
     one.change_snapshot(revoke).await;
     wire.is_cut.store(false, Ordering::Relaxed);
-    let gateway = one.tree.gateway.clone();
-    let mut outboxes = JoinSet::new();
-    outboxes.spawn(async move { gateway.run_outbox(name("node-2")).await });
-    let outbox = outbox_of(&name("node-2"));
-    let count = || one.ledger.pending(outbox, 0, 300).unwrap().len();
-    until(|| count() == 199).await;
+    let _outboxes = run_outboxes(&[&one]);
+    let count = |to| one.ledger.pending(outbox_for(to), 0, 300).unwrap().len();
+    until(|| count(HELPER) == 0).await;
+    assert_eq!(count(REVOKED), 199);
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,10 +224,8 @@ async fn large_durable_messages_are_sent_in_several_parts() {
         one.tree.gateway.send(order).await.unwrap();
     }
     wire.is_cut.store(false, Ordering::Relaxed);
-    let gateway = one.tree.gateway.clone();
-    let mut outboxes = JoinSet::new();
-    outboxes.spawn(async move { gateway.run_outbox(name("node-2")).await });
-    let outbox = outbox_of(&name("node-2"));
+    let _outboxes = run_outboxes(&[&one]);
+    let outbox = outbox_for(HELPER);
     until(|| one.ledger.pending(outbox, 0, 1).unwrap().is_empty()).await;
     let most = wire.delivered_bytes_max.load(Ordering::Relaxed);
     assert!(most <= 10 << 20, "{most} bytes of 20 MiB at once");
@@ -245,11 +237,7 @@ async fn durable_message_of_a_new_agent_waits_until_the_other_node_knows_it() {
     let received = asker(&one).await;
     let asker: Address = ASKER.parse().unwrap();
     let entry = wire.agents.lock().unwrap().remove(&asker).unwrap();
-    let mut outboxes = JoinSet::new();
-    for (stage, to) in [(&one, "node-2"), (&two, "node-1")] {
-        let gateway = stage.tree.gateway.clone();
-        outboxes.spawn(async move { gateway.run_outbox(name(to)).await });
-    }
+    let _outboxes = run_outboxes(&[&one, &two]);
     let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
     one.tree.gateway.send(order).await.unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -266,7 +254,7 @@ async fn durable_message_to_a_revoked_agent_waits_until_it_is_reinstated() {
     wire.is_cut.store(true, Ordering::Relaxed);
     let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
     one.tree.gateway.send(order).await.unwrap();
-    let outbox = outbox_of(&name("node-2"));
+    let outbox = outbox_for(HELPER);
     until(|| one.ledger.pending(outbox, 0, 10).unwrap().len() == 1).await;
     let helper: Address = HELPER.parse().unwrap();
     let revoke = |snapshot: &mut AccessSnapshot| {
@@ -274,11 +262,7 @@ async fn durable_message_to_a_revoked_agent_waits_until_it_is_reinstated() {
     };
     two.change_snapshot(revoke).await;
     wire.is_cut.store(false, Ordering::Relaxed);
-    let mut outboxes = JoinSet::new();
-    for (stage, to) in [(&one, "node-2"), (&two, "node-1")] {
-        let gateway = stage.tree.gateway.clone();
-        outboxes.spawn(async move { gateway.run_outbox(name(to)).await });
-    }
+    let _outboxes = run_outboxes(&[&one, &two]);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(one.ledger.pending(outbox, 0, 10).unwrap().len(), 1);
     // The sender's node learns of the revocation later.
@@ -304,11 +288,7 @@ async fn client_that_repeats_a_request_through_another_node_receives_its_reply()
     order.performative = Performative::Request;
     let keyed = Builder::from_custom_bytes([7; 16]).into_uuid();
     order.id = Some(MessageId::from_uuid(keyed));
-    let mut outboxes = JoinSet::new();
-    for stage in [&one, &three] {
-        let gateway = stage.tree.gateway.clone();
-        outboxes.spawn(async move { gateway.run_outbox(name("node-2")).await });
-    }
+    let _outboxes = run_outboxes(&[&one, &three]);
     for stage in [&one, &three] {
         let gateway = &stage.tree.gateway;
         let answered = gateway.request(order.clone(), Duration::from_secs(5)).await;
@@ -322,8 +302,7 @@ async fn client_that_repeats_a_request_through_another_node_receives_its_reply()
     let four = Stage::with_ids_after(3_000_000).await;
     wire.connect("node-4", &four);
     order.content = Arc::from(*b"another");
-    let gateway = four.tree.gateway.clone();
-    outboxes.spawn(async move { gateway.run_outbox(name("node-2")).await });
+    let _outboxes = run_outboxes(&[&four]);
     let other = four.tree.gateway.request(order, Duration::from_secs(5));
     let (_accepted, answer) = other.await.unwrap();
     assert_eq!(answer.performative, Performative::Refuse);
@@ -355,11 +334,7 @@ async fn clients_on_all_nodes_receive_the_reply_that_is_still_to_come() {
         Ok(reaction)
     });
     two.deploy(SLOW, &[]).await;
-    let mut outboxes = JoinSet::new();
-    for stage in [&one, &three] {
-        let gateway = stage.tree.gateway.clone();
-        outboxes.spawn(async move { gateway.run_outbox(name("node-2")).await });
-    }
+    let _outboxes = run_outboxes(&[&one, &three]);
     let mut order = one.order(SLOW, "hello", Delivery::AtLeastOnce);
     order.performative = Performative::Request;
     let keyed = Builder::from_custom_bytes([7; 16]).into_uuid();

@@ -8,15 +8,14 @@ use std::{
 use caxton_actors::{
     envelope::{Delivery, Performative},
     gateway::Refusal,
-    ports::{Desired, Ids as _, Ledger as _, ProgramFailure, Reaction, remote::outbox_of},
+    ports::{Desired, Ids as _, Ledger as _, ProgramFailure, Reaction},
 };
 use caxton_capabilities::{Address, MessageId};
-use tokio::task::JoinSet;
 
 use crate::{
     remote::{ASKER, HELPER, asker, cluster, until},
     stage::{Stage, draft},
-    wire::name,
+    wire::{outbox_for, run_outboxes},
 };
 
 /// Starts a new instance of the helper, which plays its last program.
@@ -41,11 +40,7 @@ async fn agent_that_received_a_forwarded_request_replies_to_the_operator() {
         Ok(reaction)
     });
     restart_helper(&two).await;
-    let mut outboxes = JoinSet::new();
-    for (from, to) in [(&three, "node-1"), (&two, "node-1"), (&one, "node-2")] {
-        let gateway = from.tree.gateway.clone();
-        outboxes.spawn(async move { gateway.run_outbox(name(to)).await });
-    }
+    let _outboxes = run_outboxes(&[&three, &two, &one]);
     for asked in [&one, &two, &three] {
         for delivery in [Delivery::AtMostOnce, Delivery::AtLeastOnce] {
             let order = asked.order(ASKER, "hello", delivery);
@@ -119,15 +114,12 @@ async fn failure_of_a_durable_request_waits_for_the_node_of_its_sender() {
     let_helper_fail(&two);
     restart_helper(&two).await;
     let received = asker(&one).await;
-    let mut outboxes = JoinSet::new();
-    let gateway = one.tree.gateway.clone();
-    outboxes.spawn(async move { gateway.run_outbox(name("node-2")).await });
+    let _outboxes = run_outboxes(&[&one]);
     let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
     one.tree.gateway.send(order).await.unwrap();
-    let outbox = outbox_of(&name("node-1"));
+    let outbox = outbox_for(ASKER);
     until(|| two.ledger.pending(outbox, 0, 9).unwrap().len() == 1).await;
-    let gateway = two.tree.gateway.clone();
-    outboxes.spawn(async move { gateway.run_outbox(name("node-1")).await });
+    let _outboxes = run_outboxes(&[&two]);
     until(|| !received.lock().unwrap().is_empty()).await;
     let received = received.lock().unwrap();
     assert!(
@@ -155,10 +147,8 @@ async fn message_does_not_overtake_a_durable_one_of_its_conversation() {
     };
     send("first", Delivery::AtLeastOnce).await.unwrap();
     send("second", Delivery::AtMostOnce).await.unwrap();
-    let mut outboxes = JoinSet::new();
-    let gateway = one.tree.gateway.clone();
-    outboxes.spawn(async move { gateway.run_outbox(name("node-2")).await });
-    let outbox = outbox_of(&name("node-2"));
+    let _outboxes = run_outboxes(&[&one]);
+    let outbox = outbox_for(HELPER);
     until(|| one.ledger.pending(outbox, 0, 9).unwrap().is_empty()).await;
     send("third", Delivery::AtMostOnce).await.unwrap();
     until(|| arrived.lock().unwrap().len() == 3).await;
@@ -284,7 +274,7 @@ async fn reaction_is_repeated_if_its_node_refuses_its_message_only_for_the_momen
     *wire.late_entry.lock().unwrap() = entry;
     let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
     one.tree.gateway.send(order).await.unwrap();
-    let outbox = outbox_of(&name("node-2"));
+    let outbox = outbox_for(HELPER);
     until(|| !one.ledger.pending(outbox, 0, 1).unwrap().is_empty()).await;
     assert!(received.lock().unwrap().is_empty(), "nothing was refused");
 }
@@ -318,8 +308,7 @@ async fn durable_message_waits_for_an_earlier_one_that_is_not() {
     });
     restart_helper(&two).await;
     asker(&one).await;
-    let (gateway, mut outbox) = (one.tree.gateway.clone(), JoinSet::new());
-    outbox.spawn(async move { gateway.run_outbox(name("node-2")).await });
+    let _outboxes = run_outboxes(&[&one]);
     wire.is_slow.store(true, Ordering::Relaxed);
     let conversation = Some(one.world.conversation());
     let sent = [Delivery::AtMostOnce, Delivery::AtLeastOnce];

@@ -16,19 +16,20 @@ use caxton_actors::{
     ports::{
         AgentRecord, Ids as _, RemoteAgents,
         remote::{
-            AgentDirectory, DirectoryError, NotDelivered, OtherNodes, PostResult, RemoteGateways,
-            RemoteMessage, RepeatedRequest, delegates,
+            AgentDirectory, DirectoryError, NotDelivered, OtherNodes, OutboxId, PostResult,
+            RemoteGateways, RemoteMessage, RepeatedRequest, delegates,
         },
     },
 };
-use caxton_capabilities::{Address, AgentKeys, HolderPublic, KeyId, Name, TenantId};
+use caxton_capabilities::{Address, AgentId, AgentKeys, HolderPublic, KeyId, Name, TenantId};
 use futures_util::future::BoxFuture;
+use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
 use crate::stage::Stage;
 
 /// The delay of a slow wire.
-const SLOW: Duration = Duration::from_millis(200);
+const SLOW: Duration = Duration::from_secs(3);
 
 /// The directory and the connections of a simulated cluster.
 #[derive(Default)]
@@ -42,6 +43,8 @@ pub(crate) struct Wire {
     pub(crate) is_lossy: AtomicBool,
     /// Messages that are not durable take [`SLOW`].
     pub(crate) is_slow: AtomicBool,
+    /// This many of them are refused, as by a node that the receiver has left.
+    pub(crate) moved: AtomicUsize,
     delayed: TaskTracker,
     /// Bytes of the contents that were delivered at once, at most.
     pub(crate) delivered_bytes_max: AtomicUsize,
@@ -56,6 +59,21 @@ struct Side {
 
 pub(crate) fn name(text: &str) -> Name {
     text.parse().unwrap()
+}
+
+/// The outbox for an agent.
+pub(crate) fn outbox_for(agent: &str) -> AgentId {
+    OutboxId::of(&agent.parse().unwrap()).id
+}
+
+/// Delivers the durable messages of these nodes, until the result is dropped.
+pub(crate) fn run_outboxes(stages: &[&Stage]) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    for stage in stages {
+        let gateway = stage.tree.gateway.clone();
+        tasks.spawn(async move { gateway.run_outboxes(gateway.node_home()).await });
+    }
+    tasks
 }
 
 /// A message as the node of `stage` sends it to another one.
@@ -166,11 +184,24 @@ impl AgentDirectory for Side {
 
 impl RemoteGateways for Side {
     fn post(&self, node: &Name, message: RemoteMessage, done: PostResult) {
-        let gateway = self.gateway(node);
+        let mut gateway = self.gateway(node);
+        let fewer = |left: usize| left.checked_sub(1);
+        if (self
+            .wire
+            .moved
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer))
+        .is_ok()
+        {
+            let text = "moved".to_owned();
+            gateway = Err(NotDelivered::Refused { code: 13, text });
+        }
         if self.wire.is_slow.load(Ordering::Relaxed) {
             let own = self.own.clone();
+            let due = tokio::time::Instant::now() + SLOW;
+            // Timers that are due together fire in any order.
+            let due = due + Duration::from_millis(self.wire.delayed.len() as u64);
             return drop(self.wire.delayed.spawn(async move {
-                tokio::time::sleep(SLOW).await;
+                tokio::time::sleep_until(due).await;
                 done(gateway.and_then(|gateway| gateway.receive(&own, message, false)));
             }));
         }
@@ -183,14 +214,6 @@ impl RemoteGateways for Side {
 
     fn is_down(&self, node: &Name) -> bool {
         self.gateway(node).is_err()
-    }
-
-    fn reached<'a>(&'a self, node: &'a Name) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            while self.gateway(node).is_err() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        })
     }
 
     fn ask_again(&self, node: &Name, repeated: RepeatedRequest) {

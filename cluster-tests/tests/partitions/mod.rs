@@ -5,6 +5,7 @@ mod backups;
 mod faults;
 mod operations;
 mod reports;
+mod splits;
 
 use anyhow::{Result, anyhow};
 use caxton_cli::error::CliError;

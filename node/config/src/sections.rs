@@ -193,8 +193,6 @@ section! {
     pub struct Cluster in "cluster." {
         /// Nodes that vote on changes: 1, 3 or 5.
         voters: usize = "3", voters;
-        /// The least number of partitions over which new agents are spread.
-        partitions: usize = "3", count(1, 1_024);
     }
 }
 

@@ -420,6 +420,13 @@ impl RemoteAgents for Directory {
         }
     }
 
+    fn removed_node_of(&self, agent: &Address) -> Option<Name> {
+        let entry = AgentRow::decode(&self.parts.control.get(&row_name(agent))?.bytes).ok()?;
+        let signed = self.parts.state.borrow();
+        let is_removed = signed.state.removed.contains(&entry.node) && !is_listed(&entry, &signed);
+        is_removed.then(|| entry.node.parse().ok())?
+    }
+
     fn has_copy(&self, node: &Name, partition: PartitionId) -> bool {
         self.holders(partition, |holder| holder == node)
     }

@@ -8,13 +8,11 @@
 //! - `outgoing`: messages that wait for their lane
 //! - `sender`: sends messages to other nodes
 //! - `receiver`: receives those of other nodes
-//! - `outboxes`: a task for the durable messages to each member
 
 mod frame;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/lanes.rs"]
 pub(crate) mod fuzz;
-mod outboxes;
 mod outgoing;
 mod parts;
 mod receiver;
@@ -23,7 +21,6 @@ mod sender;
 mod tests;
 mod tokens;
 
-pub use outboxes::run_outboxes;
 pub use receiver::{LaneService, LaneSlot};
 pub use sender::Lanes;
 

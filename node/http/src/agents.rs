@@ -13,6 +13,7 @@ use caxton_api::{
 use caxton_capabilities::{
     Address, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, ResourceId, TenantId,
 };
+use caxton_partitions::Placed;
 use tokio::time::Instant;
 
 use super::{
@@ -181,13 +182,9 @@ pub(crate) async fn remove_agent(call: &Call) -> Answer<Plan<'_>> {
         if let Some(devices) = node.devices.as_ref().filter(|_| before.remote.is_some()) {
             devices.release_name(&record.address).await;
         }
-        if let Some(partitions) = node
-            .partitions
-            .as_ref()
-            .filter(|_| record.partition.is_none())
-        {
-            // A mark that remains is deleted when the cluster grows.
-            let _remains = partitions.keep_in_place(&record.address).await;
+        if let Ok(ledger) = node.ledger(record.partition) {
+            // A mark without its agent means nothing.
+            let _remains = Placed::Fixed.write(&ledger, &record.address).await;
         }
         node.logs.forget(record.id);
         node.freed.notify_one();
@@ -230,7 +227,7 @@ fn unknown(node: &Permitted, error: RegistryError) -> Failure {
     let is_led = |partition| {
         node.partitions
             .as_ref()
-            .is_some_and(|all| all.leads(partition))
+            .is_some_and(|all| all.leads(partition) && !all.is_moving(address))
     };
     if let Some(partition) = node
         .tree

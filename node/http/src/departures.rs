@@ -1,10 +1,10 @@
 //! Members that leave the cluster, or are removed from it.
 
 use axum::{Json, http::StatusCode};
-use caxton_actors::ports::{COMMON_OUTBOX, Ledger as _, remote::outbox_of};
+use caxton_actors::ports::Ledger as _;
 use caxton_api::types::{DryRun, counted};
-use caxton_capabilities::Name;
 use caxton_control::cluster::{roster::Departure, start::Cluster};
+use caxton_control::directory::member_of;
 use caxton_mesh::membership::State as MemberState;
 use caxton_partitions::health::{CopyState, Health};
 
@@ -161,21 +161,22 @@ fn refuse_loss_of_majority(cluster: &Cluster, leaving: &str) -> Answer<()> {
 
 /// Refuses to leave with durable messages that this node has accepted for the agents of another one.
 fn refuse_loss_of_messages(node: &Permitted, cluster: &Cluster) -> Answer<()> {
-    let view = cluster.mesh.view().borrow().clone();
-    if !node.store.pending(COMMON_OUTBOX, 0, 1)?.is_empty() {
-        let detail = "durable messages wait on this node for agents in partitions: try again when those have a leader. To give them up, remove this node through another one";
-        return Err(Failure::new(caxton_api::codes::CONFLICT, detail));
-    }
-    let members = view.members.iter();
-    for member in members.filter_map(|member| member.name.parse::<Name>().ok()) {
-        if !node.store.pending(outbox_of(&member), 0, 1)?.is_empty() {
-            let detail = format!(
-                "durable messages wait on this node for agents of `{member}`: start that node and try again. To give them up, remove this node through another one"
-            );
-            return Err(Failure::new(caxton_api::codes::CONFLICT, detail));
-        }
-    }
-    Ok(())
+    let Some(outbox) = node.store.outboxes()?.pop() else {
+        return Ok(());
+    };
+    let member = member_of(
+        &cluster.control,
+        &cluster.state().borrow(),
+        &outbox.receiver,
+    );
+    let waiting = member.map_or_else(
+        || "agents in partitions: try again when those have a leader".to_owned(),
+        |member| format!("agents of `{member}`: start that node and try again"),
+    );
+    let detail = format!(
+        "durable messages wait on this node for {waiting}. To give them up, remove this node through another one"
+    );
+    Err(Failure::new(caxton_api::codes::CONFLICT, detail))
 }
 
 pub(crate) async fn leave_cluster(call: &Call) -> Answer<Plan<'_>> {

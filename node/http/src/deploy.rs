@@ -1,6 +1,6 @@
 //! Deployments: finds the node of an agent, and passes the checked deployment to its registry.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Json,
@@ -17,7 +17,7 @@ use caxton_api::{
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, PolicyAction, Reason, ResourceId};
 use caxton_mesh::PeerName;
-use caxton_partitions::Placement;
+use caxton_partitions::{Placed, Placement};
 use futures_util::future::join;
 use tokio::time::Instant;
 
@@ -25,8 +25,7 @@ use super::{
     call::Call,
     convert,
     deploy_checks::{checked, refuse_widened},
-    forward::{Resend, at_leader},
-    ledgers::number,
+    forward::{PARTITION, Resend, at_leader},
     limits::Budget,
     partitions::partitions,
     permit::{Permitted, RequestedAction},
@@ -47,6 +46,11 @@ pub(crate) async fn deploy_agent(call: &Call) -> Answer<Plan<'_>> {
         ..call.body()?
     };
     let mut wanted = Wanted::of(&body)?;
+    let chosen = call.headers().get(PARTITION);
+    let chosen = chosen.filter(|_| caller.origin.forwarded_by.is_some());
+    if let Some(id) = chosen.and_then(|id| id.to_str().ok()?.parse().ok()) {
+        wanted = Wanted::Partition(PartitionId(id));
+    }
     let seen = context.seen(caller);
     // A forwarded request is not forwarded again, and an existing agent stays where it is.
     let is_new = caller.origin.forwarded_by.is_none() && context.routes().get(&address).is_none();
@@ -54,7 +58,10 @@ pub(crate) async fn deploy_agent(call: &Call) -> Answer<Plan<'_>> {
     let Some((forwarding, partitions)) = forwarding.zip(seen.partitions.as_ref()) else {
         return plan_here(call, wanted, body).await;
     };
-    let resend = async |to: PeerName, body: &Deployment| {
+    let resend = async |to: PeerName, partition: Option<PartitionId>| {
+        let mut headers = call.headers().clone();
+        headers.remove(PARTITION);
+        headers.extend(partition.map(|id| (PARTITION, id.0.into())));
         let path = paths::fill(
             paths::AGENT,
             &[address.tenant.as_str(), address.agent.as_str()],
@@ -63,8 +70,8 @@ pub(crate) async fn deploy_agent(call: &Call) -> Answer<Plan<'_>> {
             to,
             method: Method::PUT,
             path,
-            headers: call.headers(),
-            body,
+            headers: &headers,
+            body: &body,
         };
         let response = Box::pin(forwarding.resend(caller, request)).await?;
         if response.status() == StatusCode::CREATED {
@@ -91,7 +98,7 @@ pub(crate) async fn deploy_agent(call: &Call) -> Answer<Plan<'_>> {
     }
     let partition = match &wanted {
         Wanted::Pinned(Some(node)) if let Some(to) = forwarding.member(node) => {
-            return resend(to, &body).await.map(Plan::answered);
+            return resend(to, None).await.map(Plan::answered);
         }
         Wanted::Placed(placement) if may_deploy && !body.dry_run => {
             Some(Box::pin(partitions.place(&address, placement)).await?)
@@ -108,21 +115,14 @@ pub(crate) async fn deploy_agent(call: &Call) -> Answer<Plan<'_>> {
     let Some(partition) = partition else {
         return plan_here(call, wanted, body).await;
     };
-    let body = Deployment {
-        partition: number(Some(partition)),
-        nodes: Vec::new(),
-        labels: BTreeMap::new(),
-        spread: false,
-        ..body
-    };
     let attempt = async |leader: Option<PeerName>| match leader {
-        Some(leader) => resend(leader, &body).await,
+        Some(leader) => resend(leader, Some(partition)).await,
         None => {
             call.carry_out(plan_here(call, Wanted::Partition(partition), body.clone()).await?)
                 .await
         }
     };
-    Box::pin(at_leader(partitions, partition, attempt))
+    Box::pin(at_leader(partitions, &address, partition, attempt))
         .await
         .map(Plan::answered)
 }
@@ -246,19 +246,15 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
         if let Some(partition) = partition {
             Box::pin(partitions(node)?.distribute(partition, deployment.program)).await?;
         }
-        let marked = match (
-            node.partitions.as_ref().filter(|_| partition.is_none()),
-            asked,
-        ) {
-            (Some(partitions), Wanted::Default) if existing.is_none() => {
-                Some(partitions.replicate_later(&address))
-            }
-            (Some(partitions), Wanted::Pinned(_)) => {
-                partitions.keep_in_place(&address).await?;
-                None
-            }
-            _ => None,
+        let placed = match asked {
+            Wanted::Default if existing.is_some() => None,
+            Wanted::Default => Some(Placed::Hashed),
+            Wanted::Partition(_) => Some(Placed::Beside),
+            Wanted::Pinned(_) | Wanted::Placed(_) => Some(Placed::Fixed),
         };
+        let ledger = node.ledger(partition)?;
+        // It shares the commit of the agent.
+        let marked = placed.map(|placed| placed.write(&ledger, &address));
         let plan = registry.deploy_in(partition, deployment, false).await?;
         if let Some(marked) = marked {
             marked.await?;

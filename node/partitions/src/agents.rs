@@ -7,20 +7,14 @@ use std::{
 
 use caxton_actors::{
     gateway::Home,
-    ports::{
-        AgentRecord, Carried, Desired, Ledger as _, LedgerError, PartitionId, TokenAuthority,
-        unix_ms,
-    },
+    ports::{AgentRecord, Carried, Desired, Ledger as _, PartitionId, unix_ms},
     registry::RegistryError,
 };
 use caxton_store::StoredLedger;
 use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
-use crate::{entries::Entries, partitions::Partitions, ports::Agents};
-
-/// The row of the secret from which the keys of the partition's agents derive.
-const SECRET: &str = "partition-secret";
+use crate::{entries::Entries, moves::Source, partitions::Partitions, ports::Agents};
 
 /// How long a new leader waits for programs that it has not received yet. Their agents then fail until they arrive.
 const FETCHED_WITHIN: Duration = Duration::from_secs(10);
@@ -35,48 +29,19 @@ pub(crate) struct LedAgents {
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) partition: PartitionId,
     pub(crate) ledger: StoredLedger,
+    staging: Arc<tokio::sync::Mutex<()>>,
     /// Set when the agents begin to load.
     pub(crate) loaded: OnceLock<(Arc<Home>, Entries)>,
 }
 
-impl LedAgents {
-    pub(crate) fn new(
-        partitions: Arc<Partitions>,
-        partition: PartitionId,
-        ledger: StoredLedger,
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            partitions,
-            partition,
-            ledger,
-            loaded: OnceLock::new(),
-        })
-    }
-
-    async fn authority(&self) -> Result<Arc<dyn TokenAuthority>, LedgerError> {
-        let parts = &self.partitions.parts;
-        let secret = match self
-            .ledger
-            .meta_get(SECRET)?
-            .and_then(|secret| secret.try_into().ok())
-        {
-            Some(secret) => secret,
-            None => {
-                let secret: [u8; 64] = parts.environment.bytes();
-                self.ledger.meta_put(SECRET, secret.to_vec()).await?;
-                secret
-            }
-        };
-        Ok(parts.issuer.of_partition(&secret))
-    }
-
-    /// Starts agents that are in the ledger.
-    pub(crate) async fn start(
+impl Partitions {
+    /// Starts agents that are in the ledger of `home`.
+    pub(crate) async fn start_agents(
         &self,
         home: &Arc<Home>,
         records: Vec<AgentRecord>,
     ) -> Result<(), RegistryError> {
-        let (partitions, wasm) = (&self.partitions, &self.partitions.parts.wasm);
+        let wasm = &self.parts.wasm;
         let mut programs: Vec<_> = records
             .iter()
             .flat_map(|record| {
@@ -94,15 +59,41 @@ impl LedAgents {
                 .into_iter()
                 .filter(|program| !wasm.is_stored(*program))
             {
-                let _tried_again_later = partitions.compile(self.partition, program, None).await;
+                if let Some(partition) = home.partition() {
+                    let _tried_again_later = self.compile(partition, program, None).await;
+                }
             }
         };
         let _late = timeout(FETCHED_WITHIN, fetch).await;
-        partitions.parts.registry.load(home, records).await
+        self.parts.registry.load(home, records).await
+    }
+}
+
+impl LedAgents {
+    pub(crate) fn new(
+        partitions: Arc<Partitions>,
+        partition: PartitionId,
+        ledger: StoredLedger,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            partitions,
+            partition,
+            ledger,
+            staging: Arc::default(),
+            loaded: OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn source(&self, home: &Arc<Home>) -> Source {
+        Source {
+            ledger: self.ledger.clone(),
+            home: Arc::clone(home),
+            staging: Arc::clone(&self.staging),
+        }
     }
 
     async fn load_all(&self) -> Result<(), RegistryError> {
-        let authority = self.authority().await?;
+        let authority = self.partitions.authority(&self.ledger).await?;
         self.ledger
             .finish_removals(unix_ms(self.partitions.parts.environment.now()))
             .await?;
@@ -114,7 +105,9 @@ impl LedAgents {
             Arc::new(entries.clone()),
         );
         let (home, _) = self.loaded.get_or_init(|| (Arc::new(home), entries));
-        self.start(home, self.ledger.agents()?).await?;
+        self.partitions
+            .start_agents(home, self.ledger.agents()?)
+            .await?;
         // An agent whose actor does not run yet refuses messages that are not durable.
         let ports = self.partitions.parts.gateway.routes().all();
         let started = async {
@@ -140,9 +133,11 @@ impl Agents for LedAgents {
             if let Some((home, entries)) = self.loaded.get() {
                 gateway.deliver_carried(home, carried);
                 gateway.open(home);
+                let source = self.source(home);
                 tokio::join!(
-                    gateway.run_common_outbox(home),
-                    self.keep_entries(home, entries)
+                    gateway.run_outboxes(home),
+                    self.keep_entries(&source, entries),
+                    self.partitions.follow_hash(&source)
                 );
             }
         })

@@ -7,25 +7,26 @@ use caxton_actors::{
     ports::{Digest, Leaders, LedgerError, PartitionId, Submission, remote::NotDelivered},
     registry::RegistryError,
 };
-use caxton_capabilities::{Address, AgentId, Name};
+use caxton_capabilities::{Address, Name};
 use caxton_consensus::replica::REQUEST_BYTES_MAX;
 use caxton_mesh::{
     CallHandler, Caller, NOT_SERVED,
     call::{Call, CallKind, Raw},
 };
-use caxton_store::AgentPart;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     backup::CaptureCall,
+    moves::Arrival,
     partitions::Partitions,
     ports::{CallError, Refusal},
     service::{
         CopyService, Urgency,
         wire::{decode, encode},
     },
+    transfer::Import,
 };
 
 /// The requests of [`crate::service`], and their results.
@@ -73,8 +74,8 @@ pub(crate) enum HostCall {
     Submit(PartitionId, Submission),
     /// Fetches and compiles a program for a partition.
     Compile(PartitionId, Digest),
-    /// For the last part the answer is the agent's row in the directory.
-    Import(PartitionId, Address, AgentId, AgentPart),
+    /// The answer is a sequence with the address and the entry of each agent that is complete.
+    Import(PartitionId, Vec<Import>, Vec<(Address, Arrival)>),
     /// Is answered when the imported agents with rows in the directory run.
     Promote(PartitionId, Address),
     Capture(CaptureCall),
@@ -168,8 +169,8 @@ impl Partitions {
                 Box::pin(self.compile(partition, program, Some(from))).await?;
                 Ok(Vec::new())
             }
-            HostCall::Import(partition, agent, id, part) => {
-                Box::pin(self.import(from, partition, &agent, id, part)).await
+            HostCall::Import(partition, parts, arrivals) => {
+                Box::pin(self.import(from, partition, parts, arrivals)).await
             }
             HostCall::Promote(partition, agent) => {
                 self.promote(partition, &agent).await.map(|()| Vec::new())

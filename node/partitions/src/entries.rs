@@ -9,13 +9,9 @@ use std::{
     time::Duration,
 };
 
-use caxton_actors::{
-    gateway::Home,
-    ports::{
-        AgentRecord, Ledger as _, PartitionId, TokenAuthority, Version,
-        remote::{AgentDirectory, DirectoryError},
-        unix_ms,
-    },
+use caxton_actors::ports::{
+    AgentRecord, Ledger as _, PartitionId, TokenAuthority, Version,
+    remote::{AgentDirectory, DirectoryError},
 };
 use caxton_capabilities::{Address, AgentId, TenantId};
 use caxton_control::replicated::{AGENTS, AgentRow, Change, CommitError, InPartition};
@@ -25,7 +21,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{agents::LedAgents, calls::PartitionError, locked, partitions::Partitions};
+use crate::{
+    agents::LedAgents, calls::PartitionError, locked, moves::Source, partitions::Partitions,
+};
 
 /// Attempts to write an entry while others change it.
 const ATTEMPTS_MAX: u32 = 5;
@@ -35,9 +33,6 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// The shortest time between two comparisons, unless one is requested.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
-
-/// An imported agent without an entry is deleted after a day: its move or restore has failed.
-const STAGED_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 
 /// The entries of one partition, each with its revision.
 type Listed = BTreeMap<Address, (AgentRow, u64)>;
@@ -93,10 +88,7 @@ impl Partitions {
 
     /// The entry of an agent, and its revision; 0 without one.
     pub(crate) fn entry(&self, agent: &Address) -> (Option<AgentRow>, u64) {
-        let row = self.parts.cluster.control.get(&row_name(agent));
-        row.map_or((None, 0), |row| {
-            (AgentRow::decode(&row.bytes).ok(), row.revision)
-        })
+        crate::transfer::entry(self.service.cluster(), agent)
     }
 
     pub(crate) fn listed(&self, partition: PartitionId) -> Arc<Listed> {
@@ -145,7 +137,7 @@ impl Partitions {
         }
     }
 
-    fn memory_limit(&self, version: &Version) -> u64 {
+    pub(crate) fn memory_limit(&self, version: &Version) -> u64 {
         self.parts
             .wasm
             .effective_limits(&version.limits)
@@ -227,6 +219,12 @@ impl Entries {
             if entry == row || (row.is_none() && !entry.as_ref().is_some_and(is_own)) {
                 return Ok(());
             }
+            // It has no record meanwhile, and a deployment would take it for a new one.
+            if entry.as_ref().is_some_and(|entry| entry.id != id) && partitions.is_moving(agent) {
+                return Err(DirectoryError::Unavailable(format!(
+                    "agent `{agent}` is moving"
+                )));
+            }
             partitions.refuse_taken(agent, entry.as_ref(), Some(self.0.partition))?;
             let change = Change {
                 conditions: vec![(name.clone(), condition)],
@@ -288,9 +286,15 @@ impl AgentDirectory for Entries {
     }
 }
 
+enum Compared {
+    All,
+    /// Some agents are still on their way.
+    ForNow,
+}
+
 impl LedAgents {
     /// Keeps entries and tokens valid. Never returns.
-    pub(crate) async fn keep_entries(&self, home: &Arc<Home>, entries: &Entries) {
+    pub(crate) async fn keep_entries(&self, source: &Source, entries: &Entries) {
         let (service, mut compared, mut issuers) = (&self.partitions.service, None, None);
         let mut revision = service.cluster().revision();
         loop {
@@ -306,16 +310,21 @@ impl LedAgents {
             }
             let listed = self.partitions.listed(self.partition);
             if compared.as_ref() != Some(&listed) {
-                let done = self.compare(home, entries, &listed).await;
+                let done = self.compare(source, entries).await;
                 if let Err(error) = &done {
                     tracing::debug!(partition = self.partition.0, %error, "the directory is not compared with a partition yet");
                 }
-                compared = done.ok().map(|()| listed);
+                compared = matches!(done, Ok(Compared::All)).then_some(listed);
             }
             let is_done = compared.is_some();
             let changed = async {
+                if !is_done {
+                    // An agent that has arrived must run as soon as its entry says so.
+                    let _changed_or_due = timeout(COMPARE_EVERY, revision.changed()).await;
+                    return sleep(COMPARE_EVERY / 200).await;
+                }
                 sleep(COMPARE_EVERY).await;
-                if is_done && revision.changed().await.is_err() {
+                if revision.changed().await.is_err() {
                     std::future::pending::<()>().await;
                 }
             };
@@ -326,35 +335,18 @@ impl LedAgents {
         }
     }
 
-    /// `listed` MUST have been read before the call.
     async fn compare(
         &self,
-        home: &Arc<Home>,
+        source: &Source,
         entries: &Entries,
-        listed: &Listed,
-    ) -> Result<(), PartitionError> {
-        let (parts, mut known) = (&self.partitions.parts, locked(&entries.0.deploying).clone());
-        let now_ms = unix_ms(parts.environment.now());
-        for staged in self.ledger.staged()? {
-            known.insert(staged.id);
-            let is_listed = |record: &AgentRecord| {
-                listed
-                    .get(&record.address)
-                    .is_some_and(|(row, _)| row.id == record.id)
-            };
-            if let Some(mut record) = staged.record.filter(is_listed) {
-                parts
-                    .gateway
-                    .adopt_token(home, &mut record)
-                    .map_err(PartitionError::Conflict)?;
-                record.sequence = self.ledger.promote(&record).await?;
-                self.start(home, vec![record]).await?;
-            } else if now_ms.saturating_sub(staged.since_ms) > STAGED_MS_MAX
-                && !listed.values().any(|(row, _)| row.id == staged.id)
-            {
-                self.ledger.discard(staged.id).await?;
-            }
-        }
+    ) -> Result<Compared, PartitionError> {
+        let _staging = source.staging.lock().await;
+        // INVARIANT: before the ledger is read, so that no entry is newer than the agents.
+        let listed = self.partitions.listed(self.partition);
+        let (partitions, mut known) = (&self.partitions, locked(&entries.0.deploying).clone());
+        let parts = &partitions.parts;
+        known.extend(self.ledger.staged()?.iter().map(|staged| staged.id));
+        let has_staged = partitions.settle_staged(source).await?;
         let agents = self.ledger.agents()?;
         // INVARIANT: a deposed leader does not know the agents of its successor, and must not delete their entries.
         self.ledger.flush().await?;
@@ -373,8 +365,12 @@ impl LedAgents {
             let deleted = parts.cluster.control.commit(change).await;
             deleted.map_err(|error| PartitionError::Unavailable(error.to_string()))?;
         }
-        for agent in &agents {
-            let row = entries.row_of(agent);
+        for agent in agents {
+            if partitions.has_left(&agent.address, agent.id, Some(self.partition)) {
+                (partitions.discard_revived(source, &agent.address, agent.id)).await?;
+                continue;
+            }
+            let (agent, row) = (&agent, entries.row_of(&agent));
             // Nodes can have different default limits.
             let is_same = |(listed, _): &(AgentRow, u64)| {
                 listed.id == row.id && listed.services == row.services
@@ -386,6 +382,10 @@ impl LedAgents {
                     .map_err(|error| PartitionError::Unavailable(error.to_string()))?;
             }
         }
-        Ok(())
+        Ok(if has_staged {
+            Compared::ForNow
+        } else {
+            Compared::All
+        })
     }
 }

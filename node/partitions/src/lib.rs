@@ -10,11 +10,12 @@
 //! | [`health`] | which failure each partition survives. Pure |
 //! | `member`, `folder` | the ports in a real node |
 //! | `partitions` | the handle for the rest of the node, and the host |
-//! | `agents`, `entries` | the agents of one leadership, and their entries in the directory |
+//! | `agents`, `entries`, `keys` | the agents of one leadership, their entries in the directory, and the keys of their tokens |
 //! | `calls` | requests between hosts |
 //! | `programs` | brings programs to all copies |
 //! | `placement` | chooses the partition of a new agent |
-//! | `unpin`, `growth` | move a pinned agent into a partition: on request, and when the cluster has three nodes |
+//! | [`transfer`] | the protocol by which agents move into a partition; `moves` stops and starts them for it |
+//! | `splits` | moves agents when the cluster has grown |
 //! | [`backup`] | copies all ledgers, and brings their agents back |
 #![forbid(unsafe_code)]
 #![expect(
@@ -28,10 +29,11 @@ pub mod backup;
 mod calls;
 mod entries;
 mod folder;
-mod growth;
 pub mod health;
+mod keys;
 pub mod layout;
 mod member;
+mod moves;
 mod partitions;
 mod placement;
 pub mod planner;
@@ -39,11 +41,13 @@ pub mod ports;
 mod programs;
 pub mod report;
 pub mod service;
-mod unpin;
+mod splits;
+pub mod transfer;
 
 pub use calls::PartitionError;
 pub use partitions::{Partitions, PartitionsParts};
 pub use placement::Placement;
+pub use splits::Placed;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

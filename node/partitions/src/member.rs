@@ -29,6 +29,10 @@ impl Cluster for Member {
         self.cluster.control.list(prefix)
     }
 
+    fn get(&self, name: &str) -> Option<Row> {
+        self.cluster.control.get(name)
+    }
+
     fn revision(&self) -> watch::Receiver<u64> {
         self.cluster.control.revision()
     }

@@ -13,7 +13,7 @@ use caxton_actors::{
     ports::{Carried, Digest, Ledger as _, PartitionId},
     registry::Registry,
 };
-use caxton_capabilities::Name;
+use caxton_capabilities::{Address, Name};
 use caxton_control::{
     access::issuer::TokenIssuer,
     cluster::{drain::Drain, start::Cluster},
@@ -47,8 +47,6 @@ pub struct PartitionsParts {
     /// The name of this node.
     pub own: Name,
     pub labels: BTreeMap<String, String>,
-    /// The least number of partitions over which new agents are spread.
-    pub partitions_min: usize,
     /// The data folder.
     pub data: PathBuf,
     pub options: Options,
@@ -73,6 +71,10 @@ pub struct Partitions {
     pub(crate) index: EntryIndex,
     /// The agents of the partitions that this node leads.
     pub(crate) led: Mutex<HashMap<PartitionId, Weak<LedAgents>>>,
+    /// The agents that are leaving a ledger of this node.
+    pub(crate) leaving: Mutex<HashSet<Address>>,
+    /// [`crate::moves::Source::staging`] of the pinned agents.
+    pub(crate) staging: Arc<tokio::sync::Mutex<()>>,
     /// The ledgers that a backup is reading.
     pub(crate) capture: Mutex<Option<Capture>>,
     /// Held while this node takes a backup.
@@ -106,6 +108,8 @@ impl Partitions {
             service,
             index: EntryIndex::default(),
             led: Mutex::default(),
+            leaving: Mutex::default(),
+            staging: Arc::default(),
             capture: Mutex::default(),
             backing_up: Arc::default(),
         });
@@ -116,10 +120,10 @@ impl Partitions {
             .connect_leaders(parts.own.clone(), Arc::new(Submitter(Arc::clone(service))));
         parts.cluster.partition_calls.register(&partitions);
         service.start(&(Arc::clone(&partitions) as Arc<dyn Host>));
-        service.spawn(Arc::clone(&partitions).discard_moved());
-        service.spawn(Arc::clone(&partitions).replicate_marked());
+        let own = Arc::clone(&partitions);
+        service.spawn(async move { own.follow_hash(&own.pinned()).await });
         let gateway = parts.gateway.clone();
-        service.spawn(async move { gateway.run_common_outbox(gateway.node_home()).await });
+        service.spawn(async move { gateway.run_outboxes(gateway.node_home()).await });
         Ok(partitions)
     }
 
@@ -154,6 +158,11 @@ impl Partitions {
             is_answering = self.parts.cluster.control.is_answering(&peer) => is_answering,
             () = replaced => false,
         }
+    }
+
+    /// The partition of an agent, by the cluster's directory.
+    pub fn partition_of(&self, agent: &Address) -> Option<PartitionId> {
+        self.parts.gateway.partition_of(agent)
     }
 
     /// Whether this node runs the agents of a partition.

@@ -4,8 +4,7 @@
 //! finds the first.
 //!
 //! Decision: one partition for each node. An entry costs its three nodes as much as a dozen requests, so few partitions with large
-//! entries are several times as fast as many with small ones. The price: agents keep their partitions, so those that were deployed on
-//! three nodes run on three at a time, however many join. The setting `cluster.partitions` provides for that.
+//! entries are several times as fast as many with small ones. So agents must move when nodes join: see `splits`.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -43,10 +42,20 @@ fn stem(agent: &Address) -> &str {
         .trim_end_matches(|one: char| one.is_ascii_digit() || one == '-')
 }
 
+fn weight(agent: &Address, id: PartitionId) -> [u8; 32] {
+    Digest::of(format!("{agent} {id}").as_bytes()).0
+}
+
 /// Sorts partitions by how well they suit an agent (rendezvous hashing). A further partition takes only its own share of the names.
 fn ranked(agent: &Address, mut partitions: Vec<PartitionId>) -> Vec<PartitionId> {
-    partitions.sort_by_cached_key(|id| Reverse(Digest::of(format!("{agent} {id}").as_bytes()).0));
+    partitions.sort_by_cached_key(|id| Reverse(weight(agent, *id)));
     partitions
+}
+
+/// The first of those.
+pub(crate) fn hashed(agent: &Address, partitions: &[PartitionId]) -> PartitionId {
+    let best = partitions.iter().max_by_key(|id| weight(agent, **id));
+    best.copied().unwrap_or(PartitionId(1))
 }
 
 impl Partitions {
@@ -131,16 +140,22 @@ impl Partitions {
         Ok(partition)
     }
 
-    /// The partitions for an agent without a constraint, the most suitable first. Some may not exist yet.
-    fn candidates(&self, agent: &Address) -> Vec<PartitionId> {
-        let nodes = self.service.cluster().members().len();
-        let wanted = nodes.max(self.parts.partitions_min);
-        ranked(agent, self.service.layout().for_any_agent(wanted))
+    /// The number of members that can lead a new partition.
+    pub(crate) fn ready_nodes(&self) -> usize {
+        let (layout, members) = (self.service.layout(), self.service.cluster().members());
+        let ready = members.iter().filter(|(node, is_up)| {
+            **is_up && layout.disks.get(*node).is_some_and(|disk| !disk.is_leaving)
+        });
+        ready.count()
+    }
+
+    /// The partitions for agents without a constraint. Some may not exist yet.
+    pub(crate) fn for_any_agent(&self) -> Vec<PartitionId> {
+        (self.service.layout()).for_any_agent(self.ready_nodes().max(COPIES))
     }
 
     fn hashed(&self, agent: &Address) -> Creation {
-        let first = self.candidates(agent).first().copied();
-        Creation::Hashed(first.unwrap_or(PartitionId(1)), None)
+        Creation::Hashed(hashed(agent, &self.for_any_agent()), None)
     }
 
     async fn choose(
@@ -209,7 +224,7 @@ impl Partitions {
             .filter(|(node, _)| layout.disks.get(node).is_some_and(|disk| !disk.is_leaving))
             .collect();
         nodes.sort_by_key(|(node, is_up)| (!is_up, crowding.get(node).copied()));
-        let candidates = self.candidates(agent);
+        let candidates = ranked(agent, self.for_any_agent());
         let free = (candidates.iter()).find(|id| !layout.partitions.contains_key(id));
         let led_by = |node: &Name| {
             let mut all = candidates.iter();

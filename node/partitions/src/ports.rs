@@ -58,6 +58,7 @@ impl From<&str> for Refusal {
 pub trait Cluster: Send + Sync + 'static {
     /// The rows of the control group whose names start with `prefix`.
     fn list(&self, prefix: &str) -> Vec<(String, Row)>;
+    fn get(&self, name: &str) -> Option<Row>;
     /// Changes with every transaction.
     fn revision(&self) -> watch::Receiver<u64>;
     fn commit(&self, change: Change) -> BoxFuture<'_, Result<(), CommitError>>;

@@ -11,14 +11,18 @@ use caxton_actors::{
 use caxton_capabilities::{Digest, MessageId, Name, hex::hex};
 
 use super::{
-    tables::{MessageRow, decode, encode, is_outbox_key, message_key, pending_key},
+    tables::{
+        IdKey, MessageRow, RowError, decode, encode, is_outbox_key, message_key, pending_key,
+    },
     transaction::{Applied, Group, StoredMessage},
 };
 
-/// Messages of each node, at about 200 bytes of disk each: sixteen times what an outbox sends at once.
+/// Messages of each node, at about 200 bytes of disk each: eight times what its outboxes send at once.
 pub(super) const ARRIVALS_MAX: u64 = 1_024;
 /// The rows of arrivals start with this.
 pub(super) const ARRIVED: &str = "arrived/";
+/// The ring of the rows that have come with agents from other ledgers, and its size: all that eight ledgers have of one node.
+const MOVED: (&str, u64) = ("moved-arrivals", 8 * ARRIVALS_MAX);
 /// Bytes of a fingerprint.
 const FINGERPRINT_BYTES: usize = 16;
 
@@ -53,7 +57,35 @@ impl Arrival {
     }
 }
 
+/// The sequence and the receiver in the row of a fingerprint. Caxton 0.1 has not recorded the receiver.
+pub(super) fn read_arrival(row: &[u8]) -> Result<(u64, Option<IdKey>), RowError> {
+    let with_receiver = decode("meta", row).map(|(sequence, agent)| (sequence, Some(agent)));
+    with_receiver.or_else(|_| Ok((decode("meta", row)?, None)))
+}
+
 impl Group<'_> {
+    /// Adds the rows that another ledger has for the last messages of `agent`.
+    pub(super) fn import_arrivals(&mut self, agent: &IdKey, names: &[String]) -> Applied<()> {
+        let (ring, size) = MOVED;
+        let (row, mut count) = (
+            encode(&(0_u64, agent))?,
+            self.meta_row(ring)?.unwrap_or(0_u64),
+        );
+        for name in names.iter().filter(|name| name.starts_with(ARRIVED)) {
+            if self.meta.get(name)?.is_some() {
+                continue;
+            }
+            let slot = format!("{ring}/#{}", count % size);
+            if let Some(oldest) = self.meta_row::<String>(&slot)? {
+                self.meta.remove(&oldest)?;
+            }
+            self.put_meta(name, &row)?;
+            self.put_meta(&slot, &encode(name)?)?;
+            count = count.wrapping_add(1);
+        }
+        self.put_meta(ring, &encode(&count)?)
+    }
+
     /// Stores a message of another node, unless it is one of the last that were stored for that node.
     pub(super) fn accept_arrival(
         &mut self,
@@ -63,7 +95,7 @@ impl Group<'_> {
         let known = arrival.row(&arrival.fingerprint);
         if let Some(row) = self.meta.get(&known)? {
             return Ok(Acceptance {
-                sequence: decode("meta", row.value())?,
+                sequence: read_arrival(row.value())?.0,
                 duplicate: true,
             });
         }
@@ -87,7 +119,7 @@ impl Group<'_> {
         if let Some(oldest) = oldest {
             self.meta.remove(&arrival.row(&oldest))?;
         }
-        self.put_meta(&known, &encode(&acceptance.sequence)?)?;
+        self.put_meta(&known, &encode(&(acceptance.sequence, new.agent))?)?;
         self.put_meta(&slot, &encode(&arrival.fingerprint)?)?;
         self.put_meta(&arrival.node, &encode(&count.wrapping_add(1))?)?;
         Ok(acceptance)
@@ -112,7 +144,7 @@ impl Group<'_> {
         if (&waiting.receiver, waiting.conversation) == (&arrived.receiver, arrived.conversation) {
             self.refuse_on_full_disk()?;
             self.refuse_removed(&new.agent)?;
-            self.pending.remove(&key)?;
+            self.remove_pending(&key)?;
             self.messages.remove(&new.id)?;
         }
         Ok(())

@@ -187,8 +187,8 @@ mod tests {
     #[test]
     fn changes_are_read_as_written() {
         let (changes, long) = (Changes::of_group(0), vec![7; 70_000]);
-        let written: [(&[u8], Option<&[u8]>, bool); 3] = [
-            (b"key", Some(&long), false),
+        let written = [
+            (&b"key"[..], Some(&long[..]), false),
             (b"", Some(b""), true),
             (&long, None, true),
         ];

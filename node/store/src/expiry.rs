@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
+    read::{ReadError, Reader},
     tables::{IdKey, MessageRow, decode, encode},
     transaction::{Applied, Failure, Group, StoredMessage},
 };
@@ -76,6 +77,41 @@ fn count(ids: &[IdKey]) -> u64 {
     u64::try_from(ids.len()).unwrap_or(u64::MAX)
 }
 
+/// The ends of both queues at some time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tails([u64; 2]);
+
+impl Reader<'_> {
+    fn queue_row<T: serde::de::DeserializeOwned>(
+        &self,
+        name: String,
+    ) -> Result<Option<T>, ReadError> {
+        let found = self.select(|tables| tables.meta.lookup(name))?;
+        let row = found.row()?.map(|row| decode("meta", row.value()));
+        Ok(row.transpose()?)
+    }
+
+    pub(super) fn tails(&self) -> Result<Tails, ReadError> {
+        let tail = |name: &str| {
+            let queue = self.queue_row::<Queue>(name.to_owned())?;
+            Ok::<_, ReadError>(queue.unwrap_or_default().tail)
+        };
+        Ok(Tails([tail(KEYS)?, tail(SETTLED)?]))
+    }
+
+    /// The ids that were settled since the queues had these ends, as far as they are remembered.
+    pub(super) fn settled_since(&self, before: Tails) -> Result<Vec<IdKey>, ReadError> {
+        let (mut ids, ends) = (Vec::new(), before.0.into_iter().zip(self.tails()?.0));
+        for (name, (first, end)) in [KEYS, SETTLED].into_iter().zip(ends) {
+            for number in first..end {
+                let batch = self.queue_row::<Batch>(batch_name(name, number))?;
+                ids.extend(batch.into_iter().flat_map(|batch| batch.ids));
+            }
+        }
+        Ok(ids)
+    }
+}
+
 impl Group<'_> {
     /// Writes the row of a settled message.
     pub(super) fn put_settled(&mut self, id: &IdKey, row: MessageRow) -> Applied<()> {
@@ -116,7 +152,10 @@ impl Group<'_> {
     }
 
     /// A row of `meta`. An unreadable one is treated as missing, so that it cannot fail every group.
-    fn meta_row<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
+    pub(super) fn meta_row<T: serde::de::DeserializeOwned>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Failure> {
         let row = self.meta.get(&name.to_owned())?;
         Ok(row.and_then(|row| decode("meta", row.value()).ok()))
     }

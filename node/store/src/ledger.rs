@@ -7,10 +7,10 @@ use caxton_actors::{
     own_keys::Writes,
     ports::{
         Acceptance, AgentRecord, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark,
-        Pending, Settlement, has_idempotency_key,
+        Pending, Settlement, has_idempotency_key, remote::OutboxId,
     },
 };
-use caxton_capabilities::{AgentId, MessageId, Name};
+use caxton_capabilities::{AgentId, ConversationId, MessageId, Name};
 use futures_util::future::BoxFuture;
 
 use super::{
@@ -124,6 +124,22 @@ impl Ledger for StoredLedger {
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
         let last = self.read(|reader| reader.end_of_pending(agent, 0, Order::Descending));
         Ok(last?.unwrap_or(0))
+    }
+
+    fn outboxes(&self) -> Result<Vec<OutboxId>, LedgerError> {
+        self.read(|reader| reader.outboxes())
+    }
+
+    fn has_unsent(
+        &self,
+        outbox: AgentId,
+        conversation: ConversationId,
+    ) -> Result<bool, LedgerError> {
+        self.read(|reader| reader.has_unsent(outbox, conversation))
+    }
+
+    fn upgrade_outboxes(&self) -> BoxFuture<'static, Result<(), LedgerError>> {
+        Box::pin(self.clone().upgrade_former_outboxes())
     }
 
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {

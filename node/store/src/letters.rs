@@ -30,7 +30,7 @@ impl Group<'_> {
             Some(MessageRow::Pending {
                 agent, sequence, ..
             }) => {
-                self.pending.remove(&pending_key(&agent, sequence))?;
+                self.remove_pending(&pending_key(&agent, sequence))?;
                 self.put_letter(letter)
             }
             Some(MessageRow::Done { .. } | MessageRow::Dead { .. }) => Ok(()),
@@ -154,8 +154,7 @@ impl Group<'_> {
             self.take_sequence();
         }
         self.messages.insert(&new_id, row.as_slice())?;
-        self.pending
-            .insert(&pending_key(agent, sequence), body.as_slice())?;
+        self.put_pending(&pending_key(agent, sequence), body.as_slice())?;
         self.take_sequence();
         self.forget_reply(id)?;
         let acceptance = Acceptance {

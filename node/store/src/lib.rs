@@ -10,7 +10,8 @@
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `letters`: the changes of each operation to them;
 //!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
-//! - `requests`: requests with an idempotency key and their replies; `arrivals`: the last messages of other nodes.
+//! - `requests`: requests with an idempotency key and their replies; `outboxes`: messages for other ledgers; `arrivals`: the last
+//!   messages from those.
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has two versions.
 //! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
 //! - `read`: reads them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
@@ -19,7 +20,8 @@
 //!   the disk; `saved_checksums`: keeps these checksums across restarts.
 //! - `programs`: programs as files named by their hash; `check`: the offline verification; `overlay`: keeps it and
 //!   the export from changing the database.
-//! - [`copies`]: the ledgers of partitions; `parts`: reads a ledger for another one; `moving`: agents that enter or leave one.
+//! - [`copies`]: the ledgers of partitions; `parts`: reads a ledger for another one; `moving`: agents that enter or leave one;
+//!   `departure`: reads them; `agent_parts`: writes them.
 //! - [`history`]: hops of messages and log lines of agents, in memory and on the disk.
 //!
 //! The one idea to know first: an operation is a closure that is applied to open tables. All operations since the
@@ -32,6 +34,7 @@
 #![forbid(unsafe_code)]
 
 mod agent_keys;
+mod agent_parts;
 mod agent_row;
 mod arrivals;
 mod backend;
@@ -40,6 +43,7 @@ mod check;
 mod checksums;
 pub mod copies;
 mod dead_letters;
+mod departure;
 mod early;
 mod expiry;
 mod export;
@@ -62,6 +66,7 @@ mod messages;
 mod moving;
 mod opening;
 mod options;
+mod outboxes;
 mod overlay;
 mod parts;
 mod programs;
@@ -84,15 +89,17 @@ mod faults;
 #[cfg(test)]
 mod tests;
 
+pub use agent_parts::AgentPart;
 pub use caxton_actors::ports::PartitionId;
 pub use check::{Report, check};
 pub use dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed};
+pub use departure::Departure;
 pub use expiry::KEY_DISK_BYTES;
 pub use export::{ExportError, Row, export};
 pub use file::{DATABASE_FILE, OpenStoreError};
 pub use handle::StoredLedger;
 pub use keys::{KvExpected, KvWritten};
-pub use moving::{AgentPart, StagedAgent};
+pub use moving::{StagedAgent, UNNUMBERED};
 pub use opening::Watch;
 pub use options::Options;
 pub use parts::{PartSink, RowParts};

@@ -3,6 +3,7 @@
 use caxton_actors::ports::{Acceptance, LedgerError};
 
 use super::{
+    removed::Diversion,
     tables::{IdKey, MessageRow, decode, encode, pending_key},
     transaction::{Applied, Group, MarkRow, SettlementRow, StoredMessage},
 };
@@ -41,8 +42,7 @@ impl Group<'_> {
                 duplicate: true,
             });
         }
-        self.pending
-            .insert(&pending_key(&new.agent, sequence), new.envelope.as_slice())?;
+        self.put_pending(&pending_key(&new.agent, sequence), new.envelope.as_slice())?;
         self.take_sequence();
         if let Some(request) = &new.request {
             self.remember(&new.id, request)?;
@@ -67,7 +67,7 @@ impl Group<'_> {
         for new in &settlement.outgoing {
             self.refuse_new_key(new)?;
         }
-        let letters = self.letters_for_removed(&settlement.outgoing)?;
+        let diversions = self.diversions(&settlement.outgoing)?;
         let usage = self.usage_after(&settlement.agent, &settlement.writes)?;
         let before = Acceptance {
             sequence: 0,
@@ -88,14 +88,18 @@ impl Group<'_> {
         settlement
             .outgoing
             .iter()
-            .zip(letters)
-            .map(|(new, letter)| match letter {
+            .zip(diversions)
+            .map(|(new, diversion)| match diversion {
                 // Not `message`, which fails on a damaged row: the settlement is already written.
-                Some(letter) if self.messages.get(&new.id)?.is_none() => {
+                Some(Diversion::Letter(letter)) if self.messages.get(&new.id)?.is_none() => {
                     self.put_letter(&letter)?;
                     Ok(Acceptance::DEAD)
                 }
-                Some(_) => Ok(before),
+                Some(Diversion::Letter(_)) => Ok(before),
+                Some(Diversion::Outbox(agent)) => self.take_in(&StoredMessage {
+                    agent,
+                    ..new.clone()
+                }),
                 None => self.take_in(new),
             })
             .collect()
@@ -122,7 +126,7 @@ impl Group<'_> {
                     sequence,
                     ..
                 }) if of == *agent => {
-                    self.pending.remove(&pending_key(agent, sequence))?;
+                    self.remove_pending(&pending_key(agent, sequence))?;
                     self.put_letter(letter)?;
                     Ok(true)
                 }
@@ -152,7 +156,7 @@ impl Group<'_> {
                 sequence,
                 ..
             }) if of == *agent => {
-                self.pending.remove(&pending_key(agent, sequence))?;
+                self.remove_pending(&pending_key(agent, sequence))?;
                 self.settled_now.push(*id);
                 self.take_sequence();
                 Ok(true)

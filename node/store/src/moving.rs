@@ -2,94 +2,49 @@
 //!
 //! While it moves, an agent is *staged*: a row of `meta` stands in for its record, so that it is neither started nor taken for
 //! the remains of a removed one. Each step can be repeated.
+//!
+//! Each attempt to move an agent has a higher number than the last. A part of an earlier one is refused: its sender may be a deposed
+//! leader, or the network may have delayed it.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::ops::Bound;
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{AgentRecord, DeadLetter, LedgerError},
+    ports::{AgentRecord, LedgerError},
 };
-use caxton_capabilities::AgentId;
+use caxton_capabilities::{AgentId, MessageId};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    agent_parts::AgentPart,
     agent_row::{decode_agent, encode_agent},
-    arrivals::ARRIVED,
-    expiry::is_client_key,
     handle::StoredLedger,
-    ledger::{new_message, refused},
-    letters::letter_row,
+    ledger::refused,
     queue::WAITING_MAX,
     recent::Order,
-    requests::RequestRow,
     store::SMALL_BYTES,
     tables::{
         IdKey, MessageRow, after_agent, agent_key, agent_of, dead_key, decode, encode,
         is_outbox_key, message_key, pending_key, split_stamp, stamped,
     },
-    transaction::{Applied, Group, StoredMessage},
+    transaction::{Applied, Group},
 };
 
 /// The rows of staged agents start with this.
 const STAGED: &str = "staged/";
 
-/// The sequence of a message that another ledger has settled, and whose idempotency key was imported.
-const IMPORTED: u64 = 0;
+/// The rows with the [`Progress`] of staged agents start with this.
+const PROGRESS: &str = "moving/";
+
+/// The attempt of a restore, and of a move that Caxton 0.1 has begun. It replaces any other, also itself.
+pub const UNNUMBERED: u64 = 0;
 
 /// Bytes of rows that one transaction deletes or turns into dead letters.
 const PART_BYTES: usize = 4 << 20;
 
 /// What a row counts besides its content, which limits their number to 16,384.
-const ROW_BYTES: usize = 256;
-
-/// A part of an agent on its way into a ledger. The parts are imported in this order.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum AgentPart {
-    /// Stages the agent, and deletes what an earlier attempt has left.
-    Begin,
-    /// Keys with their values.
-    Keys(Vec<(String, Vec<u8>)>),
-    /// Messages that are not handled yet, in their order, each with its attempts so far.
-    Messages(Vec<(Arc<Envelope>, u32)>),
-    /// Rows of requests with an idempotency key, by their ids.
-    Requests(Vec<([u8; 16], Vec<u8>)>),
-    /// Dead letters.
-    Letters(Vec<DeadLetter>),
-    /// Names of the rows by which the last messages of outboxes are recognized.
-    Arrivals(Vec<String>),
-    /// The row of its record.
-    Record(Vec<u8>),
-    /// The next sequence of the ledger that it leaves, so that those of its messages never fall. It comes before the record.
-    Sequence(u64),
-}
-
-impl AgentPart {
-    /// The last part of an agent.
-    ///
-    /// # Errors
-    /// The record cannot be encoded.
-    pub fn record(record: &AgentRecord) -> Result<Self, LedgerError> {
-        encode_agent(record).map(Self::Record)
-    }
-
-    /// Its size, roughly.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        fn sum<T>(items: &[T], bytes: impl Fn(&T) -> usize) -> usize {
-            items.iter().map(|item| ROW_BYTES + bytes(item)).sum()
-        }
-        match self {
-            Self::Begin | Self::Sequence(_) => ROW_BYTES,
-            Self::Keys(keys) => sum(keys, |(_, value)| value.len()),
-            Self::Messages(messages) => sum(messages, |(message, _)| message.content.len()),
-            Self::Requests(requests) => sum(requests, |(_, row)| row.len()),
-            Self::Letters(letters) => sum(letters, |letter| letter.envelope.content.len()),
-            Self::Arrivals(names) => sum(names, String::len),
-            Self::Record(row) => row.len(),
-        }
-    }
-}
+pub(super) const ROW_BYTES: usize = 256;
 
 /// An agent that moves.
 #[derive(Clone, Debug)]
@@ -98,8 +53,30 @@ pub struct StagedAgent {
     pub id: AgentId,
     /// When it was staged, in milliseconds since the Unix epoch.
     pub since_ms: u64,
+    /// The number of the attempt.
+    pub attempt: u64,
+    /// Whether it was an agent of this ledger, and is complete.
+    pub is_leaving: bool,
     /// Its record; `None` before all its parts were imported.
     pub record: Option<AgentRecord>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    /// Its rows are being deleted.
+    Clearing,
+    #[default]
+    Arriving,
+    Leaving,
+}
+
+/// How far a staged agent has come.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Progress {
+    attempt: u64,
+    phase: Phase,
+    /// The dead letters that move with it.
+    letters: Vec<IdKey>,
 }
 
 /// What becomes of the waiting messages of an agent that leaves a ledger.
@@ -111,10 +88,15 @@ pub(super) enum Remains {
     Deleted,
 }
 
-fn staged_name(agent: &IdKey) -> String {
+pub(super) fn staged_name(agent: &IdKey) -> String {
     format!("{STAGED}{}", agent_of(agent).uuid())
 }
 
+fn progress_name(agent: &IdKey) -> String {
+    format!("{PROGRESS}{}", agent_of(agent).uuid())
+}
+
+const OTHER_ATTEMPT: &str = "another attempt to move the agent has begun";
 const NOT_STAGED: &str = "the agent is not being moved into this ledger";
 const EXISTS: &str = "the ledger contains the agent already";
 
@@ -123,27 +105,52 @@ fn conflict(reason: &str) -> LedgerError {
 }
 
 impl StoredLedger {
-    /// Imports a part of an agent.
+    /// Imports a part of an agent. The next ones may follow before it is committed, unless it is the first.
     pub fn import(
         &self,
         agent: AgentId,
+        attempt: u64,
         part: AgentPart,
     ) -> BoxFuture<'static, Result<(), LedgerError>> {
         let (key, bytes) = (agent_key(agent), SMALL_BYTES + part.bytes());
         let is_first = matches!(part, AgentPart::Begin);
-        let imported = self.submit(bytes, WAITING_MAX, move |group| group.import(&key, &part));
-        let ledger = self.clone();
+        let import = move |group: &mut Group<'_>| group.import(&key, attempt, &part);
+        let (imported, ledger) = (self.submit(bytes, WAITING_MAX, import), self.clone());
         Box::pin(async move {
-            imported.await?;
-            while is_first && !ledger.delete_part(key, Remains::Deleted).await? {}
+            if !imported.await? && is_first {
+                ledger.clear(key, attempt).await?;
+            }
             Ok(())
         })
     }
 
     /// Stages an agent of this ledger, which accepts no messages for it from then on.
-    pub fn stage(&self, agent: AgentId) -> BoxFuture<'static, Result<(), LedgerError>> {
+    pub fn stage(
+        &self,
+        agent: AgentId,
+        attempt: u64,
+    ) -> BoxFuture<'static, Result<(), LedgerError>> {
         let agent = agent_key(agent);
-        self.submit(SMALL_BYTES, WAITING_MAX, move |group| group.stage(&agent))
+        self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
+            group.stage(&agent, attempt)
+        })
+    }
+
+    /// Notes the dead letters that leave with a staged agent, so that they are discarded with it.
+    pub fn stage_letters(
+        &self,
+        agent: AgentId,
+        letters: Vec<MessageId>,
+    ) -> BoxFuture<'static, Result<(), LedgerError>> {
+        let (agent, bytes) = (agent_key(agent), SMALL_BYTES + 16 * letters.len());
+        self.submit(bytes, WAITING_MAX, move |group| {
+            group.require_staged(&agent)?;
+            let mut progress = group.progress(&agent)?;
+            progress
+                .letters
+                .extend(letters.iter().copied().map(message_key));
+            group.put_progress(&agent, &progress)
+        })
     }
 
     /// Makes a staged agent a regular one, with this record. Returns the sequence of this change.
@@ -157,18 +164,38 @@ impl StoredLedger {
         }
     }
 
-    /// Deletes a staged agent with its keys and messages.
+    /// Deletes a staged agent with its keys and messages, unless another attempt has begun.
     ///
     /// # Errors
     /// It is still staged, and a part of it may be deleted.
-    pub async fn discard(&self, agent: AgentId) -> Result<(), LedgerError> {
+    pub async fn discard(&self, agent: AgentId, attempt: u64) -> Result<(), LedgerError> {
         let agent = agent_key(agent);
-        // Without its record it cannot be promoted while it is incomplete.
-        let begin = move |group: &mut Group<'_>| group.restage(&agent, &[]);
-        self.submit(SMALL_BYTES, WAITING_MAX, begin).await?;
-        while !self.delete_part(agent, Remains::Deleted).await? {}
-        let end = move |group: &mut Group<'_>| group.unstage(&agent);
-        self.submit(SMALL_BYTES, WAITING_MAX, end).await
+        self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
+            let progress = group.progress(&agent)?;
+            if progress.attempt == attempt && group.is_staged(&agent)? {
+                group.begin_clearing(&agent, attempt, &progress.letters)?;
+            }
+            Ok(())
+        })
+        .await?;
+        self.clear(agent, attempt).await?;
+        self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
+            if group.is_clearing(&agent, attempt)? {
+                group.unstage(&agent)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Deletes the keys and messages of a staged agent, for as long as this attempt has no new ones.
+    async fn clear(&self, agent: IdKey, attempt: u64) -> Result<(), LedgerError> {
+        let part = move |group: &mut Group<'_>| {
+            Ok(!group.is_clearing(&agent, attempt)?
+                || group.delete_part(&agent, Remains::Deleted)?)
+        };
+        while !self.submit(PART_BYTES, WAITING_MAX, part).await? {}
+        Ok(())
     }
 
     /// The agents that move into this ledger or out of it.
@@ -181,19 +208,32 @@ impl StoredLedger {
                 Bound::Included(STAGED.to_owned()),
                 Bound::Excluded(format!("{STAGED}~")),
             );
-            let rows =
-                reader.select(|tables| tables.meta.excerpt(names, Order::Ascending, usize::MAX))?;
+            // Both kinds of rows at one moment.
+            let meta = reader.select(|tables| tables.meta.clone())?;
+            let rows = meta.excerpt(names, Order::Ascending, usize::MAX);
             let mut staged = Vec::new();
             for row in rows.rows()? {
                 let (name, row) = row?;
                 let (since_ms, row) = split_stamp("meta", row.value())?;
                 let id = name.strip_prefix(STAGED).and_then(|id| id.parse().ok());
                 let record = (!row.is_empty()).then(|| decode_agent(row)).transpose()?;
-                staged.extend(id.map(AgentId::from_uuid).map(|id| StagedAgent {
+                let Some(id) = id.map(AgentId::from_uuid) else {
+                    continue;
+                };
+                let progress = meta.get(&progress_name(&agent_key(id)))?;
+                let progress = progress.map(|row| decode::<Progress>("meta", row.value()));
+                let progress = progress.transpose()?;
+                // Caxton 0.1 has moved agents only out of the ledgers of nodes.
+                let is_leaving = (progress.as_ref()).map_or(self.partition().is_none(), |known| {
+                    known.phase == Phase::Leaving
+                });
+                staged.push(StagedAgent {
                     id,
                     since_ms,
+                    attempt: progress.map_or(UNNUMBERED, |known| known.attempt),
+                    is_leaving: is_leaving && record.is_some(),
                     record,
-                }));
+                });
             }
             Ok(staged)
         })
@@ -260,23 +300,55 @@ impl Group<'_> {
         Err(conflict(NOT_STAGED).into())
     }
 
-    fn stage(&mut self, agent: &IdKey) -> Applied<()> {
+    fn progress(&self, agent: &IdKey) -> Applied<Progress> {
+        Ok(self.meta_row(&progress_name(agent))?.unwrap_or_default())
+    }
+
+    fn put_progress(&mut self, agent: &IdKey, progress: &Progress) -> Applied<()> {
+        self.put_meta(&progress_name(agent), &encode(progress)?)
+    }
+
+    fn set_phase(&mut self, agent: &IdKey, attempt: u64, phase: Phase) -> Applied<()> {
+        let letters = Vec::new();
+        self.put_progress(
+            agent,
+            &Progress {
+                attempt,
+                phase,
+                letters,
+            },
+        )
+    }
+
+    fn is_clearing(&self, agent: &IdKey, attempt: u64) -> Applied<bool> {
+        let progress = self.progress(agent)?;
+        Ok((progress.attempt, progress.phase) == (attempt, Phase::Clearing))
+    }
+
+    /// Deletes the record of a staged agent, so that it cannot be promoted while it is incomplete, and its dead letters.
+    fn begin_clearing(&mut self, agent: &IdKey, attempt: u64, letters: &[IdKey]) -> Applied<()> {
+        for id in letters {
+            if let Ok(Some(MessageRow::Dead { at_ms, .. })) = self.message(id) {
+                self.dead.remove(&dead_key(at_ms, id))?;
+                self.messages.remove(id)?;
+            }
+        }
+        self.put_meta(&staged_name(agent), &stamped(self.now_ms, &[]))?;
+        self.set_phase(agent, attempt, Phase::Clearing)
+    }
+
+    fn stage(&mut self, agent: &IdKey, attempt: u64) -> Applied<()> {
         let row = self.agents.get(agent)?.ok_or(LedgerError::AgentRemoved)?;
         let (_, record) = split_stamp("agents", row.value())?;
         self.put_meta(&staged_name(agent), &stamped(self.now_ms, record))?;
         self.agents.remove(agent)?;
         self.removed_now.push(*agent);
-        Ok(())
-    }
-
-    /// Replaces the record of a staged agent.
-    fn restage(&mut self, agent: &IdKey, record: &[u8]) -> Applied<()> {
-        self.require_staged(agent)?;
-        self.put_meta(&staged_name(agent), &stamped(self.now_ms, record))
+        self.set_phase(agent, attempt, Phase::Leaving)
     }
 
     fn unstage(&mut self, agent: &IdKey) -> Applied<()> {
         self.changed |= self.meta.remove(&staged_name(agent))?.is_some();
+        self.meta.remove(&progress_name(agent))?;
         Ok(())
     }
 
@@ -325,7 +397,7 @@ impl Group<'_> {
             if let Remains::DeadLettered { at_ms } = remains {
                 self.dead_letter_removed(&key, at_ms, attempts)?;
             } else {
-                self.pending.remove(&key)?;
+                self.remove_pending(&key)?;
                 self.messages.remove(&id)?;
             }
         }
@@ -340,112 +412,36 @@ impl Group<'_> {
         Ok(is_done)
     }
 
-    fn import(&mut self, agent: &IdKey, part: &AgentPart) -> Applied<()> {
+    /// Returns `false` if rows of an earlier attempt must still be deleted.
+    fn import(&mut self, agent: &IdKey, attempt: u64, part: &AgentPart) -> Applied<bool> {
         self.refuse_on_full_disk()?;
         if self.agents.get(agent)?.is_some() || is_outbox_key(agent) {
             return Err(conflict(EXISTS).into());
         }
-        if !matches!(part, AgentPart::Begin) {
-            self.require_staged(agent)?;
+        let mut progress = self.progress(agent)?;
+        let is_same = progress.attempt == attempt && progress.phase != Phase::Leaving;
+        if matches!(part, AgentPart::Begin) {
+            if attempt == UNNUMBERED || attempt > progress.attempt {
+                self.begin_clearing(agent, attempt, &progress.letters)?;
+            } else if !is_same {
+                return Err(conflict(OTHER_ATTEMPT).into());
+            }
+            // Nearly always there are none.
+            let waiting = pending_key(agent, 0)..=pending_key(agent, u64::MAX);
+            return Ok(
+                self.usage.get(agent)?.is_none() && self.pending.range(waiting)?.next().is_none()
+            );
         }
-        match part {
-            AgentPart::Begin => self.put_meta(&staged_name(agent), &stamped(self.now_ms, &[])),
-            AgentPart::Keys(keys) => {
-                let keys = keys
-                    .iter()
-                    .map(|(key, value)| (key.clone(), Some(value.clone())));
-                let writes: BTreeMap<_, _> = keys.collect();
-                let usage = self.usage_after(agent, &writes)?;
-                self.write_keys(agent, &writes, usage)
-            }
-            AgentPart::Messages(messages) => self.import_messages(agent, messages),
-            AgentPart::Requests(requests) => self.import_requests(requests),
-            AgentPart::Letters(letters) => {
-                let rows = letters
-                    .iter()
-                    .map(|letter| letter_row(message_key(letter.envelope.id), letter));
-                for letter in rows.collect::<Result<Vec<_>, _>>()? {
-                    let known = self.message(&letter.id)?;
-                    if matches!(
-                        known,
-                        None | Some(MessageRow::Done {
-                            sequence: IMPORTED,
-                            ..
-                        })
-                    ) {
-                        self.put_letter(&letter)?;
-                    }
-                }
-                Ok(())
-            }
-            AgentPart::Arrivals(names) => {
-                let sequence = encode(&0_u64)?;
-                let mut names = names.iter().filter(|name| name.starts_with(ARRIVED));
-                names.try_for_each(|name| self.put_meta(name, &sequence))
-            }
-            AgentPart::Sequence(next) => {
-                // SECURITY: a wrong number must not make the counter overflow.
-                self.counters.next_sequence =
-                    self.counters.next_sequence.max(*next.min(&(1 << 53)));
-                self.changed = true;
-                Ok(())
-            }
-            AgentPart::Record(row) => {
-                if agent_key(decode_agent(row)?.id) != *agent {
-                    return Err(conflict(NOT_STAGED).into());
-                }
-                self.restage(agent, row)
-            }
+        self.require_staged(agent)?;
+        if !is_same {
+            return Err(conflict(OTHER_ATTEMPT).into());
         }
-    }
-
-    /// A message that this ledger has settled before is stored again: the imported keys do not contain its effect.
-    fn import_messages(&mut self, agent: &IdKey, messages: &[(Arc<Envelope>, u32)]) -> Applied<()> {
-        let mut read = Vec::with_capacity(messages.len());
-        for (envelope, attempts) in messages {
-            let new = StoredMessage {
-                request: None,
-                ..new_message(agent_of(agent), envelope)?
-            };
-            read.push((self.message(&new.id)?, new, *attempts));
+        let letters_before = progress.letters.len();
+        self.import_part(agent, part, &mut progress.letters)?;
+        if progress.phase == Phase::Clearing || progress.letters.len() > letters_before {
+            progress.phase = Phase::Arriving;
+            self.put_progress(agent, &progress)?;
         }
-        for (known, new, attempts) in read {
-            match known {
-                Some(MessageRow::Pending { agent, .. }) if !is_outbox_key(&agent) => continue,
-                Some(MessageRow::Pending {
-                    agent, sequence, ..
-                }) => {
-                    self.pending.remove(&pending_key(&agent, sequence))?;
-                }
-                Some(MessageRow::Dead { at_ms, .. }) => {
-                    self.dead.remove(&dead_key(at_ms, &new.id))?;
-                }
-                Some(MessageRow::Done { .. } | MessageRow::Dropped { .. }) | None => {}
-            }
-            self.messages.remove(&new.id)?;
-            let sequence = self.take_in(&new)?.sequence;
-            let row = MessageRow::Pending {
-                agent: *agent,
-                sequence,
-                attempts,
-            };
-            self.messages.insert(&new.id, &encode(&row)?)?;
-        }
-        Ok(())
-    }
-
-    fn import_requests(&mut self, requests: &[(IdKey, Vec<u8>)]) -> Applied<()> {
-        let rows = requests
-            .iter()
-            .map(|(id, row)| Ok((id, decode("requests", row)?)));
-        for (id, row) in rows.collect::<Applied<Vec<(_, RequestRow)>>>()? {
-            // Messages that are not settled yet, and dead letters, replace this row.
-            if is_client_key(id) && self.messages.get(id)?.is_none() {
-                let (at_ms, sequence) = (self.now_ms, IMPORTED);
-                self.put_settled(id, MessageRow::Done { at_ms, sequence })?;
-            }
-            self.remember(id, &row)?;
-        }
-        Ok(())
+        Ok(true)
     }
 }

@@ -8,19 +8,16 @@ use caxton_actors::{
     gateway::from_outbox,
     ports::{AgentRecord, DeadLetter, Ledger, LedgerError},
 };
-use caxton_capabilities::{Address, AgentId, MessageId, Principal};
-use uuid::Uuid;
+use caxton_capabilities::{AgentId, MessageId};
 
 use super::{
-    arrivals::ARRIVED,
+    agent_parts::AgentPart,
     changes::Changes,
+    departure::Departure,
     handle::StoredLedger,
-    moving::AgentPart,
     read::ReadError,
-    recent::{Order, Table, TableKey, Tables},
-    requests::RequestRow,
-    tables::{IdKey, MessageRow, decode, is_outbox_key, split_pending_key},
-    transaction::Counters,
+    recent::{Keys, Order, Table, TableKey, Tables},
+    tables::{MessageRow, decode, is_outbox_key, split_pending_key},
 };
 
 /// A part ends with the row that makes it this large.
@@ -78,14 +75,14 @@ impl RowParts {
 pub type PartSink<'a, E> = &'a mut dyn FnMut(AgentId, AgentPart) -> Result<(), E>;
 
 /// Items of several agents that are not passed on yet.
-struct Batches<T> {
+pub(super) struct Batches<T> {
     items: BTreeMap<AgentId, Vec<T>>,
     bytes: usize,
     part: fn(Vec<T>) -> AgentPart,
 }
 
 impl<T> Batches<T> {
-    const fn new(part: fn(Vec<T>) -> AgentPart) -> Self {
+    pub(super) const fn new(part: fn(Vec<T>) -> AgentPart) -> Self {
         Self {
             items: BTreeMap::new(),
             bytes: 0,
@@ -93,7 +90,7 @@ impl<T> Batches<T> {
         }
     }
 
-    fn add<E>(
+    pub(super) fn add<E>(
         &mut self,
         agent: AgentId,
         item: T,
@@ -109,7 +106,7 @@ impl<T> Batches<T> {
         }
     }
 
-    fn flush<E>(&mut self, sink: PartSink<'_, E>) -> Result<(), E> {
+    pub(super) fn flush<E>(&mut self, sink: PartSink<'_, E>) -> Result<(), E> {
         self.bytes = 0;
         let mut all = mem::take(&mut self.items).into_iter();
         all.try_for_each(|(agent, items)| sink(agent, (self.part)(items)))
@@ -129,37 +126,26 @@ impl StoredLedger {
     ) -> Result<(), E> {
         for agent in agents {
             sink(agent.id, AgentPart::Begin)?;
-            self.export_keys(agent.id, sink)?;
-            let (mut messages, mut after) = (Batches::new(AgentPart::Messages), 0);
-            while let Some(next) = self.pending(agent.id, after, 1)?.pop() {
-                let bytes = next.envelope.content.len();
-                messages.add(agent.id, (next.envelope, next.attempts), bytes, sink)?;
-                after = next.sequence;
-            }
-            messages.flush(sink)?;
+            self.export_state(agent.id, sink)?;
         }
-        let ids: BTreeMap<&Address, AgentId> =
-            agents.iter().map(|one| (&one.address, one.id)).collect();
-        let mut requests = Batches::new(AgentPart::Requests);
-        self.each_row(
-            |tables| &tables.requests,
-            |id: IdKey, row| {
-                let request: RequestRow = decode("requests", row).map_err(LedgerError::from)?;
-                // It is still in an outbox, and would be taken for a duplicate of itself.
-                if !self.has_received(MessageId::from_uuid(Uuid::from_bytes(id)))? {
-                    return Ok(());
-                }
-                match request
-                    .receiver()
-                    .as_agent()
-                    .and_then(|agent| ids.get(agent))
-                {
-                    Some(agent) => requests.add(*agent, (id, row.to_vec()), row.len(), sink),
-                    None => Ok(()),
-                }
-            },
-        )?;
-        requests.flush(sink)
+        Departure::of(agents).export_all_requests(self, sink)
+    }
+
+    /// Passes the keys and the waiting messages of an agent to `sink`, and returns the ids of those.
+    pub(super) fn export_state<E: From<LedgerError>>(
+        &self,
+        agent: AgentId,
+        sink: PartSink<'_, E>,
+    ) -> Result<Vec<MessageId>, E> {
+        self.export_keys(agent, sink)?;
+        let (mut messages, mut after, mut ids) = (Batches::new(AgentPart::Messages), 0, Vec::new());
+        while let Some(next) = self.pending(agent, after, 1)?.pop() {
+            let bytes = next.envelope.content.len();
+            ids.push(next.envelope.id);
+            messages.add(agent, (next.envelope, next.attempts), bytes, sink)?;
+            after = next.sequence;
+        }
+        messages.flush(sink).map(|()| ids)
     }
 
     fn export_keys<E: From<LedgerError>>(
@@ -182,13 +168,13 @@ impl StoredLedger {
         }
     }
 
-    /// Passes the dead letters to `sink` for whose receivers `wanted` has an id. Call it on a view. Blocks.
+    /// Passes the dead letters to `sink` for whose messages `wanted` names an agent. Call it on a view. Blocks.
     ///
     /// # Errors
     /// The store cannot be read, or `sink` fails.
     pub fn export_letters<E: From<LedgerError>>(
         &self,
-        wanted: &dyn Fn(&Principal) -> Option<AgentId>,
+        wanted: &dyn Fn(&Envelope) -> Option<AgentId>,
         sink: PartSink<'_, E>,
     ) -> Result<(), E> {
         let mut letters = Batches::new(AgentPart::Letters);
@@ -196,7 +182,7 @@ impl StoredLedger {
             |tables| &tables.dead,
             |_, row| {
                 let letter: DeadLetter = decode("dead-letters", row).map_err(LedgerError::from)?;
-                match wanted(&letter.envelope.receiver) {
+                match wanted(&letter.envelope) {
                     Some(agent) => letters.add(agent, letter, row.len(), sink),
                     None => Ok(()),
                 }
@@ -233,36 +219,6 @@ impl StoredLedger {
         messages.flush(sink)
     }
 
-    /// The part by which another ledger recognizes the last messages that outboxes have sent to this one. Call it on a view.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn arrivals(&self) -> Result<AgentPart, LedgerError> {
-        let mut names = Vec::new();
-        self.each_row(
-            |tables| &tables.meta,
-            |name: String, _| {
-                let parts = name
-                    .strip_prefix(ARRIVED)
-                    .and_then(|rest| rest.split_once('/'));
-                if parts.is_some_and(|(_, row)| !row.starts_with('#')) {
-                    names.push(name);
-                }
-                Ok::<_, LedgerError>(())
-            },
-        )?;
-        Ok(AgentPart::Arrivals(names))
-    }
-
-    /// The part by which another ledger continues the sequences of this one.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn next_sequence(&self) -> Result<AgentPart, LedgerError> {
-        let counters = self.read(|reader| Ok(reader.select(Counters::of)??))?;
-        Ok(AgentPart::Sequence(counters.next_sequence))
-    }
-
     /// Whether an agent of this ledger has received the message, as far as it is remembered.
     ///
     /// # Errors
@@ -275,14 +231,22 @@ impl StoredLedger {
         })
     }
 
-    fn each_row<K: TableKey, E: From<LedgerError>>(
+    pub(super) fn each_row<K: TableKey, E: From<LedgerError>>(
         &self,
         table: impl Fn(&Tables) -> &Table<K>,
+        take: impl FnMut(K, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.each_row_in(table, (Bound::Unbounded, Bound::Unbounded), take)
+    }
+
+    pub(super) fn each_row_in<K: TableKey, E: From<LedgerError>>(
+        &self,
+        table: impl Fn(&Tables) -> &Table<K>,
+        keys: Keys<K>,
         mut take: impl FnMut(K, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let unreadable = |error: ReadError| LedgerError::from(error);
-        let all = (Bound::Unbounded, Bound::Unbounded);
-        let select = |tables: &Tables| table(tables).excerpt(all, Order::Ascending, usize::MAX);
+        let select = |tables: &Tables| table(tables).excerpt(keys, Order::Ascending, usize::MAX);
         let rows = self.source.select(select).map_err(unreadable)?;
         for row in rows.rows().map_err(|error| unreadable(error.into()))? {
             let (key, row) = row.map_err(|error| unreadable(error.into()))?;

@@ -111,7 +111,7 @@ fn lookup<K: TableKey>(table: &Table<K>, draft: Option<&Draft<K>>, key: K) -> Lo
     }
 }
 
-fn excerpt<K: TableKey>(
+pub(super) fn excerpt<K: TableKey>(
     table: &Table<K>,
     draft: Option<&Draft<K>>,
     keys: Keys<K>,

@@ -8,12 +8,14 @@ use std::collections::{HashSet, VecDeque};
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{DeadLetter, LedgerError},
+    ports::{DeadLetter, LedgerError, remote::OutboxId},
 };
 
 use super::{
     letters::{REMOVED_KIND, letter_row},
-    tables::{IdKey, after_agent, decode, is_outbox_key, pending_key, split_pending_key},
+    tables::{
+        IdKey, after_agent, agent_key, decode, is_outbox_key, pending_key, split_pending_key,
+    },
     transaction::{Applied, Failure, Group, LetterRow, StoredMessage},
 };
 
@@ -55,6 +57,14 @@ impl IdSet {
     }
 }
 
+/// The place of a message whose receiver has left the ledger.
+pub(super) enum Diversion {
+    /// The receiver moves into another ledger.
+    Outbox(IdKey),
+    /// It was removed.
+    Letter(LetterRow),
+}
+
 impl Group<'_> {
     /// Whether `agent` was removed, in this group or before.
     pub(super) fn is_removed(&self, agent: &IdKey) -> bool {
@@ -70,16 +80,18 @@ impl Group<'_> {
         Ok(())
     }
 
-    /// The dead letters for those of `outgoing` whose receiver was removed. Created before the first write.
-    pub(super) fn letters_for_removed(
-        &self,
-        outgoing: &[StoredMessage],
-    ) -> Applied<Vec<Option<LetterRow>>> {
+    /// What becomes of each of `outgoing` whose receiver has left the ledger. Decided before the first write.
+    pub(super) fn diversions(&self, outgoing: &[StoredMessage]) -> Applied<Vec<Option<Diversion>>> {
         let letter = |new: &StoredMessage| {
             if !self.is_removed(&new.agent) {
                 return Ok(None);
             }
             let envelope: Envelope = decode("pending", &new.envelope)?;
+            if let Some(outbox) = OutboxId::for_message(&envelope)
+                && self.is_staged(&new.agent)?
+            {
+                return Ok(Some(Diversion::Outbox(agent_key(outbox.id))));
+            }
             let letter = DeadLetter {
                 envelope: envelope.into(),
                 at_ms: self.now_ms,
@@ -87,7 +99,7 @@ impl Group<'_> {
                 kind: REMOVED_KIND.into(),
                 reason: "the agent was removed while the message was in flight".into(),
             };
-            Ok(Some(letter_row(new.id, &letter)?))
+            Ok(Some(Diversion::Letter(letter_row(new.id, &letter)?)))
         };
         outgoing.iter().map(letter).collect()
     }

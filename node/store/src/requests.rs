@@ -63,6 +63,11 @@ impl RequestRow {
         &self.receiver
     }
 
+    /// Whether its reply may still come.
+    pub(super) const fn is_open(&self) -> bool {
+        self.reply.is_empty()
+    }
+
     fn is_reply_deleted(&self) -> bool {
         self.reply == [DELETED]
     }

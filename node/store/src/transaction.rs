@@ -55,7 +55,7 @@ impl From<LedgerError> for Failure {
 pub(super) type Applied<T> = Result<T, Failure>;
 
 /// An encoded message to store.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct StoredMessage {
     pub(super) agent: IdKey,
     pub(super) id: IdKey,

@@ -185,8 +185,9 @@ impl Gateway {
         if bytes > max {
             return Err(Refusal::TooLarge { bytes, max });
         }
-        // That one was queued, or sent before the receiver was unpinned.
-        while self.follows_unsent(envelope) {
+        // An earlier message was queued on this node, or sent while the receiver was pinned.
+        let follows = |agent| self.0.home.has_unsent(agent, envelope.conversation);
+        while envelope.receiver.as_agent().is_some_and(follows) {
             if Instant::now() >= deadline {
                 return Err(Refusal::NoLeader {
                     receiver: envelope.receiver.clone(),
@@ -218,16 +219,31 @@ impl Gateway {
         is_signed: bool,
         deadline: Instant,
     ) -> Result<Accepted, Refusal> {
-        let slot = self.slot(partition);
-        let mut leaders = slot.leader.subscribe();
+        let (mut partition, mut leaders) = (partition, self.slot(partition).leader.subscribe());
         let (mut since, mut may_be_stored) = (Instant::now(), false);
         loop {
+            let listed = envelope
+                .receiver
+                .as_agent()
+                .and_then(|agent| self.partition_of(agent));
+            if let Some(next) = listed.filter(|listed| *listed != partition) {
+                // INVARIANT: only requests with a key move with their agent. Another message could be handled twice.
+                if may_be_stored && !has_idempotency_key(envelope.id) {
+                    return Err(Refusal::NoLeader {
+                        receiver: envelope.receiver.clone(),
+                        partition,
+                        may_be_stored,
+                    });
+                }
+                (partition, leaders) = (next, self.slot(next).leader.subscribe());
+            }
             let failed = match self.running_leader_of(partition) {
                 None => Failed::Unsent,
-                // That message was accepted before this one.
-                Some(_) if slot.holds_back(envelope.conversation) => Failed::Unsent,
                 Some(leader) => {
-                    let attempt = self.attempt(&leader, partition, envelope, submission, is_signed);
+                    let attempt = async {
+                        self.until_arrived(envelope, &leader).await;
+                        (self.attempt(&leader, partition, envelope, submission, is_signed)).await
+                    };
                     let replaced = leaders.wait_for(|now| now.as_ref() != Some(&leader));
                     tokio::select! {
                         biased;
@@ -294,7 +310,7 @@ impl Gateway {
                 Err(error) => Refusal::of_remote(error, &envelope.receiver, leader),
             }
         };
-        let is_listed = |agent| self.partition_of(agent) == Some(partition);
+        let is_listed = |agent| self.partition_of(agent).is_some();
         Err(match refusal {
             Refusal::NotDurable(LedgerError::Deposed) => Failed::Unknown,
             Refusal::Moved(_) | Refusal::Unreachable { .. } => Failed::Unsent,

@@ -7,16 +7,17 @@
 use std::{collections::BTreeMap, fmt, future::ready, sync::Arc};
 
 use caxton_capabilities::{
-    Address, MessageId, Moment, Name, Permit, Principal, Refusal as WhyDenied, Token, TokenRefused,
-    Verified, verify::verify,
+    Address, AgentId, MessageId, Moment, Name, Permit, Principal, Refusal as WhyDenied, Token,
+    TokenRefused, Verified, verify::verify,
 };
 use futures_util::{FutureExt as _, future::BoxFuture};
+use uuid::Uuid;
 
 use super::{ArrivedTokens, Origin, is_about_issuer, keyed_request_of, on_arrival};
 use crate::{
     envelope::{CALLERS_MAX, Delivery, Envelope, Performative, Step, is_content_type, is_label},
     gateway::{
-        Accepted, Gateway, Home, Refusal, RouteRequest,
+        Accepted, AgentPort, Gateway, Home, Refusal, RouteRequest,
         core::{Route, route_arrived},
         decision::is_early,
         deliver::Prepared,
@@ -24,7 +25,7 @@ use crate::{
     },
     ports::{
         Acceptance, LedgerError, Mark, Settlement, has_idempotency_key,
-        remote::{NotDelivered, RemoteAgents, RemoteMessage, RepeatedRequest, outbox_of},
+        remote::{NotDelivered, RemoteAgents, RemoteMessage, RepeatedRequest},
     },
 };
 
@@ -177,7 +178,7 @@ impl Gateway {
         };
         if let Route::Edge(operator) = &route {
             self.record_accepted(&envelope, &permit, cause, self.now());
-            self.take_reply(from, operator, &envelope, cause);
+            self.take_reply(operator, &envelope, cause);
             return Ok(());
         }
         let prepared = self.prepared(envelope, permit, route, is_alone);
@@ -199,7 +200,7 @@ impl Gateway {
         follows: Option<MessageId>,
     ) -> Result<Storing, NotDelivered> {
         let receiver = &message.envelope.receiver;
-        if self.holds(receiver) {
+        if receiver.as_agent().is_some_and(|agent| self.holds(agent)) {
             // The other node may not know of it yet.
             let refusal = Refusal::Stopped(receiver.clone());
             return Err(NotDelivered::refused(&refusal));
@@ -373,7 +374,9 @@ impl Gateway {
                 if !is_answer {
                     return Err(not_accepted(&envelope.receiver, MALFORMED));
                 }
-                if self.open_port(address).is_none() {
+                let is_leaving =
+                    |port: Arc<AgentPort>| port.is_leaving() && envelope.answered_call().is_none();
+                if self.open_port(address).is_none_or(is_leaving) {
                     return Err(refused(&self.absent(&envelope.receiver)));
                 }
                 if envelope.delivery == Delivery::AtMostOnce {
@@ -412,9 +415,6 @@ impl Gateway {
             refused(
                 &match self.refused(&route_request, Some(envelope.trace.trace), reason) {
                     Refusal::UnknownReceiver(receiver) => self.absent(&receiver),
-                    Refusal::Stopped(receiver) if self.is_unpinning(&receiver) => {
-                        Refusal::Moved(receiver)
-                    }
                     refusal => refusal,
                 },
             )
@@ -438,13 +438,7 @@ impl Gateway {
     }
 
     /// Delivers a reply to the request that waits for it here.
-    fn take_reply(
-        &self,
-        from: &Name,
-        operator: &Name,
-        reply: &Arc<Envelope>,
-        cause: Option<MessageId>,
-    ) {
+    fn take_reply(&self, operator: &Name, reply: &Arc<Envelope>, cause: Option<MessageId>) {
         let request = keyed_request_of(reply, cause);
         // A partition has stored the reply itself.
         let is_of_partition =
@@ -455,7 +449,7 @@ impl Gateway {
         };
         // As on one node, a reply to a request with an idempotency key is stored before it is delivered.
         let stored = self.0.parts.ledger.settle(Settlement {
-            agent: outbox_of(from),
+            agent: AgentId::from_uuid(Uuid::nil()),
             mark: Mark::None,
             writes: BTreeMap::new(),
             outgoing: Vec::new(),

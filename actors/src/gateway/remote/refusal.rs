@@ -85,15 +85,35 @@ impl NotDelivered {
         }
     }
 
-    /// Whether the message had no effect, and the next leader of its partition may accept it.
-    pub(in crate::gateway) const fn is_for_other_node(&self) -> bool {
-        matches!(
-            self,
-            Self::Refused {
-                code: 0 | MOVED,
-                ..
-            } | Self::Unreachable(_)
-        )
+    /// Whether the message had no effect, because its receiver has left the node or has not arrived there yet.
+    pub(super) const fn is_moved(&self) -> bool {
+        matches!(self, Self::Refused { code: MOVED, .. })
+    }
+
+    /// Whether the message had no effect, because the node is down, starting or stopping.
+    pub(super) const fn is_unsent(&self) -> bool {
+        matches!(self, Self::Refused { code: 0, .. } | Self::Unreachable(_))
+    }
+
+    /// Whether the message can never be accepted. Otherwise a durable one is sent again later.
+    pub(super) const fn is_final(&self) -> bool {
+        match self {
+            Self::Refused { code, .. } => !matches!(
+                *code,
+                0 | STOPPED
+                    | MAILBOX
+                    | TENANT_BYTES
+                    | RATE
+                    | QUOTA
+                    | RESTARTING
+                    | NOT_DURABLE
+                    | UNAVAILABLE
+                    | MOVED
+                    | DEPOSED
+                    | EARLY
+            ),
+            Self::Unreachable(_) | Self::Unknown(_) | Self::Full => false,
+        }
     }
 
     /// Whether the receiver's node does not know the receiver.
@@ -212,41 +232,14 @@ impl Refusal {
     }
 }
 
-/// What the sender does with a durable message that another gateway did not accept.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum NextAttempt {
-    /// The message can never be accepted.
-    Final,
-    /// The receiver is busy. Messages to others continue.
-    LaterForReceiver,
-    /// The node does not accept messages now.
-    LaterForNode,
-}
-
-impl NextAttempt {
-    pub(super) const fn of(error: &NotDelivered) -> Self {
-        match error {
-            NotDelivered::Refused { code, .. } => match *code {
-                MAILBOX | TENANT_BYTES | RATE | QUOTA | RESTARTING | STOPPED | MOVED | DEPOSED
-                | EARLY => Self::LaterForReceiver,
-                0 | NOT_DURABLE | UNAVAILABLE => Self::LaterForNode,
-                _ => Self::Final,
-            },
-            NotDelivered::Unreachable(_) | NotDelivered::Unknown(_) | NotDelivered::Full => {
-                Self::LaterForNode
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// A refusal that another gateway sends arrives with the same kind and text.
-    fn check(refusal: &Refusal, verdict: NextAttempt) {
+    fn check(refusal: &Refusal, is_final: bool) {
         let error = NotDelivered::refused(refusal);
-        assert_eq!(NextAttempt::of(&error), verdict, "{refusal}");
+        assert_eq!(error.is_final(), is_final, "{refusal}");
         let receiver = "acme/one".parse().unwrap();
         let arrived = Refusal::of_remote(error, &receiver, &"node-2".parse().unwrap());
         assert_eq!(arrived.to_string(), refusal.to_string());
@@ -256,18 +249,9 @@ mod tests {
     #[test]
     fn refusals_keep_their_kind_and_text_between_nodes() {
         let receiver: Principal = "acme/one".parse().unwrap();
-        check(
-            &Refusal::UnknownReceiver(receiver.clone()),
-            NextAttempt::Final,
-        );
-        check(
-            &Refusal::Stopped(receiver.clone()),
-            NextAttempt::LaterForReceiver,
-        );
-        check(
-            &Refusal::DeniedRemotely("denied by policy".into()),
-            NextAttempt::Final,
-        );
+        check(&Refusal::UnknownReceiver(receiver.clone()), true);
+        check(&Refusal::Stopped(receiver.clone()), false);
+        check(&Refusal::DeniedRemotely("denied by policy".into()), true);
         for with in [
             BusyWith::Mailbox,
             BusyWith::TenantBytes,
@@ -276,10 +260,7 @@ mod tests {
             BusyWith::Restarting,
         ] {
             let receiver = receiver.clone();
-            check(
-                &Refusal::Busy { receiver, with },
-                NextAttempt::LaterForReceiver,
-            );
+            check(&Refusal::Busy { receiver, with }, false);
         }
     }
 
@@ -291,11 +272,7 @@ mod tests {
             NotDelivered::refused(&Refusal::NotDurable(LedgerError::DiskFull)),
             NotDelivered::unavailable("it is isolated"),
         ] {
-            assert_eq!(
-                NextAttempt::of(&error),
-                NextAttempt::LaterForNode,
-                "{error}"
-            );
+            assert!(!error.is_final(), "{error}");
         }
     }
 }

@@ -367,7 +367,6 @@ async fn leader_without_a_majority_makes_no_call_for_a_message_that_it_cannot_co
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_returns_to_its_node_only_after_a_call_has_ended() -> Result<()> {
     let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
-    home.set("CAXTON_CLUSTER_PARTITIONS", "12");
     configure(&mut home, &server, "")?;
     let _nodes = three_nodes(&home)?;
     let operator = Operator {
@@ -377,11 +376,14 @@ async fn partition_returns_to_its_node_only_after_a_call_has_ended() -> Result<(
     sh("caxton cluster status --wait healthy")?;
     // Two agents of one node, in different partitions.
     let mut by_node = BTreeMap::<_, BTreeMap<_, _>>::new();
-    let mut names = (0..40).map(|number| format!("user-{number}"));
+    let placements = ["", "--node node-1,node-2,node-3"].into_iter().cycle();
+    let mut names = (0..40)
+        .map(|number| format!("user-{number}"))
+        .zip(placements);
     let (node, [caller, idle]) = loop {
-        let name = names.next().context("no node leads two partitions")?;
+        let (name, placement) = names.next().context("no node leads two partitions")?;
         sh(&format!(
-            "caxton agent deploy demo:script --name {name} --right 'http {}/*'",
+            "caxton agent deploy demo:script --name {name} {placement} --right 'http {}/*'",
             server.url()
         ))?;
         let agent = operator.agent(&name).await?;

@@ -229,7 +229,6 @@ async fn secrets_and_budgets_are_those_of_the_whole_cluster() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_the_key_hands_over_only_the_partitions_that_need_it() -> Result<()> {
     let (mut home, server) = (home()?, Server::start().await?);
-    home.set("CAXTON_CLUSTER_PARTITIONS", "12");
     configure(&mut home, &server, FIRST)?;
     let first = home.start_node(&[])?;
     let join = ["--join", &first.mesh_address()?];
@@ -250,9 +249,13 @@ async fn node_without_the_key_hands_over_only_the_partitions_that_need_it() -> R
     };
     // Two agents of the third node, in different partitions.
     let mut agents = BTreeMap::new();
-    for name in (0..40).map(|number| format!("user-{number}")) {
+    let placements = ["", "--node node-1,node-2,node-3"].into_iter().cycle();
+    for (name, placement) in (0..40)
+        .map(|number| format!("user-{number}"))
+        .zip(placements)
+    {
         sh(&format!(
-            "caxton agent deploy demo:script --name {name} --right 'http URL/*'"
+            "caxton agent deploy demo:script --name {name} {placement} --right 'http URL/*'"
         ))?;
         let agent = operator.agent(&name).await?;
         if agent.node == "node-3" {

@@ -107,10 +107,13 @@ impl TokenIssuer {
 }
 
 impl TokenIssuer {
-    /// A token for `agent` that `keys` hold.
-    fn issue_with(
+    /// A token for `agent` that `key` holds.
+    ///
+    /// # Errors
+    /// As [`TokenAuthority::issue`].
+    pub fn issue_with(
         &self,
-        keys: &AgentKeys,
+        key: &HolderKey,
         agent: &Address,
         version: &Version,
     ) -> Result<Vec<u8>, String> {
@@ -124,7 +127,7 @@ impl TokenIssuer {
             trust_domain: self.trust_domain.clone(),
             behalf: &version.deployed_by,
             agent,
-            holder: keys.of(agent).public(),
+            holder: key.public(),
             rights: Rights::try_new(grants).map_err(|error| error.to_string())?,
             times: (begin, begin.after(LIFETIME_SECONDS_MAX)),
         };
@@ -135,35 +138,16 @@ impl TokenIssuer {
             .map_err(|error| error.to_string())
     }
 
-    /// Issues the tokens of a partition's agents. Their keys derive from a secret that all its copies have, so that a token stays
-    /// usable with the next leader.
+    /// The keys of the agents that are pinned to this node.
     #[must_use]
-    pub fn of_partition(self: &Arc<Self>, secret: &[u8; 64]) -> Arc<dyn TokenAuthority> {
-        Arc::new(PartitionIssuer {
-            node: Arc::clone(self),
-            agents: AgentKeys::from_secret(secret),
-        })
+    pub const fn agent_keys(&self) -> &AgentKeys {
+        &self.agents
     }
 }
 
 impl TokenAuthority for TokenIssuer {
     fn issue(&self, agent: &Address, version: &Version) -> Result<Vec<u8>, String> {
-        self.issue_with(&self.agents, agent, version)
-    }
-
-    fn key(&self, agent: &Address) -> HolderKey {
-        self.agents.of(agent)
-    }
-}
-
-struct PartitionIssuer {
-    node: Arc<TokenIssuer>,
-    agents: AgentKeys,
-}
-
-impl TokenAuthority for PartitionIssuer {
-    fn issue(&self, agent: &Address, version: &Version) -> Result<Vec<u8>, String> {
-        self.node.issue_with(&self.agents, agent, version)
+        self.issue_with(&self.key(agent), agent, version)
     }
 
     fn key(&self, agent: &Address) -> HolderKey {

@@ -313,21 +313,6 @@ impl RemoteGateways for Lanes {
         }
     }
 
-    fn reached<'a>(&'a self, node: &'a Name) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let Some(mut view) = self.mesh.upgrade().map(|mesh| mesh.view()) else {
-                return std::future::pending().await;
-            };
-            let is_there = |view: &Arc<View>| {
-                let member = view.member(node.as_str());
-                member.is_some_and(|member| member.state == State::Alive)
-            };
-            if view.wait_for(is_there).await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        })
-    }
-
     fn ask_again(&self, node: &Name, repeated: RepeatedRequest) {
         // The client repeats its request if no reply arrives.
         if let Some(lane) = self.to(node) {

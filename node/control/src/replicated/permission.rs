@@ -2,7 +2,7 @@
 //!
 //! | row | writer |
 //! |---|---|
-//! | `agents/TENANT/NAME` | the node that it names, or one with a copy of its partition; a row of another node only if that one was removed. A node can move its own agent into any partition |
+//! | `agents/TENANT/NAME` | the node that it names, or one with a copy of its partition; a row of another node only if that one was removed. A node can move an agent that it can run into any partition |
 //! | `issuers/NODE`, `disks/NODE`, `gateways/NODE`, `usage/NODE/…` | that node |
 //! | all others | the leader |
 //!
@@ -80,7 +80,7 @@ pub(super) fn permit(
             let agent = AgentRow::decode(bytes).map_err(|error| error.to_string())?;
             let moves_own = agent.partition.is_some()
                 && (owner.as_ref())
-                    .is_some_and(|owner| owner.node == author && owner.id == agent.id);
+                    .is_some_and(|owner| runs(rows, author, owner) && owner.id == agent.id);
             if !moves_own && !runs(rows, author, &agent) {
                 return Err(format!("row `{name}` must name node `{author}`"));
             }

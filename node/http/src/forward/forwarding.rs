@@ -45,6 +45,9 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Marks a forwarded request that the console has made. That of a client is not forwarded.
 pub(crate) const CONSOLE: HeaderName = HeaderName::from_static("caxton-console");
 
+/// The partition that the forwarding node has chosen for a new agent.
+pub(crate) const PARTITION: HeaderName = HeaderName::from_static("caxton-partition");
+
 /// Whether handlers use a header of a request.
 fn matters(name: &HeaderName) -> bool {
     let used = [
@@ -52,6 +55,7 @@ fn matters(name: &HeaderName) -> bool {
         &header::CONTENT_LENGTH,
         &IDEMPOTENCY_KEY,
         &LAST_EVENT_ID,
+        &PARTITION,
     ];
     used.contains(&name)
 }
@@ -379,10 +383,11 @@ pub(crate) async fn pass(
             let agent = routes::agent(request.uri().path());
             match agent
                 .as_ref()
-                .and_then(|agent| forwarding.locations.partition_of(agent))
+                .and_then(|agent| Some((agent, forwarding.locations.partition_of(agent)?)))
             {
-                Some((partitions, partition)) => {
-                    Box::pin(forwarding.to_partition(partitions, partition, request, next)).await
+                Some((agent, (partitions, partition))) => {
+                    Box::pin(forwarding.to_partition(partitions, (agent, partition), request, next))
+                        .await
                 }
                 None => {
                     let node = agent.and_then(|agent| forwarding.node_of(&agent));

@@ -9,6 +9,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use caxton_actors::ports::PartitionId;
+use caxton_capabilities::Address;
 use caxton_mesh::PeerName;
 use caxton_partitions::{PartitionError, Partitions};
 use tokio::time::{Instant, sleep};
@@ -32,18 +33,29 @@ const REPLACED_GRACE: Duration = Duration::from_secs(2);
 /// must answer a question first, which costs a round trip.
 pub(crate) async fn at_leader<F: Future<Output = Answer<Response>>>(
     partitions: &Partitions,
-    partition: PartitionId,
+    agent: &Address,
+    mut partition: PartitionId,
     attempt: impl Fn(Option<PeerName>) -> F,
 ) -> Answer<Response> {
     let (service, deadline) = (&partitions.service, Instant::now() + LEADER_WITHIN);
+    let listed = || partitions.partition_of(agent);
+    let mut before = listed();
     loop {
+        if before != listed() {
+            before = listed();
+            partition = before.unwrap_or(partition);
+        }
         let leader = partitions
             .leader(partition, deadline)
             .await
             .ok_or_else(|| PartitionError::no_leader(partition))?;
         let other = (leader != *service.own()).then(|| PeerName::from(leader.as_str()));
         let is_gone = || service.leader_of(partition).as_ref() != Some(&leader);
-        if other.is_some() && !partitions.is_answering(&leader, partition).await {
+        let is_ready = match other {
+            Some(_) => partitions.is_answering(&leader, partition).await,
+            None => !partitions.is_moving(agent) && before == listed(),
+        };
+        if !is_ready {
             if Instant::now() > deadline {
                 return Err(PartitionError::no_leader(partition).into());
             }
@@ -82,7 +94,7 @@ impl Forwarding {
     pub(super) async fn to_partition(
         &self,
         partitions: &Partitions,
-        partition: PartitionId,
+        (agent, partition): (&Address, PartitionId),
         request: Request,
         next: Next,
     ) -> Answer<Response> {
@@ -111,6 +123,6 @@ impl Forwarding {
                 sent => Ok(sent?),
             }
         };
-        at_leader(partitions, partition, attempt).await
+        at_leader(partitions, agent, partition, attempt).await
     }
 }

@@ -34,7 +34,7 @@ mod trace_list;
 mod trace_parts;
 mod wire;
 
-pub(super) use forwarding::{CONSOLE, Forwarding, Resend, pass};
+pub(super) use forwarding::{CONSOLE, Forwarding, PARTITION, Resend, pass};
 pub(super) use leaders::at_leader;
 pub(super) use merge::agent_key;
 pub(super) use peers::AnsweredElsewhere;

@@ -82,9 +82,10 @@ impl ApiService {
     /// Whether the request is for a leader that this node is not.
     fn is_misdirected(&self, head: &RequestHead) -> bool {
         let agent = super::routes::agent(head.path.split('?').next().unwrap_or_default());
-        let partition = agent.and_then(|agent| self.locations.partition_of(&agent));
-        let is_of_other_leader =
-            partition.is_some_and(|(partitions, partition)| !partitions.leads(partition));
+        let is_of_other_leader = agent.is_some_and(|agent| {
+            let place = self.locations.partition_of(&agent);
+            place.is_some_and(|(all, partition)| !all.leads(partition) || all.is_moving(&agent))
+        });
         if head.is_for_leader {
             !self.locations.leads()
         } else {

@@ -257,7 +257,7 @@ impl Archive {
         for ledger in &self.ledgers {
             ledger.view.export_outboxes(&unsent, sink)?;
             ledger.view.export_letters(
-                &|receiver| Some(by_address.get(receiver.as_agent()?)?.0),
+                &|message| Some(by_address.get(message.receiver.as_agent()?)?.0),
                 sink,
             )?;
         }

@@ -11,7 +11,7 @@ use std::{
 use caxton_actors::ports::{Digest, Ledger as _, PartitionId};
 use caxton_files::DataFile;
 use caxton_store::{
-    StoredLedger,
+    StoredLedger, UNNUMBERED,
     copies::{Copies, Head},
 };
 
@@ -160,16 +160,17 @@ impl ArchiveReader {
             (ledger.origin.as_ref()).is_none_or(|origin| partitions.insert(origin.partition))
         });
         let (mut ledgers, mut ids, mut namesakes) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let mut running = BTreeSet::new();
+        for ledger in &self.ledgers {
+            running.extend(ledger.view.agents()?.iter().map(|agent| agent.id));
+        }
         for ReadLedger { origin, view, .. } in self.ledgers {
             let mut agents = view.agents()?;
-            if origin.is_none() {
-                // They were moving into a partition, which may not have them yet.
-                agents.extend(
-                    view.staged()?
-                        .into_iter()
-                        .filter_map(|staged| staged.record),
-                );
-            }
+            // A complete agent that was moving is the same in both ledgers, unless one of them has run it since.
+            let moving = view.staged()?.into_iter().filter(|staged| {
+                !running.contains(&staged.id) && (origin.is_none() || staged.attempt != UNNUMBERED)
+            });
+            agents.extend(moving.filter_map(|staged| staged.record));
             agents.retain(|agent| {
                 let (address, version) = (agent.address.clone(), agent.current_version());
                 match ids.get(&address) {

@@ -12,7 +12,7 @@ use caxton_control::{
     access::document::Access,
     replicated::{AgentRow, Change, Constraint},
 };
-use caxton_store::AgentPart;
+use caxton_store::{AgentPart, UNNUMBERED};
 use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use serde::{Deserialize, Serialize};
 
@@ -20,9 +20,12 @@ use super::format::group_id;
 use crate::{
     calls::{HostCall, PartitionError},
     entries::row_name,
+    moves::Arrival,
     partitions::Partitions,
     placement::Placement,
     service::wire::{decode, encode},
+    splits::Placed,
+    transfer,
 };
 
 /// Agents that are imported at the same time.
@@ -134,28 +137,28 @@ impl Partitions {
         {
             self.refuse_taken(&agent, self.entry(&agent).0.as_ref(), None)
                 .map_err(RegistryError::from)?;
-            let partition = self
-                .place(
-                    &agent,
-                    &Placement {
-                        constraint,
-                        spread: false,
-                    },
-                )
-                .await
-                .map_err(|error| unplaced(&agent, error))?;
+            let placement = Placement {
+                constraint,
+                spread: false,
+            };
+            let partition = self.place(&agent, &placement).await;
+            let partition = partition.map_err(|error| unplaced(&agent, error))?;
             if let Some(program) = program {
                 self.distribute(partition, program).await?;
             }
-            let entry = self
-                .call_leader(
-                    partition,
-                    &HostCall::Import(partition, agent.clone(), id, part),
-                )
-                .await?;
-            if !entry.is_empty() {
-                entries.extend(encode(&(agent, entry), &[]));
-            }
+            let arrival = Arrival {
+                placed: Placed::by(&placement),
+                holder: None,
+            };
+            let arrival = matches!(part, AgentPart::Begin).then(|| (agent.clone(), arrival));
+            let import = transfer::Import {
+                agent,
+                id,
+                attempt: UNNUMBERED,
+                part,
+            };
+            let call = HostCall::Import(partition, vec![import], Vec::from_iter(arrival));
+            entries.extend(self.call_leader(partition, &call).await?);
         }
         Ok(entries)
     }

@@ -7,6 +7,7 @@ use caxton_history::History;
 use tokio::time::sleep;
 
 use crate::{
+    agents::PAIRS,
     locked,
     world::{World, below, name},
 };
@@ -102,30 +103,53 @@ async fn change_members(world: &Arc<World>, victim: usize, chance: &mut u64) {
     }
 }
 
-async fn run(seed: u64) -> Vec<History> {
+/// Lets a random agent move about once a second, and counts those that have moved.
+async fn keep_moving(world: &World, mut chance: u64, moves: &mut usize) {
+    let mut pick =
+        || PartitionId(1 + u16::try_from(below(&mut chance, (2 * PAIRS).into())).unwrap());
+    loop {
+        let (agent, to) = (pick(), pick());
+        let before = world.partition_of(agent);
+        locked(&world.wanted).insert(agent, to);
+        sleep(Duration::from_millis(900)).await;
+        *moves += usize::from(world.partition_of(agent) != before);
+    }
+}
+
+/// The histories, and the number of moves.
+async fn run(seed: u64) -> (Vec<History>, usize) {
     let (world, mut chance) = (World::new(seed, None).await, seed);
     world.start_clients();
-    for _ in 0..FAULTS {
-        inject(&world, &mut chance).await;
-        sleep(Duration::from_millis(below(&mut chance, 5_000))).await;
-        // A third of the faults overlap with the next one.
-        if below(&mut chance, 3) > 0 {
-            world.heal();
-            sleep(Duration::from_millis(below(&mut chance, 4_000))).await;
+    let faults = async {
+        for _ in 0..FAULTS {
+            inject(&world, &mut chance).await;
+            sleep(Duration::from_millis(below(&mut chance, 5_000))).await;
+            // A third of the faults overlap with the next one.
+            if below(&mut chance, 3) > 0 {
+                world.heal();
+                sleep(Duration::from_millis(below(&mut chance, 4_000))).await;
+            }
         }
+    };
+    let mut moves = 0;
+    tokio::select! {
+        () = faults => {}
+        () = keep_moving(&world, !seed, &mut moves) => {}
     }
     world.heal();
     world.until_healthy().await;
-    world.finish().await
+    (world.finish().await, moves)
 }
 
 #[test]
 fn histories_under_random_faults_are_allowed() {
     let seeds = caxton_testing::rounds::seeds();
-    let mut acknowledged = 0;
+    let (mut acknowledged, mut moves) = (0, 0);
     for seed in seeds.clone() {
         eprintln!("CAXTON_SEED={seed}");
-        for history in simulate(run(seed)) {
+        let (histories, moved) = simulate(run(seed));
+        moves += moved;
+        for history in histories {
             assert_eq!(history.violations(), [], "CAXTON_SEED={seed}");
             assert!(
                 history.acknowledged() > 20,
@@ -134,8 +158,9 @@ fn histories_under_random_faults_are_allowed() {
             acknowledged += history.acknowledged();
         }
     }
+    assert!(moves > 5 * seeds.clone().count(), "only {moves} moves");
     eprintln!(
-        "{} seeds with {FAULTS} faults each: {acknowledged} messages acknowledged, no violation",
+        "{} seeds with {FAULTS} faults each: {acknowledged} messages acknowledged, {moves} agents moved, no violation",
         seeds.count()
     );
 }

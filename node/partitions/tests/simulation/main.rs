@@ -12,6 +12,7 @@ mod agents;
 mod disk;
 mod faults;
 mod leaders;
+mod moves;
 mod planted;
 mod scale;
 mod view;
@@ -27,6 +28,8 @@ enum Bug {
     KeepsLostReaction,
     ReusesIdentityWithEmptyDisk,
     LosesOutbox,
+    SkipsMessage,
+    TwoOwners,
 }
 
 fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -139,3 +139,30 @@ async fn losing_the_outbox_is_found() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn channel_that_skips_a_message_is_found() {
+    let scenario = async |world: &Arc<World>| {
+        // The leader of the second agent, so that both messages wait in the outbox.
+        world.crash(&[2]).await;
+        world.send(0, FIRST, (0, 0)).await;
+        world.send(0, FIRST, (0, 1)).await;
+    };
+    check(Bug::SkipsMessage, scenario, |found| {
+        matches!(found, Violation::Diverged(_))
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_with_two_owners_is_found() {
+    let scenario = async |world: &Arc<World>| {
+        locked(&world.wanted).insert(FIRST, PartitionId(2));
+        sleep(ELECTION).await;
+        assert_eq!(world.partition_of(FIRST), PartitionId(2));
+        for (node, number) in world.runners(FIRST).into_iter().zip(0..) {
+            world.send(node, FIRST, (0, number)).await;
+        }
+    };
+    check(Bug::TwoOwners, scenario, is_lost).await;
+}

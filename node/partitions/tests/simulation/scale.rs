@@ -8,12 +8,13 @@ use caxton_testing::rounds::few_or_all;
 use tokio::time::sleep;
 
 use crate::{
+    agents::PAIRS,
     locked,
     world::{World, below, name},
 };
 
 #[tokio::test(start_paused = true)]
-async fn replicas_and_leaders_spread_over_all_nodes_that_join_under_faults() {
+async fn replicas_leaders_and_agents_spread_over_all_nodes_that_join_under_faults() {
     let (nodes, world) = (few_or_all(12_usize, 100), World::new(1, None).await);
     let service = world.node(0).unwrap().service;
     world.start_clients();
@@ -28,7 +29,16 @@ async fn replicas_and_leaders_spread_over_all_nodes_that_join_under_faults() {
             service.partition(Creation::Hashed(id, None)).await.unwrap();
         }
     }
-    for _ in 0..3 {
+    for round in 0..3 {
+        // The agents move to the newest partitions.
+        let newest = service
+            .layout()
+            .partitions
+            .clone()
+            .into_keys()
+            .rev()
+            .skip(round);
+        *locked(&world.wanted) = (1..=2 * PAIRS).map(PartitionId).zip(newest).collect();
         let [crashed, cut] = [(); 2].map(|()| {
             let chosen = below(&mut locked(&world.state).chance, nodes as u64 - 1);
             1 + usize::try_from(chosen).unwrap()
@@ -57,6 +67,7 @@ async fn replicas_and_leaders_spread_over_all_nodes_that_join_under_faults() {
             .count()
     };
     assert!((0..nodes).all(|node| led_by(node) <= 2));
+    assert!((1..=2 * PAIRS).all(|agent| world.partition_of(PartitionId(agent)).0 > 2 * PAIRS));
     for history in world.finish().await {
         assert_eq!(history.violations(), []);
         assert!(history.first.count > 10);

@@ -50,6 +50,10 @@ impl Cluster for View {
             .collect()
     }
 
+    fn get(&self, name: &str) -> Option<Row> {
+        locked(&self.world.state).rows.get(name).cloned()
+    }
+
     fn revision(&self) -> watch::Receiver<u64> {
         self.world.revision.subscribe()
     }

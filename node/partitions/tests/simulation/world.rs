@@ -11,7 +11,7 @@ use std::{
 
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
-use caxton_control::replicated::Row;
+use caxton_control::replicated::{AgentRow, Change, Row};
 use caxton_history::{History, Message, Outcome};
 use caxton_partitions::{
     health::Health,
@@ -27,9 +27,10 @@ use tokio::{
 
 use crate::{
     Bug,
-    agents::{PAIRS, SimulatedHost, journal},
+    agents::{Agent, PAIRS, SimulatedHost, address_of, journal},
     disk::{Platter, SimulatedDisk},
     locked,
+    moves::entry_in,
     view::View,
 };
 
@@ -68,7 +69,7 @@ pub(crate) struct State {
     /// Of all requests between nodes.
     pub(crate) request_bytes: usize,
     pub(crate) chance: u64,
-    sent: BTreeMap<PartitionId, BTreeMap<Message, Outcome>>,
+    sent: BTreeMap<Agent, BTreeMap<Message, Outcome>>,
 }
 
 /// A number below `bound` (SplitMix64).
@@ -83,6 +84,8 @@ pub(crate) struct World {
     pub(crate) state: Mutex<State>,
     pub(crate) revision: watch::Sender<u64>,
     pub(crate) bug: Option<Bug>,
+    /// The partitions into which agents should move.
+    pub(crate) wanted: Arc<Mutex<BTreeMap<Agent, PartitionId>>>,
     has_enough: AtomicBool,
     clients: Mutex<JoinSet<()>>,
 }
@@ -98,6 +101,7 @@ impl World {
             state,
             revision: watch::Sender::new(1),
             bug,
+            wanted: Arc::default(),
             has_enough: AtomicBool::new(false),
             clients: Mutex::default(),
         });
@@ -107,6 +111,15 @@ impl World {
             sleep(PAUSE).await;
         }
         for id in 1..=2 * PAIRS {
+            let entry = entry_in(PartitionId(id), PartitionId(id)).encode();
+            let change = Change {
+                conditions: Vec::new(),
+                writes: vec![(
+                    AgentRow::name("acme", &format!("journal-{id}")),
+                    Some(entry),
+                )],
+            };
+            service.cluster().commit(change).await.unwrap();
             service
                 .partition(Creation::Hashed(PartitionId(id), None))
                 .await
@@ -146,6 +159,22 @@ impl World {
             .collect()
     }
 
+    /// The nodes that run an agent.
+    pub(crate) fn runners(&self, agent: Agent) -> Vec<usize> {
+        let runs = |node: &usize| {
+            self.node(*node)
+                .is_some_and(|node| node.host.running(agent).is_some())
+        };
+        self.members().into_iter().filter(runs).collect()
+    }
+
+    /// The partition of an agent, by the directory.
+    pub(crate) fn partition_of(&self, agent: Agent) -> PartitionId {
+        let name = AgentRow::name("acme", address_of(agent).agent.as_str());
+        let entry = AgentRow::decode(&locked(&self.state).rows[&name].bytes);
+        entry.unwrap().partition.unwrap().id
+    }
+
     /// Starts a node, which joins if it is new.
     pub(crate) fn start(self: &Arc<Self>, node: usize) {
         if self.node(node).is_some() {
@@ -174,6 +203,7 @@ impl World {
             CopyService::new(parts),
             Arc::new(SimulatedHost {
                 bug: self.bug,
+                wanted: Arc::clone(&self.wanted),
                 ..SimulatedHost::default()
             }),
         );
@@ -254,23 +284,14 @@ impl World {
     }
 
     /// Sends a request to one node, and records what it says.
-    pub(crate) async fn send(
-        &self,
-        node: usize,
-        partition: PartitionId,
-        message: Message,
-    ) -> Outcome {
+    pub(crate) async fn send(&self, node: usize, agent: Agent, message: Message) -> Outcome {
         let Some(running) = self
             .node(node)
             .filter(|_| !self.with(node, |machine| machine.is_paused))
         else {
             return Outcome::Refused;
         };
-        let answered = timeout(
-            Duration::from_secs(3),
-            running.host.request(partition, message),
-        )
-        .await;
+        let answered = timeout(Duration::from_secs(3), running.host.request(agent, message)).await;
         let outcome = answered
             .ok()
             .filter(|_| running.is_running.load(SeqCst))
@@ -278,7 +299,7 @@ impl World {
         let mut state = locked(&self.state);
         let known = state
             .sent
-            .entry(partition)
+            .entry(agent)
             .or_default()
             .entry(message)
             .or_insert(Outcome::Refused);
@@ -291,12 +312,12 @@ impl World {
     /// Starts clients. Each repeats every other message until it is acknowledged.
     pub(crate) fn start_clients(self: &Arc<Self>) {
         for conversation in 0..2 * PAIRS {
-            let (world, partition) = (Arc::clone(self), PartitionId(1 + conversation % PAIRS));
+            let (world, agent) = (Arc::clone(self), PartitionId(1 + conversation % PAIRS));
             locked(&self.clients).spawn(async move {
                 let mut number = 0;
                 while !world.has_enough.load(SeqCst) {
                     sleep(PAUSE).await;
-                    let leaders = world.leaders(partition);
+                    let leaders = world.runners(agent);
                     let chosen = below(
                         &mut locked(&world.state).chance,
                         leaders.len().max(1) as u64,
@@ -305,7 +326,7 @@ impl World {
                         continue;
                     };
                     let outcome = world
-                        .send(*node, partition, (conversation.into(), number))
+                        .send(*node, agent, (conversation.into(), number))
                         .await;
                     number += u32::from(
                         number % 2 == 0
@@ -319,15 +340,16 @@ impl World {
     /// Heals the cluster, waits until it is idle, and returns the history of each pair of agents.
     pub(crate) async fn finish(self: &Arc<Self>) -> Vec<History> {
         self.heal();
+        locked(&self.wanted).clear();
         self.has_enough.store(true, SeqCst);
         let clients = std::mem::take(&mut *locked(&self.clients));
         clients.join_all().await;
         sleep(Duration::from_secs(10)).await;
         let deadline = Instant::now() + Duration::from_secs(120);
         let journal = |id| {
-            self.running()
-                .iter()
-                .find_map(|node| journal(&node.service.ledger(PartitionId(id))?))
+            let (agent, nodes) = (PartitionId(id), self.running());
+            (nodes.iter())
+                .find_map(|node| journal(&node.service.ledger(self.partition_of(agent))?, agent))
         };
         let history = |id| {
             let sent = locked(&self.state)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{COMMON_OUTBOX, Ledger as _, LedgerError, Mark, Settlement, with_stored_reply},
+    ports::{Ledger as _, LedgerError, Mark, Settlement, remote::OutboxId, with_stored_reply},
 };
 use caxton_capabilities::MessageId;
 use uuid::Builder;
@@ -24,6 +24,10 @@ fn counted(message: &Envelope, count: u8) -> Settlement {
     }
 }
 
+fn outbox() -> caxton_capabilities::AgentId {
+    OutboxId::of(&"acme/other".parse().unwrap()).id
+}
+
 #[tokio::test]
 async fn only_the_agent_reads_its_uncommitted_reaction() {
     let folder = tempfile::tempdir().unwrap();
@@ -37,7 +41,7 @@ async fn only_the_agent_reads_its_uncommitted_reaction() {
         "a repetition waits"
     );
     let settlement = Settlement {
-        outgoing: vec![(COMMON_OUTBOX, Arc::new(message(2)))],
+        outgoing: vec![(outbox(), Arc::new(message(2)))],
         ..counted(&asked, 1)
     };
     let settled = ledger.settle_early(&settlement, 0).unwrap();
@@ -52,13 +56,13 @@ async fn only_the_agent_reads_its_uncommitted_reaction() {
         store.message_state(asked.id).unwrap(),
         MessageState::Unknown
     );
-    assert_eq!(ledger.pending(COMMON_OUTBOX, 0, 9).unwrap(), []);
+    assert_eq!(ledger.pending(outbox(), 0, 9).unwrap(), []);
 
     settled.committed.await.unwrap();
     accepted.committed.await.unwrap();
     assert_eq!(store.kv_get(agent(0), "count").unwrap(), Some(vec![1]));
     assert_eq!(store.message_state(asked.id).unwrap(), MessageState::Done);
-    assert_eq!(ledger.pending(COMMON_OUTBOX, 0, 9).unwrap().len(), 1);
+    assert_eq!(ledger.pending(outbox(), 0, 9).unwrap().len(), 1);
 }
 
 #[tokio::test]

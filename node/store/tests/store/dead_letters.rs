@@ -2,7 +2,7 @@
 
 use caxton_actors::{
     envelope::{Delivery, Envelope},
-    ports::{Acceptance, Ledger as _, Mark, remote::outbox_of},
+    ports::{Acceptance, Ledger as _, Mark, remote::OutboxId},
 };
 use caxton_store::{DeadLetterCursor, DeadLetterFilter, MessageState, Options};
 
@@ -205,7 +205,7 @@ async fn replayed_dead_letter_is_queued_as_the_newest_message() {
 async fn dead_letter_that_is_sent_to_another_node_gets_a_new_id() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path());
-    let outbox = outbox_of(&"node-2".parse().unwrap());
+    let outbox = OutboxId::of(&"acme/other".parse().unwrap()).id;
     store
         .put_dead_letter(letter(message(1), 5, "trap"))
         .await

@@ -16,6 +16,8 @@ mod garbage;
 mod guarantees;
 mod keys;
 mod model;
+mod moving;
+mod outboxes;
 mod released;
 mod removal;
 mod requests;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use caxton_actors::ports::{
-    Acceptance, Ledger as _, LedgerError, Mark, Settlement, remote::outbox_of,
+    Acceptance, Ledger as _, LedgerError, Mark, Settlement, remote::OutboxId,
 };
 use caxton_store::{KvUsage, MessageState, Store, check};
 use futures_util::future::BoxFuture;
@@ -164,7 +164,7 @@ fn acknowledged_messages_survive_a_concurrent_removal() {
 async fn messages_for_another_node_are_no_remaining_data() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path());
-    let outbox = outbox_of(&"node-2".parse().unwrap());
+    let outbox = OutboxId::of(&"acme/other".parse().unwrap()).id;
     store.accept(outbox, message(1)).await.unwrap();
     assert_eq!(store.finish_removals(9).await.unwrap(), 0);
     assert_eq!(store.pending(outbox, 0, 10).unwrap().len(), 1);

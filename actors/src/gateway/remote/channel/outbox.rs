@@ -1,0 +1,263 @@
+//! The outboxes of a ledger: durable messages for agents in other ledgers, one queue for each receiver. The ledger stores a message
+//! with the reaction that sent it, and it is done once the receiver's ledger has stored it.
+
+use std::{
+    collections::HashMap,
+    mem,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use caxton_capabilities::{Address, AgentId, ConversationId};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use tokio::{
+    sync::{Notify, OwnedRwLockWriteGuard, RwLockReadGuard},
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+
+use super::page::{Sending, Sent, Windows};
+use crate::{
+    gateway::{Gateway, Home},
+    ports::{LedgerError, remote::OutboxId},
+};
+
+/// The pause after a page that was not delivered whole. It doubles while nothing is.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
+
+/// How often the ledger is asked for its outboxes. A write can be committed after its writer was cancelled.
+const LIST_EVERY: Duration = Duration::from_secs(10);
+
+/// An outbox that has messages, or is about to get one.
+struct Known {
+    receiver: Address,
+    /// Writes that have not ended.
+    writers: usize,
+    /// Whether a write has ended since the outbox was last read.
+    has_news: bool,
+    is_running: bool,
+}
+
+#[derive(Default)]
+struct State {
+    known: HashMap<AgentId, Known>,
+    /// Those that must begin to run.
+    due: Vec<OutboxId>,
+    /// Whether `known` has all outboxes of the ledger.
+    is_listed: bool,
+}
+
+/// What a home knows of its outboxes.
+#[derive(Default)]
+pub(in crate::gateway) struct Outboxes {
+    state: Mutex<State>,
+    /// Whether the ledger is known to have none, so that messages within it take no lock.
+    is_empty: AtomicBool,
+    changed: Notify,
+}
+
+impl Outboxes {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes what is known of an outbox, and lets it run if it has news.
+    fn change(&self, outbox: &OutboxId, change: impl FnOnce(&mut Known)) {
+        let mut locked = self.state();
+        let state = &mut *locked;
+        let known = state.known.entry(outbox.id).or_insert_with(|| Known {
+            receiver: outbox.receiver.clone(),
+            writers: 0,
+            has_news: false,
+            is_running: false,
+        });
+        change(known);
+        if known.has_news && !mem::replace(&mut known.is_running, true) {
+            state.due.push(outbox.clone());
+            self.changed.notify_one();
+        } else if !known.is_running && known.writers == 0 {
+            state.known.remove(&outbox.id);
+        }
+        let is_empty = state.is_listed && state.known.is_empty();
+        self.is_empty.store(is_empty, Ordering::Release);
+    }
+
+    /// Lets an outbox send the messages that were stored in it.
+    pub(in crate::gateway) fn wake(&self, outbox: &OutboxId) {
+        self.change(outbox, |known| known.has_news = true);
+    }
+
+    fn set_listed(&self, outboxes: &[OutboxId]) {
+        outboxes.iter().for_each(|outbox| self.wake(outbox));
+        let mut state = self.state();
+        state.is_listed = true;
+        (self.is_empty).store(state.known.is_empty(), Ordering::Release);
+    }
+
+    /// Makes all outboxes due that an earlier task has left running.
+    fn restart(&self) {
+        let mut state = self.state();
+        let running = state.known.iter().filter(|(_, known)| known.is_running);
+        state.due = running
+            .map(|(id, known)| OutboxId {
+                id: *id,
+                receiver: known.receiver.clone(),
+            })
+            .collect();
+    }
+}
+
+/// Held while a message may be stored in an outbox. Later messages to its receiver do not overtake that one, and the outbox sends it
+/// when this is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct OutboxWriter {
+    home: Arc<Home>,
+    outbox: OutboxId,
+}
+
+impl OutboxWriter {
+    pub(super) const fn outbox(&self) -> AgentId {
+        self.outbox.id
+    }
+}
+
+impl Drop for OutboxWriter {
+    fn drop(&mut self) {
+        self.home.outboxes.change(&self.outbox, |known| {
+            known.writers -= 1;
+            known.has_news = true;
+        });
+    }
+}
+
+impl Home {
+    /// Announces a write to one of its outboxes.
+    pub fn write_outbox(self: &Arc<Self>, outbox: OutboxId) -> OutboxWriter {
+        self.outboxes.change(&outbox, |known| known.writers += 1);
+        OutboxWriter {
+            home: Arc::clone(self),
+            outbox,
+        }
+    }
+
+    /// Whether durable messages for `receiver` may be in its outbox, or on their way there.
+    pub(super) fn may_have_unsent(&self, receiver: &Address) -> bool {
+        if self.outboxes.is_empty.load(Ordering::Acquire) {
+            return false;
+        }
+        let outbox = OutboxId::of(receiver).id;
+        let state = self.outboxes.state();
+        let (is_known, is_listed) = (state.known.contains_key(&outbox), state.is_listed);
+        drop(state);
+        is_known || (!is_listed && !matches!(self.ledger().next_pending(outbox, 0), Ok(None)))
+    }
+
+    /// Whether the outbox for `receiver` has a message of this conversation; `true` if that cannot be read.
+    pub(in crate::gateway) fn has_unsent(
+        &self,
+        receiver: &Address,
+        conversation: ConversationId,
+    ) -> bool {
+        self.may_have_unsent(receiver)
+            && (self.ledger())
+                .has_unsent(OutboxId::of(receiver).id, conversation)
+                .unwrap_or(true)
+    }
+}
+
+/// While this exists, no outbox of the node sends newer messages or clears any. If all nodes pause, copies of their ledgers
+/// fit together, although they are taken one after the other.
+#[derive(Debug)]
+pub struct OutboxPause {
+    _lock: OwnedRwLockWriteGuard<()>,
+}
+
+impl Gateway {
+    /// Pauses all outboxes of this node.
+    ///
+    /// # Cancel safety
+    /// Safe: nothing is paused then.
+    pub async fn pause_outboxes(&self) -> OutboxPause {
+        let running = Arc::clone(&self.0.remote.outboxes_run);
+        OutboxPause {
+            _lock: running.write_owned().await,
+        }
+    }
+
+    /// Waits until the outboxes are not paused, and keeps them so while the result exists.
+    ///
+    /// # Cancel safety
+    /// Safe: the function only waits.
+    pub async fn outboxes_running(&self) -> RwLockReadGuard<'_, ()> {
+        self.0.remote.outboxes_run.read().await
+    }
+
+    /// Delivers the messages in all outboxes of a home, until the future is dropped.
+    ///
+    /// # Cancel safety
+    /// Safe: a message that was delivered, but is not marked as done, is delivered again and stored once.
+    pub async fn run_outboxes(&self, home: &Arc<Home>) {
+        // INVARIANT: nothing is sent before, because the outboxes of Caxton 0.1 have earlier messages.
+        while let Err(error) = home.ledger().upgrade_outboxes().await {
+            log_failure(&error);
+            sleep(PAUSES.1).await;
+        }
+        home.outboxes.restart();
+        let (windows, mut running) = (Windows::default(), FuturesUnordered::new());
+        let mut lists = interval(LIST_EVERY);
+        lists.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let due = mem::take(&mut home.outboxes.state().due);
+            running.extend(
+                due.into_iter()
+                    .map(|one| self.run_outbox(home, one, &windows)),
+            );
+            tokio::select! {
+                () = home.outboxes.changed.notified() => {}
+                Some(()) = running.next() => {}
+                _ = lists.tick() => match home.ledger().outboxes() {
+                    Ok(outboxes) => home.outboxes.set_listed(&outboxes),
+                    Err(error) => log_failure(&error),
+                },
+            }
+        }
+    }
+
+    /// Returns when the outbox is empty.
+    async fn run_outbox(&self, home: &Arc<Home>, outbox: OutboxId, windows: &Windows) {
+        let (mut sending, mut pause) = (Sending::new(home, &outbox), PAUSES.0);
+        loop {
+            (home.outboxes).change(&outbox, |known| known.has_news = false);
+            let mut leaders = self.leader_changes();
+            let sent = self.send_page(&mut sending, windows).await;
+            match sent.inspect_err(log_failure) {
+                Ok(Sent::Nothing) => {
+                    return (home.outboxes).change(&outbox, |known| known.is_running = false);
+                }
+                Ok(Sent::All) => {
+                    pause = PAUSES.0;
+                    continue;
+                }
+                Ok(Sent::Part) => pause = PAUSES.0,
+                Ok(Sent::Refused) | Err(_) => {}
+            }
+            pause = match timeout(pause, leaders.changed()).await {
+                Ok(_changed) => PAUSES.0,
+                Err(_same) => PAUSES.1.min(pause * 2),
+            };
+        }
+    }
+}
+
+fn log_failure(error: &LedgerError) {
+    // The ledger reports these itself.
+    if !matches!(
+        error,
+        LedgerError::Deposed | LedgerError::DiskFull | LedgerError::Busy | LedgerError::Closed
+    ) {
+        tracing::warn!(%error, "durable messages wait in an outbox");
+    }
+}
