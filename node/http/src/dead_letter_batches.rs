@@ -15,13 +15,13 @@ use caxton_actors::{
 };
 use caxton_api::types::{DeadLetterBatch, DeadLetterSelection};
 use caxton_capabilities::{Address, AgentId, MessageId, PolicyAction};
-use caxton_store::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, StoredLedger};
+use caxton_store::{DeadLetterFilter, DeadLetterScan, ScanCursor, StoredLedger};
 use futures_util::future::ready;
 
 use super::{
     call::Call,
     convert,
-    dead_letters::{REPLAYING, access, cursor, denied_receivers, filter},
+    dead_letters::{REPLAYING, access, denied_receivers, filter},
     extract::shown,
     page::{bad_cursor, number},
     permit::Permitted,
@@ -90,7 +90,7 @@ pub(crate) async fn replay_dead_letters(call: &Call) -> Answer<Plan<'_>> {
 struct Position {
     /// The number of a partition; 0 for the ledger of the node.
     ledger: u64,
-    after: Option<DeadLetterCursor>,
+    after: Option<ScanCursor>,
 }
 
 /// Finds up to `most` dead letters in the first ledger that has any; in a dry run, which has no limit, in all. Blocks.
@@ -219,7 +219,7 @@ impl<'a> Part<'a> {
             until: convert::rfc3339_ms(until_ms),
             next: self.next.map(|Position { ledger, after }| {
                 let after =
-                    after.map(|DeadLetterCursor { at_ms, message }| format!("{at_ms}-{message}"));
+                    after.map(|ScanCursor { at_ms, sequence }| format!("{at_ms}-{sequence}"));
                 let ledger = if ledger == 0 {
                     String::new()
                 } else {
@@ -254,7 +254,14 @@ fn selection(filter: &DeadLetterFilter) -> String {
 fn batch_cursor(text: &str) -> Answer<(u64, Position)> {
     let (head, after) = text.split_once('-').ok_or_else(bad_cursor)?;
     let (until_ms, ledger) = head.split_once('.').unwrap_or((head, "0"));
-    let after = (!after.is_empty()).then(|| cursor(after)).transpose()?;
+    let after = match after.split_once('-') {
+        Some((at_ms, sequence)) => Some(ScanCursor {
+            at_ms: number(at_ms)?,
+            sequence: number(sequence)?,
+        }),
+        None if after.is_empty() => None,
+        None => return Err(bad_cursor()),
+    };
     Ok((
         number(until_ms)?,
         Position {
@@ -267,7 +274,6 @@ fn batch_cursor(text: &str) -> Answer<(u64, Position)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use uuid::Uuid;
 
     #[test]
     fn audited_selection_has_every_filter() {
@@ -283,9 +289,11 @@ mod tests {
 
     #[test]
     fn batch_cursors_contain_the_upper_bound_and_the_position() {
-        let message = MessageId::from_uuid(Uuid::from_u128(5));
-        let parsed = batch_cursor(&format!("20-17-{message}")).unwrap();
-        let after = Some(DeadLetterCursor { at_ms: 17, message });
+        let parsed = batch_cursor("20-17-5").unwrap();
+        let after = Some(ScanCursor {
+            at_ms: 17,
+            sequence: 5,
+        });
         assert_eq!(parsed, (20, Position { ledger: 0, after }));
         assert_eq!(
             batch_cursor("20.7-").unwrap(),
@@ -297,6 +305,6 @@ mod tests {
                 }
             )
         );
-        assert!(batch_cursor(&format!("17-{message}")).is_err());
+        assert!(batch_cursor("17-5").is_err());
     }
 }

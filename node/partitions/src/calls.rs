@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     backup::CaptureCall,
-    moves::Arrival,
+    imports::Arrival,
     partitions::Partitions,
     ports::{CallError, Refusal},
     service::{

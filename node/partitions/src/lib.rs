@@ -14,7 +14,8 @@
 //! | `calls` | requests between hosts |
 //! | `programs` | brings programs to all copies |
 //! | `placement` | chooses the partition of a new agent |
-//! | [`transfer`] | the protocol by which agents move into a partition; `moves` stops and starts them for it |
+//! | [`transfer`] | the protocol by which agents move into a partition |
+//! | `moves`, `imports`, `staged` | its steps in a real node: sending agents, receiving them, and what follows a move |
 //! | `splits` | moves agents when the cluster has grown |
 //! | [`backup`] | copies all ledgers, and brings their agents back |
 #![forbid(unsafe_code)]
@@ -30,6 +31,7 @@ mod calls;
 mod entries;
 mod folder;
 pub mod health;
+mod imports;
 mod keys;
 pub mod layout;
 mod member;
@@ -42,6 +44,7 @@ mod programs;
 pub mod report;
 pub mod service;
 mod splits;
+mod staged;
 pub mod transfer;
 
 pub use calls::PartitionError;

@@ -1,4 +1,4 @@
-//! Dead letters, as operators search, replay and delete them. `letters` and `read` do the work.
+//! Dead letters, as operators search, replay and delete them. `letters` and `read_letters` do the work.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -75,6 +75,15 @@ impl DeadLetterCursor {
     }
 }
 
+/// The place of a dead letter in the order in which they were stored. Ids do not have that order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ScanCursor {
+    /// When the message became a dead letter, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    /// The sequence of that change.
+    pub sequence: u64,
+}
+
 /// A part of a search for dead letters, from the oldest to the newest. Its work is bounded, so it can contain no letter
 /// although later parts do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -82,7 +91,7 @@ pub struct DeadLetterScan {
     /// The letters that match, without their messages.
     pub found: Vec<FoundLetter>,
     /// The position of the last letter that was examined; `None` if there are no more.
-    pub next: Option<DeadLetterCursor>,
+    pub next: Option<ScanCursor>,
 }
 
 /// A dead letter that matches a search.
@@ -125,7 +134,7 @@ impl StoredLedger {
     pub fn scan_dead_letters(
         &self,
         filter: &DeadLetterFilter,
-        after: Option<DeadLetterCursor>,
+        after: Option<ScanCursor>,
         limit: usize,
     ) -> Result<DeadLetterScan, LedgerError> {
         self.read(|reader| reader.scan_dead_letters(filter, after, limit))

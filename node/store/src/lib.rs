@@ -14,7 +14,7 @@
 //!   messages from those.
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has two versions.
 //! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
-//! - `read`: reads them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
+//! - `read`, `read_letters`: read them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
 //!   `backend`: a database in a file that may be encrypted;
 //!   `opening`: progress while it is opened; `flush`: repeats failed flushes; `checksums`: detects blocks that changed on
 //!   the disk; `saved_checksums`: keeps these checksums across restarts.
@@ -72,6 +72,7 @@ mod parts;
 mod programs;
 mod queue;
 mod read;
+mod read_letters;
 mod recent;
 mod removed;
 mod replay;
@@ -92,7 +93,9 @@ mod tests;
 pub use agent_parts::AgentPart;
 pub use caxton_actors::ports::PartitionId;
 pub use check::{Report, check};
-pub use dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed};
+pub use dead_letters::{
+    DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed, ScanCursor,
+};
 pub use departure::Departure;
 pub use expiry::KEY_DISK_BYTES;
 pub use export::{ExportError, Row, export};

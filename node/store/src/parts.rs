@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
 use caxton_actors::{
     envelope::Envelope,
     gateway::from_outbox,
-    ports::{AgentRecord, DeadLetter, Ledger, LedgerError},
+    ports::{AgentRecord, Ledger, LedgerError},
 };
 use caxton_capabilities::{AgentId, MessageId};
 
@@ -177,17 +177,21 @@ impl StoredLedger {
         wanted: &dyn Fn(&Envelope) -> Option<AgentId>,
         sink: PartSink<'_, E>,
     ) -> Result<(), E> {
-        let mut letters = Batches::new(AgentPart::Letters);
-        self.each_row(
-            |tables| &tables.dead,
-            |_, row| {
-                let letter: DeadLetter = decode("dead-letters", row).map_err(LedgerError::from)?;
-                match wanted(&letter.envelope) {
-                    Some(agent) => letters.add(agent, letter, row.len(), sink),
-                    None => Ok(()),
+        let (mut letters, mut since_ms) = (Batches::new(AgentPart::Letters), Some(0));
+        while let Some(from_ms) = since_ms {
+            let next = self.read(|reader| reader.next_letters(from_ms))?;
+            since_ms = next
+                .first()
+                .and_then(|(place, _)| place.at_ms.checked_add(1));
+            for (_, id) in next {
+                if let Some(letter) = self.dead_letter(id)?
+                    && let Some(agent) = wanted(&letter.envelope)
+                {
+                    let bytes = letter.envelope.content.len();
+                    letters.add(agent, letter, bytes, sink)?;
                 }
-            },
-        )?;
+            }
+        }
         letters.flush(sink)
     }
 

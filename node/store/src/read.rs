@@ -6,13 +6,12 @@ use std::{ops::Bound, sync::Arc};
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{AgentRecord, DeadLetter, KeyedRequest, LedgerError, Pending},
+    ports::{AgentRecord, KeyedRequest, LedgerError, Pending},
 };
 use caxton_capabilities::{AgentId, MessageId};
 use redb::StorageError;
 
 use super::{
-    dead_letters::{DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter},
     expiry::{KEYS, Queue},
     file::damage,
     handle::StoredLedger,
@@ -21,15 +20,10 @@ use super::{
     requests::RequestRow,
     tables::{
         IdKey, META_DROPPED, MessageRow, NODE_PREFIX, PairKey, RowError, UsageRow, agent_key,
-        dead_key, decode, is_outbox_key, kv_key, message_key, pending_key, raw, split_pending_key,
+        decode, is_outbox_key, kv_key, message_key, pending_key, raw, split_pending_key,
         split_stamp,
     },
 };
-
-/// Most dead letters that one search examines: about 20 ms with small messages.
-const SCAN_ROWS_MAX: usize = 10_000;
-/// Bytes of dead letters after which a search stops; it reads the messages, too.
-const SCAN_BYTES_MAX: usize = 64 << 20;
 
 /// The state of a message in the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -390,89 +384,6 @@ impl Reader<'_> {
         }
         agents.sort_by(|one, other| one.address.cmp(&other.address));
         Ok(agents)
-    }
-
-    /// Dead letters, the newest first.
-    pub(super) fn dead_letters(
-        &self,
-        filter: &DeadLetterFilter,
-        after: Option<DeadLetterCursor>,
-        limit: usize,
-    ) -> Result<Vec<DeadLetter>, ReadError> {
-        let end = after.map(|place| dead_key(place.at_ms, &message_key(place.message)));
-        let keys = (
-            Bound::Unbounded,
-            end.map_or(Bound::Unbounded, Bound::Excluded),
-        );
-        let letters =
-            self.select(|tables| tables.dead.excerpt(keys, Order::Descending, usize::MAX))?;
-        let since_ms = filter.since_ms.unwrap_or(0);
-        let mut found = Vec::new();
-        for row in letters.rows()? {
-            if found.len() >= limit {
-                break;
-            }
-            let letter: DeadLetter = decode("dead-letters", row?.1.value())?;
-            if letter.at_ms < since_ms {
-                break;
-            }
-            if filter.admits(&letter) {
-                found.push(letter);
-            }
-        }
-        Ok(found)
-    }
-
-    /// Searches dead letters from the oldest to the newest, starting behind `after`: at most `limit` letters, and a
-    /// bounded part of the table.
-    pub(super) fn scan_dead_letters(
-        &self,
-        filter: &DeadLetterFilter,
-        after: Option<DeadLetterCursor>,
-        limit: usize,
-    ) -> Result<DeadLetterScan, ReadError> {
-        let behind = after.map(|place| dead_key(place.at_ms, &message_key(place.message)));
-        let first = dead_key(filter.since_ms.unwrap_or(0), &[0; 16]);
-        let start = match behind {
-            Some(behind) if behind >= first => Bound::Excluded(behind),
-            Some(_) | None => Bound::Included(first),
-        };
-        let (mut scan, mut rows, mut bytes) = (DeadLetterScan::default(), 0, 0);
-        let keys = (start, Bound::Unbounded);
-        let letters =
-            self.select(|tables| tables.dead.excerpt(keys, Order::Ascending, SCAN_ROWS_MAX))?;
-        for row in letters.rows()? {
-            let (_, row) = row?;
-            let letter: DeadLetter = decode("dead-letters", row.value())?;
-            if filter.until_ms.is_some_and(|until| letter.at_ms > until) {
-                scan.next = None;
-                return Ok(scan);
-            }
-            (rows, bytes) = (rows + 1, bytes + row.value().len());
-            if filter.admits(&letter) {
-                scan.found.push(FoundLetter {
-                    message: letter.envelope.id,
-                    receiver: letter.envelope.receiver.as_agent().cloned(),
-                });
-            }
-            scan.next = Some(DeadLetterCursor::of(&letter));
-            if scan.found.len() >= limit || rows >= SCAN_ROWS_MAX || bytes >= SCAN_BYTES_MAX {
-                return Ok(scan);
-            }
-        }
-        scan.next = None;
-        Ok(scan)
-    }
-
-    /// The dead letter of a message.
-    pub(super) fn dead_letter(&self, id: MessageId) -> Result<Option<DeadLetter>, ReadError> {
-        let Some(MessageRow::Dead { at_ms, .. }) = self.message(id)? else {
-            return Ok(None);
-        };
-        let key = dead_key(at_ms, &message_key(id));
-        let found = self.select(|tables| tables.dead.lookup(key))?;
-        let letter = found.row()?.map(|row| decode("dead-letters", row.value()));
-        Ok(letter.transpose()?)
     }
 
     /// The number of unsettled messages.

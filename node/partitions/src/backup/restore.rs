@@ -20,7 +20,7 @@ use super::format::group_id;
 use crate::{
     calls::{HostCall, PartitionError},
     entries::row_name,
-    moves::Arrival,
+    imports::Arrival,
     partitions::Partitions,
     placement::Placement,
     service::wire::{decode, encode},

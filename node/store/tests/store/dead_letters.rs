@@ -238,3 +238,25 @@ async fn dead_letter_can_be_taken_once() {
     assert_eq!(store.dead_letter_count().unwrap(), 0);
     assert_eq!(store.message_state(id(1)).unwrap(), MessageState::Dead);
 }
+
+#[tokio::test]
+async fn dead_letters_of_one_millisecond_are_found_in_the_order_in_which_they_were_stored() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, numbers) = (open(folder.path()), [4, 9, 1, 7, 2]);
+    for number in numbers {
+        let at_ms = 10 + u64::from(number == 2);
+        store
+            .put_dead_letter(letter(message(number), at_ms, "trap"))
+            .await
+            .unwrap();
+    }
+    let (mut found, mut after) = (Vec::new(), None);
+    for _ in 0..3 {
+        let part = store
+            .scan_dead_letters(&DeadLetterFilter::default(), after, 2)
+            .unwrap();
+        found.extend(part.found.into_iter().map(|letter| letter.message));
+        after = part.next;
+    }
+    assert_eq!((found, after), (numbers.map(id).to_vec(), None));
+}

@@ -287,6 +287,7 @@ pub(super) async fn measure(
     // Like those of Caxton, the clients know the leader.
     let (to_leader, others) = ports.split_at(1);
     let single = run(to_leader, keys, SINGLE, time).await?.times;
+    run(to_leader, keys, MANY, time).await?;
     let many = rate(&run(to_leader, keys, MANY, time).await?, time);
     let mib = resident_mib(members.iter().filter_map(|(_, child)| child.id()));
     let one_key = rate(&run(to_leader, keys, ONE_KEY, time).await?, time);

@@ -88,6 +88,8 @@ pub(super) async fn measure(
     };
     let mut cluster = Cluster::deploy(&nodes, first, keys).await?;
     let single = cluster.run(SINGLE, Way::ToLeader, time).await?.times;
+    // Files and caches grow during the first seconds of load.
+    cluster.run(MANY, Way::ToLeader, time).await?;
     let many = rate(&cluster.run(MANY, Way::ToLeader, time).await?, time);
     let pids = nodes.iter().filter_map(Node::pid);
     let mib = resident_mib(pids.map(|pid| pid.as_raw_nonzero().get().cast_unsigned()));
