@@ -66,6 +66,7 @@ pub struct SendMessage {
 #[serde(deny_unknown_fields)]
 pub struct MessageBatch {
     /// 1 to 256 messages.
+    #[cfg_attr(test, schema(min_items = 1, max_items = 256))]
     pub messages: Vec<SendMessage>,
 }
 
