@@ -38,6 +38,15 @@ pub(super) async fn pass(
 ) -> Result<(), CallError> {
     // A state of megabytes takes longer to verify.
     let limit = PUSH_TIMEOUT + 4 * time_for(held.bytes.len());
+    pass_within(mesh, member, held, limit).await
+}
+
+async fn pass_within(
+    mesh: &Mesh,
+    member: &PeerName,
+    held: &SignedState,
+    limit: Duration,
+) -> Result<(), CallError> {
     mesh.call(member, PUSH_STATE, Raw(held.bytes.clone()), limit)
         .await
 }

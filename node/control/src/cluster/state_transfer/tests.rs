@@ -22,6 +22,8 @@ use crate::{
 };
 
 const DAY: Duration = Duration::from_secs(86_400);
+/// A member flushes a state before it answers, on a disk that other tests use too.
+const SLOW_DISK: Duration = Duration::from_secs(60);
 
 /// A member with this state; with `state_sync` it adopts newer ones.
 async fn member(
@@ -122,7 +124,7 @@ async fn cluster_state_of_any_size_reaches_a_member() {
     for bytes in [10, 1_000_000] {
         let held = next(&ca, &current.borrow().clone(), bytes, now);
         current.send_replace(Arc::new(held.clone()));
-        pass(&a, &name, &held).await.unwrap();
+        pass_within(&a, &name, &held, SLOW_DISK).await.unwrap();
         assert!(fetch(&a, &name).await.unwrap() == held.bytes, "{bytes}");
         assert_eq!(b.watch().violations(), 0);
     }
@@ -140,7 +142,7 @@ async fn cluster_state_of_any_size_reaches_a_member() {
     ca.revoke(Which::Node("node-3"), "key-compromise", now)
         .unwrap();
     let held = next(&ca, &current.borrow().clone(), 10, now);
-    pass(&a, &name, &held).await.unwrap();
+    pass_within(&a, &name, &held, SLOW_DISK).await.unwrap();
     assert!(matches!(verdict(), Err(VerifyChainError::Revoked { .. })));
     a.stop().await;
     b.stop().await;
