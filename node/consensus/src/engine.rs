@@ -1,11 +1,15 @@
 //! The engine's types and settings. Its defaults lose data or stall in several places; each change has its reason.
 
-use std::{fmt, ops::Range, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use openraft::{Config, ConfigError, SnapshotPolicy, type_config::alias};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::state::ReplicatedState;
+use crate::{
+    clock::{ELECTION_TIMEOUT, LEASE, TICK},
+    machine::Machine,
+    replica::Options,
+};
 
 /// An entry of the owner. Its content can be secret, so that only its length is printed.
 #[derive(Clone)]
@@ -41,7 +45,7 @@ openraft::declare_raft_types!(
     pub(crate) Engine: D = Proposal, R = Vec<u8>, Node = ()
 );
 
-pub(crate) type Raft = openraft::Raft<Engine, ReplicatedState>;
+pub(crate) type Raft = openraft::Raft<Engine, Machine>;
 pub(crate) type Entry = alias::EntryOf<Engine>;
 pub(crate) type LogId = alias::LogIdOf<Engine>;
 pub(crate) type Vote = alias::VoteOf<Engine>;
@@ -56,28 +60,25 @@ fn millis(duration: Duration) -> u64 {
 }
 
 /// The engine's settings for a group.
-pub(crate) fn config(
-    heartbeat: Duration,
-    election: &Range<Duration>,
-) -> Result<Config, ConfigError> {
+pub(crate) fn config(options: Options) -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "caxton".to_owned(),
-        heartbeat_interval: millis(heartbeat),
-        election_timeout_min: millis(election.start),
-        election_timeout_max: millis(election.end),
+        heartbeat_interval: millis(TICK),
+        election_timeout_min: millis(LEASE),
+        election_timeout_max: millis(ELECTION_TIMEOUT),
         install_snapshot_timeout: millis(SNAPSHOT_TIMEOUT),
-        // By size (`ReplicatedState`): a number of entries says nothing about the time that a snapshot takes.
+        // Only the state knows what it has saved, so its owner decides (`Replica::purge`).
         snapshot_policy: SnapshotPolicy::Never,
-        // Each entry can keep a file of 64 MiB in the node's log. A member that was away meanwhile gets the snapshot.
-        max_in_snapshot_log_to_keep: 0,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        // A member that returns is tried again soon, because the group may have no majority without it.
+        backoff: Some("100ms".to_owned()),
         // A member that returns from a network split would otherwise depose a working leader.
         enable_pre_vote: Some(true),
         // A restarted leader would ask for an election at once, before the lease that it has granted is over.
         enable_leader_restore: Some(false),
-        // A follower whose log became shorter has lost its disk. Accepting it under its old id loses entries. `Instance` has an exception.
-        allow_log_reversion: Some(false),
-        // `Group` turns both timers on when a second member comes: a group of one costs nothing while idle. A `Replica`
-        // never does, because the node's clock decides about its heartbeats and elections.
+        // A follower whose log became shorter has lost its disk. Accepting it under its old id can lose entries.
+        allow_log_reversion: Some(options.resends_lost_entries),
+        // `Replica::tick` decides about heartbeats and elections.
         enable_tick: false,
         enable_elect: false,
         ..Config::default()
@@ -91,8 +92,13 @@ mod tests {
 
     #[test]
     fn engine_settings_that_lose_entries_are_off() {
-        let election = Duration::from_millis(750)..Duration::from_millis(1_250);
-        let config = config(Duration::from_millis(250), &election).unwrap();
+        let options = Options {
+            request_bytes_max: 0,
+            notice_delay: Duration::ZERO,
+            resends_lost_entries: false,
+            floor: None,
+        };
+        let config = config(options).unwrap();
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.allow_log_reversion, Some(false));
         assert_eq!(config.enable_pre_vote, Some(true));
@@ -105,11 +111,5 @@ mod tests {
     fn entry_contents_are_not_printed() {
         let entry = Proposal(b"secret".as_slice().into());
         assert_eq!(format!("{entry:?} {entry}"), "Proposal(6 bytes) 6 bytes");
-    }
-
-    #[test]
-    fn election_shorter_than_heartbeat_is_refused() {
-        let election = Duration::from_millis(100)..Duration::from_millis(200);
-        assert!(config(Duration::from_millis(250), &election).is_err());
     }
 }

@@ -341,7 +341,7 @@ impl RaftLogStorage<Engine> for Entries {
         self.writer.commit(vec![record]).await
     }
 
-    /// Called for entries that a snapshot on the disk covers: `ReplicatedState` writes it before it returns it to the engine.
+    /// Called only for entries that the state has saved.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         {
             let mut memory = self.memory();

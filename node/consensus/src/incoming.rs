@@ -1,106 +1,110 @@
-//! Answering the requests of other members.
-//!
-//! A removed member is refused: it does not know that it was removed, and would ask for elections forever. A member that
-//! this one does not know is answered: it may have been added, and elected, while this one was away.
+//! Answers the requests of other members.
 
-use openraft::type_config::alias::SnapshotOf;
+use std::sync::{Arc, atomic::Ordering};
+
+use openraft::{
+    async_runtime::WatchReceiver as _,
+    raft::{AppendEntriesRequest, AppendError, AppendResult},
+};
+use tokio::time::Instant;
 
 use crate::{
     engine::Engine,
-    instance::Instance,
-    ports::VoterId,
-    snapshot::SNAPSHOT_BYTES_MAX,
-    state::Contents,
-    wire::{Answer, PART_BYTES_MAX, Refusal, Request, SnapshotPart},
+    fork::contradicts,
+    replica::Replica,
+    wire::{self, Answer, Refusal, Request},
 };
 
-/// The parts of a snapshot that have arrived. Only one snapshot is received at a time, which bounds the memory.
-#[derive(Debug)]
-pub(crate) struct Incoming {
-    from: VoterId,
-    bytes: Vec<u8>,
-}
+impl Replica {
+    /// Answers a request that the transport of another member sent. The caller has checked that it is one.
+    /// Without `has_room`, entries and snapshots are refused.
+    pub async fn receive(&self, request: &[u8], has_room: bool) -> Vec<u8> {
+        let admit = |request: &Request| match request {
+            Request::Append(append) if !has_room && !append.entries.is_empty() => {
+                Err(Refusal::Stopped)
+            }
+            Request::Snapshot(_) if !has_room => Err(Refusal::Stopped),
+            _ => Ok(()),
+        };
+        self.receive_if(request, admit).await
+    }
 
-impl Instance {
-    /// Answers a request of the member `from`.
-    pub(crate) async fn answer(
+    /// Answers a request, unless `admit` refuses it.
+    pub(crate) async fn receive_if(
         &self,
-        from: VoterId,
-        request: Request,
-        incoming: &tokio::sync::Mutex<Option<Incoming>>,
-    ) -> Result<Answer, Refusal> {
-        // A leader that removed itself still hands over; the engine compares its vote.
-        let hands_over = matches!(request, Request::HandOver(_));
-        if self.state.is_removed(from) && !hands_over {
-            return Err(Refusal::Removed);
+        request: &[u8],
+        admit: impl FnOnce(&Request) -> Result<(), Refusal>,
+    ) -> Vec<u8> {
+        self.traffic().clock().receive(Instant::now());
+        self.traffic().is_mute.store(false, Ordering::Release);
+        let request = wire::decode_within(request, self.0.peers.options.request_bytes_max);
+        let request = request.ok_or(Refusal::Malformed);
+        match request.and_then(|request| admit(&request).map(|()| request)) {
+            Ok(request) => wire::encode_answer(self.answer(request).await),
+            Err(refusal) => wire::encode_answer(Err(refusal)),
         }
-        let stopped = |_ended| Refusal::Stopped;
+    }
+
+    async fn answer(&self, request: Request) -> Result<Answer, Refusal> {
+        let (raft, stopped) = (&self.0.raft, |_ended| Refusal::Stopped);
         Ok(match request {
             Request::Append(request) => {
-                let answer = self.raft.append_entries(request).await.map_err(stopped)?;
-                Answer::Append(answer.map_err(Into::into))
+                Answer::Append(self.append(request).await?.map_err(Into::into))
             }
-            // SECURITY: a member without entries is new, or has lost its disk. With its vote, a member that lacks
-            // acknowledged entries could lead.
-            Request::Vote(_) | Request::PreVote(_) if self.is_blank() => {
-                return Err(Refusal::Blank);
+            Request::Vote(_) | Request::PreVote(_) if Instant::now() < self.0.votes_from => {
+                return Err(Refusal::Stopped);
             }
-            Request::Vote(request) => Answer::Vote(self.raft.vote(request).await.map_err(stopped)?),
+            Request::Vote(request) => {
+                let answer = raft.vote(request).await.map_err(stopped)?;
+                if answer.vote_granted {
+                    self.traffic().clock().vote(Instant::now());
+                }
+                Answer::Vote(answer)
+            }
             Request::PreVote(request) => {
-                Answer::Vote(self.raft.pre_vote(request).await.map_err(stopped)?)
+                Answer::Vote(raft.pre_vote(request).await.map_err(stopped)?)
             }
             Request::HandOver(request) => {
-                let answer = self.raft.handle_transfer_leader(request).await;
+                let answer = raft.handle_transfer_leader(request).await;
                 Answer::HandOver(answer.map_err(|_ended| Refusal::Stopped)?)
             }
             Request::Snapshot(part) => {
-                let mut incoming = incoming.lock().await;
-                self.receive_part(from, *part, &mut incoming).await?
+                let (replica, arriving) = (self.clone(), Arc::clone(&self.0.arriving));
+                let mut arriving = arriving.lock_owned().await;
+                // In a task, because a write of the installation must not outlive the lock.
+                let received = async move { replica.receive_part(*part, &mut arriving).await };
+                let received = self.0.tasks.spawn(received).await;
+                received.map_err(|_stopping| Refusal::Stopped)??
             }
-            Request::Applied => Answer::Applied(self.state.applied()),
-            Request::Rows(_) => return Err(Refusal::Malformed),
+            Request::Applied => {
+                let applied = self.0.state.position().last_log_id;
+                Answer::Applied(applied.map_or(0, |id| id.index()))
+            }
         })
     }
 
-    async fn receive_part(
+    async fn append(
         &self,
-        from: VoterId,
-        part: SnapshotPart,
-        incoming: &mut Option<Incoming>,
-    ) -> Result<Answer, Refusal> {
-        let (Ok(offset), Ok(total)) = (usize::try_from(part.offset), usize::try_from(part.total))
-        else {
-            return Err(Refusal::Malformed);
+        request: AppendEntriesRequest<Engine>,
+    ) -> Result<AppendResult<Engine>, Refusal> {
+        let (vote, applied) = {
+            let metrics = self.0.metrics.borrow_watched();
+            (metrics.vote, metrics.last_applied)
         };
-        if total > SNAPSHOT_BYTES_MAX || part.bytes.len() > PART_BYTES_MAX {
-            return Err(Refusal::Malformed);
+        // Before the answer, which can wait for the disk.
+        if request.vote >= vote {
+            self.traffic().clock().hear_leader(Instant::now());
         }
-        if offset == 0 {
-            let bytes = Vec::new();
-            *incoming = Some(Incoming { from, bytes });
+        let entries = request.entries.iter().map(|entry| &entry.log_id);
+        let mut ids = entries.chain(&request.prev_log_id);
+        let is_other = applied.is_some_and(|applied| ids.any(|id| contradicts(id, &applied)));
+        let answer = self.0.raft.append_entries(request).await;
+        // A former leader may lack committed entries.
+        if is_other && !matches!(answer, Ok(Err(AppendError::HigherVote(_)))) {
+            self.0.has_forked.store(true, Ordering::Release);
+            let _ended = self.0.raft.shutdown().await;
+            return Err(Refusal::Stopped);
         }
-        let received = incoming
-            .as_mut()
-            .filter(|received| received.from == from && received.bytes.len() == offset);
-        let received = received.ok_or(Refusal::PartMissing)?;
-        received.bytes.extend_from_slice(&part.bytes);
-        if received.bytes.len() < total {
-            return Ok(Answer::Continue);
-        }
-        let bytes = incoming
-            .take()
-            .map(|received| received.bytes)
-            .unwrap_or_default();
-        if bytes.len() > total {
-            return Err(Refusal::Malformed);
-        }
-        let snapshot = SnapshotOf::<Engine, Contents> {
-            meta: part.meta,
-            snapshot: Contents::new(bytes),
-        };
-        let installed = self.raft.install_full_snapshot(part.vote, snapshot).await;
-        Ok(Answer::Installed(
-            installed.map_err(|_ended| Refusal::Stopped)?.vote,
-        ))
+        answer.map_err(|_ended| Refusal::Stopped)
     }
 }

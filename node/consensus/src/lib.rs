@@ -1,57 +1,56 @@
-//! A replicated state on several nodes: one state machine, the same entries in the same order on each member.
+//! Consensus groups: the same entries in the same order on each member.
 //!
 //! This crate is the only one that knows the consensus engine (openraft). Nothing of the engine's is public, so that
-//! it can be replaced. The state of a [`Group`] lives in memory; its entries are in the node's log, and a snapshot is one file.
+//! it can be replaced. There is one kind of member, the [`Replica`]. The control group and the partitions differ in the state
+//! to which it applies entries.
 //!
 //! | module | responsibility |
 //! |---|---|
-//! | `ports` | what the owner of a group provides: a state machine and a transport |
-//! | `group` | the handle of a group: found, propose, confirm, receive, stop |
-//! | `membership` | adding and removing members, handing over leadership |
-//! | `disk` | what a member has on its disk, and erasing it |
-//! | `floor` | the oldest log that a member may vote for |
-//! | `status` | what a member publishes about its group |
-//! | `instance` | one run of the engine, and starting it again after a failed write |
-//! | [`replica`] | a member of a partition's group, whose state is in the store and whose clock is the node's |
+//! | `replica` | the handle of a member: found, tick, propose, confirm, purge, stop |
+//! | `membership` | adding and removing members |
+//! | `status` | the group as a member sees it |
+//! | `clock` | when heartbeats and elections are due |
+//! | `machine` | what a member needs of its state |
+//! | [`control`] | the control group: its state is in memory, and its snapshot is one file |
+//! | [`partition`] | a partition: its state is rows in the store, and its snapshot is a view of them |
+//! | `ports` | what the owner of a group provides: a transport and a log |
 //! | `engine` | the engine's types and settings |
-//! | `entries` | the engine's log in the node's log |
-//! | `writer` | the order in which changes of the log reach the disk |
-//! | `state` | applying entries, taking and installing snapshots |
-//! | `snapshot` | the file with the last snapshot |
+//! | `entries`, `writer` | the engine's log in the node's log |
 //! | `wire` | requests and answers between members |
-//! | `peer` | sending requests to another member |
-//! | `incoming` | answering the requests of other members |
+//! | `peer`, `incoming`, `transfer` | sending requests, answering them, and snapshots in parts |
+//! | `notices`, `probes` | requests and entries that need not be sent |
+//! | `floor`, `fork` | guards against disks that were restored from a backup |
 #![forbid(unsafe_code)]
 
-mod disk;
+mod clock;
+pub mod control;
 mod engine;
 mod entries;
 mod floor;
+mod fork;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
-mod group;
 mod incoming;
-mod instance;
+mod machine;
 mod membership;
+mod notices;
+pub mod partition;
 mod peer;
 mod ports;
-pub mod replica;
-mod snapshot;
-mod state;
+mod probes;
+mod replica;
 mod status;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod wire;
 mod writer;
 
-pub use disk::{EraseError, erase, is_only_voter, last_entry};
+pub use clock::{LEASE, TICK};
 pub use entries::OpenEntriesError;
 pub use floor::Floor;
-pub use group::{
-    ENTRY_BYTES_MAX, FoundError, Group, OpenGroupError, ProposeError, Proposed, Settings,
-};
 pub use membership::MembershipError;
-pub use ports::{Journal, StateMachine, Transport, VoterId};
-pub use snapshot::{SnapshotError, verify_snapshot};
-pub use status::Status;
+pub use ports::{Journal, Transport, VoterId};
+pub use replica::{FoundError, ProposeError, Proposed, Replica};
+pub use status::{Follower, Status};

@@ -1,45 +1,115 @@
-//! Sending the engine's requests to another member.
+//! Sends the engine's requests to another member.
 //!
-//! One request at a time is under way to each follower (`stream_append` is the engine's own): `Transport::call` does not
-//! keep the order of calls, and a group with few writes gains nothing from more.
+//! One request with entries at a time is under way to each follower, because `Transport::call` does not keep the order of calls.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
-use futures_util::future::BoxFuture;
+use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
+    network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
-    type_config::alias::SnapshotOf,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
-    engine::{Engine, SNAPSHOT_TIMEOUT, Vote},
-    floor::Floor,
+    clock::Clock,
+    engine::{Engine, Vote},
+    machine::{Contents, Snapshot},
+    notices::without_replaced,
     ports::{Transport, VoterId},
-    state::Contents,
-    wire::{self, Answer, PART_BYTES_MAX, Request, SnapshotPart},
+    probes::without_inherited,
+    replica::Options,
+    transfer::send_snapshot,
+    wire::{self, Answer, Request},
 };
 
 pub(crate) type Failure = RPCError<Engine>;
 
+/// The time after which a small request to another member is given up.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A large request has as much more time as it needs at this rate.
 const BYTES_PER_S_MIN: usize = 1 << 20;
 
-/// Makes a [`Peer`] for each member.
+pub(crate) fn failure(reason: impl ToString) -> Failure {
+    RPCError::Unreachable(Unreachable::from_string(reason))
+}
+
+/// What a member shares with its requests.
+#[derive(Debug)]
+pub(crate) struct Traffic {
+    clock: Mutex<Clock>,
+    /// Whether requests with entries or heartbeats are dropped.
+    pub(crate) is_mute: AtomicBool,
+    /// Members that lack entries which they have acknowledged: their disks were restored from a backup.
+    lost: Mutex<BTreeSet<VoterId>>,
+    /// Snapshots that are being sent.
+    sending: AtomicUsize,
+    next_transfer: AtomicU64,
+}
+
+impl Traffic {
+    pub(crate) fn new() -> Self {
+        Self {
+            clock: Mutex::new(Clock::new(Instant::now())),
+            is_mute: AtomicBool::new(false),
+            lost: Mutex::default(),
+            sending: AtomicUsize::new(0),
+            next_transfer: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn clock(&self) -> MutexGuard<'_, Clock> {
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn lost(&self) -> MutexGuard<'_, BTreeSet<VoterId>> {
+        self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn begin_sending(&self) -> Sending<'_> {
+        self.sending.fetch_add(1, Ordering::AcqRel);
+        Sending {
+            traffic: self,
+            number: self.next_transfer.fetch_add(1, Ordering::Relaxed),
+        }
+    }
+
+    pub(crate) fn is_sending_snapshot(&self) -> bool {
+        self.sending.load(Ordering::Acquire) > 0
+    }
+}
+
+/// Counts a snapshot while it is sent.
+pub(crate) struct Sending<'a> {
+    traffic: &'a Traffic,
+    pub(crate) number: u64,
+}
+
+impl Drop for Sending<'_> {
+    fn drop(&mut self) {
+        self.traffic.sending.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+/// Makes a [`Peer`] for each other member.
 #[derive(Clone)]
 pub(crate) struct Peers {
     pub(crate) transport: Arc<dyn Transport>,
-    /// The time after which a request is given up.
-    pub(crate) timeout: Duration,
-    pub(crate) floor: Option<Floor>,
-    /// The largest request.
-    pub(crate) bytes_max: usize,
+    pub(crate) options: Options,
+    pub(crate) traffic: Arc<Traffic>,
 }
 
 impl RaftNetworkFactory<Engine> for Peers {
@@ -49,18 +119,10 @@ impl RaftNetworkFactory<Engine> for Peers {
         Peer {
             id: VoterId(target),
             peers: self.clone(),
+            acknowledged: None,
+            lacks_inherited: false,
         }
     }
-}
-
-/// Another member.
-pub(crate) struct Peer {
-    id: VoterId,
-    peers: Peers,
-}
-
-pub(crate) fn failure(reason: impl ToString) -> Failure {
-    RPCError::Unreachable(Unreachable::from_string(reason))
 }
 
 impl Peers {
@@ -72,10 +134,11 @@ impl Peers {
         bound: Duration,
     ) -> Result<Answer, String> {
         // SECURITY: a candidate votes for itself.
-        if request.is_below(self.floor) {
+        if request.is_below(self.options.floor) {
             return Err("this member stands for election only after it has caught up".to_owned());
         }
-        let request = wire::encode_within(request, self.bytes_max).ok_or("request is too large")?;
+        let request = wire::encode_within(request, self.options.request_bytes_max);
+        let request = request.ok_or("request is too large")?;
         let bound = bound + Duration::from_secs((request.len() / BYTES_PER_S_MIN) as u64);
         let call: BoxFuture<'static, _> = self.transport.call(to, request);
         // Without this bound, one lost answer stops replication to the member forever.
@@ -90,9 +153,19 @@ impl Peers {
     }
 }
 
+/// Another member, during one leadership or election.
+pub(crate) struct Peer {
+    id: VoterId,
+    peers: Peers,
+    /// The last entry that it has confirmed to have.
+    acknowledged: Option<u64>,
+    /// Whether it has lacked an entry of an earlier leader.
+    lacks_inherited: bool,
+}
+
 impl Peer {
     async fn ask(&self, request: &Request) -> Result<Answer, Failure> {
-        let answer = self.peers.ask(self.id, request, self.peers.timeout).await;
+        let answer = self.peers.ask(self.id, request, REQUEST_TIMEOUT).await;
         answer.map_err(failure)
     }
 
@@ -100,41 +173,36 @@ impl Peer {
         failure(format!("member {} answered another request", self.id))
     }
 
-    async fn send_snapshot(
+    async fn ask_append(
         &self,
-        vote: Vote,
-        snapshot: SnapshotOf<Engine, Contents>,
-    ) -> Result<SnapshotResponse<Engine>, Failure> {
-        let contents = snapshot.snapshot;
-        let length = |bytes: usize| u64::try_from(bytes).unwrap_or(u64::MAX);
-        let (mut offset, total) = (0, contents.len());
-        loop {
-            let end = total.min(offset + PART_BYTES_MAX);
-            let part = SnapshotPart {
-                vote,
-                meta: snapshot.meta.clone(),
-                offset: length(offset),
-                total: length(total),
-                bytes: contents.get(offset..end).unwrap_or_default().to_vec(),
-            };
-            // The member installs the snapshot before it answers the last part.
-            let bound = if end == total {
-                SNAPSHOT_TIMEOUT
-            } else {
-                self.peers.timeout
-            };
-            let request = Request::Snapshot(Box::new(part));
-            match self
-                .peers
-                .ask(self.id, &request, bound)
-                .await
-                .map_err(failure)?
-            {
-                Answer::Installed(vote) => return Ok(SnapshotResponse::new(vote)),
-                Answer::Continue if end < total => offset = end,
-                _ => return Err(self.unexpected()),
+        request: AppendEntriesRequest<Engine>,
+    ) -> Result<AppendResult<Engine>, Failure> {
+        match self.ask(&Request::Append(request)).await? {
+            Answer::Append(appended) => Ok(appended.map_err(Into::into)),
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    async fn ask_vote(&self, request: &Request) -> Result<VoteResponse<Engine>, Failure> {
+        match self.ask(request).await? {
+            Answer::Vote(vote) => Ok(vote),
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    async fn append(
+        &mut self,
+        request: AppendEntriesRequest<Engine>,
+    ) -> Result<AppendResult<Engine>, Failure> {
+        if !self.lacks_inherited
+            && let Some(short) = without_inherited(&request)
+        {
+            match self.ask_append(short).await? {
+                Err(AppendError::Conflict { .. }) => self.lacks_inherited = true,
+                answer => return Ok(answer),
             }
         }
+        self.ask_append(request).await
     }
 }
 
@@ -146,10 +214,37 @@ impl RaftNetworkV2<Engine> for Peer {
         request: AppendEntriesRequest<Engine>,
         _option: RPCOption,
     ) -> Result<AppendResult<Engine>, Failure> {
-        match self.ask(&Request::Append(request)).await? {
-            Answer::Append(appended) => Ok(appended.map_err(Into::into)),
-            _ => Err(self.unexpected()),
+        if self.peers.traffic.is_mute.load(Ordering::Acquire) {
+            return Err(failure("this leader receives no answers"));
         }
+        let before = request.prev_log_id.map(|id| id.index());
+        let answer = self.append(request).await?;
+        self.peers.traffic.clock().receive(Instant::now());
+        let has_acknowledged = before.is_some() && before <= self.acknowledged;
+        match &answer {
+            Ok(last) => self.acknowledged = self.acknowledged.max(last.map(|id| id.index())),
+            Err(AppendError::Conflict { .. })
+                if has_acknowledged && !self.peers.options.resends_lost_entries =>
+            {
+                self.peers.traffic.lost().insert(self.id);
+                return Err(failure("the member has lost entries"));
+            }
+            _ => {}
+        }
+        Ok(answer)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Engine>, Failure>>, Failure>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Engine>> + OptionalSend + Unpin + 'static,
+    {
+        let delay = self.peers.options.notice_delay;
+        let requests = without_replaced(input, delay, |request| request.entries.is_empty());
+        stream_append_sequential(self, Box::pin(requests), option)
     }
 
     async fn vote(
@@ -157,10 +252,9 @@ impl RaftNetworkV2<Engine> for Peer {
         request: VoteRequest<Engine>,
         _option: RPCOption,
     ) -> Result<VoteResponse<Engine>, Failure> {
-        match self.ask(&Request::Vote(request)).await? {
-            Answer::Vote(vote) => Ok(vote),
-            _ => Err(self.unexpected()),
-        }
+        let answer = self.ask_vote(&Request::Vote(request)).await?;
+        self.peers.traffic.clock().receive(Instant::now());
+        Ok(answer)
     }
 
     /// The engine's default grants it without asking.
@@ -169,22 +263,20 @@ impl RaftNetworkV2<Engine> for Peer {
         request: VoteRequest<Engine>,
         _option: RPCOption,
     ) -> Result<VoteResponse<Engine>, Failure> {
-        match self.ask(&Request::PreVote(request)).await? {
-            Answer::Vote(vote) => Ok(vote),
-            _ => Err(self.unexpected()),
-        }
+        self.ask_vote(&Request::PreVote(request)).await
     }
 
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: SnapshotOf<Engine, Contents>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Engine>, StreamingError<Engine>> {
+        let sent = send_snapshot(self.peers.clone(), self.id, vote, snapshot);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.send_snapshot(vote, snapshot) => sent.map_err(StreamingError::from),
+            sent = sent => sent.map_err(StreamingError::from),
         }
     }
 

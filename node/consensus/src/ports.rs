@@ -1,4 +1,4 @@
-//! What the owner of a group provides: the state that is replicated, and a way to reach the other members.
+//! What the owner of a group provides: a way to reach the other members, and a log.
 
 use std::fmt;
 
@@ -17,24 +17,9 @@ impl fmt::Display for VoterId {
     }
 }
 
-/// The replicated state. The same entries in the same order MUST give the same state and results on every node: the
-/// proposer decides times, limits and random numbers, and writes them into the entry.
-pub trait StateMachine: Send + Sync + 'static {
-    /// Applies a committed entry and returns its result. After a restart, entries since the last snapshot are applied
-    /// again to the state of that snapshot.
-    fn apply(&self, index: u64, entry: &[u8]) -> Vec<u8>;
-    /// The encoded state after the last applied entry.
-    fn snapshot(&self) -> Vec<u8>;
-    /// Replaces the state.
-    ///
-    /// # Errors
-    /// The snapshot is invalid. The state MUST be unchanged.
-    fn restore(&self, snapshot: &[u8]) -> Result<(), String>;
-}
-
 /// Sends a request to another member and returns its answer. The group bounds each by a timeout.
 pub trait Transport: Send + Sync + 'static {
-    /// Delivers `request` to [`Group::receive`](crate::Group::receive) of the member `to`, authenticated as this one.
+    /// Delivers `request` to [`Replica::receive`](crate::Replica::receive) of the member `to`, authenticated as this one.
     fn call(&self, to: VoterId, request: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>>;
 }
 

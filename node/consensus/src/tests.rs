@@ -2,6 +2,7 @@
 
 mod floor;
 mod membership;
+mod storage;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -15,22 +16,14 @@ use std::{
 
 use caxton_store::log::{GroupId, Log, Record};
 use futures_util::future::BoxFuture;
-use openraft::{
-    EntryPayload, RaftSnapshotBuilder as _, StorageError,
-    storage::RaftStateMachine as _,
-    testing::log::{StoreBuilder, Suite},
-};
+use openraft::EntryPayload;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    Group, OpenGroupError, ProposeError, Settings, StateMachine, Transport, VoterId,
-    engine::{Engine, Entry, SnapshotMeta},
-    entries::{Entries, FoundLog},
-    snapshot::Saved,
-    state::{ReplicatedState, join},
-    writer::Writer,
+    ProposeError, Transport, VoterId,
+    control::{Group, OpenGroupError, Settings, StateMachine},
+    engine::Entry,
 };
 
 /// Counts how often each entry was applied, by the number with which it starts.
@@ -145,7 +138,11 @@ async fn open(
         network: Arc::clone(network),
         from: id,
     };
-    let settings = Settings::new(folder.join("group"), id);
+    let settings = Settings {
+        folder: folder.join("group"),
+        id,
+        floor: None,
+    };
     let machine: Arc<dyn StateMachine> = Arc::<Counter>::clone(&counter);
     let group = Group::open(log, settings, machine, Arc::new(link)).await?;
     Ok((group, counter))
@@ -234,38 +231,6 @@ impl Cluster {
             member.group.stop().await;
         }
     }
-}
-
-/// Builds the engine's log and state machine for its own tests.
-struct Builder;
-
-impl StoreBuilder<Engine, Entries, ReplicatedState, (TempDir, TaskTracker)> for Builder {
-    async fn build(
-        &self,
-    ) -> Result<((TempDir, TaskTracker), Entries, ReplicatedState), StorageError<Engine>> {
-        let (folder, tasks, voter) = (tempfile::tempdir().unwrap(), TaskTracker::new(), VoterId(1));
-        let log = Log::open(&folder.path().join("log")).unwrap();
-        let found = FoundLog::read(&log).unwrap();
-        let entries = Entries::new(
-            GroupId::CONTROL,
-            voter,
-            found,
-            Writer::start(log, Arc::default(), &tasks, CancellationToken::new()),
-        );
-        let machine = Arc::new(Counter::default());
-        let saved = Saved {
-            voter,
-            meta: SnapshotMeta::default(),
-            contents: join(&BTreeSet::new(), &machine.snapshot()).unwrap(),
-        };
-        let state = ReplicatedState::restore(folder.path().join("group"), machine, &saved).unwrap();
-        Ok(((folder, tasks), entries, state))
-    }
-}
-
-#[tokio::test]
-async fn log_and_state_pass_the_storage_tests_of_the_engine() {
-    Suite::test_all(Builder).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -371,15 +336,6 @@ async fn isolated_leader_is_replaced_and_acknowledges_nothing() {
         cluster.check().await;
     }
     cluster.stop().await;
-}
-
-#[tokio::test]
-async fn ended_instance_saves_no_snapshot() {
-    let (_files, _entries, mut state) = Builder.build().await.unwrap();
-    let mut taker = state.get_snapshot_builder().await;
-    state.close();
-    // The engine would purge entries that no snapshot contains.
-    assert!(taker.build_snapshot().await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

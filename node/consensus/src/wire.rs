@@ -11,11 +11,8 @@ use crate::engine::{Engine, Proposal, SnapshotMeta, Vote};
 /// The first byte. A change of these types, the engine's included, needs a new version of the cluster.
 const VERSION: u8 = 1;
 
-/// An entry is at most 4 MiB, and a request has one entry or 1 MiB of them.
+/// The largest answer, and the largest request of the control group: one entry, or 1 MiB of them.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 8 << 20;
-
-/// A snapshot travels in parts of this size, so that it delays other requests by milliseconds only.
-pub(crate) const PART_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -26,31 +23,18 @@ pub(crate) enum Request {
     Snapshot(Box<SnapshotPart>),
     /// Asks for the last entry that the member has applied.
     Applied,
-    /// A part of the rows of a partition.
-    Rows(Box<RowsPart>),
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct RowsPart {
-    pub(crate) vote: Vote,
-    pub(crate) meta: SnapshotMeta,
-    /// The same for all parts of one view.
-    pub(crate) view: u64,
-    /// From 0, which starts again.
-    pub(crate) number: u64,
-    /// Empty in the first and in the last part.
-    pub(crate) rows: Proposal,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SnapshotPart {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
-    /// Where this part begins. 0 starts again.
-    pub(crate) offset: u64,
-    /// The length of the whole snapshot.
-    pub(crate) total: u64,
-    pub(crate) bytes: Vec<u8>,
+    /// The same for all parts of one snapshot.
+    pub(crate) transfer: u64,
+    /// From 0, which starts again.
+    pub(crate) number: u64,
+    /// Empty in the first and in the last part.
+    pub(crate) bytes: Proposal,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -84,6 +68,11 @@ pub(crate) enum Refusal {
 /// Encodes a request or an answer. `None` if it is too large.
 pub(crate) fn encode(message: &impl Serialize) -> Option<Vec<u8>> {
     encode_within(message, MESSAGE_BYTES_MAX)
+}
+
+/// Encodes the answer to a request.
+pub(crate) fn encode_answer(answer: Result<Answer, Refusal>) -> Vec<u8> {
+    encode(&answer.unwrap_or_else(Answer::Refused)).unwrap_or_default()
 }
 
 /// [`encode`] with another limit.

@@ -8,7 +8,7 @@ use caxton_actors::{
     registry::RegistryError,
 };
 use caxton_capabilities::{Address, Name};
-use caxton_consensus::replica::REQUEST_BYTES_MAX;
+use caxton_consensus::partition::REQUEST_BYTES_MAX;
 use caxton_mesh::{
     CallHandler, Caller, NOT_SERVED,
     call::{Call, CallKind, Raw},

@@ -7,7 +7,8 @@ use openraft::{impls::leader_id_adv::LeaderId, raft::VoteRequest};
 
 use super::{Counter, Link};
 use crate::{
-    Floor, Group, Settings, VoterId,
+    Floor, TICK, VoterId,
+    control::{Group, Settings},
     engine::{LogId, Vote},
     wire::{Answer, Request, decode, encode},
 };
@@ -22,17 +23,18 @@ async fn member_votes_for_no_log_below_its_floor_and_does_not_stand_with_one() {
             leader: VoterId(3),
             index: 10,
         }),
-        ..Settings::new(folder.path().join("group"), own)
+        folder: folder.path().join("group"),
+        id: own,
     };
     let log = Log::open(&folder.path().join("log")).unwrap();
     let link = Arc::new(Link {
         network: Arc::default(),
         from: own,
     });
-    let timeout = settings.request_timeout;
     let group = Group::open(log, settings, Arc::new(Counter::default()), link);
     let group = group.await.unwrap();
     group.found().await.unwrap();
+    let replica = group.leading_replica().unwrap();
     // All of these logs are more recent than the member's own.
     for (term, node_id, index, is_enough) in [
         (4, 3, 99, false),
@@ -47,7 +49,7 @@ async fn member_votes_for_no_log_below_its_floor_and_does_not_stand_with_one() {
             let answer = group.receive(other, encode(&request).unwrap()).await;
             let is_considered = matches!(decode(&answer), Some(Answer::Vote(_)));
             assert_eq!(is_considered, is_enough, "{last}");
-            let sent = group.0.parts.peers().ask(other, &request, timeout).await;
+            let sent = replica.0.peers.ask(other, &request, TICK).await;
             let is_sent = sent.err().as_deref() == Some("member is down");
             assert_eq!(is_sent, is_enough, "{last}");
         }

@@ -51,7 +51,7 @@ impl From<ProposeError> for ProposalError {
             // The group of this node can end while another node leads.
             ProposeError::NotLeader { .. } | ProposeError::Stopped => Self::NotLeader,
             ProposeError::Unavailable => Self::Failed(CommitError::Unknown),
-            ProposeError::TooLarge => Self::Failed(CommitError::TooLarge),
+            ProposeError::TooLarge(_) => Self::Failed(CommitError::TooLarge),
         }
     }
 }

@@ -11,7 +11,10 @@ use std::{
     time::Duration,
 };
 
-use caxton_consensus::{EraseError, FoundError, Group, OpenGroupError, VoterId};
+use caxton_consensus::{
+    FoundError, VoterId,
+    control::{EraseError, Group, OpenGroupError},
+};
 use caxton_files::{FileError, durable};
 use caxton_mesh::{Mesh, PeerName};
 use caxton_store::log::Log;
@@ -293,7 +296,7 @@ impl ControlState {
         let others = status.voters.iter().filter(|id| **id != part.id);
         let next = others.max_by_key(|id| {
             let can_sign = rows.get(*id).is_some_and(|row| row.can_sign);
-            (can_sign, status.positions.get(*id))
+            (can_sign, status.followers.get(*id).map(|one| one.position))
         });
         let Some(next) = next else { return };
         let handed_over = timeout(HAND_OVER_TIMEOUT, part.group.hand_over(*next)).await;

@@ -328,7 +328,7 @@ impl ControlState {
     ) -> Result<(), StepError> {
         self.note_others(status.voters.len() > 1)?;
         for one in candidates {
-            let id = one.id.filter(|id| !is_former(status, *id));
+            let id = one.id.filter(|id| status.has_member(*id));
             // A node can get the CA's passphrase, or lose it, with each restart.
             if let Some(id) = id.filter(|_| one.contact == Contact::Reachable) {
                 let row = VoterRow {
@@ -338,7 +338,9 @@ impl ControlState {
                 self.write_voter(part, id, &row).await?;
             }
         }
-        Ok(self.delete_voters(part, |id| is_former(status, id)).await?)
+        Ok(self
+            .delete_voters(part, |id| !status.has_member(id))
+            .await?)
     }
 
     /// Deletes the rows of the voters that `is_deleted` selects.
@@ -358,11 +360,6 @@ impl ControlState {
         }
         Ok(())
     }
-}
-
-/// Whether this id no longer belongs to the group.
-fn is_former(status: &Status, id: VoterId) -> bool {
-    !status.voters.contains(&id) && !status.learners.contains(&id)
 }
 
 async fn invite(

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-use caxton_consensus::StateMachine;
+use caxton_consensus::control::StateMachine;
 use tokio::sync::watch;
 
 use super::{

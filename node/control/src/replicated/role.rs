@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_consensus::Status;
+use caxton_consensus::{LEASE, Status};
 use caxton_mesh::PeerName;
 use tokio::{
     sync::watch,
@@ -17,8 +17,6 @@ use super::{
     messages::LeaderRank,
 };
 
-/// How long a leader may act after a majority confirmed it: the shortest election timeout of the group.
-const LEASE: Duration = Duration::from_millis(750);
 /// A member that received nothing from its leader for this long follows others: longer than an election takes.
 const IN_TOUCH: Duration = Duration::from_secs(3);
 
@@ -93,7 +91,7 @@ impl ControlState {
 
     /// The role of a member that knows the leader of its group.
     fn role_in_group(&self, part: &Part, status: &Status) -> Option<Role> {
-        if status.may_act(Instant::now(), LEASE) {
+        if status.may_act(Instant::now()) {
             return Some(Role::Leader { term: status.term });
         }
         // The engine names a leader until it knows another one.
@@ -172,7 +170,7 @@ impl ControlState {
     pub(super) fn leadership(&self) -> Option<Leading> {
         let part = self.part.borrow().clone()?;
         let status = part.group.status().borrow().clone();
-        let may_act = status.may_act(Instant::now(), LEASE);
+        let may_act = status.may_act(Instant::now());
         may_act.then_some(Leading { part, status })
     }
 }

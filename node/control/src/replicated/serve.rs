@@ -112,17 +112,17 @@ impl ControlState {
     fn group_view(&self, voter: VoterId) -> GroupView {
         let leadership = self.leadership().map(|leading| {
             let status = &leading.status;
-            let is_member = status.voters.contains(&voter) || status.learners.contains(&voter);
+            let follower = status.followers.get(&voter);
             Leadership {
                 rank: leading.rank(),
-                voter: if is_member {
+                voter: if status.has_member(voter) {
                     Known::Member
                 } else if leading.part.group.has_removed(voter) {
                     Known::Removed
                 } else {
                     Known::Never
                 },
-                acknowledged: status.positions.get(&voter).copied().flatten().unwrap_or(0),
+                acknowledged: follower.and_then(|one| one.position).unwrap_or(0),
             }
         });
         GroupView {

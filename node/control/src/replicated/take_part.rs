@@ -14,7 +14,8 @@ use std::{
 };
 
 use caxton_consensus::{
-    Floor, FoundError, Group, OpenGroupError, Settings, VoterId, verify_snapshot,
+    Floor, FoundError, VoterId,
+    control::{self, Group, OpenGroupError, Settings, verify_snapshot},
 };
 use caxton_mesh::{Caller, PeerName};
 use tokio::{
@@ -145,7 +146,7 @@ impl ControlState {
             return Ok(false);
         }
         let (log, folder) = (self.parts.log.clone(), self.group_folder());
-        let found = spawn_blocking(move || caxton_consensus::is_only_voter(&log, &folder, file.id));
+        let found = spawn_blocking(move || control::is_only_voter(&log, &folder, file.id));
         let found = found
             .await
             .map_err(|error| OpenControlError::Start(error.to_string()))?;
@@ -164,8 +165,9 @@ impl ControlState {
             sender: self.sender.subscribe(),
         };
         let settings = Settings {
+            folder,
+            id: file.id,
             floor: file.floor,
-            ..Settings::new(folder, file.id)
         };
         let machine = Arc::clone(&self.rows);
         let group = Group::open(log, settings, machine, Arc::new(transport)).await?;
@@ -201,7 +203,7 @@ impl ControlState {
     /// Erases what an earlier member of the group left in log and folder, and the rows that only members have.
     async fn erase(&self, next: VoterId) -> Result<(), OpenControlError> {
         let (log, folder) = (self.parts.log.clone(), self.group_folder());
-        let erased = spawn_blocking(move || caxton_consensus::erase(&log, &folder, next));
+        let erased = spawn_blocking(move || control::erase(&log, &folder, next));
         let erased = erased
             .await
             .map_err(|error| OpenControlError::Start(error.to_string()))?;
@@ -238,7 +240,7 @@ impl ControlState {
             return;
         }
         let log = self.parts.log.clone();
-        let last = spawn_blocking(move || caxton_consensus::last_entry(&log)).await;
+        let last = spawn_blocking(move || control::last_entry(&log)).await;
         let last = match last {
             Ok(Ok(last)) => last,
             Ok(Err(error)) => {

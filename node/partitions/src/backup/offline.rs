@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, io::Write, path::Path, sync::Arc};
 
 use caxton_actors::ports::{Ledger as _, PartitionId, unix_ms};
-use caxton_consensus::replica::unapplied;
+use caxton_consensus::partition::unapplied;
 use caxton_control::{
     cluster::import::control_folder,
     environment::Environment,

@@ -60,7 +60,7 @@ impl CopyService {
         if fitness == Fitness::Fit && position == Some(0) && !lacks_secret {
             return None;
         }
-        let (view, reports) = (own.replica.view(), self.reports());
+        let (status, reports) = (own.replica.status(), self.reports());
         // Balance can wait for the end of a call that cannot be undone.
         let may_wait = fitness == Fitness::Fit
             && self
@@ -68,8 +68,8 @@ impl CopyService {
                 .host()
                 .is_some_and(|host| host.is_calling_out(own.partition));
         let candidates = row.copies.iter().enumerate().filter_map(|(rank, copy)| {
-            let is_current =
-                view.followers.get(&copy.voter)?.is_current && view.voters.contains(&copy.voter);
+            let is_current = status.followers.get(&copy.voter)?.is_current
+                && status.voters.contains(&copy.voter);
             let other = reports.0.get(&copy.node)?.fitness;
             let report = reports.of(own.partition, copy)?;
             let is_prepared = report.is_prepared || fitness == Fitness::Stopping;

@@ -9,9 +9,9 @@ use std::{
 };
 
 use caxton_actors::ports::{Carried, PartitionId};
-use caxton_consensus::{Transport, VoterId, replica::Replica};
+use caxton_consensus::{Replica, Transport, VoterId};
 use caxton_control::replicated::CopyRow;
-use caxton_store::StoredLedger;
+use caxton_store::{StoredLedger, copies::CopyRows};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
@@ -105,6 +105,7 @@ struct Programs {
 pub(super) struct LocalCopy {
     pub(super) partition: PartitionId,
     pub(super) replica: Replica,
+    pub(super) rows: Arc<CopyRows>,
     /// Notifies when the leader or the members have changed.
     pub(super) changed: watch::Sender<()>,
     pub(super) leading: Mutex<Leading>,
@@ -122,12 +123,13 @@ impl LocalCopy {
     pub(super) fn start(
         service: &Arc<CopyService>,
         host: &Arc<dyn Host>,
-        replica: Replica,
+        (replica, rows): (Replica, Arc<CopyRows>),
         ended: Arc<Notify>,
     ) -> Arc<Self> {
         let copy = Arc::new(Self {
-            partition: replica.rows().partition(),
+            partition: rows.partition(),
             replica,
+            rows,
             changed: watch::Sender::default(),
             leading: Mutex::default(),
             carried: Mutex::default(),
@@ -175,7 +177,7 @@ impl LocalCopy {
     pub(super) fn trouble(&self) -> Option<String> {
         let reason = || {
             self.replica
-                .view()
+                .status()
                 .trouble
                 .unwrap_or_else(|| "its engine has panicked".to_owned())
         };
@@ -196,7 +198,7 @@ impl LocalCopy {
     /// Whether this node has the programs of all its agents.
     pub(super) fn has_programs(&self) -> bool {
         let programs = locked(&self.programs);
-        programs.failures == 0 && programs.changes == Some(self.replica.rows().agent_changes())
+        programs.failures == 0 && programs.changes == Some(self.rows.agent_changes())
     }
 
     /// Whether it has them, or cannot get them.
@@ -226,10 +228,13 @@ impl LocalCopy {
 
     fn note_leader(&self, service: &CopyService) {
         self.changed.send_replace(());
-        let view = self.replica.view();
+        let status = self.replica.status();
         // Messages for this node wait until its agents are loaded.
-        if let Some(leader) = view.leader.filter(|leader| *leader != self.replica.id()) {
-            service.claim(self.partition, view.term, leader);
+        if let Some(leader) = status
+            .live_leader
+            .filter(|leader| *leader != self.replica.id())
+        {
+            service.claim(self.partition, status.term, leader);
         }
     }
 
@@ -242,7 +247,7 @@ impl LocalCopy {
         };
         let Some(row) = row
             .filter(is_founder)
-            .filter(|_| self.replica.view().voters.is_empty())
+            .filter(|_| self.replica.status().voters.is_empty())
         else {
             return;
         };
@@ -263,16 +268,16 @@ impl LocalCopy {
         } else {
             sleep(FOUNDER_WAIT).await;
         }
-        self.replica.found(&row.founding.voters).await;
+        let _exists = self.replica.found(&row.founding.voters).await;
     }
 
     pub(super) fn report(&self) -> CopyReport {
-        let (view, id) = (self.replica.view(), self.replica.id());
-        let leadership = self.replica.is_leased(view.term).then(|| {
-            let followers = view.followers.iter();
+        let (status, id) = (self.replica.status(), self.replica.id());
+        let leadership = self.replica.is_leased(status.term).then(|| {
+            let followers = status.followers.iter();
             let leading = locked(&self.leading);
             Leadership {
-                term: view.term,
+                term: status.term,
                 current: followers
                     .clone()
                     .filter(|(_, one)| one.is_current)
@@ -283,15 +288,15 @@ impl LocalCopy {
                     .filter(|(_, one)| one.has_lost_entries)
                     .map(|(id, _)| *id)
                     .collect(),
-                voters: view.voters.clone(),
+                voters: status.voters.clone(),
                 is_settled: leading.is_settled,
                 is_open: leading.ledger.is_some(),
             }
         });
         CopyReport {
             voter: id,
-            last: view.last,
-            agents: self.replica.rows().agent_count(),
+            last: status.last,
+            agents: self.rows.agent_count(),
             is_prepared: self.is_prepared(),
             lacks_secret: self.lacks_secret(),
             damage: None,

@@ -9,10 +9,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_consensus::{
-    VoterId,
-    replica::{Replica, TICK},
-};
+use caxton_consensus::{Replica, TICK, VoterId, partition::commit};
 use caxton_store::{StoredLedger, copies::Replication};
 use futures_util::future::BoxFuture;
 use tokio::{
@@ -52,7 +49,7 @@ struct Commits {
 
 impl Replication for Commits {
     fn commit(&self, entry: Vec<u8>) -> BoxFuture<'_, bool> {
-        Box::pin(self.replica.commit(self.term, entry))
+        Box::pin(commit(&self.replica, self.term, entry))
     }
 
     fn is_leased(&self) -> bool {
@@ -70,8 +67,8 @@ impl LocalCopy {
         let (mut changes, mut refused_since) = (self.changed.subscribe(), None);
         while !self.stop.is_cancelled() {
             changes.mark_unchanged();
-            let view = self.replica.view();
-            if view.leader != Some(self.replica.id()) {
+            let status = self.replica.status();
+            if status.live_leader != Some(self.replica.id()) {
                 refused_since = None;
                 // The engine can publish the change of its role after the notification.
                 self.stop
@@ -80,12 +77,12 @@ impl LocalCopy {
                 continue;
             }
             let has_begun = tokio::select! {
-                is_committed = self.replica.commit(view.term, Vec::new()) => is_committed,
-                () = self.deposed(view.term, Duration::MAX) => false,
+                is_committed = commit(&self.replica, status.term, Vec::new()) => is_committed,
+                () = self.deposed(status.term, Duration::MAX) => false,
             };
             if has_begun {
                 refused_since = None;
-                self.lead_term(service, host, view.term).await;
+                self.lead_term(service, host, status.term).await;
             } else if refused_since.get_or_insert_with(Instant::now).elapsed() > STUCK_AFTER {
                 return;
             } else {
@@ -98,12 +95,12 @@ impl LocalCopy {
     async fn deposed(&self, term: u64, unconfirmed_max: Duration) {
         let mut changes = self.changed.subscribe();
         let leads = || {
-            let view = self.replica.view();
+            let status = self.replica.status();
             let is_confirmed = self
                 .replica
                 .confirmed_ago(term)
                 .is_none_or(|ago| ago < unconfirmed_max);
-            view.leader == Some(self.replica.id()) && view.term == term && is_confirmed
+            status.live_leader == Some(self.replica.id()) && status.term == term && is_confirmed
         };
         while leads()
             && self
@@ -122,7 +119,7 @@ impl LocalCopy {
         };
         let options = (service.parts.options).for_one_of(service.layout().copies_on(service.own()));
         let clock = Arc::clone(&service.parts.clock);
-        let (ledger, writer) = self.replica.rows().lead(Arc::new(commits), &options, clock);
+        let (ledger, writer) = self.rows.lead(Arc::new(commits), &options, clock);
         let agents = Arc::clone(host).agents(self.partition, ledger.clone());
         let serving = async {
             if let Err(error) = agents.load().await {
@@ -226,11 +223,11 @@ impl LocalCopy {
             };
             settled.clear();
             locked(&self.leading).is_settled = false;
-            let view = self.replica.view();
+            let status = self.replica.status();
             // A row that does not know all members is older than the group.
-            if view
+            if status
                 .voters
-                .union(&view.learners)
+                .union(&status.learners)
                 .all(|voter| voter.0 < row.next_voter)
             {
                 let reports = service.reports();
@@ -243,9 +240,9 @@ impl LocalCopy {
                     .await
                     .is_ok();
                 if is_finished
-                    && view.voters == wanted
-                    && view.learners.is_empty()
-                    && self.replica.commit(term, Vec::new()).await
+                    && status.voters == wanted
+                    && status.learners.is_empty()
+                    && commit(&self.replica, term, Vec::new()).await
                 {
                     settled = wanted;
                     locked(&self.leading).is_settled = true;

@@ -15,7 +15,7 @@ use arc_swap::ArcSwap;
 use caxton_actors::ports::PartitionId;
 use caxton_consensus::{
     Journal, VoterId,
-    replica::{OpenReplicaError, Replica, ReplicaParts, retire},
+    partition::{self, OpenReplicaError, ReplicaParts, retire},
 };
 use caxton_control::replicated::PartitionRow;
 use caxton_store::{
@@ -283,7 +283,7 @@ impl Session {
             }
         };
         let is_founder = row.founding.voters.contains(&id);
-        let opened = Replica::open(ReplicaParts {
+        let opened = partition::open(ReplicaParts {
             partition,
             id,
             succeeds: row.founding.from.filter(|_| is_founder),
@@ -296,8 +296,8 @@ impl Session {
             }),
         });
         match opened.await {
-            Ok(replica) => {
-                let copy = LocalCopy::start(service, host, replica, Arc::clone(&self.copy_ended));
+            Ok(opened) => {
+                let copy = LocalCopy::start(service, host, opened, Arc::clone(&self.copy_ended));
                 self.set_copy(partition, Some(copy));
             }
             Err(OpenReplicaError::Disk(reason)) => return Err(DiskError::Failed(reason)),

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
 use caxton_actors::ports::PartitionId;
-use caxton_consensus::replica::TICK;
+use caxton_consensus::TICK;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::{disk::Ending, handle::CopyService, session::Session};
@@ -90,7 +90,7 @@ impl Session {
         loop {
             let mut pause = TICK;
             for copy in self.copies().iter().filter(|copy| !copy.has_programs()) {
-                let rows = copy.replica.rows();
+                let rows = &copy.rows;
                 let (changes, was_prepared) = (rows.agent_changes(), copy.is_prepared());
                 let programs = rows.view().0.used_programs();
                 let is_complete = match programs {
@@ -114,7 +114,7 @@ impl Session {
         loop {
             let has_locked = host.has_locked_secrets();
             for copy in self.copies() {
-                let lacks = has_locked && host.lacks_secret(&copy.replica.rows().view().0);
+                let lacks = has_locked && host.lacks_secret(&copy.rows.view().0);
                 if copy.set_lacks_secret(lacks) {
                     service.changed.send_replace(());
                 }
@@ -167,7 +167,7 @@ impl Session {
         {
             let saved = copies
                 .iter()
-                .map(|copy| (copy.partition, copy.replica.rows().saved_index()));
+                .map(|copy| (copy.partition, copy.rows.saved_index()));
             generations.purged = std::mem::replace(&mut generations.next, saved.collect());
             generations.begun_at_bytes = written;
         }

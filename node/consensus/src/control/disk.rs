@@ -5,11 +5,10 @@ use std::{collections::BTreeSet, fs, io, path::Path};
 use caxton_files::{FileError, durable};
 use caxton_store::log::{GroupId, Log, LogError};
 
+use super::{instance::OpenGroupError, snapshot};
 use crate::{
     entries::{FoundLog, replacement},
-    instance::OpenGroupError,
     ports::VoterId,
-    snapshot,
 };
 
 /// What an earlier member left cannot be erased. Repeat it before the disk is used.

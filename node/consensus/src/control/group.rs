@@ -1,8 +1,8 @@
-//! The handle of a replicated group.
+//! The handle of the control group on one member.
 
 use std::{
+    collections::BTreeSet,
     fmt,
-    ops::Range,
     path::PathBuf,
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
@@ -10,33 +10,35 @@ use std::{
 
 use caxton_store::log::Log;
 use futures_util::future::BoxFuture;
-use openraft::{
-    RaftMetrics, ReadPolicy,
-    async_runtime::WatchReceiver as _,
-    errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError},
-};
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::{
     sync::{Mutex, watch},
-    time::{Instant, sleep, timeout_at},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use crate::instance::OpenGroupError;
+use super::{
+    instance::{Instance, OpenGroupError, Parts},
+    state::StateMachine,
+};
 use crate::{
-    engine::{Engine, Proposal},
+    clock::{ELECTION_TIMEOUT, TICK},
     floor::Floor,
-    incoming::Incoming,
-    instance::{Instance, Parts},
-    ports::{StateMachine, Transport, VoterId},
+    ports::{Transport, VoterId},
+    replica::{FoundError, ProposeError, Proposed, Replica},
     status::Status,
-    wire::{self, Answer, Refusal, Request},
+    wire::{self, Refusal, Request},
 };
 
 /// An entry is at most 4 MiB: it is sent to each member in one request.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
 
-/// A new leader refuses entries until a majority has answered it, which takes one round trip.
-const LEASE_RETRY: Duration = Duration::from_millis(10);
+/// The time after which the outcome of a proposal is unknown.
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How much later than in a partition the first voter asks for an election. The others follow one tick apart. A needless election
+/// moves the CA, and messages do not wait for this group.
+const ELECTION_DELAY: Duration = Duration::from_millis(500);
 
 /// Time before a group is opened again after a failed write: a full or failing disk needs a person, not a busy loop.
 const REOPEN_PAUSE: Duration = Duration::from_secs(2);
@@ -50,69 +52,6 @@ pub struct Settings {
     pub id: VoterId,
     /// An entry that was committed when this member started, if its disk can be older than that.
     pub floor: Option<Floor>,
-    /// The time between two heartbeats of the leader.
-    pub heartbeat: Duration,
-    /// The time without a heartbeat after which a member asks for an election; each draws from this range.
-    pub election: Range<Duration>,
-    /// The time after which a request to another member is given up.
-    pub request_timeout: Duration,
-    /// The time after which the outcome of a proposal is unknown.
-    pub commit_timeout: Duration,
-}
-
-impl Settings {
-    /// The usual timeouts: the loss of the leader is repaired within 2 to 2.5 s.
-    pub fn new(folder: PathBuf, id: VoterId) -> Self {
-        Self {
-            folder,
-            id,
-            floor: None,
-            heartbeat: Duration::from_millis(250),
-            election: Duration::from_millis(750)..Duration::from_millis(1_250),
-            request_timeout: Duration::from_secs(2),
-            commit_timeout: Duration::from_secs(10),
-        }
-    }
-}
-
-/// A committed entry that is in the local state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposed {
-    /// The position of the entry.
-    pub index: u64,
-    /// What [`StateMachine::apply`] returned.
-    pub result: Vec<u8>,
-}
-
-/// A request was not fulfilled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// Another member leads. Nothing was proposed.
-    #[error("this member does not lead the group")]
-    NotLeader {
-        /// The leader, if it is known.
-        leader: Option<VoterId>,
-    },
-    /// No majority answered. The outcome is unknown: the entry may still be committed.
-    #[error("no majority of the group answered in time")]
-    Unavailable,
-    /// The entry is larger than [`ENTRY_BYTES_MAX`]. Nothing was proposed.
-    #[error("entry is larger than {ENTRY_BYTES_MAX} bytes")]
-    TooLarge,
-    /// The group is stopped. Nothing was proposed.
-    #[error("group is stopped")]
-    Stopped,
-}
-
-/// A group cannot be founded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FoundError {
-    /// This member belongs to a group already.
-    #[error("member belongs to a group already")]
-    Exists,
-    /// The group cannot write its first entry, or is stopped.
-    #[error("group did not start in time")]
-    Unavailable,
 }
 
 pub(crate) struct Inner {
@@ -120,14 +59,13 @@ pub(crate) struct Inner {
     /// `None` while the group is opened again.
     instance: RwLock<Option<Instance>>,
     pub(crate) status: watch::Sender<Status>,
-    incoming: Mutex<Option<Incoming>>,
     /// Held during a change of membership: two at once can leave a group between two memberships.
     pub(crate) membership: Mutex<()>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
-/// A member of a replicated group. Cheap to clone. It runs until [`Self::stop`].
+/// A member of the control group. Cheap to clone. It runs until [`Self::stop`].
 #[derive(Clone)]
 pub struct Group(pub(crate) Arc<Inner>);
 
@@ -151,7 +89,7 @@ impl Group {
         machine: Arc<dyn StateMachine>,
         transport: Arc<dyn Transport>,
     ) -> BoxFuture<'static, Result<Self, OpenGroupError>> {
-        // Boxed, so that the engine is compiled once, here, and not in each crate that polls this future.
+        // Boxed, so that it is compiled here, and not in each crate that polls it.
         Box::pin(Self::start(Parts {
             log,
             settings,
@@ -166,7 +104,6 @@ impl Group {
             parts,
             instance: RwLock::new(Some(instance.clone())),
             status: watch::Sender::new(Status::default()),
-            incoming: Mutex::default(),
             membership: Mutex::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -181,17 +118,9 @@ impl Group {
     /// The member belongs to a group already, or cannot write.
     pub async fn found(&self) -> Result<(), FoundError> {
         let instance = self.0.instance().ok_or(FoundError::Unavailable)?;
-        let id = self.0.parts.settings.id;
-        match instance
-            .raft
-            .initialize(std::collections::BTreeSet::from([id.0]))
-            .await
-        {
-            Ok(()) => {}
-            Err(RaftError::APIError(_)) => return Err(FoundError::Exists),
-            Err(RaftError::Fatal(_)) => return Err(FoundError::Unavailable),
-        }
-        let leads = self.wait(self.0.parts.settings.commit_timeout, |status| status.leads);
+        let voters = BTreeSet::from([instance.replica.id()]);
+        instance.replica.found(&voters).await?;
+        let leads = self.wait(COMMIT_TIMEOUT, |status| status.leads);
         leads.await.then_some(()).ok_or(FoundError::Unavailable)
     }
 
@@ -205,34 +134,11 @@ impl Group {
     /// A cancelled proposal has an unknown outcome.
     pub async fn propose(&self, entry: Vec<u8>) -> Result<Proposed, ProposeError> {
         if entry.len() > ENTRY_BYTES_MAX {
-            return Err(ProposeError::TooLarge);
+            return Err(ProposeError::TooLarge(ENTRY_BYTES_MAX));
         }
-        let (settings, entry) = (&self.0.parts.settings, Proposal(entry.into()));
-        let lease_deadline = Instant::now() + settings.election.end;
-        let deadline = Instant::now() + settings.commit_timeout;
-        loop {
-            let instance = self.leading_instance()?;
-            let written = instance.raft.client_write(entry.clone());
-            let Ok(written) = timeout_at(deadline, written).await else {
-                return Err(ProposeError::Unavailable);
-            };
-            let forward = match written {
-                Ok(written) => {
-                    return Ok(Proposed {
-                        index: written.log_id.index(),
-                        result: written.data,
-                    });
-                }
-                // The only refusal before the entry is in the log. `LogEntryDiscarded` comes after it, when other
-                // members can have the entry.
-                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => forward,
-                Err(_) => return Err(ProposeError::Unavailable),
-            };
-            if forward.reason != ForwardReason::LeaseExpired || Instant::now() >= lease_deadline {
-                return Err(not_leader(&forward));
-            }
-            sleep(LEASE_RETRY).await;
-        }
+        let replica = self.leading_replica()?;
+        let proposed = timeout(COMMIT_TIMEOUT, replica.propose(entry, ELECTION_TIMEOUT)).await;
+        proposed.unwrap_or(Err(ProposeError::Unavailable))
     }
 
     /// Asks a majority whether this member still leads. After it, the local state includes everything that was committed
@@ -241,17 +147,8 @@ impl Group {
     /// # Errors
     /// Another member leads, or no majority answered.
     pub async fn confirm(&self) -> Result<u64, ProposeError> {
-        let instance = self.leading_instance()?;
-        let deadline = Instant::now() + self.0.parts.settings.commit_timeout;
-        // `LeaseRead` would trust the clock of a machine that was paused.
-        let read = instance.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-        match timeout_at(deadline, read).await {
-            Ok(Ok(read)) => Ok(read.log_id().index()),
-            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                Err(not_leader(&forward))
-            }
-            Ok(Err(_)) | Err(_) => Err(ProposeError::Unavailable),
-        }
+        let confirmed = timeout(COMMIT_TIMEOUT, self.leading_replica()?.confirm()).await;
+        confirmed.unwrap_or(Err(ProposeError::Unavailable))
     }
 
     /// Returns once the local state includes the entry at `index`.
@@ -259,25 +156,31 @@ impl Group {
     /// # Errors
     /// This member did not receive it in time.
     pub async fn applied(&self, index: u64) -> Result<(), ProposeError> {
-        let bound = self.0.parts.settings.commit_timeout;
-        let is_applied = self.wait(bound, |status| status.applied >= index).await;
-        is_applied.then_some(()).ok_or(ProposeError::Unavailable)
+        let is_applied = self.wait(COMMIT_TIMEOUT, |status| status.applied >= index);
+        (is_applied.await.then_some(())).ok_or(ProposeError::Unavailable)
     }
 
-    /// Answers a request that the transport of the member `from` sent. The caller has authenticated `from`.
+    /// Answers a request that the transport of the member `from` sent. The caller has authenticated `from`. A member that this one
+    /// does not know is answered: it may have been added, and elected, while this one was away.
     pub async fn receive(&self, from: VoterId, request: Vec<u8>) -> Vec<u8> {
-        let answer = match (wire::decode::<Request>(&request), self.0.instance()) {
-            (None, _) => Err(Refusal::Malformed),
-            (_, None) => Err(Refusal::Stopped),
+        let Some(Instance { replica, state, .. }) = self.0.instance() else {
+            return wire::encode_answer(Err(Refusal::Stopped));
+        };
+        let admit = |request: &Request| match request {
             // SECURITY: the candidate may lack entries that this member acknowledged and has forgotten.
-            (Some(request), _) if request.is_below(self.0.parts.settings.floor) => {
+            _ if request.is_below(self.0.parts.settings.floor) => Err(Refusal::Blank),
+            // A leader that removed itself still hands over; the engine compares its vote.
+            Request::HandOver(_) => Ok(()),
+            // It does not know that it was removed, and would ask for elections forever.
+            _ if state.is_removed(from) => Err(Refusal::Removed),
+            // SECURITY: a member without entries is new, or has lost its disk. With its vote, a member that lacks
+            // acknowledged entries could lead.
+            Request::Vote(_) | Request::PreVote(_) if replica.status().voters.is_empty() => {
                 Err(Refusal::Blank)
             }
-            (Some(request), Some(instance)) => {
-                instance.answer(from, request, &self.0.incoming).await
-            }
+            _ => Ok(()),
         };
-        wire::encode(&answer.unwrap_or_else(Answer::Refused)).unwrap_or_default()
+        replica.receive_if(&request, admit).await
     }
 
     /// Whether the group has removed `member`, as far as this one knows.
@@ -301,24 +204,17 @@ impl Group {
     /// Waits until the status fulfils a condition. `false` if it does not in time.
     pub(crate) async fn wait(&self, bound: Duration, is_met: impl FnMut(&Status) -> bool) -> bool {
         let mut status = self.status();
-        let met = timeout_at(Instant::now() + bound, status.wait_for(is_met));
+        let met = timeout(bound, status.wait_for(is_met));
         matches!(met.await, Ok(Ok(_)))
     }
 
-    /// The running instance. Without one, this member cannot lead.
-    pub(crate) fn leading_instance(&self) -> Result<Instance, ProposeError> {
+    /// The running replica. Without one, this member cannot lead.
+    pub(crate) fn leading_replica(&self) -> Result<Replica, ProposeError> {
         if self.0.stop.is_cancelled() {
             return Err(ProposeError::Stopped);
         }
-        self.0
-            .instance()
-            .ok_or(ProposeError::NotLeader { leader: None })
-    }
-}
-
-pub(crate) fn not_leader(forward: &ForwardToLeader<Engine>) -> ProposeError {
-    ProposeError::NotLeader {
-        leader: forward.leader_id.map(VoterId),
+        let replica = self.0.instance().map(|instance| instance.replica);
+        replica.ok_or(ProposeError::NotLeader { leader: None })
     }
 }
 
@@ -340,7 +236,7 @@ impl Inner {
     /// Publishes the status, and opens the group again whenever its instance ends.
     async fn run(self: Arc<Self>, mut instance: Instance) {
         loop {
-            let trouble = self.observe(&instance).await;
+            let trouble = self.observe(&instance.replica).await;
             self.replace(None);
             // The last status of a stopped group: its leadership has ended.
             self.status
@@ -376,27 +272,26 @@ impl Inner {
     fn report(&self, trouble: String) {
         self.status.send_modify(|status| {
             status.leads = false;
-            status.leader = None;
+            (status.leader, status.live_leader) = (None, None);
             status.trouble = Some(trouble);
         });
     }
 
-    /// Follows an instance. Returns why it ended, or `None` if the group is stopped.
-    async fn observe(&self, instance: &Instance) -> Option<String> {
-        let mut metrics = instance.raft.metrics();
-        let mut has_clock = false;
+    /// Ticks a replica, and publishes its status. Returns why it ended, or `None` if the group is stopped.
+    async fn observe(&self, replica: &Replica) -> Option<String> {
+        let (id, mut metrics) = (replica.id(), replica.0.raft.metrics());
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let now = RaftMetrics::clone(&metrics.borrow_watched());
-            if let Err(error) = &now.running_state {
-                return Some(error.to_string());
+            let status = replica.status();
+            if status.trouble.is_some() {
+                return status.trouble;
             }
-            let status = Status::new(&now);
-            let needs_clock = status.needs_clock(self.parts.settings.id);
-            if needs_clock != has_clock {
-                instance.raft.runtime_config().tick(needs_clock);
-                instance.raft.runtime_config().elect(needs_clock);
-                has_clock = needs_clock;
-            }
+            let needs_ticks = status.needs_ticks(id);
+            // The leader is not a candidate if it has failed.
+            let before = status.voters.range(..id);
+            let rank = before.filter(|one| Some(**one) != status.leader).count();
+            let delay = ELECTION_DELAY + TICK * u32::try_from(rank).unwrap_or(0);
             // Heartbeats change nothing on a follower, so they wake no task.
             self.status.send_if_modified(|last| {
                 let is_other = *last != status;
@@ -405,6 +300,7 @@ impl Inner {
             });
             tokio::select! {
                 () = self.stop.cancelled() => return None,
+                _ = ticks.tick(), if needs_ticks => replica.tick(delay).await,
                 changed = metrics.changed() => if changed.is_err() {
                     return Some("engine ended".to_owned());
                 },

@@ -9,7 +9,7 @@ use crate::engine::Engine;
 
 /// The request without the entries of earlier leaders; `None` if it has none. A member that accepts it has those entries,
 /// because it has the last of them.
-pub(super) fn without_inherited(
+pub(crate) fn without_inherited(
     request: &AppendEntriesRequest<Engine>,
 ) -> Option<AppendEntriesRequest<Engine>> {
     let (entries, term) = (&request.entries, request.vote.leader_id().term);

@@ -1,7 +1,7 @@
 //! Opens a member of a partition's group. Its rows and its log both name the member that wrote them, and ids only grow: so a
 //! member never votes with less than it has acknowledged.
 
-use std::{collections::BTreeSet, fmt, io, sync::Arc};
+use std::{collections::BTreeSet, fmt, io, sync::Arc, time::Duration};
 
 use caxton_store::{
     PartitionId,
@@ -11,12 +11,25 @@ use caxton_store::{
 use openraft::vote::RaftLeaderId as _;
 use tokio::task::spawn_blocking;
 
-use super::machine::{Machine, head, position, rows_of};
+use super::{
+    REQUEST_BYTES_MAX,
+    rows::{Rows, head, position, rows_of},
+};
 use crate::{
     engine::{LogId, Membership, SnapshotMeta, Vote},
     entries::{FoundLog, replacement},
+    machine::State as _,
     ports::{Journal, Transport, VoterId},
+    replica::{Opening, Options, Replica},
     writer::Writer,
+};
+
+const OPTIONS: Options = Options {
+    request_bytes_max: REQUEST_BYTES_MAX,
+    // The time between two entries on a busy node. Nothing reads the rows of a follower.
+    notice_delay: Duration::from_millis(200),
+    resends_lost_entries: false,
+    floor: None,
 };
 
 /// What a member of a partition's group is made of.
@@ -63,7 +76,7 @@ impl From<CopyError> for OpenReplicaError {
     }
 }
 
-pub(super) fn damaged(reason: impl fmt::Display) -> OpenReplicaError {
+fn damaged(reason: impl fmt::Display) -> OpenReplicaError {
     OpenReplicaError::Damaged(reason.to_string())
 }
 
@@ -71,8 +84,26 @@ fn disk(error: impl fmt::Display) -> OpenReplicaError {
     OpenReplicaError::Disk(error.to_string())
 }
 
-pub(super) fn group(partition: PartitionId) -> GroupId {
+fn group(partition: PartitionId) -> GroupId {
     GroupId(partition.0.into())
+}
+
+/// Opens a member of a partition, and returns it with its rows.
+///
+/// # Errors
+/// See [`OpenReplicaError`].
+pub async fn open(mut parts: ReplicaParts) -> Result<(Replica, Arc<CopyRows>), OpenReplicaError> {
+    let (rows, log) = parts.claim().await?;
+    let opened = Replica::open(Opening {
+        group: group(parts.partition),
+        id: parts.id,
+        log,
+        writer: Writer::Direct(parts.journal),
+        state: Arc::new(Rows::new(parts.id, Arc::clone(&rows)).map_err(damaged)?),
+        transport: parts.transport,
+        options: OPTIONS,
+    });
+    Ok((opened.await.map_err(damaged)?, rows))
 }
 
 /// Replaces the log of a partition by that of the member `id`, which begins behind `applied`.
@@ -150,7 +181,7 @@ pub struct Unapplied {
 
 impl ReplicaParts {
     /// The rows and the log of this member. Those of a former one are replaced.
-    pub(super) async fn claim(&mut self) -> Result<(Arc<CopyRows>, FoundLog), OpenReplicaError> {
+    async fn claim(&mut self) -> Result<(Arc<CopyRows>, FoundLog), OpenReplicaError> {
         let (partition, id) = (self.partition, self.id);
         let found = FoundLog::decode(std::mem::take(&mut self.log));
         let rows = self.copies.get(partition);
@@ -201,10 +232,10 @@ impl ReplicaParts {
     ) -> Result<(), OpenReplicaError> {
         let former = VoterId(rows.head().voter);
         let applied = || -> io::Result<_> { Ok(position(&rows.head())?.last_log_id) };
-        let mut machine = Machine::new(former, Arc::clone(rows)).map_err(damaged)?;
+        let state = Rows::new(former, Arc::clone(rows)).map_err(damaged)?;
         let first = applied().map_err(damaged)?;
         for entry in found.entries_after(first.map(|id| id.index())) {
-            machine.apply_entry(entry).map_err(damaged)?;
+            state.apply(entry).map_err(damaged)?;
         }
         let last = applied().map_err(damaged)?;
         let term = last

@@ -4,11 +4,11 @@
 use crate::engine::LogId;
 
 /// The reason why such a member ends.
-pub(super) const FORKED: &str =
+pub(crate) const FORKED: &str =
     "its leader lacks entries that it has applied: most copies were restored from a backup";
 
 /// Whether a log with the entry `other` cannot contain the entry `applied`. Leaders never get older along a log.
-pub(super) fn contradicts(other: &LogId, applied: &LogId) -> bool {
+pub(crate) fn contradicts(other: &LogId, applied: &LogId) -> bool {
     let leaders = other
         .committed_leader_id()
         .cmp(applied.committed_leader_id());

@@ -6,23 +6,20 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt as _, stream};
 use tokio::time::{Instant, timeout_at};
 
-/// How long a notice waits for a request that replaces it. It covers the time between two entries on a busy node. A member
-/// applies its last entry this much later.
-const HELD_FOR: Duration = Duration::from_millis(200);
-
-/// The requests without the notices that a later request replaces. The first one is never held: it can be a heartbeat.
+/// The requests without the notices that a later request replaces within `delay`. The first one is never held: it can be a heartbeat.
 ///
 /// The lease stays safe: the engine counts it from the time at which it made a request, and only with an answer to that
 /// request or a later one.
-pub(super) fn without_replaced<T>(
+pub(crate) fn without_replaced<T>(
     requests: impl Stream<Item = T> + Unpin,
+    delay: Duration,
     is_notice: fn(&T) -> bool,
 ) -> impl Stream<Item = T> {
     let start = (requests.fuse(), true);
     stream::unfold(start, move |(mut requests, is_first)| async move {
         let mut request = requests.next().await?;
-        let deadline = Instant::now() + HELD_FOR;
-        while !is_first && is_notice(&request) {
+        let deadline = Instant::now() + delay;
+        while !is_first && !delay.is_zero() && is_notice(&request) {
             match timeout_at(deadline, requests.next()).await {
                 Ok(Some(later)) => request = later,
                 Ok(None) | Err(_) => break,
@@ -45,7 +42,8 @@ mod tests {
             sleep_until(begun + Duration::from_millis(*at)).await;
             *text
         });
-        let sent = without_replaced(Box::pin(requests), |text| text.starts_with('n'));
+        let delay = Duration::from_millis(200);
+        let sent = without_replaced(Box::pin(requests), delay, |text| text.starts_with('n'));
         let timed = sent.map(|text| (begun.elapsed().as_millis(), text));
         timed.collect().await
     }

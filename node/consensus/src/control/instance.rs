@@ -3,18 +3,19 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use caxton_store::log::{GroupId, Log};
-use openraft::async_runtime::WatchReceiver as _;
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{
-    engine::{self, Raft, SnapshotMeta},
-    entries::{self, Entries, FoundLog, OpenEntriesError},
+use super::{
     group::Settings,
-    peer::Peers,
-    ports::{StateMachine, Transport, VoterId},
     snapshot::{self, Saved, SnapshotError},
-    state::{self, ReplicatedState},
+    state::{self, ReplicatedState, StateMachine},
+};
+use crate::{
+    engine::SnapshotMeta,
+    entries::{self, FoundLog, OpenEntriesError},
+    ports::{Transport, VoterId},
+    replica::{Opening, Options, Replica},
     wire::MESSAGE_BYTES_MAX,
     writer::Writer,
 };
@@ -22,9 +23,6 @@ use crate::{
 /// A group cannot be opened. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenGroupError {
-    /// The timeouts contradict each other.
-    #[error("invalid timeouts of the group: {0}")]
-    Settings(String),
     /// The log cannot be used.
     #[error(transparent)]
     Log(#[from] OpenEntriesError),
@@ -64,15 +62,6 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    pub(crate) fn peers(&self) -> Peers {
-        Peers {
-            transport: Arc::clone(&self.transport),
-            timeout: self.settings.request_timeout,
-            floor: self.settings.floor,
-            bytes_max: MESSAGE_BYTES_MAX,
-        }
-    }
-
     /// Reads log and snapshot, and creates both for a new member. Blocks.
     fn load(&self) -> Result<(FoundLog, Saved), OpenGroupError> {
         let Settings { id, folder, .. } = &self.settings;
@@ -130,14 +119,19 @@ fn engine_error(error: impl fmt::Display) -> OpenGroupError {
 /// Time before a snapshot that could not be written is tried again. Meanwhile its entries remain in the log.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(10);
 
-/// Takes a snapshot whenever one is due.
-async fn take_snapshots(raft: Raft, state: ReplicatedState, stop: CancellationToken) {
-    while stop
-        .run_until_cancelled(state.snapshot_due())
-        .await
-        .is_some()
-    {
-        while let Err(error) = state.prepare_snapshot().await {
+/// Takes a snapshot whenever one is due, and purges the log up to it.
+async fn take_snapshots(replica: Replica, state: Arc<ReplicatedState>, stop: CancellationToken) {
+    let due = || async {
+        // Each entry can keep a file of 64 MiB in the node's log. A member that was away meanwhile gets the snapshot.
+        replica.purge(u64::MAX, true).await;
+        state.snapshot_due.notified().await;
+    };
+    let take = || async {
+        let state = Arc::clone(&state);
+        spawn_blocking(move || state.take_snapshot()).await?
+    };
+    while stop.run_until_cancelled(due()).await.is_some() {
+        while let Err(error) = take().await {
             if stop.is_cancelled() {
                 return;
             }
@@ -147,82 +141,64 @@ async fn take_snapshots(raft: Raft, state: ReplicatedState, stop: CancellationTo
                 return;
             }
         }
-        if raft.trigger().snapshot().await.is_err() {
-            return; // The engine has ended, which `Group` reports.
-        }
     }
 }
 
-/// A running engine. Cheap to clone.
+/// A running replica. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Instance {
-    pub(crate) raft: Raft,
-    pub(crate) state: ReplicatedState,
+    pub(crate) replica: Replica,
+    pub(super) state: Arc<ReplicatedState>,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl Instance {
-    /// Restores the state and starts the engine, which applies the rest of the log once it is known to be committed.
-    pub(crate) async fn start(parts: &Parts) -> Result<Self, OpenGroupError> {
-        let settings = &parts.settings;
-        let config = engine::config(settings.heartbeat, &settings.election);
-        let mut config = config.map_err(|error| OpenGroupError::Settings(error.to_string()))?;
-        // A restored member takes part under its old id only if it finds no leader: then the others need it. A leader that is
-        // still in its term would never send it the entries that it has acknowledged before.
-        config.allow_log_reversion = Some(true);
+    /// Restores the state, and opens the replica.
+    pub(super) async fn start(parts: &Parts) -> Result<Self, OpenGroupError> {
         let blocking = parts.clone();
         let loaded = spawn_blocking(move || {
             let (found, saved) = blocking.load()?;
             let (folder, machine) = (blocking.settings.folder, blocking.machine);
             let state = ReplicatedState::restore(folder, machine, &saved)?;
-            Ok::<_, OpenGroupError>((found, saved, state))
+            Ok::<_, OpenGroupError>((found, Arc::new(state)))
         });
-        let (found, saved, state) = loaded.await.map_err(engine_error)??;
-        let voters = found
-            .voters()
-            .unwrap_or_else(|| saved.meta.last_membership.voter_ids().collect());
-        let is_alone = voters.len() == 1 && voters.contains(&settings.id.0);
-        if !found.is_blank() && !is_alone {
-            // A restarted member has forgotten the lease that it granted. If it voted at once, the old leader would still
-            // answer reads while the new one commits.
-            sleep(settings.election.end).await;
-        }
+        let (found, state) = loaded.await.map_err(engine_error)??;
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let (log, is_scattered) = (parts.log.clone(), state.is_scattered());
-        let writer = Writer::start(log, is_scattered, &tasks, stop.clone());
-        let entries = Entries::new(GroupId::CONTROL, settings.id, found, writer);
-        let (id, peers) = (settings.id.0, parts.peers());
-        let raft = Raft::new(id, Arc::new(config), peers, entries, state.clone()).await;
-        let raft = raft.map_err(engine_error)?;
-        if is_alone {
-            // Its clock is off, so that nothing else starts an election.
-            raft.trigger().elect(false).await.map_err(engine_error)?;
-        }
-        tasks.spawn(take_snapshots(raft.clone(), state.clone(), stop.clone()));
+        let is_scattered = Arc::clone(&state.is_scattered);
+        let replica = Replica::open(Opening {
+            group: GroupId::CONTROL,
+            id: parts.settings.id,
+            log: found,
+            writer: Writer::start(parts.log.clone(), is_scattered, &tasks, stop.clone()),
+            state: Arc::<ReplicatedState>::clone(&state),
+            transport: Arc::clone(&parts.transport),
+            options: Options {
+                request_bytes_max: MESSAGE_BYTES_MAX,
+                // Each member acts on the entries, for example on a revocation.
+                notice_delay: Duration::ZERO,
+                // A restored member takes part under its old id only if it finds no leader: then the others need it.
+                resends_lost_entries: true,
+                floor: parts.settings.floor,
+            },
+        });
+        let replica = replica.await.map_err(OpenGroupError::Engine)?;
+        let snapshots = take_snapshots(replica.clone(), Arc::clone(&state), stop.clone());
+        tasks.spawn(snapshots);
         Ok(Self {
-            raft,
+            replica,
             state,
             stop,
             tasks,
         })
     }
 
-    /// Ends the engine and waits for its writes, so that another instance can use log and state.
-    pub(crate) async fn end(&self) {
-        if let Err(error) = self.raft.shutdown().await {
-            tracing::error!(%error, "engine of the replicated state panicked");
-        }
+    /// Ends the replica and waits for its writes, so that another instance can use log and state.
+    pub(super) async fn end(&self) {
+        self.replica.stop().await;
         self.stop.cancel();
         self.state.close();
         self.tasks.close();
         self.tasks.wait().await;
-    }
-
-    /// Whether this member knows no members, itself included: it is new, or has lost its disk.
-    pub(crate) fn is_blank(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let now = metrics.borrow_watched();
-        now.membership_config.nodes().next().is_none()
     }
 }

@@ -8,11 +8,11 @@ use tokio::time::Instant;
 pub const TICK: Duration = Duration::from_millis(250);
 
 /// A member votes for no other one for this long after it has heard from its leader.
-pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(1_250);
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(1_250);
 
-/// A leader acts alone for this long after it has sent a request that a majority answered. Shorter than [`ELECTION_TIMEOUT`], because
+/// A leader acts alone for this long after it has sent a request that a majority answered. Shorter than the election timeout, because
 /// clocks run at different rates.
-pub(super) const LEASE: Duration = Duration::from_secs(1);
+pub const LEASE: Duration = Duration::from_secs(1);
 
 /// Members hear the last heartbeat at slightly different times, and each refuses its vote until its own silence has passed.
 const MARGIN: Duration = Duration::from_millis(50);
@@ -25,7 +25,7 @@ const LEADER_BACKOFF: Duration = Duration::from_millis(2_500);
 
 /// What a tick requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Due {
+pub(crate) enum Due {
     Nothing,
     Heartbeat,
     /// This leader may be able to send, but not to receive. Its requests would prevent an election for ever.
@@ -34,7 +34,7 @@ pub(super) enum Due {
 }
 
 #[derive(Debug)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     last_tick: Instant,
     /// The last request of a leader, or vote for a candidate. The start counts as one: a vote before it is forgotten.
     heard: Instant,
@@ -46,7 +46,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    pub(super) const fn new(now: Instant) -> Self {
+    pub(crate) const fn new(now: Instant) -> Self {
         Self {
             last_tick: now,
             heard: now,
@@ -56,25 +56,25 @@ impl Clock {
         }
     }
 
-    pub(super) const fn hear_leader(&mut self, now: Instant) {
+    pub(crate) const fn hear_leader(&mut self, now: Instant) {
         (self.heard, self.has_heard) = (now, true);
     }
 
-    pub(super) const fn vote(&mut self, now: Instant) {
+    pub(crate) const fn vote(&mut self, now: Instant) {
         self.heard = now;
     }
 
-    pub(super) const fn receive(&mut self, now: Instant) {
+    pub(crate) const fn receive(&mut self, now: Instant) {
         self.received = now;
     }
 
     /// Whether a leader was heard recently.
-    pub(super) fn has_leader(&self, now: Instant) -> bool {
+    pub(crate) fn has_leader(&self, now: Instant) -> bool {
         self.has_heard && now - self.heard <= ELECTION_TIMEOUT
     }
 
     /// `delay`: how much later than the first candidate this member asks for an election.
-    pub(super) fn tick(&mut self, now: Instant, leads: bool, delay: Duration) -> Due {
+    pub(crate) fn tick(&mut self, now: Instant, leads: bool, delay: Duration) -> Due {
         // This process stood still, and perhaps the whole machine: requests may wait in its sockets.
         let stalled = (now - self.last_tick).saturating_sub(2 * TICK);
         self.last_tick = now;
