@@ -171,7 +171,7 @@ impl StoredLedger {
     #[must_use]
     pub fn dead_letters_dropped(&self) -> u64 {
         match &self.source {
-            Source::Node(shared, _) => shared.dropped.load(Ordering::Acquire),
+            Source::Node(shared) => shared.dropped.load(Ordering::Acquire),
             Source::Partition(_) | Source::View(_) => {
                 self.read(|reader| reader.dropped_count()).unwrap_or(0)
             }

@@ -7,7 +7,7 @@ use std::{
     sync::{
         Arc, PoisonError,
         atomic::Ordering,
-        mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, sync_channel},
     },
     time::Duration,
 };
@@ -19,14 +19,14 @@ use tokio::sync::oneshot;
 
 use super::{
     copies::Leading,
-    queue::{Command, Job, Task, WAITING_MAX},
+    local::{Access, Shared},
+    queue::{Queue, Task, WAITING_MAX},
     read::{KvUsage, MessageState, ReadError, Reader},
     recent::Tables,
     store::SMALL_BYTES,
     tables::NODE_PREFIX,
     transaction::{Applied, Group},
     uncommitted::Uncommitted,
-    writer::{Access, Shared},
 };
 
 /// How long a read blocks its thread while the database is reopened. Only a large one takes longer.
@@ -37,7 +37,7 @@ const REOPENINGS_MAX: usize = 6;
 /// Where the rows of a ledger are.
 #[derive(Clone)]
 pub(super) enum Source {
-    Node(Arc<Shared>, SyncSender<Command>),
+    Node(Arc<Shared>),
     Partition(Arc<Leading>),
     View(Arc<Tables>),
 }
@@ -65,7 +65,7 @@ impl Source {
     /// Selects rows. `select` MUST NOT read the disk.
     pub(super) fn select<T>(&self, select: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
         match self {
-            Self::Node(shared, _) => {
+            Self::Node(shared) => {
                 match &*shared.access.read().unwrap_or_else(PoisonError::into_inner) {
                     Access::Open(open) => Ok(select(&open.tables)),
                     Access::Failed(reason) => Err(ReadError::Reopening(reason.clone())),
@@ -81,41 +81,29 @@ impl Source {
     pub(super) const fn ended(&self) -> LedgerError {
         match self {
             Self::Partition(_) => LedgerError::Deposed,
-            Self::Node(..) | Self::View(_) => LedgerError::Closed,
+            Self::Node(_) | Self::View(_) => LedgerError::Closed,
         }
     }
 
     /// Whether the data of agents is likely to be committed.
     pub(super) fn is_writable(&self) -> bool {
         match self {
-            Self::Node(shared, _) => shared.is_writable(),
+            Self::Node(shared) => shared.is_writable(),
             Self::Partition(leading) => !leading.is_disk_short(),
             Self::View(_) => false,
         }
     }
 
-    fn send(&self, bytes: usize, waiting_max: usize, job: Box<dyn Job>) -> Result<(), LedgerError> {
-        let (shared, commands) = match self {
-            Self::Node(shared, commands) => (shared, commands),
-            Self::Partition(leading) => return leading.send(bytes, waiting_max, job),
-            Self::View(_) => return Err(LedgerError::Closed),
-        };
-        shared.gate.enter(bytes, waiting_max)?;
-        commands.try_send(Command::Job(job)).map_err(|refused| {
-            shared.gate.leave(bytes);
-            match refused {
-                TrySendError::Full(_) => LedgerError::Busy,
-                TrySendError::Disconnected(_) => LedgerError::Closed,
-            }
-        })
+    fn queue(&self) -> Option<&Queue> {
+        match self {
+            Self::Node(shared) => Some(&shared.queue),
+            Self::Partition(leading) => Some(&leading.queue),
+            Self::View(_) => None,
+        }
     }
 }
 
 impl StoredLedger {
-    pub(super) const fn of_node(shared: Arc<Shared>, commands: SyncSender<Command>) -> Self {
-        Self::new(Source::Node(shared, commands))
-    }
-
     pub(super) const fn new(source: Source) -> Self {
         Self {
             source,
@@ -135,11 +123,8 @@ impl StoredLedger {
 
     /// What is not committed yet, if this handle uses it.
     pub(super) fn uncommitted(&self) -> Option<&Uncommitted> {
-        match &self.source {
-            Source::Node(shared, _) if self.is_for_agents => Some(&shared.uncommitted),
-            Source::Partition(leading) if self.is_for_agents => Some(leading.uncommitted()),
-            Source::Node(..) | Source::Partition(_) | Source::View(_) => None,
-        }
+        let queue = self.source.queue().filter(|_| self.is_for_agents);
+        queue.map(|queue| &queue.uncommitted)
     }
 
     /// The partition that this node leads through this handle, if any.
@@ -147,7 +132,7 @@ impl StoredLedger {
     pub fn partition(&self) -> Option<PartitionId> {
         match &self.source {
             Source::Partition(leading) => Some(leading.partition()),
-            Source::Node(..) | Source::View(_) => None,
+            Source::Node(_) | Source::View(_) => None,
         }
     }
 
@@ -250,8 +235,7 @@ impl StoredLedger {
     ) -> Result<T, LedgerError> {
         let mut done = read(&Reader(self));
         for _ in 0..REOPENINGS_MAX {
-            let (Err(ReadError::Reopening(_)), Source::Node(shared, _)) = (&done, &self.source)
-            else {
+            let (Err(ReadError::Reopening(_)), Source::Node(shared)) = (&done, &self.source) else {
                 break;
             };
             let waited = self.reopen(shared).recv_timeout(REOPENING_MAX);
@@ -265,7 +249,7 @@ impl StoredLedger {
         let done = done.map_err(LedgerError::from);
         // After a failed read redb returns only errors. The caller does not wait.
         match (&done, &self.source) {
-            (Err(LedgerError::Unreadable(_)), Source::Node(shared, _)) => drop(self.reopen(shared)),
+            (Err(LedgerError::Unreadable(_)), Source::Node(shared)) => drop(self.reopen(shared)),
             (Err(LedgerError::Unreadable(reason)), Source::Partition(leading)) => {
                 leading.fail(reason);
             }
@@ -298,10 +282,9 @@ impl StoredLedger {
     {
         let (reply, answer) = oneshot::channel();
         let job = Box::new(Task::new(bytes, work, reply));
-        let (sent, ended) = (
-            self.source.send(bytes, waiting_max, job),
-            self.source.ended(),
-        );
+        let queue = self.source.queue().ok_or(LedgerError::Closed);
+        let sent = queue.and_then(|queue| queue.send(job, waiting_max));
+        let ended = self.source.ended();
         Box::pin(async move {
             sent?;
             // The writer drops the reply if it has ended before the operation.

@@ -35,7 +35,7 @@ impl Ledger for StoredLedger {
     fn is_leased(&self) -> bool {
         match &self.source {
             Source::Partition(leading) => leading.is_leased(),
-            Source::Node(..) | Source::View(_) => true,
+            Source::Node(_) | Source::View(_) => true,
         }
     }
 

@@ -4,8 +4,8 @@
 //! - `store`: the interface for the node; `handle`: that of one ledger; `keys`, `dead_letters`: its parts for operators; `ledger`: the interface for its
 //!   actors; `options`: limits.
 //! - `uncommitted`: turns the operations of any ledger into entries; `early`: those that do not wait for their commit.
-//! - `writer`: the thread that commits the entries of the node's ledger, with one flush each; `queue`: operations that wait for it;
-//!   `reserve`: the last free space of the disk.
+//! - `writer`: commits the entries of any ledger; `queue`: operations that wait for it.
+//! - `local`: stores the entries of the node's own ledger, with one flush each; `reserve`: the last free space of the disk.
 //! - [`log`]: what makes a group durable; `changes`: the rows of a group as an entry of the log; `replay`: applies entries
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `letters`: the changes of each operation to them;
@@ -60,6 +60,7 @@ pub mod history;
 mod keys;
 mod ledger;
 mod letters;
+mod local;
 pub mod log;
 mod medium;
 mod messages;

@@ -1,12 +1,22 @@
 //! Operations that wait for the writer: what they are, and how many may wait.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use caxton_actors::ports::LedgerError;
 use redb::StorageError;
-use tokio::sync::oneshot;
+use tokio::sync::{
+    mpsc::{self, error::TrySendError},
+    oneshot,
+};
 
-use super::transaction::{Applied, Failure, Group};
+use super::{
+    transaction::{Applied, Failure, Group},
+    uncommitted::Uncommitted,
+    writer::Writer,
+};
 
 /// Operations that may wait: about a second of work at 4,000 flushes per second and one per operation.
 pub(super) const WAITING_MAX: usize = 4_096;
@@ -30,7 +40,7 @@ pub(super) trait Job: Send {
 pub(super) enum Command {
     /// Apply this operation.
     Job(Box<dyn Job>),
-    /// Finish all earlier operations and close the database.
+    /// Finish all earlier operations and end.
     Close,
 }
 
@@ -86,6 +96,50 @@ where
 
     fn bytes(&self) -> usize {
         self.bytes
+    }
+}
+
+/// The operations of a ledger that are not committed yet.
+pub(super) struct Queue {
+    commands: mpsc::Sender<Command>,
+    pub(super) gate: Gate,
+    pub(super) uncommitted: Uncommitted,
+}
+
+impl Queue {
+    /// An empty queue, and its writer.
+    pub(super) fn new(uncommitted: Uncommitted) -> (Arc<Self>, Writer) {
+        // One place more than `send` uses, so that closing never has to wait for one.
+        let (commands, waiting) = mpsc::channel(WAITING_MAX + 1);
+        let queue = Arc::new(Self {
+            commands,
+            gate: Gate::default(),
+            uncommitted,
+        });
+        (Arc::clone(&queue), Writer { queue, waiting })
+    }
+
+    /// Queues an operation, or returns `Busy`. If the writer has ended, the job is dropped, as are those that were waiting then.
+    pub(super) fn send(&self, job: Box<dyn Job>, operations_max: usize) -> Result<(), LedgerError> {
+        if self.has_ended() {
+            return Ok(());
+        }
+        let bytes = job.bytes();
+        self.gate.enter(bytes, operations_max)?;
+        if let Err(TrySendError::Full(_)) = self.commands.try_send(Command::Job(job)) {
+            self.gate.leave(bytes);
+            return Err(LedgerError::Busy);
+        }
+        Ok(())
+    }
+
+    /// Ends the writer behind the operations that wait.
+    pub(super) fn close(&self) {
+        let _ended_already = self.commands.try_send(Command::Close);
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.commands.is_closed()
     }
 }
 

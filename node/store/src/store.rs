@@ -8,26 +8,27 @@ use std::{
     sync::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU64},
-        mpsc::{SyncSender, sync_channel},
     },
     thread::{self, JoinHandle},
     time::{Duration, SystemTime},
 };
 
 use caxton_actors::ports::{Clock, Digest, LedgerError};
+use tokio::runtime;
 
 use super::{
     file::{self, OpenStoreError},
-    handle::StoredLedger,
+    handle::{Source, StoredLedger},
+    local::{Access, FreePages, Local, Shared, Unsaved},
     log::Log,
     medium::{FileMedium, Medium},
     opening::Watch,
     options::Options,
     programs::{ProgramError, ProgramFolder},
-    queue::{Command, Gate, WAITING_MAX},
+    queue::Queue,
     replay,
     uncommitted::Uncommitted,
-    writer::{Access, FreePages, Shared, Unsaved, Writer},
+    writer::Writer,
 };
 
 /// Longest name of a key in bytes: the highest value of the limit `kv_key_bytes`.
@@ -54,7 +55,6 @@ pub enum CollectError {
 /// Reads run on the caller's thread and see all acknowledged writes. Writes are sent to the writer when they are
 /// called, before their future is polled, and in the order of the calls.
 pub struct Store {
-    commands: SyncSender<Command>,
     pub(super) shared: Arc<Shared>,
     ledger: StoredLedger,
     log: Log,
@@ -131,20 +131,17 @@ impl Store {
             path: folder.to_owned(),
             source,
         })?;
+        let (queue, writer) = Queue::new(Uncommitted::new(Arc::clone(&clock), options.bounds()));
         let shared = Arc::new(Shared {
             access: RwLock::new(Access::Open(complete.open)),
-            gate: Gate::default(),
-            uncommitted: Uncommitted::new(Arc::clone(&clock), options.bounds()),
+            queue,
             trouble: RwLock::new(None),
             has_failed_read: AtomicBool::new(false),
             stays_closed: AtomicBool::new(false),
             dropped: AtomicU64::new(counters.dropped),
         });
-        // One place more than the gate admits, so that closing never has to wait for one.
-        let (sender, commands) = sync_channel(WAITING_MAX + 1);
-        let writer = Writer {
+        let storage = Local {
             shared: Arc::clone(&shared),
-            commands,
             medium,
             log: log.clone(),
             unsaved: Unsaved::opened(complete.unsaved),
@@ -154,15 +151,13 @@ impl Store {
             damage: None,
             is_from_reserve: false,
             free_pages: FreePages::default(),
-            job_bytes: 0,
         };
         let thread = thread::Builder::new()
             .name("caxton-store".into())
-            .spawn(move || writer.run())
+            .spawn(move || write(writer, storage))
             .map_err(OpenStoreError::Thread)?;
         Ok(Self {
-            ledger: StoredLedger::of_node(Arc::clone(&shared), sender.clone()),
-            commands: sender,
+            ledger: StoredLedger::new(Source::Node(Arc::clone(&shared))),
             shared,
             log,
             thread: Mutex::new(Some(thread)),
@@ -186,8 +181,7 @@ impl Store {
             .unwrap_or_else(PoisonError::into_inner)
             .take();
         if let Some(thread) = thread {
-            // An error means that the thread has already ended.
-            let _ = self.commands.send(Command::Close);
+            self.shared.queue.close();
             if thread.join().is_err() {
                 tracing::error!("the writer of the store panicked");
             }
@@ -301,6 +295,16 @@ impl Drop for Store {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+/// Runs the writer on this thread until the store is closed.
+fn write(writer: Writer, mut storage: Local) {
+    let runtime = runtime::Builder::new_current_thread().enable_time().build();
+    match runtime {
+        Ok(runtime) => runtime.block_on(writer.run(&mut storage)),
+        Err(error) => tracing::error!(%error, "cannot start the writer of the store"),
+    }
+    storage.close();
 }
 
 /// Removes drafts of processes that were killed while they created a store here.

@@ -89,10 +89,12 @@ pub(super) fn at<T>(
     work: impl FnOnce(&mut Group<'_>) -> T,
 ) -> T {
     let (uncommitted, mut answer) = (Uncommitted::new(Arc::new(At(now_ms)), BOUNDS), None);
-    let sealed = uncommitted.lock().seal(&open.tables, None, 0, |group| {
-        answer = Some(work(group));
-        Ok(())
-    });
+    let sealed = uncommitted
+        .lock()
+        .seal_with(&open.tables, None, 0, |group| {
+            answer = Some(work(group));
+            Ok(())
+        });
     let entry = sealed.unwrap().entry;
     if !entry.is_empty() {
         open.tables.apply(&entry).unwrap();

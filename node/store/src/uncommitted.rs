@@ -30,6 +30,7 @@ use redb::StorageError;
 use tokio::sync::oneshot;
 
 use super::{
+    queue::Job,
     recent::{Drafts, Tables},
     removed::IdSet,
     tables::IdKey,
@@ -270,9 +271,22 @@ impl Locked<'_> {
         })
     }
 
-    /// Applies the queued operations of about `bytes`, and ends the open entry. The one before it MUST be committed or lost.
+    /// Applies the queued operations, and ends the open entry. The one before it MUST be committed or lost.
     /// [`Uncommitted::commit`] or [`Self::lose`] MUST follow, also after an error.
     pub(super) fn seal(
+        &mut self,
+        tables: &Tables,
+        reserve: Option<usize>,
+        jobs: &mut [Box<dyn Job>],
+    ) -> Result<Sealed, StorageError> {
+        let bytes = jobs.iter().map(|job| job.bytes()).sum();
+        self.seal_with(tables, reserve, bytes, |group| {
+            jobs.iter_mut().try_for_each(|job| job.apply(group))
+        })
+    }
+
+    /// [`Self::seal`] for any `work` that writes about `bytes`.
+    pub(super) fn seal_with(
         &mut self,
         tables: &Tables,
         reserve: Option<usize>,

@@ -1,349 +1,120 @@
-//! The thread that commits the ledger of the node: seals an entry with all waiting operations (`uncommitted`), writes it to the log
-//! with one flush, makes it visible to readers and acknowledges its operations.
+//! The writer of a ledger: takes the waiting operations, has them committed as one entry, and acknowledges them.
 //!
-//! It does not know what an operation does (`transaction`). The database file follows later (`saving`). If the log refuses a
-//! group, nothing of it remains, and the writer tries again with the next operations, after a longer pause each time. After
-//! a failure of the database it is reopened (`recovery`), because redb refuses to continue after an I/O error, and completed
-//! from the log; a damaged one stays closed.
+//! Ledgers differ only in their [`Storage`]: the log of this node for its pinned agents (`local`), or the replicas of a partition
+//! (`copies::leading`). The writer does not know what an operation does (`transaction`).
+//!
+//! Decision: one entry of a ledger is under way at a time, and the next one is gathered meanwhile (`uncommitted`). So entries
+//! grow with the load. The price is that an operation can wait for two commits.
 
-mod recovery;
-mod saving;
-mod space;
-
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    path::PathBuf,
-    sync::{
-        Arc, PoisonError, RwLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-        mpsc::{Receiver, RecvTimeoutError, TryRecvError},
-    },
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use caxton_actors::ports::LedgerError;
-use redb::StorageError;
-
-use super::{
-    changes::ApplyError,
-    file::storage,
-    log::{GroupId, Log, LogError, Record},
-    medium::Medium,
-    queue::{Command, Gate, Job},
-    recent::{OpenDatabase, Tables},
-    transaction::{Counters, Group},
-    uncommitted::{Sealed, Uncommitted},
+use tokio::{
+    sync::mpsc,
+    task::yield_now,
+    time::{Instant, timeout_at},
 };
-use recovery::{refusal, unwritable};
-pub(super) use saving::Unsaved;
-pub(super) use space::FreePages;
 
-/// Operations in one group. With more, each of them would wait longer.
-const GROUP_OPERATIONS_MAX: usize = 1_024;
-/// Bytes in one group: half of the smallest write cache of redb.
-const GROUP_BYTES_MAX: usize = 8 << 20;
-/// Bytes of dead letters that one group can write to the reserve of a full disk: a quarter of it.
-const RESERVE_LETTER_BYTES_MAX: usize = 4 << 20;
-/// How often old rows of settled messages are deleted.
+use super::queue::{Command, Job, Queue};
+
+/// Queued operations in one entry. With more, each of them would wait longer.
+const OPERATIONS_MAX: usize = 1_024;
+
+/// How often an idle ledger deletes old rows of settled messages.
 const SWEEP_EVERY: Duration = Duration::from_secs(600);
 
-/// The state of the database for readers and the writer.
-pub(super) enum Access {
-    /// Open.
-    Open(Box<OpenDatabase>),
-    /// Failed, and not reopened yet.
-    Failed(Arc<str>),
-    /// Closed.
-    Closed,
-}
+/// Where the entries of a ledger become durable.
+pub(super) trait Storage {
+    /// No more operations are added to an entry with this size.
+    const BYTES_MAX: usize;
 
-/// State shared by the writer and its callers.
-pub(super) struct Shared {
-    pub(super) access: RwLock<Access>,
-    pub(super) gate: Gate,
-    pub(super) uncommitted: Uncommitted,
-    /// Why the last group was not committed; `None` while writes succeed.
-    pub(super) trouble: RwLock<Option<Arc<str>>>,
-    /// Number of dead letters that were deleted because there were too many.
-    pub(super) dropped: AtomicU64,
-    /// Whether the writer must find out if the database still works.
-    pub(super) has_failed_read: AtomicBool,
-    /// Whether the last attempt to reopen the database has failed.
-    pub(super) stays_closed: AtomicBool,
-}
+    /// Returns when the next entry may be made.
+    async fn ready(&mut self) {}
 
-impl Shared {
-    fn set_access(&self, access: Access) {
-        let before = std::mem::replace(
-            &mut *self.access.write().unwrap_or_else(PoisonError::into_inner),
-            access,
-        );
-        // Dropping a database closes it, which takes a while, so do it without the lock.
-        drop(before);
-    }
+    /// Seals an entry with the early operations and these jobs, and returns when it is durable and in the tables. `false` if it
+    /// has changed nothing. After [`LedgerError::Deposed`] its outcome is unknown; after another error it has no effect.
+    async fn commit(&mut self, jobs: &mut [Box<dyn Job>]) -> Result<bool, LedgerError>;
 
-    /// Uses the database beside its readers.
-    fn with_open<T, E: From<StorageError>>(
-        &self,
-        work: impl FnOnce(&OpenDatabase) -> Result<T, E>,
-    ) -> Result<T, E> {
-        match &*self.access.read().unwrap_or_else(PoisonError::into_inner) {
-            Access::Open(open) => work(open),
-            Access::Failed(_) | Access::Closed => Err(StorageError::PreviousIo.into()),
-        }
-    }
-
-    /// Changes the tables while readers wait. Only the writer closes the database, so it is still open.
-    fn change_tables<T>(&self, change: impl FnOnce(&mut Tables) -> T) -> Option<T> {
-        match &mut *self.access.write().unwrap_or_else(PoisonError::into_inner) {
-            Access::Open(open) => Some(change(&mut open.tables)),
-            Access::Failed(_) | Access::Closed => None,
-        }
-    }
-
-    /// Whether the last attempts to write have succeeded.
-    pub(super) fn is_writable(&self) -> bool {
-        let trouble = self.trouble.read();
-        trouble.unwrap_or_else(PoisonError::into_inner).is_none()
-    }
-
-    fn set_trouble(&self, trouble: Option<Arc<str>>) {
-        *self.trouble.write().unwrap_or_else(PoisonError::into_inner) = trouble;
+    /// Does the work between entries that is due, and returns when more will be.
+    fn maintain(&mut self) -> Option<Instant> {
+        None
     }
 }
 
-/// The state of the writer's thread.
+/// The receiving end of a queue. The ledger ends when it is dropped.
 pub(super) struct Writer {
-    pub(super) shared: Arc<Shared>,
-    pub(super) commands: Receiver<Command>,
-    pub(super) medium: Box<dyn Medium>,
-    pub(super) log: Log,
-    /// Groups that are in the log, but not in the database file.
-    pub(super) unsaved: Unsaved,
-    pub(super) path: PathBuf,
-    /// The counters after the last committed entry.
-    pub(super) counters: Counters,
-    /// The end of the current pause, and the length of the next.
-    pub(super) pause: Option<(Instant, Duration)>,
-    /// The last damage that was logged.
-    pub(super) damage: Option<Arc<str>>,
-    /// Whether only the reserve of the disk is free, which is not for the data of agents.
-    pub(super) is_from_reserve: bool,
-    /// The free pages of the database while the disk is full.
-    pub(super) free_pages: FreePages,
-    /// Size of the operations that are being committed.
-    pub(super) job_bytes: usize,
+    pub(super) queue: Arc<Queue>,
+    pub(super) waiting: mpsc::Receiver<Command>,
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        // In this order, so that no agent reads the keys from before its own writes.
+        self.waiting.close();
+        self.queue.uncommitted.close();
+    }
 }
 
 impl Writer {
-    /// Runs until it is closed, or all senders are dropped.
-    pub(super) fn run(mut self) {
-        let mut next_sweep = now() + SWEEP_EVERY;
-        let mut jobs = Vec::with_capacity(GROUP_OPERATIONS_MAX);
+    /// Runs until the queue is closed, or this node no longer leads the ledger.
+    pub(super) async fn run<S: Storage>(mut self, storage: &mut S) {
+        let (mut jobs, mut next_sweep) = (Vec::new(), Instant::now() + SWEEP_EVERY);
         loop {
-            let until = self.unsaved.due().unwrap_or(next_sweep).min(next_sweep);
-            let open = self.take(&mut jobs, until);
-            if !jobs.is_empty() {
-                self.perform(&mut jobs);
-            } else if open && now() >= next_sweep && !self.sweep() {
-                next_sweep = now() + SWEEP_EVERY;
-            }
-            if !open {
-                self.shared.uncommitted.close();
-                self.finish();
-                self.shared.set_access(Access::Closed);
+            let until = storage.maintain().unwrap_or(next_sweep).min(next_sweep);
+            let first = match timeout_at(until, self.waiting.recv()).await {
+                Ok(Some(Command::Job(job))) => Some(job),
+                Ok(Some(Command::Close) | None) => return,
+                Err(_idle) if Instant::now() >= next_sweep => None,
+                Err(_idle) => continue,
+            };
+            storage.ready().await;
+            let is_open = first.is_none_or(|first| self.take(first, &mut jobs, S::BYTES_MAX));
+            let committed = storage.commit(&mut jobs).await;
+            if matches!(committed, Err(LedgerError::Deposed)) {
                 return;
             }
-            if self.unsaved.due().is_some_and(|due| now() >= due) {
-                self.save();
+            // Each entry deletes a batch of old rows. No caller awaits a sweep, so the next operation reports its failure.
+            if jobs.is_empty() && !matches!(committed, Ok(true)) {
+                next_sweep = Instant::now() + SWEEP_EVERY;
             }
+            for mut job in jobs.drain(..) {
+                let committed = match &committed {
+                    // Perhaps only some jobs need the unreadable pages.
+                    Err(LedgerError::Unreadable(_)) => {
+                        storage.commit(std::slice::from_mut(&mut job)).await
+                    }
+                    other => other.clone(),
+                };
+                job.acknowledge(committed.map(drop));
+            }
+            if !is_open {
+                return;
+            }
+            // The agents that were just acknowledged react now, and their operations share the next entry.
+            yield_now().await;
         }
     }
 
-    /// Waits for a job until the next sweep or save, and takes all jobs that wait behind it. Returns whether more can
-    /// follow.
-    fn take(&self, jobs: &mut Vec<Box<dyn Job>>, until: Instant) -> bool {
+    /// Takes `job` and those that wait behind it. Returns whether more can follow.
+    fn take(
+        &mut self,
+        mut job: Box<dyn Job>,
+        jobs: &mut Vec<Box<dyn Job>>,
+        bytes_max: usize,
+    ) -> bool {
         let mut bytes = 0;
-        let mut command = match self
-            .commands
-            .recv_timeout(until.saturating_duration_since(now()))
-        {
-            Ok(command) => command,
-            Err(RecvTimeoutError::Timeout) => return true,
-            Err(RecvTimeoutError::Disconnected) => return false,
-        };
         loop {
-            match command {
-                Command::Job(job) => {
-                    bytes += job.bytes();
-                    self.shared.gate.leave(job.bytes());
-                    jobs.push(job);
-                }
-                Command::Close => return false,
-            }
-            if jobs.len() >= GROUP_OPERATIONS_MAX || bytes >= GROUP_BYTES_MAX {
+            bytes += job.bytes();
+            self.queue.gate.leave(job.bytes());
+            jobs.push(job);
+            if jobs.len() >= OPERATIONS_MAX || bytes >= bytes_max {
                 return true;
             }
-            command = match self.commands.try_recv() {
-                Ok(command) => command,
-                Err(TryRecvError::Empty) => return true,
-                Err(TryRecvError::Disconnected) => return false,
+            job = match self.waiting.try_recv() {
+                Ok(Command::Job(job)) => job,
+                Ok(Command::Close) => return false,
+                Err(_empty) => return true,
             };
         }
-    }
-
-    /// Applies, flushes and acknowledges jobs.
-    fn perform(&mut self, jobs: &mut Vec<Box<dyn Job>>) {
-        self.job_bytes = jobs.iter().map(|job| job.bytes()).sum();
-        self.save_many();
-        self.look_at_disk();
-        let mut committed =
-            self.commit(|group| jobs.iter_mut().try_for_each(|job| job.apply(group)));
-        if matches!(committed, Err(LedgerError::DiskFull))
-            && !self.is_from_reserve
-            && self.is_open()
-        {
-            // The log has no space for the whole group, but perhaps for the operations of the node and its operators.
-            committed = self
-                .commit_from_reserve(|group| jobs.iter_mut().try_for_each(|job| job.apply(group)));
-        }
-        // The group was not applied, and perhaps only some jobs need the unreadable pages.
-        let one_by_one = matches!(committed, Err(LedgerError::Unreadable(_)));
-        for mut job in jobs.drain(..) {
-            let committed = if one_by_one {
-                self.commit(|group| job.apply(group))
-            } else {
-                committed.clone()
-            };
-            job.acknowledge(committed);
-        }
-    }
-
-    /// Deletes a batch of old rows, and returns whether more are due. No caller awaits the commit, so a failure is
-    /// reported by the next operation.
-    fn sweep(&mut self) -> bool {
-        let groups = self.counters.groups;
-        self.commit(|_group| Ok(())).is_ok() && self.counters.groups != groups
-    }
-
-    /// Runs a transaction that may use the reserve of a full disk, in which operations of agents are refused. The store
-    /// stays paused for those.
-    fn commit_from_reserve(
-        &mut self,
-        work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
-    ) -> Result<(), LedgerError> {
-        let pause = self.pause.take();
-        self.is_from_reserve = true;
-        let committed = self.commit(work);
-        self.is_from_reserve = false;
-        self.pause = self.pause.or(pause);
-        committed
-    }
-
-    /// Runs one transaction. After an error it has no effect, and the database was reopened if necessary.
-    fn commit(
-        &mut self,
-        work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
-    ) -> Result<(), LedgerError> {
-        let committed = self.try_commit(work);
-        match &committed {
-            Ok(()) => self.shared.uncommitted.commit(),
-            Err(error) => self.shared.uncommitted.lock().lose(error),
-        }
-        committed
-    }
-
-    fn try_commit(
-        &mut self,
-        work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
-    ) -> Result<(), LedgerError> {
-        if let Some(reason) = self.paused() {
-            return Err(unwritable(reason));
-        }
-        // redb should not panic. If it does, this thread must continue, because no other can write.
-        match catch_unwind(AssertUnwindSafe(|| self.transact(work))) {
-            Ok(Ok(sealed)) => {
-                self.note_committed(&sealed);
-                Ok(())
-            }
-            Ok(Err(Refusal::Log(error))) => Err(self.refuse(refusal(&error))),
-            Ok(Err(Refusal::Database(error))) => Err(self.recover(&error)),
-            Err(_) => Err(self.fail("internal error")),
-        }
-    }
-
-    fn note_committed(&mut self, Sealed { entry, counters }: &Sealed) {
-        if !entry.is_empty() {
-            self.counters = *counters;
-            self.unsaved.add(entry.len());
-            self.use_free_pages(entry.len());
-            (self.shared.dropped).store(counters.dropped, Ordering::Release);
-        }
-        if self.pause.take().is_some() {
-            tracing::info!("the store accepts writes again");
-            self.clear_trouble();
-        }
-    }
-
-    fn is_open(&self) -> bool {
-        let access = self.shared.access.read();
-        matches!(
-            &*access.unwrap_or_else(PoisonError::into_inner),
-            Access::Open(_)
-        )
-    }
-
-    /// Makes the early operations and the rows that `work` writes durable, and visible. Without changes no flush is needed.
-    fn transact(
-        &self,
-        work: impl FnOnce(&mut Group<'_>) -> Result<(), StorageError>,
-    ) -> Result<Sealed, Refusal> {
-        let shared = &self.shared;
-        if shared.has_failed_read.swap(false, Ordering::AcqRel) {
-            // A group may need no page of the database, but redb begins no transaction after an I/O error.
-            shared.with_open(|open| open.database.begin_write().map_err(storage)?.abort())?;
-        }
-        let reserve = self.is_from_reserve.then_some(RESERVE_LETTER_BYTES_MAX);
-        let mut uncommitted = shared.uncommitted.lock();
-        let sealed = shared
-            .with_open(|open| uncommitted.seal(&open.tables, reserve, self.job_bytes, work))?;
-        drop(uncommitted);
-        if sealed.entry.is_empty() {
-            return Ok(sealed);
-        }
-        let entry = Record::Entry {
-            group: GroupId::LEDGER,
-            index: sealed.counters.groups,
-            bytes: sealed.entry.clone(),
-        };
-        self.log.commit(vec![entry]).map_err(Refusal::Log)?;
-        let applied = shared.change_tables(|tables| tables.apply(&sealed.entry));
-        applied.transpose().map_err(|error| match error {
-            ApplyError::Database(error) => error,
-            other => StorageError::Corrupted(other.to_string()),
-        })?;
-        Ok(sealed)
-    }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the writer is a thread that waits for a disk, not a task in a runtime"
-)]
-fn now() -> Instant {
-    Instant::now()
-}
-
-/// Why a transaction has no effect.
-enum Refusal {
-    /// The log did not accept it.
-    Log(LogError),
-    /// The database failed before that.
-    Database(StorageError),
-}
-
-impl From<StorageError> for Refusal {
-    fn from(error: StorageError) -> Self {
-        Self::Database(error)
     }
 }

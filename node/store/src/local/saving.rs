@@ -7,12 +7,13 @@
 use std::{
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use redb::{Database, StorageError};
+use tokio::time::Instant;
 
-use super::{Writer, now};
+use super::Local;
 use crate::{
     log::{GroupId, Record},
     medium::Medium,
@@ -49,14 +50,14 @@ impl Unsaved {
     pub(super) fn reopened(&mut self, bytes: u64) {
         self.bytes = bytes;
         if bytes > 0 {
-            self.due.get_or_insert_with(|| now() + SAVE_AFTER);
+            self.due.get_or_insert_with(|| Instant::now() + SAVE_AFTER);
         }
     }
 
     /// Adds a group.
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes as u64);
-        self.due.get_or_insert_with(|| now() + SAVE_AFTER);
+        self.due.get_or_insert_with(|| Instant::now() + SAVE_AFTER);
     }
 
     /// Their size in the log.
@@ -80,7 +81,7 @@ impl Unsaved {
     }
 }
 
-impl Writer {
+impl Local {
     /// Saves the groups if they are large, and otherwise writes their rows to the database if these are many.
     pub(super) fn save_many(&mut self) {
         if self.unsaved.has_failed() {
@@ -166,6 +167,6 @@ impl Writer {
             None => self.medium.pause(),
         };
         self.unsaved.pause = Some(pause);
-        self.unsaved.due = Some(now() + pause);
+        self.unsaved.due = Some(Instant::now() + pause);
     }
 }

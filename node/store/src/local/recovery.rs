@@ -9,8 +9,9 @@ use std::{
 use caxton_actors::ports::LedgerError;
 use caxton_files::full_disk::{NO_SPACE, is_caused_by_full, is_full};
 use redb::StorageError;
+use tokio::time::Instant;
 
-use super::{Access, Writer, now};
+use super::{Access, Local};
 use crate::{
     file::{OpenStoreError, damage},
     log::LogError,
@@ -23,7 +24,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The pause for a damaged store, which is verified completely each time.
 const DAMAGED_PAUSE: Duration = Duration::from_secs(60);
 
-impl Writer {
+impl Local {
     /// The reason for the current pause, if any. After the pause, reopens the database if it is still closed.
     pub(super) fn paused(&mut self) -> Option<Arc<str>> {
         let reason = || {
@@ -37,7 +38,7 @@ impl Writer {
         let Some((until, pause)) = self.pause else {
             return self.unsaved.is_log_full().then(reason);
         };
-        if now() < until {
+        if Instant::now() < until {
             return Some(reason());
         }
         let failed = matches!(
@@ -49,7 +50,10 @@ impl Writer {
             Access::Failed(_)
         );
         if failed && let Err(error) = self.reopen() {
-            self.pause = Some((now() + pause, (pause * 2).min(PAUSE_MAX.max(pause))));
+            self.pause = Some((
+                Instant::now() + pause,
+                (pause * 2).min(PAUSE_MAX.max(pause)),
+            ));
             self.shared.set_trouble(Some(error.clone()));
             return Some(error);
         }
@@ -78,7 +82,7 @@ impl Writer {
             .pause
             .map_or_else(|| self.medium.pause(), |(_, pause)| pause);
         self.shared.set_trouble(Some(reason));
-        self.pause = Some((now() + pause, (pause * 2).min(PAUSE_MAX)));
+        self.pause = Some((Instant::now() + pause, (pause * 2).min(PAUSE_MAX)));
     }
 
     /// Reopens the database after any failure of it.
@@ -117,7 +121,7 @@ impl Writer {
             // redb verifies all pages when it reopens. A damaged store serves no more data.
             Err(damaged) => {
                 self.shared.set_trouble(Some(damaged.clone()));
-                self.pause = Some((now() + DAMAGED_PAUSE, DAMAGED_PAUSE));
+                self.pause = Some((Instant::now() + DAMAGED_PAUSE, DAMAGED_PAUSE));
                 LedgerError::Unreadable(damaged)
             }
         }

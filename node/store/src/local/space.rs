@@ -3,15 +3,13 @@
 //! A database does not shrink much when rows are deleted, but uses their space again. So on a full disk the data of agents is
 //! accepted as long as the file has free pages.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    time::Instant,
-};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use caxton_files::full_disk::NO_SPACE;
 use redb::StorageError;
+use tokio::time::Instant;
 
-use super::{Writer, now};
+use super::Local;
 use crate::file;
 
 /// Free pages below this size are left to operators.
@@ -35,7 +33,7 @@ pub(crate) struct FreePages {
     database_bytes: Option<u64>,
 }
 
-impl Writer {
+impl Local {
     /// Finds out whether only the reserve of the disk is free.
     pub(super) fn look_at_disk(&mut self) {
         let is_full = self.is_disk_short() && !self.has_free_pages();
@@ -73,7 +71,7 @@ impl Writer {
         if size > size_before.saturating_add(GROWTH_MAX) || size > COUNTED_BYTES_MAX {
             return false;
         }
-        let started = now();
+        let started = Instant::now();
         let must_wait = self
             .free_pages
             .next_count
@@ -86,7 +84,7 @@ impl Writer {
             // A failure is found again, and reported, by the next group.
             None => {
                 let counted = catch_unwind(AssertUnwindSafe(|| self.count_free_pages()));
-                let ended = now();
+                let ended = Instant::now();
                 self.free_pages.next_count = Some(ended + (ended - started) * COUNTING_SHARE);
                 counted.map_or(0, Result::unwrap_or_default)
             }
