@@ -8,6 +8,7 @@
 
 pub mod chaos;
 pub mod clock;
+pub mod flushes;
 pub mod guest;
 pub mod latency;
 pub mod load;

@@ -89,10 +89,10 @@ impl Home {
         })
     }
 
-    /// Runs all commands of this home through another one, such as `ip netns exec NAME`.
+    /// Runs all commands of this home through another one, such as `ip netns exec NAME`, inside any earlier one.
     #[must_use]
     pub fn with_wrapper(mut self, wrapper: Vec<String>) -> Self {
-        self.wrapper = wrapper;
+        self.wrapper.extend(wrapper);
         self
     }
 
@@ -277,6 +277,11 @@ impl NodeProcess {
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.as_ref().map_or(0, Child::id)
+    }
+
+    /// Whether the process has ended.
+    pub fn has_ended(&mut self) -> bool {
+        (self.child.as_mut()).is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
     }
 
     /// The address at which other nodes join.

@@ -19,7 +19,7 @@ use rustix::process::Signal;
 use crate::{
     CommandOutput, Home, NodeProcess,
     clock::faketime,
-    latency,
+    flushes, latency,
     network::Network,
     operator::{Operator, until},
 };
@@ -134,22 +134,10 @@ impl Site {
     fn build(&mut self, binary: &str, machine: usize, clock: &str) -> Result<()> {
         let mut home = Home::new(binary)?.with_wrapper(self.network.exec_prefix(machine)?);
         let path = |name: &str| home.path().join(name).display().to_string();
-        let (disk, source, library) = (
-            path("disk"),
-            path("failing_flush.c"),
-            path("failing_flush.so"),
-        );
+        let (disk, library) = (path("disk"), flushes::library(&home)?);
         fs::create_dir(&disk)?;
-        fs::write(&source, include_str!("failing_flush.c"))?;
         fs::write(path("clock"), "+0\n")?;
         write_private(Path::new(&path("passphrase")), "a passphrase of the test")?;
-        ensure!(
-            Command::new("cc")
-                .args(["-shared", "-fPIC", "-o", &library, &source])
-                .status()?
-                .success(),
-            "cc has failed"
-        );
         let variables = [
             ("LD_PRELOAD", format!("{library} {clock}")),
             ("FAILING_FLUSH", path("failing-flush")),

@@ -62,6 +62,7 @@ mod terminal;
 mod timers;
 mod topics;
 mod upgrade;
+mod upgrade_kills;
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, NodeProcess, operator::Operator};

@@ -9,18 +9,20 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use caxton_cluster_tests::{Home, clock::home_with_clock, polls};
+use caxton_cluster_tests::{CommandOutput, Home, clock::home_with_clock, polls};
 use caxton_control::{cluster::files::Membership, environment::Environment};
 use caxton_mesh::{Trust, quic_server};
 use quinn::rustls;
 
 use crate::node::{BINARY, shell::succeed};
 
-/// The home of a stopped `caxton dev up --nodes 3` of commit 53b059bf, without the members' addresses, and its backup.
-const RELEASED: &[u8] = include_bytes!("../released/53b059bf.tar.zst");
-/// Shortly after that cluster was stopped. Its certificates expire, so its nodes run at this time.
-const RELEASED_UNIX_S: i64 = 1_798_599_600;
-const NODES: &str = ".local/share/caxton/dev";
+/// The home of a stopped `caxton dev up --nodes 3` of commit 53b059bf, without the members' addresses, and its backup;
+/// and a time shortly after its stop.
+const RELEASED: (&[u8], i64) = (
+    include_bytes!("../released/53b059bf.tar.zst"),
+    1_798_599_600,
+);
+pub(super) const NODES: &str = ".local/share/caxton/dev";
 
 fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut found = BTreeMap::new();
@@ -97,30 +99,35 @@ async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> 
     Ok(())
 }
 
-/// A home with the files of the released cluster, at their time.
-fn released_home() -> Result<Option<Home>> {
+/// A home with the files of an archive. Their certificates expire, so its nodes run at the time `unix_s`.
+pub(super) fn home_from((archive, unix_s): (&[u8], i64)) -> Result<Option<Home>> {
     let Some((home, shift)) = home_with_clock(BINARY)? else {
         return Ok(None);
     };
     let now = Environment::new().now().duration_since(UNIX_EPOCH)?;
-    shift(&format!(
-        "{:+}",
-        RELEASED_UNIX_S - i64::try_from(now.as_secs())?
-    ))?;
-    let mut archive = tar::Archive::new(zstd::Decoder::new(RELEASED)?);
+    shift(&format!("{:+}", unix_s - i64::try_from(now.as_secs())?))?;
+    let mut archive = tar::Archive::new(zstd::Decoder::new(archive)?);
     archive.set_preserve_permissions(true);
     archive.unpack(home.path())?;
     Ok(Some(home))
 }
 
-/// Waits until the output of a command has this text.
-fn expect(home: &Home, command: &str, text: &str) -> Result<()> {
-    let words = || command.split(' ').chain(["--context", "dev"]);
-    let is_found = polls().any(|()| home.run(words()).is_ok_and(|ran| ran.text().contains(text)));
+fn run(home: &Home, command: &str) -> Result<CommandOutput> {
+    home.run(command.split(' ').chain(["--context", "dev"]))
+}
+
+/// Whether the output of a command has this text.
+pub(super) fn prints(home: &Home, command: &str, text: &str) -> bool {
+    run(home, command).is_ok_and(|ran| ran.text().contains(text))
+}
+
+/// Waits until it has.
+pub(super) fn expect(home: &Home, command: &str, text: &str) -> Result<()> {
+    let is_found = polls().any(|()| prints(home, command, text));
     ensure!(
         is_found,
         "`{command}` lacks `{text}`: {:?}",
-        home.run(words())?
+        run(home, command)?
     );
     Ok(())
 }
@@ -150,7 +157,7 @@ fn expect_released_agents(home: &Home) -> Result<()> {
 
 #[test]
 fn cluster_of_0_1_opens_with_all_its_data() -> Result<()> {
-    let Some(home) = released_home()? else {
+    let Some(home) = home_from(RELEASED)? else {
         return Ok(());
     };
     let first = home.start_node(&[])?;
@@ -176,7 +183,7 @@ fn cluster_of_0_1_opens_with_all_its_data() -> Result<()> {
 
 #[test]
 fn backup_of_0_1_is_restored() -> Result<()> {
-    let Some(home) = released_home()? else {
+    let Some(home) = home_from(RELEASED)? else {
         return Ok(());
     };
     for node in ["node-1", "node-2", "node-3"] {
