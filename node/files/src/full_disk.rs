@@ -26,6 +26,14 @@ pub fn has_less(path: &Path, bytes: u64) -> bool {
     })
 }
 
+/// The reserve on the disk of a file or folder.
+#[must_use]
+pub fn reserve_bytes(path: &Path) -> u64 {
+    let whole = rustix::fs::statvfs(path).map(|seen| seen.f_blocks.saturating_mul(seen.f_frsize));
+    let whole = whole.ok().filter(|whole| *whole > 0);
+    whole.map_or(RESERVE_BYTES, |whole| needed(RESERVE_BYTES, whole))
+}
+
 /// [`has_less`] for callers that need it for each message: the system is asked only once in a while, because the server of a
 /// network file system may need milliseconds.
 #[derive(Debug, Default)]

@@ -21,6 +21,7 @@ use std::{
 };
 
 use caxton_actors::ports::LedgerError;
+use caxton_files::full_disk;
 use redb::StorageError;
 use tokio::time::Instant;
 
@@ -39,8 +40,8 @@ use recovery::{refusal, unwritable};
 pub(super) use saving::Unsaved;
 pub(super) use space::FreePages;
 
-/// Bytes of dead letters that one group can write to the reserve of a full disk: a quarter of it.
-const RESERVE_LETTER_BYTES_MAX: usize = 4 << 20;
+/// One group can fill this part of the reserve of a full disk with dead letters: a quarter.
+const RESERVE_LETTER_SHARE: u64 = 4;
 
 /// The state of the database for readers and the writer.
 pub(super) enum Access {
@@ -225,7 +226,10 @@ impl Local {
             // A group may need no page of the database, but redb begins no transaction after an I/O error.
             shared.with_open(|open| open.database.begin_write().map_err(storage)?.abort())?;
         }
-        let reserve = self.is_from_reserve.then_some(RESERVE_LETTER_BYTES_MAX);
+        let reserve = self.is_from_reserve.then(|| {
+            usize::try_from(full_disk::reserve_bytes(&self.path) / RESERVE_LETTER_SHARE)
+                .unwrap_or(0)
+        });
         let mut uncommitted = shared.queue.uncommitted.lock();
         let sealed = shared.with_open(|open| uncommitted.seal(&open.tables, reserve, jobs))?;
         drop(uncommitted);

@@ -7,7 +7,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use caxton_files::{Access, DataFile, data_file, durable};
+use caxton_files::{Access, DataFile, data_file, durable, full_disk};
 
 use crate::file::FILE_MODE;
 
@@ -23,6 +23,10 @@ pub(crate) trait Disk: Send + Sync + 'static {
     /// Whether [`Self::read`] fails for a segment that was changed after it was written.
     fn is_authenticated(&self, _segment: u64) -> io::Result<bool> {
         Ok(false)
+    }
+    /// Whether so many bytes are free besides the reserve.
+    fn has_room(&self, _bytes: u64) -> bool {
+        true
     }
     /// Creates a segment of `bytes` zeroes, or replaces an unfinished one. File and name are flushed.
     fn create(&self, segment: u64, bytes: u64) -> io::Result<()>;
@@ -105,6 +109,10 @@ impl Disk for Folder {
 
     fn is_authenticated(&self, segment: u64) -> io::Result<bool> {
         Ok(DataFile::open(&self.path(segment), Access::Read)?.is_encrypted())
+    }
+
+    fn has_room(&self, bytes: u64) -> bool {
+        !full_disk::has_less(&self.path, full_disk::RESERVE_BYTES.saturating_add(bytes))
     }
 
     fn create(&self, segment: u64, bytes: u64) -> io::Result<()> {
