@@ -117,7 +117,9 @@ pub(crate) fn journal(ledger: &StoredLedger, agent: Agent) -> Option<Journal> {
         entries: entries.collect::<Option<_>>()?,
         count: count(ledger, agent).ok()?,
     };
-    (ledger.pending_count().ok()? == 0 && ledger.staged().ok()?.is_empty()).then_some(journal)
+    // If a move's leader is lost before it has stopped the agent, the receiver keeps the first parts until the next attempt.
+    let is_settled = (ledger.staged().ok()?.iter()).all(|one| one.record.is_none());
+    (ledger.pending_count().ok()? == 0 && is_settled).then_some(journal)
 }
 
 fn settlement(agent: AgentId, mark: Mark) -> Settlement {

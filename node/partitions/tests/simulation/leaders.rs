@@ -72,3 +72,34 @@ async fn copy_whose_applied_entries_the_leader_lacks_is_replaced() {
     assert!(reason.contains("restored from a backup"), "{reason}");
     world.until_healthy().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn move_whose_leader_is_lost_at_its_beginning_leaves_the_agent_and_can_be_repeated() {
+    let (world, to) = (World::new(1, None).await, PartitionId(2));
+    send_many(&world, 3).await;
+    sleep(ELECTION).await;
+    locked(&world.wanted).insert(FIRST, to);
+    let has_begun = async {
+        while world.unfinished().is_empty() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(ELECTION, has_begun).await.unwrap();
+    locked(&world.wanted).clear();
+    world.crash(&[0]).await;
+    world.start(0);
+    world.until_healthy().await;
+    sleep(ELECTION).await;
+    let left = world.unfinished();
+    assert!(
+        matches!(&left[..], [(id, 0, staged)] if *id == to && staged[0].record.is_none()),
+        "{left:?}"
+    );
+    assert_eq!(world.partition_of(FIRST), FIRST);
+
+    locked(&world.wanted).insert(FIRST, to);
+    sleep(ELECTION).await;
+    assert!(world.unfinished().is_empty() && world.partition_of(FIRST) == to);
+    let outcome = world.send(world.runners(FIRST)[0], FIRST, (0, 3)).await;
+    assert_eq!(outcome, Outcome::Replied(4));
+}

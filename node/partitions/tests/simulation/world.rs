@@ -18,7 +18,7 @@ use caxton_partitions::{
     ports::Host,
     service::{CopyService, Creation, ServiceParts},
 };
-use caxton_store::Options;
+use caxton_store::{Options, StagedAgent};
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -370,11 +370,23 @@ impl World {
             }
             assert!(
                 Instant::now() < deadline,
-                "messages still wait: {:#?}",
+                "messages still wait, or agents move: {:?} in {:?}",
+                self.unfinished(),
                 self.health(self.members()[0]).await
             );
             sleep(Duration::from_millis(500)).await;
         }
+    }
+
+    /// The number of waiting messages, and the staged agents, of each ledger that has any.
+    pub(crate) fn unfinished(&self) -> Vec<(PartitionId, u64, Vec<StagedAgent>)> {
+        let nodes = self.running();
+        let of = |partition| {
+            let ledger = (nodes.iter()).find_map(|node| node.service.ledger(partition))?;
+            let (waiting, staged) = (ledger.pending_count().ok()?, ledger.staged().ok()?);
+            (waiting > 0 || !staged.is_empty()).then_some((partition, waiting, staged))
+        };
+        (1..=2 * PAIRS).map(PartitionId).filter_map(of).collect()
     }
 
     /// Carries a packet. Never returns if it is lost.
