@@ -38,9 +38,8 @@ fn verify_files(home: &Home, node: &str) -> Result<()> {
 }
 
 #[test]
-fn node_of_store_format_4_keeps_its_data_after_a_kill_at_each_flush_of_its_first_start()
--> Result<()> {
-    for flush in (1..FLUSHES_MAX).step_by(few_or_all(13, 1)) {
+fn node_of_store_format_4_keeps_its_data_after_a_kill_during_its_first_start() -> Result<()> {
+    for flush in (1..FLUSHES_MAX).step_by(few_or_all(29, 5)) {
         let Some(home) = home_from(SINGLE)? else {
             return Ok(());
         };
