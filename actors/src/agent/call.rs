@@ -320,7 +320,7 @@ impl<'a> Caller<'a> {
                 .into_iter()
                 .find(|one| port.awaiting.expects(&one.envelope))
             {
-                // The reaction may act on the reply, which the entry of its sender must not take back.
+                // The reaction may act on the reply, so the reply must be committed first.
                 port.home.ledger().stored(found.envelope.id).await?;
                 let (envelope, is_stored) = (found.envelope, true);
                 return Ok(Some(Reply {

@@ -150,7 +150,7 @@ pub struct AgentPort {
     pub(crate) awaiting: Awaiting,
     /// Its reactions that wait for their commits.
     pub(crate) commits: Commits,
-    /// Locked during a reaction, and by whoever changes keys, timers or subscriptions between two reactions.
+    /// Locked during a reaction, and during a change of keys, timers or subscriptions between two reactions.
     pub(crate) reacting: Arc<tokio::sync::Mutex<()>>,
     /// The topics to which its program has subscribed.
     pub(crate) subscribed: ArcSwap<BTreeSet<Topic>>,

@@ -59,7 +59,7 @@ pub(super) struct Pending<T> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct EarlyTerms {
     pub(super) bytes: usize,
-    /// The entry of an operation on whose result this one depends; 0 if there is none.
+    /// The entry of the operation on whose result this one depends; 0 for an independent operation.
     pub(super) follows: u64,
     /// The agent whose keys it writes.
     pub(super) writer: Option<IdKey>,

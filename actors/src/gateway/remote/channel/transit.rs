@@ -85,7 +85,7 @@ struct Transit {
     is_confirmed: bool,
     /// Whether a task sends the waiting messages.
     is_flushing: bool,
-    /// Notifies of answers; `None` while nobody waits for one.
+    /// Notifies of answers; `None` while no task waits for one.
     answered: Option<Arc<Notify>>,
 }
 
