@@ -1,4 +1,4 @@
-//! The shell of an agent's actor: feeds the core. `run` passes a message to the program, and `effect` applies the results.
+//! The shell of an agent's actor: feeds the core. `run` passes a message to the program, and `effect` and `failure` apply the results.
 //!
 //! The future of the handler is copied for each message. So the futures of rare cases are boxed: the others stay small, and
 //! the usual message allocates nothing for them.

@@ -8,6 +8,7 @@ mod commits;
 mod core;
 mod drain;
 mod effect;
+mod failure;
 mod held;
 mod journal;
 mod late_reply;

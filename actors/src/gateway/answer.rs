@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{
     core::{Route, RouteRequest},
     handle::Gateway,
-    routes::AgentPort,
+    port::AgentPort,
 };
 use crate::{
     agent::{AgentMessage, Job},

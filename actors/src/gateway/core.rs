@@ -7,10 +7,7 @@ use caxton_capabilities::{
     Trust, Verified, verify::verify,
 };
 
-use super::{
-    remote::ArrivedTokens,
-    routes::{AgentPort, Routes},
-};
+use super::{port::AgentPort, remote::ArrivedTokens, routes::Routes};
 use crate::{
     envelope::{Delivery, Envelope, Performative},
     ports::{Desired, remote::RemoteAgents},

@@ -14,8 +14,8 @@ use super::{
     core::{Route, RouteRequest},
     handle::Gateway,
     order::{Accepted, Refusal},
+    port::AgentPort,
     reservation::Destination,
-    routes::AgentPort,
     waiting::not_awaited,
 };
 use crate::{

@@ -10,9 +10,9 @@ use super::{
     core::Route,
     handle::Gateway,
     order::Refusal,
+    port::AgentPort,
     rates::Counted,
     remote::RemotePath,
-    routes::AgentPort,
 };
 use crate::{
     agent::AgentMessage,
