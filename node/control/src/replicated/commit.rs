@@ -231,6 +231,11 @@ impl ControlState {
             let leading = self.leadership().ok_or(ProposalError::NotLeader)?;
             let permitted = self.rows.with(|rows| permit(rows, author, &change));
             let grounds = permitted.map_err(|reason| {
+                // The author is only behind: it has not seen that one of its agents has moved.
+                let mut names = change.conditions.iter().map(|(name, _)| name);
+                if let Some(name) = names.find(|name| self.is_conflict_of(&change, name)) {
+                    return ProposalError::Failed(CommitError::Conflict(name.clone()));
+                }
                 tracing::warn!(
                     peer = &**author,
                     reason,

@@ -362,6 +362,15 @@ async fn node_outside_the_group_follows_and_writes_its_own_rows() {
             "{name}: {refused:?}"
         );
     }
+    // A node that has not seen the last change of a row is not accused of writing that of another.
+    let other = AgentRow::name("acme", "moved");
+    let since = a.commit(write(&other, &agent("b"))).await.unwrap();
+    a.commit(write(&other, &agent("a"))).await.unwrap();
+    let outdated = Change {
+        conditions: vec![(other.clone(), since)],
+        ..write(&other, &agent("b"))
+    };
+    assert_eq!(b.commit(outdated).await, Err(CommitError::Conflict(other)));
     // Without any other node, the rows of the last run are there.
     cluster.stop(a).await;
     cluster.stop(b).await;
