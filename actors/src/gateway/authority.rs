@@ -139,15 +139,16 @@ impl Gateway {
     ///
     /// SECURITY: a revoked token is not replaced.
     pub(crate) fn is_foreign(&self, home: &Home, agent: &Address, token: &[u8]) -> bool {
-        let (Some(_), Some(others)) = (home.partition(), self.others()) else {
+        let (Some(partition), Some(others)) = (home.partition(), self.others()) else {
             return false;
         };
         let Ok(token) = Token::from_bytes(token) else {
             return false;
         };
         let is_held = token.holder() == Some(&home.authority.key(agent).public());
+        // Not by the agent's entry: the directory can still have an agent that has just arrived in its former partition.
         let is_issued_by_copy =
-            issuer_of(&token).is_some_and(|issuer| others.agents.is_issuer_of(agent, &issuer));
+            issuer_of(&token).is_some_and(|issuer| others.agents.is_issuer_in(partition, &issuer));
         let is_revoked = || self.trust().snapshot().revoked.any_token(token.ids());
         let is_usable = is_held && is_issued_by_copy;
         !is_usable && !is_revoked()

@@ -53,6 +53,9 @@ pub trait RemoteAgents: Send + Sync + 'static {
 
     /// Whether a node that can run `agent`, this one included, issues tokens with this key.
     fn is_issuer_of(&self, agent: &Address, issuer: &KeyId) -> bool;
+
+    /// Whether this node, or one with a copy of the partition, issues tokens with this key.
+    fn is_issuer_in(&self, partition: PartitionId, issuer: &KeyId) -> bool;
 }
 
 /// The agent was not entered in the cluster's directory, or not removed from it.

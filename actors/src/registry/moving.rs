@@ -82,6 +82,9 @@ impl RegistryState {
         }
         let started = join_all(records.iter().map(|record| runner.bring_up(record))).await;
         runner.gateway.spawn(end_arrival(ports));
+        if is_open {
+            self.renew_loaded(&records);
+        }
         let failure = started.into_iter().find_map(Result::err);
         failure.map_or(Ok(()), |error| {
             Err(RegistryError::NotStarted(error.to_string()))

@@ -17,6 +17,15 @@ pub(super) const RENEW_AGAIN_EVERY: Duration = Duration::from_secs(10);
 impl RegistryState {
     /// Starts to renew the tokens of running agents that expire soon, or are not valid yet.
     pub(super) fn renew_tokens(&mut self) {
+        self.renew(self.due(self.records.values()));
+    }
+
+    /// The same for agents that a move has left to this registry: a renewal during the move has not seen them.
+    pub(super) fn renew_loaded(&mut self, records: &[AgentRecord]) {
+        self.renew(self.due(records.iter()));
+    }
+
+    fn due<'a>(&self, records: impl Iterator<Item = &'a AgentRecord>) -> Vec<Address> {
         let gateway = &self.arguments.runner.gateway;
         let (now, trust) = (gateway.now(), gateway.parts().trust.latest());
         let snapshot = trust.snapshot();
@@ -33,8 +42,11 @@ impl RegistryState {
                 && version
                     .is_some_and(|version| expires(&version.token) || is_foreign(&version.token))
         };
-        let due = self.records.values().filter(|record| is_due(record));
-        let due: Vec<Address> = due.map(|record| record.address.clone()).collect();
+        let due = records.filter(|record| is_due(record));
+        due.map(|record| record.address.clone()).collect()
+    }
+
+    fn renew(&mut self, due: Vec<Address>) {
         for address in due {
             let (reply, result) = oneshot::channel();
             self.renewing.push(result);

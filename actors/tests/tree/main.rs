@@ -1,6 +1,7 @@
 //! Whole supervision trees with a ledger in memory, closures as programs and paused time.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on is to stop")]
 
+mod arriving;
 mod authority;
 mod busy_receivers;
 mod calls;

@@ -191,7 +191,7 @@ async fn messages_that_find_the_mailbox_full_follow_those_in_it() {
 }
 
 /// Loads the agents in the ledger of `former` on `next`, as those of a partition.
-async fn partition_on(next: &Stage, former: &Stage) -> Arc<Home> {
+pub(crate) async fn partition_on(next: &Stage, former: &Stage) -> Arc<Home> {
     let home = Arc::new(Home::of_partition(
         PartitionId(1),
         former.ledger.clone(),

@@ -248,6 +248,23 @@ async fn durable_message_of_a_new_agent_waits_until_the_other_node_knows_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn outbox_is_blocked_from_a_minute_without_a_delivery_until_the_next_one() {
+    let (wire, one, two) = cluster().await;
+    let received = asker(&one).await;
+    wire.is_cut.store(true, Ordering::Relaxed);
+    let _outboxes = run_outboxes(&[&one, &two]);
+    let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
+    one.tree.gateway.send(order).await.unwrap();
+    for (seconds, blocked) in [(58, 0), (4, 1), (600, 1)] {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        assert_eq!(one.tree.gateway.blocked_outboxes(), blocked);
+    }
+    wire.is_cut.store(false, Ordering::Relaxed);
+    until(|| !received.lock().unwrap().is_empty()).await;
+    assert_eq!(one.tree.gateway.blocked_outboxes(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn durable_message_to_a_revoked_agent_waits_until_it_is_reinstated() {
     let (wire, one, two) = cluster().await;
     let received = asker(&one).await;

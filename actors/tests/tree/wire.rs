@@ -14,7 +14,7 @@ use caxton_actors::{
     gateway::{Gateway, InboundOrder},
     new_message::NewMessage,
     ports::{
-        AgentRecord, Ids as _, RemoteAgents,
+        AgentRecord, Ids as _, PartitionId, RemoteAgents,
         remote::{
             AgentDirectory, DirectoryError, NotDelivered, OtherNodes, OutboxId, PostResult,
             RemoteGateways, RemoteMessage, RepeatedRequest, delegates,
@@ -38,6 +38,8 @@ pub(crate) struct Wire {
     pub(crate) agents: Mutex<BTreeMap<Address, Name>>,
     /// An entry that a node receives just when it is asked whether it is behind.
     pub(crate) late_entry: Mutex<Option<(Address, Name)>>,
+    /// The node that has issued all tokens has no copy of any partition. The entries of the agents do not show it yet.
+    pub(crate) has_lost_issuer: AtomicBool,
     pub(crate) is_cut: AtomicBool,
     /// Messages arrive, but not the answers to them.
     pub(crate) is_lossy: AtomicBool,
@@ -155,6 +157,10 @@ impl RemoteAgents for Side {
 
     fn is_issuer_of(&self, _agent: &Address, _issuer: &KeyId) -> bool {
         true
+    }
+
+    fn is_issuer_in(&self, _partition: PartitionId, _issuer: &KeyId) -> bool {
+        !self.wire.has_lost_issuer.load(Ordering::Relaxed)
     }
 }
 

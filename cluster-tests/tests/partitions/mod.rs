@@ -5,6 +5,7 @@ mod backups;
 mod faults;
 mod operations;
 mod reports;
+mod ring;
 mod splits;
 
 use anyhow::{Result, anyhow};

@@ -203,6 +203,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     checks.extend(facts.contradicting_clocks.map(clock));
     checks.push(drain(facts.is_draining));
     checks.push(freeze(facts));
+    checks.extend(outboxes(facts.blocked_outboxes));
     checks.extend(facts.dead_letters.map(dead_letters));
     checks.extend(facts.idempotency_bytes.and_then(idempotency_keys));
     checks
@@ -459,6 +460,17 @@ fn freeze(facts: &Facts) -> Check {
         ),
         "caxton agent unfreeze lets them run again; do that once the cause is gone",
     )
+}
+
+fn outboxes(blocked: usize) -> Option<Check> {
+    let receivers = caxton_api::types::counted(blocked, "receiver");
+    (blocked > 0).then(|| {
+        Check::warn(
+            "outboxes",
+            format!("durable messages to {receivers} have waited for more than a minute"),
+            "the node's log names a receiver and the reason, in the line `durable messages have waited in an outbox`",
+        )
+    })
 }
 
 fn dead_letters(letters: Fill) -> Check {

@@ -278,6 +278,12 @@ impl Directory {
         })
     }
 
+    /// Whether a member signs tokens with this key.
+    fn issues(&self, node: &Name, issuer: &KeyId) -> bool {
+        let keys = self.keys.load();
+        (keys.get(node)).is_some_and(|(_, keys)| keys.issuer.id() == *issuer)
+    }
+
     /// Whether `node` can run `agent`.
     fn can_run(&self, node: &Name, agent: &Address) -> bool {
         match self.place(agent) {
@@ -471,19 +477,17 @@ impl RemoteAgents for Directory {
 
     fn is_issuer_of(&self, agent: &Address, issuer: &KeyId) -> bool {
         // This node issues tokens only for its own agents.
-        if *issuer == self.parts.keys.issuer.id() {
-            return true;
-        }
-        let keys = self.keys.load();
-        let issues = |node: &Name| {
-            keys.get(node)
-                .is_some_and(|(_, keys)| keys.issuer.id() == *issuer)
-        };
-        match self.place(agent) {
-            Some(Place::Node(node)) => issues(&node),
-            Some(Place::Partition(partition)) => self.holders(partition.id, issues),
-            None => false,
-        }
+        *issuer == self.parts.keys.issuer.id()
+            || match self.place(agent) {
+                Some(Place::Node(node)) => self.issues(&node, issuer),
+                Some(Place::Partition(partition)) => self.is_issuer_in(partition.id, issuer),
+                None => false,
+            }
+    }
+
+    fn is_issuer_in(&self, partition: PartitionId, issuer: &KeyId) -> bool {
+        *issuer == self.parts.keys.issuer.id()
+            || self.holders(partition, |node| self.issues(node, issuer))
     }
 }
 

@@ -44,6 +44,8 @@ pub struct Facts {
     pub dead_letters: Option<Fill>,
     /// Of the fullest ledger; none if the store cannot be read.
     pub idempotency_bytes: Option<Fill>,
+    /// Outboxes that have delivered nothing for a minute.
+    pub blocked_outboxes: usize,
     /// None on a node without a cluster.
     pub other_members: Option<OtherMembers>,
     /// None on a node without a cluster, and while the CA runs a version without control group.

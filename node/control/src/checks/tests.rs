@@ -69,6 +69,7 @@ pub(crate) fn healthy() -> Facts {
         contradicting_clocks: None,
         is_frozen_locally: false,
         idempotency_bytes: Some(Fill { used: 79, max: 100 }),
+        blocked_outboxes: 0,
         has_workers: false,
         encryption: None,
         secrets: None,
@@ -210,7 +211,11 @@ fn isolated_member_is_told_to_set_mesh_join() {
 
 #[test]
 fn conditions_that_need_an_operator_soon_are_warnings() {
-    let warns: [Case; 13] = [
+    let warns: [Case; 14] = [
+        (
+            |facts| facts.blocked_outboxes = 2,
+            "outboxes: warn: durable messages to 2 receivers have waited for more than a minute",
+        ),
         (
             |facts| (facts.is_frozen, facts.is_frozen_locally) = (true, true),
             "freeze: warn: the programs of this node are frozen",

@@ -15,7 +15,7 @@ use caxton_capabilities::{Address, AgentId, ConversationId};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
     sync::{Notify, OwnedRwLockWriteGuard, RwLockReadGuard},
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
 use super::page::{Sending, Sent, Windows};
@@ -30,6 +30,17 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_
 /// How often the ledger is asked for its outboxes. A write can be committed after its writer was cancelled.
 const LIST_EVERY: Duration = Duration::from_secs(10);
 
+/// An outbox that has delivered nothing for this long is blocked. Elections, moves and restarts take less time.
+const BLOCKED_AFTER: Duration = Duration::from_secs(60);
+
+/// An outbox delivers nothing.
+struct Refused {
+    since: Instant,
+    /// That of the last attempt.
+    reason: String,
+    is_logged: bool,
+}
+
 /// An outbox that has messages, or is about to get one.
 struct Known {
     receiver: Address,
@@ -38,6 +49,19 @@ struct Known {
     /// Whether a write has ended since the outbox was last read.
     has_news: bool,
     is_running: bool,
+    refused: Option<Refused>,
+}
+
+impl Known {
+    /// Notes why its last attempt has delivered nothing; `None` if it has.
+    fn note(&mut self, reason: Option<String>) {
+        let before = self.refused.take();
+        self.refused = reason.map(|reason| Refused {
+            since: before.as_ref().map_or_else(Instant::now, |one| one.since),
+            is_logged: before.is_some_and(|one| one.is_logged),
+            reason,
+        });
+    }
 }
 
 #[derive(Default)]
@@ -72,6 +96,7 @@ impl Outboxes {
             writers: 0,
             has_news: false,
             is_running: false,
+            refused: None,
         });
         change(known);
         if known.has_news && !mem::replace(&mut known.is_running, true) {
@@ -94,6 +119,23 @@ impl Outboxes {
         let mut state = self.state();
         state.is_listed = true;
         (self.is_empty).store(state.known.is_empty(), Ordering::Release);
+    }
+
+    /// Logs one line for all outboxes that have become blocked: a node that is down can have thousands of receivers.
+    fn log_blocked(&self) {
+        let (mut state, mut blocked) = (self.state(), Vec::new());
+        for known in state.known.values_mut() {
+            if let Some(refused) = &mut known.refused
+                && refused.since.elapsed() >= BLOCKED_AFTER
+                && !mem::replace(&mut refused.is_logged, true)
+            {
+                blocked.push((&known.receiver, refused.reason.as_str()));
+            }
+        }
+        if let Some((first, reason)) = blocked.iter().min() {
+            let receivers = blocked.len();
+            tracing::warn!(receivers, %first, reason, "durable messages have waited in an outbox for a minute");
+        }
     }
 
     /// Makes all outboxes due that an earlier task has left running.
@@ -176,6 +218,17 @@ pub struct OutboxPause {
 }
 
 impl Gateway {
+    /// The outboxes of this node that have delivered none of their messages for a minute.
+    #[must_use]
+    pub fn blocked_outboxes(&self) -> usize {
+        let blocked = |home: &Arc<Home>| {
+            let state = home.outboxes.state();
+            let refused = state.known.values().flat_map(|known| &known.refused);
+            (refused.filter(|one| one.since.elapsed() >= BLOCKED_AFTER)).count()
+        };
+        blocked(self.node_home()) + self.partition_homes().iter().map(blocked).sum::<usize>()
+    }
+
     /// Pauses all outboxes of this node.
     ///
     /// # Cancel safety
@@ -218,10 +271,13 @@ impl Gateway {
             tokio::select! {
                 () = home.outboxes.changed.notified() => {}
                 Some(()) = running.next() => {}
-                _ = lists.tick() => match home.ledger().outboxes() {
-                    Ok(outboxes) => home.outboxes.set_listed(&outboxes),
-                    Err(error) => log_failure(&error),
-                },
+                _ = lists.tick() => {
+                    match home.ledger().outboxes() {
+                        Ok(outboxes) => home.outboxes.set_listed(&outboxes),
+                        Err(error) => log_failure(&error),
+                    }
+                    home.outboxes.log_blocked();
+                }
             }
         }
     }
@@ -229,21 +285,30 @@ impl Gateway {
     /// Returns when the outbox is empty.
     async fn run_outbox(&self, home: &Arc<Home>, outbox: OutboxId, windows: &Windows) {
         let (mut sending, mut pause) = (Sending::new(home, &outbox), PAUSES.0);
+        let mut refused = None;
         loop {
-            (home.outboxes).change(&outbox, |known| known.has_news = false);
+            home.outboxes.change(&outbox, |known| {
+                known.has_news = false;
+                known.note(refused.take());
+            });
             let mut leaders = self.leader_changes();
             let sent = self.send_page(&mut sending, windows).await;
-            match sent.inspect_err(log_failure) {
+            refused = match sent.inspect_err(log_failure) {
                 Ok(Sent::Nothing) => {
-                    return (home.outboxes).change(&outbox, |known| known.is_running = false);
+                    let end = |known: &mut Known| (known.is_running, known.refused) = (false, None);
+                    return home.outboxes.change(&outbox, end);
                 }
                 Ok(Sent::All) => {
                     pause = PAUSES.0;
                     continue;
                 }
-                Ok(Sent::Part) => pause = PAUSES.0,
-                Ok(Sent::Refused) | Err(_) => {}
-            }
+                Ok(Sent::Part) => {
+                    pause = PAUSES.0;
+                    None
+                }
+                Ok(Sent::Refused(reason)) => Some(reason),
+                Err(error) => Some(error.to_string()),
+            };
             pause = match timeout(pause, leaders.changed()).await {
                 Ok(_changed) => PAUSES.0,
                 Err(_same) => PAUSES.1.min(pause * 2),

@@ -139,14 +139,15 @@ pub(super) enum Sent {
     All,
     /// The receiver has accepted some messages, and is busy now.
     Part,
-    /// The receiver is busy, or cannot be reached.
-    Refused,
+    /// The receiver is busy, or cannot be reached, for this reason.
+    Refused(String),
 }
 
 /// Where the messages of an outbox go now.
 enum Way {
     To(Name),
-    Waiting,
+    /// They wait, for this reason.
+    Waiting(&'static str),
     /// The receiver does not exist.
     Nowhere(Refusal),
 }
@@ -154,7 +155,7 @@ enum Way {
 /// What becomes of a message.
 enum Verdict {
     Stored,
-    Later,
+    Later(String),
     Never(Refusal),
 }
 
@@ -180,7 +181,7 @@ impl Gateway {
         // Before messages are read, because they can be large and the node may be away for days.
         let way = self.way(sending);
         let window = match &way {
-            Way::Waiting => return Ok(Sent::Refused),
+            Way::Waiting(reason) => return Ok(Sent::Refused((*reason).to_owned())),
             Way::To(node) => windows.of(Some(node)),
             Way::Nowhere(_) => windows.of(None),
         };
@@ -192,41 +193,42 @@ impl Gateway {
             Way::Nowhere(refusal) => (page.iter())
                 .map(|_| Verdict::Never(refusal.clone()))
                 .collect(),
-            Way::Waiting => Vec::new(),
+            Way::Waiting(_) => Vec::new(),
         };
         let _running = self.outboxes_running().await;
         let (mut stored, mut refused) = (Vec::new(), Vec::new());
-        let mut is_busy = verdicts.len() < page.len();
+        let mut busy = None;
         for (pending, verdict) in page.iter().zip(verdicts) {
             match verdict {
                 Verdict::Stored => {
                     stored.push(sending.settle(Mark::Done(pending.envelope.id), None))
                 }
                 // After a refusal the others are refused only to keep their order.
-                Verdict::Later => is_busy |= refused.is_empty(),
+                Verdict::Later(_) if !refused.is_empty() => {}
+                Verdict::Later(reason) => busy = busy.or(Some(reason)),
                 Verdict::Never(refusal) => refused.push(self.give_up(sending, pending, refusal)),
             }
         }
         let ended = stored.len() + refused.len();
         let (stored, refused) = tokio::join!(join_all(stored), join_all(refused));
-        let before = if is_busy { 1 } else { sending.page };
+        let before = if busy.is_some() { 1 } else { sending.page };
         sending.page = before.max(2 * ended).min(PAGE);
         stored.into_iter().try_for_each(|done| done.map(drop))?;
         refused.into_iter().collect::<Result<(), _>>()?;
-        Ok(match (is_busy, ended) {
-            (false, _) => Sent::All,
-            (true, 0) => Sent::Refused,
-            (true, _) => Sent::Part,
+        Ok(match (busy, ended) {
+            (None, _) => Sent::All,
+            (Some(reason), 0) => Sent::Refused(reason),
+            (Some(_), _) => Sent::Part,
         })
     }
 
     fn way(&self, sending: &mut Sending<'_>) -> Way {
         let agent = &sending.outbox.receiver;
-        let Some(others) = self.others() else {
-            return Way::Waiting;
+        let Some(others) = self.others().filter(|_| self.decides_now().is_ok()) else {
+            return Way::Waiting("this node is starting, or out of contact with its cluster");
         };
-        if self.decides_now().is_err() || self.holds(agent) {
-            return Way::Waiting;
+        if self.holds(agent) {
+            return Way::Waiting("the receiver was revoked, or its tenant is blocked");
         }
         let node = match self.target_of(agent) {
             Some(Target::Partition(partition)) => self.running_leader_of(partition),
@@ -241,23 +243,28 @@ impl Gateway {
                         node,
                         reason: "it was removed from the cluster".into(),
                     }),
-                    None if since.elapsed() < MISSING_FOR || self.is_behind() => Way::Waiting,
+                    None if since.elapsed() < MISSING_FOR || self.is_behind() => {
+                        Way::Waiting("the directory on this node does not have the receiver yet")
+                    }
                     None => Way::Nowhere(Refusal::UnknownReceiver(receiver)),
                 };
             }
         };
         sending.missing = None;
-        node.map_or(Way::Waiting, Way::To)
+        node.map_or(
+            Way::Waiting("no node that runs the receiver is reachable"),
+            Way::To,
+        )
     }
 
-    /// Sends a page to a node. Messages without a verdict wait.
+    /// Sends a page to a node. Messages without a verdict wait behind one that does.
     async fn offer(&self, sending: &Sending<'_>, node: &Name, page: &[Pending]) -> Vec<Verdict> {
         let agent = &sending.outbox.receiver;
         for Pending { envelope, .. } in page {
             self.until_arrived(envelope, node).await;
         }
         // For each message: whether it has its sender's own token, or why it is not sent.
-        let (mut messages, mut checked) = (Vec::new(), Vec::new());
+        let (mut messages, mut checked, mut held) = (Vec::new(), Vec::new(), None);
         for Pending { envelope, .. } in page {
             match self.with_authority(envelope, node) {
                 Ok(message) => {
@@ -271,6 +278,7 @@ impl Gateway {
                         || (is_about_issuer(&why.refusal)
                             && self.with_authority(envelope, node).is_ok()) =>
                 {
+                    held = Some(Verdict::Later(why.to_string()));
                     break;
                 }
                 Err(refusal) => checked.push(Err(refusal)),
@@ -285,7 +293,7 @@ impl Gateway {
             let error = match results.next() {
                 Some(Ok(())) => return Verdict::Stored,
                 Some(Err(error)) => error,
-                None => return Verdict::Later,
+                None => return Verdict::Later("the receiver has left its node".to_owned()),
             };
             // The directory decides whether an agent exists: it may be on its way to that node, or have left it.
             let is_moving = error.is_unknown_receiver()
@@ -293,12 +301,12 @@ impl Gateway {
             let is_replaced =
                 error.is_unknown_issuer() && has_own_token && sending.home.partition().is_some();
             if is_moving || is_replaced || !error.is_final() {
-                return Verdict::Later;
+                return Verdict::Later(error.to_string());
             }
             let receiver = Principal::Agent(agent.clone());
             Verdict::Never(Refusal::of_remote(error, &receiver, node))
         };
-        checked.into_iter().map(verdict).collect()
+        checked.into_iter().map(verdict).chain(held).collect()
     }
 
     /// Sends messages to a node. Returns the result of each; none if their receiver has left that node meanwhile.
