@@ -1,17 +1,22 @@
 //! The order of a conversation with both kinds of messages, on its way to another node.
 
-use std::sync::{Arc, Mutex, atomic::Ordering::Relaxed};
+use std::{
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use caxton_actors::{
     envelope::{Delivery, Performative},
     ports::{Ids as _, Ledger as _, Reaction},
 };
-use caxton_capabilities::ConversationId;
+use caxton_capabilities::{Address, ConversationId};
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     remote::{ASKER, until},
     stage::{Stage, draft},
-    wire::{Wire, outbox_for, run_outboxes},
+    wire::{NoLeaders, Wire, name, outbox_for, run_outboxes},
 };
 
 const RECORDER: &str = "acme/recorder";
@@ -88,7 +93,7 @@ impl Pair {
         let mut order = self.one.order(ASKER, words, Delivery::AtMostOnce);
         (order.conversation, order.performative) = (Some(conversation), Performative::Inform);
         self.one.tree.gateway.send(order).await.unwrap();
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 
     async fn send(&self, words: &str) {
@@ -173,4 +178,50 @@ async fn refused_message_is_not_sent_again_once_a_later_one_was_accepted() {
     until(|| !pair.answers.lock().unwrap().is_empty()).await;
     pair.send("c").await;
     pair.expect("b c").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_follows_those_in_transit_when_its_receiver_has_arrived_on_this_node() {
+    let pair = Pair::new(false).await;
+    let (tree, recorder) = (&pair.one.tree, RECORDER.parse::<Address>().unwrap());
+    (tree.gateway).connect_leaders(name("node-1"), Arc::new(NoLeaders));
+    let record = tree.registry.withdraw(recorder.clone(), async { true });
+    let record = record.await.unwrap();
+    let pin = |node| (pair.wire.agents.lock().unwrap()).insert(recorder.clone(), name(node));
+    pin("node-2");
+    pair.wire.moved.store(usize::MAX, Relaxed);
+    pair.send("a").await;
+    // The pauses between its attempts are long now.
+    tokio::time::sleep(Duration::from_millis(130)).await;
+    let loaded = tree.registry.load(tree.gateway.node_home(), vec![record]);
+    loaded.await.unwrap();
+    until(|| !tree.gateway.routes().get(&recorder).unwrap().is_moving()).await;
+    pin("node-1");
+    pair.send("b").await;
+    pair.expect("a b").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_wait_for_a_moving_receiver_up_to_a_size_and_a_time() {
+    let pair = Pair::new(true).await;
+    pair.wire.moved.store(usize::MAX, Relaxed);
+    let (content, begun) = ("x".repeat(512 << 10), Instant::now());
+    let sent = (0..40).map(async |_| {
+        let order = pair.one.order(RECORDER, &content, Delivery::AtMostOnce);
+        let refusal = pair.one.tree.gateway.send(order).await.unwrap_err();
+        (refusal.kind(), begun.elapsed().as_secs())
+    });
+    let refusals = timeout(Duration::from_secs(60), join_all(sent)).await;
+    let count = |wanted| {
+        refusals
+            .iter()
+            .flatten()
+            .filter(|one| **one == wanted)
+            .count()
+    };
+    assert_eq!(
+        (count(("unreachable", 5)), count(("busy", 0))),
+        (32, 8),
+        "{refusals:?}"
+    );
 }

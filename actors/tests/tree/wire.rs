@@ -11,10 +11,10 @@ use std::{
 
 use caxton_actors::{
     envelope::{Envelope, TraceParent},
-    gateway::{Gateway, InboundOrder},
+    gateway::{Accepted, Gateway, InboundOrder},
     new_message::NewMessage,
     ports::{
-        AgentRecord, Ids as _, PartitionId, RemoteAgents,
+        AgentRecord, Ids as _, Leaders, PartitionId, RemoteAgents, Submission,
         remote::{
             AgentDirectory, DirectoryError, NotDelivered, OtherNodes, OutboxId, PostResult,
             RemoteGateways, RemoteMessage, RepeatedRequest, delegates,
@@ -48,6 +48,8 @@ pub(crate) struct Wire {
     /// This many of them are refused, as by a node that the receiver has left.
     pub(crate) moved: AtomicUsize,
     delayed: TaskTracker,
+    /// Is called instead of the next delivery of durable messages, and returns the code of their refusal.
+    refusal: Mutex<Option<Box<dyn FnOnce() -> u16 + Send>>>,
     /// Bytes of the contents that were delivered at once, at most.
     pub(crate) delivered_bytes_max: AtomicUsize,
 }
@@ -238,6 +240,11 @@ impl RemoteGateways for Side {
             .map(|message| message.envelope.content.len());
         let most = &self.wire.delivered_bytes_max;
         most.fetch_max(sizes.sum(), Ordering::Relaxed);
+        if let Some(refuse) = self.wire.refusal.lock().unwrap().take() {
+            let (code, text) = (refuse(), "refused".to_owned());
+            let refusals = vec![Err(NotDelivered::Refused { code, text }); messages.len()];
+            return Box::pin(async { refusals });
+        }
         Box::pin(async move {
             let mut results = Vec::new();
             for message in messages {
@@ -254,7 +261,26 @@ impl RemoteGateways for Side {
     }
 }
 
+/// For a node that must know its own name, in a cluster without partitions.
+pub(crate) struct NoLeaders;
+
+impl Leaders for NoLeaders {
+    fn submit(
+        &self,
+        _node: &Name,
+        _partition: PartitionId,
+        _submission: Submission,
+    ) -> BoxFuture<'static, Result<Accepted, NotDelivered>> {
+        Box::pin(async { Err(NotDelivered::Unreachable("no leader".to_owned())) })
+    }
+}
+
 impl Wire {
+    /// Refuses the next durable messages with the code that `refuse` returns.
+    pub(crate) fn refuse_once(&self, refuse: impl FnOnce() -> u16 + Send + 'static) {
+        *self.refusal.lock().unwrap() = Some(Box::new(refuse));
+    }
+
     /// The directory as the node `own` uses it.
     pub(crate) fn directory(self: &Arc<Self>, own: &str) -> Arc<dyn AgentDirectory> {
         let (own, wire) = (name(own), Arc::clone(self));

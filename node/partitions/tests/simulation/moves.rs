@@ -6,8 +6,9 @@ use caxton_actors::ports::{AgentRecord, Ledger as _, LedgerError, PartitionId};
 use caxton_control::replicated::{AgentRow, InPartition};
 use caxton_partitions::{
     PartitionError,
-    transfer::{Destination, Import, Owner, Transfer, end_attempts, settle},
+    transfer::{Destination, Import, Owner, Transfer, end_attempts, entry, settle},
 };
+use caxton_store::StagedAgent;
 use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
@@ -15,6 +16,7 @@ use crate::{
     Bug,
     agents::{Agent, Call, Led, SimulatedHost, address_of, id_of, number_of},
     locked,
+    world::World,
 };
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -112,4 +114,50 @@ impl Led {
         transfer.send_rest(departure, records).await?;
         transfer.commit(|_, _| entry_in(number_of(*id), to)).await
     }
+}
+
+/// Receives parts, and keeps none.
+struct Nowhere;
+
+impl Destination for Nowhere {
+    fn send(&self, _parts: Vec<Import>) -> BoxFuture<'_, Result<(), PartitionError>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn entry_decides_a_move_only_when_its_attempt_cannot_change_it() {
+    let (world, own) = (World::new(1, None).await, PartitionId(1));
+    let service = world.node(world.leaders(own)[0]).unwrap().service;
+    let (cluster, ledger) = (service.cluster(), service.ledger(own).unwrap());
+    let records = ledger.agents().unwrap();
+    let begun = Transfer::begin(cluster, &ledger, &Nowhere, &records).await;
+    let leaving = StagedAgent {
+        id: records[0].id,
+        since_ms: 0,
+        attempt: entry(cluster, &records[0].address).1,
+        is_leaving: true,
+        record: Some(records[0].clone()),
+    };
+    let owner = async |ledger, staged| settle(cluster, Some(ledger), staged, |_| None).await;
+
+    // An entry that is not newer than the attempt can be from before the agent has left: it decides nothing.
+    let arriving = StagedAgent {
+        is_leaving: false,
+        ..leaving.clone()
+    };
+    for ledger in [own, PartitionId(2)] {
+        assert_eq!(owner(ledger, &arriving).await.unwrap(), Owner::Undecided);
+    }
+
+    // A new leader undoes the move, and then the commit of the former one arrives.
+    assert_eq!(owner(own, &leaving).await.unwrap(), Owner::Here);
+    let late = begun
+        .unwrap()
+        .0
+        .commit(|_, _| entry_in(own, PartitionId(2)));
+    assert!(late.await.is_err());
+    assert_eq!(world.partition_of(own), own);
+    let other = owner(PartitionId(2), &arriving).await;
+    assert_eq!(other.unwrap(), Owner::Elsewhere);
 }
