@@ -65,7 +65,7 @@ pub enum RegistryError {
     NotLeader(PartitionId),
     /// The agent cannot move while its messages wait in an outbox.
     #[error(
-        "durable messages of agent `{0}` still wait for their receivers: start those, and try again"
+        "durable messages of agent `{0}` still wait in an outbox: try again when their receivers are reachable; after a minute the node's log names those"
     )]
     Unsent(Address),
     /// The registry is restarting.

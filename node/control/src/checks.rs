@@ -468,7 +468,7 @@ fn outboxes(blocked: usize) -> Option<Check> {
         Check::warn(
             "outboxes",
             format!("durable messages to {receivers} have waited for more than a minute"),
-            "the node's log names a receiver and the reason, in the line `durable messages have waited in an outbox`",
+            "the node's log names each receiver with the reason, in a line `durable messages have waited in an outbox`",
         )
     })
 }

@@ -187,7 +187,11 @@ struct Reported(BTreeMap<&'static str, (CheckStatus, SystemTime)>);
 impl Reported {
     /// The checks to log now.
     fn news(&mut self, checks: Vec<Check>, now: SystemTime) -> Vec<Check> {
-        let mut news = checks;
+        // Some checks are listed only while they have a finding.
+        let is_gone = |name: &&'static str| checks.iter().all(|check| check.name != *name);
+        let gone = self.0.keys().copied().filter(is_gone);
+        let mut news: Vec<_> = gone.map(|name| Check::pass(name, "no finding")).collect();
+        news.extend(checks);
         news.retain(|check| !LOGGED_ELSEWHERE.contains(&check.name) && self.is_news(check, now));
         news
     }
@@ -230,5 +234,18 @@ mod tests {
         assert!(logged(CheckStatus::Fail, 3_615));
         assert!(logged(CheckStatus::Pass, 3_620));
         assert!(!logged(CheckStatus::Pass, 9_000));
+    }
+
+    #[test]
+    fn check_that_is_no_longer_listed_passes_once() {
+        let (mut reported, now) = (Reported::default(), SystemTime::UNIX_EPOCH);
+        let passed = Check::pass("outboxes", "no finding");
+        let warning = Check {
+            outcome: CheckStatus::Warn,
+            ..passed.clone()
+        };
+        assert_eq!(reported.news(vec![warning], now).len(), 1);
+        assert_eq!(reported.news(Vec::new(), now), [passed]);
+        assert_eq!(reported.news(Vec::new(), now), []);
     }
 }

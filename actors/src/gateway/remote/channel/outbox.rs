@@ -33,12 +33,21 @@ const LIST_EVERY: Duration = Duration::from_secs(10);
 /// An outbox that has delivered nothing for this long is blocked. Elections, moves and restarts take less time.
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
+/// Blocked outboxes that are logged at once: a node that is down can have thousands of receivers.
+const LOGGED_MAX: usize = 10;
+
 /// An outbox delivers nothing.
 struct Refused {
     since: Instant,
     /// That of the last attempt.
     reason: String,
     is_logged: bool,
+}
+
+impl Refused {
+    fn is_blocked(&self) -> bool {
+        self.since.elapsed() >= BLOCKED_AFTER
+    }
 }
 
 /// An outbox that has messages, or is about to get one.
@@ -121,20 +130,17 @@ impl Outboxes {
         (self.is_empty).store(state.known.is_empty(), Ordering::Release);
     }
 
-    /// Logs one line for all outboxes that have become blocked: a node that is down can have thousands of receivers.
+    /// Logs some of the outboxes that have become blocked. The next calls log the others.
     fn log_blocked(&self) {
-        let (mut state, mut blocked) = (self.state(), Vec::new());
-        for known in state.known.values_mut() {
-            if let Some(refused) = &mut known.refused
-                && refused.since.elapsed() >= BLOCKED_AFTER
-                && !mem::replace(&mut refused.is_logged, true)
-            {
-                blocked.push((&known.receiver, refused.reason.as_str()));
-            }
-        }
-        if let Some((first, reason)) = blocked.iter().min() {
-            let receivers = blocked.len();
-            tracing::warn!(receivers, %first, reason, "durable messages have waited in an outbox for a minute");
+        let mut state = self.state();
+        let new = state.known.values_mut().filter_map(|known| {
+            let refused = known.refused.as_mut()?;
+            (refused.is_blocked() && !refused.is_logged).then_some((&known.receiver, refused))
+        });
+        for (receiver, refused) in new.take(LOGGED_MAX) {
+            refused.is_logged = true;
+            let reason = refused.reason.as_str();
+            tracing::warn!(%receiver, reason, "durable messages have waited in an outbox for a minute");
         }
     }
 
@@ -224,7 +230,7 @@ impl Gateway {
         let blocked = |home: &Arc<Home>| {
             let state = home.outboxes.state();
             let refused = state.known.values().flat_map(|known| &known.refused);
-            (refused.filter(|one| one.since.elapsed() >= BLOCKED_AFTER)).count()
+            refused.filter(|one| one.is_blocked()).count()
         };
         blocked(self.node_home()) + self.partition_homes().iter().map(blocked).sum::<usize>()
     }
