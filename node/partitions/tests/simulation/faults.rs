@@ -158,11 +158,7 @@ fn histories_under_random_faults_are_allowed() {
             acknowledged += history.acknowledged();
         }
     }
-    // A seed with short faults has few.
-    assert!(
-        moves > 5 * (seeds.clone().count() - 1),
-        "only {moves} moves"
-    );
+    assert!(moves > 5 * seeds.clone().count(), "only {moves} moves");
     eprintln!(
         "{} seeds with {FAULTS} faults each: {acknowledged} messages acknowledged, {moves} agents moved, no violation",
         seeds.count()
