@@ -11,7 +11,7 @@ use super::{
     change::{Applied, Change, CommitError, Entry, split},
     control_state::{ControlState, Part},
     messages::{COMMIT, CommitAnswer},
-    permission::permit,
+    permission::{is_outdated, outdated_agent, permit},
     role::Role,
     rows::STATE_BYTES_MAX,
     voter_row::VoterRow,
@@ -229,12 +229,13 @@ impl ControlState {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         for _ in 0..CHECKS_MAX {
             let leading = self.leadership().ok_or(ProposalError::NotLeader)?;
-            let permitted = self.rows.with(|rows| permit(rows, author, &change));
-            let grounds = permitted.map_err(|reason| {
-                // The author is only behind: it has not seen that one of its agents has moved.
-                let mut names = change.conditions.iter().map(|(name, _)| name);
-                if let Some(name) = names.find(|name| self.is_conflict_of(&change, name)) {
-                    return ProposalError::Failed(CommitError::Conflict(name.clone()));
+            let permitted = self.rows.with(|rows| {
+                permit(rows, author, &change)
+                    .map_err(|reason| (reason, outdated_agent(rows, author, &change)))
+            });
+            let grounds = permitted.map_err(|(reason, outdated)| {
+                if let Some(name) = outdated {
+                    return ProposalError::Failed(CommitError::Conflict(name));
                 }
                 tracing::warn!(
                     peer = &**author,
@@ -249,22 +250,11 @@ impl ControlState {
                 // SECURITY: a row on which the permission depends has changed since. The permission is evaluated again.
                 Err(ProposalError::Failed(CommitError::Conflict(name)))
                     if grounds.iter().any(|(ground, _)| *ground == name)
-                        && !self.is_conflict_of(&change, &name)
+                        && !self.rows.with(|rows| is_outdated(rows, &change, &name))
                         && Instant::now() < deadline => {}
                 other => return other,
             }
         }
         Err(ProposalError::Failed(CommitError::Unavailable))
-    }
-
-    /// Whether the author's own condition on this row is not met.
-    fn is_conflict_of(&self, change: &Change, name: &str) -> bool {
-        let present = self.get(name);
-        let conditions = change.conditions.iter();
-        let mut own = conditions.filter(|(condition, _)| condition == name);
-        own.any(|(_, since)| match &present {
-            Some(row) => *since == 0 || row.revision > *since,
-            None => *since > 0,
-        })
     }
 }

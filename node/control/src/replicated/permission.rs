@@ -99,6 +99,29 @@ pub(super) fn permit(
     Ok(conditions)
 }
 
+/// Whether the author's own condition on this row is not met.
+pub(super) fn is_outdated(rows: &Rows, change: &Change, name: &str) -> bool {
+    let present = rows.get(name);
+    let conditions = change.conditions.iter();
+    let mut own = conditions.filter(|(condition, _)| condition == name);
+    own.any(|(_, since)| match &present {
+        Some(row) => *since == 0 || row.revision > *since,
+        None => *since > 0,
+    })
+}
+
+/// The row of an agent that has moved since the author read it, if such rows are all that forbids `change`.
+pub(super) fn outdated_agent(rows: &Rows, author: &str, change: &Change) -> Option<String> {
+    let (outdated, writes): (Vec<_>, Vec<_>) = (change.writes.iter().cloned())
+        .partition(|(name, _)| name.starts_with(AGENTS) && is_outdated(rows, change, name));
+    let rest = Change {
+        conditions: Vec::new(),
+        writes,
+    };
+    permit(rows, author, &rest).ok()?;
+    outdated.into_iter().next().map(|(name, _)| name)
+}
+
 /// Whether `node` can run this agent.
 fn runs(rows: &Rows, node: &str, agent: &AgentRow) -> bool {
     let Some(partition) = agent.partition else {
@@ -207,6 +230,25 @@ pub(super) mod tests {
             let permitted = permit(&rows, "node-2", &change(name, bytes));
             assert_eq!(permitted.is_ok(), is_permitted, "{name}: {permitted:?}");
         }
+    }
+
+    #[test]
+    fn outdated_condition_excuses_only_the_write_of_that_agent() {
+        let rows = rows(&["node-1", "node-2"]);
+        let outdated = |written: &[&str], condition: (&str, u64)| {
+            let write = |name: &&str| ((*name).to_owned(), Some(agent("node-2")));
+            let change = Change {
+                conditions: vec![(condition.0.to_owned(), condition.1)],
+                writes: written.iter().map(write).collect(),
+            };
+            outdated_agent(&rows, "node-2", &change)
+        };
+        let moved = "agents/acme/a";
+        assert_eq!(outdated(&[moved], (moved, 4)).as_deref(), Some(moved));
+        assert_eq!(outdated(&[moved], (moved, 5)), None);
+        assert_eq!(outdated(&[moved], (STATE, 4)), None);
+        assert_eq!(outdated(&[moved, STATE], (moved, 4)), None);
+        assert_eq!(outdated(&[STATE], (STATE, 4)), None);
     }
 
     #[test]
