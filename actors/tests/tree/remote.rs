@@ -257,11 +257,11 @@ async fn outbox_is_blocked_from_a_minute_without_a_delivery_until_the_next_one()
     one.tree.gateway.send(order).await.unwrap();
     for (seconds, blocked) in [(58, 0), (4, 1), (600, 1)] {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
-        assert_eq!(one.tree.gateway.blocked_outboxes(), blocked);
+        assert_eq!(one.tree.gateway.blocked_receivers(), blocked);
     }
     wire.is_cut.store(false, Ordering::Relaxed);
     until(|| !received.lock().unwrap().is_empty()).await;
-    assert_eq!(one.tree.gateway.blocked_outboxes(), 0);
+    assert_eq!(one.tree.gateway.blocked_receivers(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -203,7 +203,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     checks.extend(facts.contradicting_clocks.map(clock));
     checks.push(drain(facts.is_draining));
     checks.push(freeze(facts));
-    checks.extend(outboxes(facts.blocked_outboxes));
+    checks.extend(outboxes(facts.blocked_receivers));
     checks.extend(facts.dead_letters.map(dead_letters));
     checks.extend(facts.idempotency_bytes.and_then(idempotency_keys));
     checks

@@ -85,7 +85,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
             used,
             max: app.config.store.idempotency_bytes(),
         }),
-        blocked_outboxes: app.tree.gateway.blocked_outboxes(),
+        blocked_receivers: app.tree.gateway.blocked_receivers(),
         other_members: app.cluster.as_deref().map(other_members),
         control_group: app.cluster.as_deref().and_then(control_group),
         validities,

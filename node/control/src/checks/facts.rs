@@ -45,7 +45,7 @@ pub struct Facts {
     /// Of the fullest ledger; none if the store cannot be read.
     pub idempotency_bytes: Option<Fill>,
     /// Outboxes that have delivered nothing for a minute.
-    pub blocked_outboxes: usize,
+    pub blocked_receivers: usize,
     /// None on a node without a cluster.
     pub other_members: Option<OtherMembers>,
     /// None on a node without a cluster, and while the CA runs a version without control group.

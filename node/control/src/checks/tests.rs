@@ -69,7 +69,7 @@ pub(crate) fn healthy() -> Facts {
         contradicting_clocks: None,
         is_frozen_locally: false,
         idempotency_bytes: Some(Fill { used: 79, max: 100 }),
-        blocked_outboxes: 0,
+        blocked_receivers: 0,
         has_workers: false,
         encryption: None,
         secrets: None,
@@ -213,7 +213,7 @@ fn isolated_member_is_told_to_set_mesh_join() {
 fn conditions_that_need_an_operator_soon_are_warnings() {
     let warns: [Case; 14] = [
         (
-            |facts| facts.blocked_outboxes = 2,
+            |facts| facts.blocked_receivers = 2,
             "outboxes: warn: durable messages to 2 receivers have waited for more than a minute",
         ),
         (

@@ -104,7 +104,7 @@ mod tests {
             is_audit_writable: true,
             audit_month_bytes: 0,
             idempotency_bytes: None,
-            blocked_outboxes: 0,
+            blocked_receivers: 0,
             audit_queue: Fill {
                 used: 1,
                 max: 4_096,

@@ -2,8 +2,8 @@
 //! with the reaction that sent it, and it is done once the receiver's ledger has stored it.
 
 use std::{
-    collections::HashMap,
-    mem,
+    collections::{HashMap, HashSet},
+    iter, mem,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -130,18 +130,15 @@ impl Outboxes {
         (self.is_empty).store(state.known.is_empty(), Ordering::Release);
     }
 
-    /// Logs some of the outboxes that have become blocked. The next calls log the others.
-    fn log_blocked(&self) {
+    /// Receiver and reason of some outboxes that have become blocked. The next calls return the others.
+    fn newly_blocked(&self) -> Vec<(Address, String)> {
         let mut state = self.state();
         let new = state.known.values_mut().filter_map(|known| {
             let refused = known.refused.as_mut()?;
-            (refused.is_blocked() && !refused.is_logged).then_some((&known.receiver, refused))
+            (refused.is_blocked() && !mem::replace(&mut refused.is_logged, true))
+                .then(|| (known.receiver.clone(), refused.reason.clone()))
         });
-        for (receiver, refused) in new.take(LOGGED_MAX) {
-            refused.is_logged = true;
-            let reason = refused.reason.as_str();
-            tracing::warn!(%receiver, reason, "durable messages have waited in an outbox for a minute");
-        }
+        new.take(LOGGED_MAX).collect()
     }
 
     /// Makes all outboxes due that an earlier task has left running.
@@ -224,15 +221,19 @@ pub struct OutboxPause {
 }
 
 impl Gateway {
-    /// The outboxes of this node that have delivered none of their messages for a minute.
+    /// The receivers to which an outbox of this node has delivered none of its messages for a minute.
     #[must_use]
-    pub fn blocked_outboxes(&self) -> usize {
-        let blocked = |home: &Arc<Home>| {
+    pub fn blocked_receivers(&self) -> usize {
+        let mut receivers = HashSet::new();
+        let partitions = self.partition_homes();
+        for home in iter::once(self.node_home()).chain(partitions.iter()) {
             let state = home.outboxes.state();
-            let refused = state.known.values().flat_map(|known| &known.refused);
-            refused.filter(|one| one.is_blocked()).count()
-        };
-        blocked(self.node_home()) + self.partition_homes().iter().map(blocked).sum::<usize>()
+            let blocked = (state.known.iter())
+                .filter(|(_, known)| known.refused.as_ref().is_some_and(Refused::is_blocked));
+            // The id of an outbox follows from its receiver, so it is the same in all ledgers.
+            receivers.extend(blocked.map(|(id, _)| *id));
+        }
+        receivers.len()
     }
 
     /// Pauses all outboxes of this node.
@@ -282,7 +283,9 @@ impl Gateway {
                         Ok(outboxes) => home.outboxes.set_listed(&outboxes),
                         Err(error) => log_failure(&error),
                     }
-                    home.outboxes.log_blocked();
+                    for (receiver, reason) in home.outboxes.newly_blocked() {
+                        tracing::warn!(%receiver, reason, "durable messages have waited in an outbox for a minute");
+                    }
                 }
             }
         }
@@ -330,5 +333,34 @@ fn log_failure(error: &LedgerError) {
         LedgerError::Deposed | LedgerError::DiskFull | LedgerError::Busy | LedgerError::Closed
     ) {
         tracing::warn!(%error, "durable messages wait in an outbox");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_blocked_outbox_is_reported_once_and_ten_at_a_time() {
+        let outboxes = Outboxes::default();
+        let refuse_all = |reason: &str| {
+            for number in 0..25 {
+                let outbox = OutboxId::of(&format!("acme/agent-{number}").parse().unwrap());
+                outboxes.wake(&outbox);
+                outboxes.change(&outbox, |known| known.note(Some(reason.to_owned())));
+            }
+        };
+        refuse_all("first");
+        assert_eq!(outboxes.newly_blocked(), []);
+        sleep(BLOCKED_AFTER).await;
+        let mut reported = HashMap::new();
+        for count in [10, 10, 5, 0] {
+            refuse_all("last");
+            let new = outboxes.newly_blocked();
+            assert_eq!(new.len(), count);
+            reported.extend(new);
+        }
+        assert_eq!(reported.len(), 25);
+        assert!(reported.values().all(|reason| reason == "last"));
     }
 }
