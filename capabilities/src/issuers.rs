@@ -1,7 +1,7 @@
 //! The issuers that a verifier trusts, and the revocation list. Both are immutable and numbered: a change is a new
 //! value with another epoch, and clears what was cached under the old one (`cache.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::{
     grant::{Grant, Pattern},
@@ -9,6 +9,7 @@ use crate::{
     key::{IssuerPublic, KeyId},
     moment::Moment,
     right::Action,
+    shared::SharedSet,
     terms::{Rights, TermsError, TrustDomain},
 };
 
@@ -129,8 +130,8 @@ impl Issuers {
 #[derive(Clone, Default, Debug)]
 pub struct Revoked {
     epoch: u64,
-    tokens: BTreeSet<TokenId>,
-    keys: BTreeSet<KeyId>,
+    tokens: SharedSet<TokenId>,
+    keys: SharedSet<KeyId>,
 }
 
 impl Revoked {
@@ -148,6 +149,12 @@ impl Revoked {
             tokens: bounded(tokens)?,
             keys: bounded(keys)?,
         })
+    }
+
+    /// Adds or removes a token, and begins the next epoch. The caller bounds their number.
+    pub fn set_token(&mut self, id: &TokenId, is_revoked: bool) {
+        self.tokens.set(id, is_revoked);
+        self.epoch += 1;
     }
 
     /// The epoch of this list.
@@ -176,8 +183,8 @@ impl Revoked {
     }
 }
 
-fn bounded<T: Ord>(all: impl IntoIterator<Item = T>) -> Result<BTreeSet<T>, IssuersError> {
-    let mut kept = BTreeSet::new();
+fn bounded<T: Ord>(all: impl IntoIterator<Item = T>) -> Result<SharedSet<T>, IssuersError> {
+    let mut kept = SharedSet::default();
     for one in all {
         kept.insert(one);
         if kept.len() > REVOKED_MAX {

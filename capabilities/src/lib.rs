@@ -44,6 +44,7 @@ pub mod recent;
 mod request;
 pub mod right;
 pub mod scope;
+pub mod shared;
 mod short_rights;
 pub mod signed_message;
 pub mod snapshot;
@@ -89,6 +90,7 @@ pub use request::{
 };
 pub use right::{Action, ParseRightError, Resource, Right, ThingName};
 pub use scope::{SCOPES_MAX, Scope, ScopeActions, ScopeError, Scopes};
+pub use shared::{SharedMap, SharedSet};
 pub use short_rights::expand_right;
 pub use signed_message::{MessageSignature, SPOKEN_SECONDS, SignatureRefused, SignedMessage};
 pub use snapshot::{AccessSnapshot, Quota};

@@ -258,7 +258,7 @@ pub struct PolicyPrincipal {
     pub facts: Arc<PrincipalFacts>,
 }
 
-/// Facts about a principal, from an identity provider or the access document.
+/// Facts about a principal, from an identity provider or the access state.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Debug)]
 pub struct PrincipalFacts {
     /// The tenant an operator or a key belongs to. An agent's is its address's.

@@ -1,12 +1,9 @@
 //! Operators, revocations, blocks, quotas and issuers: the facts that decisions depend on besides policies.
 //!
-//! Immutable and numbered: a change is a new [`AccessSnapshot`] with a higher epoch, published as a whole. It is made from
-//! the access document, which is signed and sent between nodes; nothing is looked up here.
+//! Immutable and numbered: a change is a new [`AccessSnapshot`] with a higher epoch, published as a whole. It shares
+//! what has not changed with the one before it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use crate::{
     id::{Address, Name, Principal, TenantId},
@@ -16,6 +13,7 @@ use crate::{
         PolicyAction, PolicyPrincipal, PolicyRequest, PrincipalFacts, PrincipalId, ResourceId,
     },
     right::{Action, Resource, Right},
+    shared::{SharedMap, SharedSet},
 };
 
 /// What a tenant may use at most on one node; where a quota is `None`, only the node's own limits apply.
@@ -41,19 +39,19 @@ pub struct AccessSnapshot {
     /// Grows with each change.
     pub epoch: u64,
     /// Roles and groups of operators. An operator who is not listed has none.
-    pub operators: BTreeMap<Name, Arc<PrincipalFacts>>,
+    pub operators: SharedMap<Name, Arc<PrincipalFacts>>,
     /// Groups of agents. An agent that is not listed has none.
-    pub agents: BTreeMap<Address, Arc<PrincipalFacts>>,
+    pub agents: SharedMap<Address, Arc<PrincipalFacts>>,
     /// Revoked operators.
-    pub revoked_operators: BTreeSet<Name>,
+    pub revoked_operators: SharedSet<Name>,
     /// Revoked agents, which neither send nor receive.
-    pub revoked_agents: BTreeSet<Address>,
+    pub revoked_agents: SharedSet<Address>,
     /// Revoked versions of agents, which do not run.
-    pub revoked_versions: BTreeSet<(Address, u64)>,
+    pub revoked_versions: SharedSet<(Address, u64)>,
     /// Blocked tenants, whose agents neither run, send nor receive.
-    pub blocked_tenants: BTreeSet<TenantId>,
+    pub blocked_tenants: SharedSet<TenantId>,
     /// Quotas, by tenant.
-    pub quotas: BTreeMap<TenantId, Quota>,
+    pub quotas: SharedMap<TenantId, Quota>,
     /// Whether the programs of all tenants are frozen.
     pub is_frozen: bool,
     /// The issuers whose tokens are valid.
@@ -68,13 +66,13 @@ impl AccessSnapshot {
     pub fn new(issuers: Issuers) -> Self {
         Self {
             epoch: 1,
-            operators: BTreeMap::new(),
-            agents: BTreeMap::new(),
-            revoked_operators: BTreeSet::new(),
-            revoked_agents: BTreeSet::new(),
-            revoked_versions: BTreeSet::new(),
-            blocked_tenants: BTreeSet::new(),
-            quotas: BTreeMap::new(),
+            operators: SharedMap::default(),
+            agents: SharedMap::default(),
+            revoked_operators: SharedSet::default(),
+            revoked_agents: SharedSet::default(),
+            revoked_versions: SharedSet::default(),
+            blocked_tenants: SharedSet::default(),
+            quotas: SharedMap::default(),
             is_frozen: false,
             issuers,
             revoked: Revoked::default(),
@@ -108,11 +106,8 @@ impl AccessSnapshot {
         if self.is_frozen {
             return Some(Reason::Frozen);
         }
-        if self
-            .revoked_versions
-            .iter()
-            .any(|(of, number)| of == agent && *number == version)
-        {
+        let revoked = &self.revoked_versions;
+        if !revoked.is_empty() && revoked.contains(&(agent.clone(), version)) {
             return Some(Reason::VersionRevoked);
         }
         self.refuses_agent(agent)

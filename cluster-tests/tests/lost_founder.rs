@@ -13,14 +13,14 @@ use crate::BINARY;
 const THIRD: &str = ".local/share/caxton/dev/node-3";
 
 /// The result of a command in this context, as JSON; `None` if it fails.
-fn ask(home: &Home, context: &str, command: &[&str]) -> Result<Option<Value>> {
+pub(crate) fn ask(home: &Home, context: &str, command: &[&str]) -> Result<Option<Value>> {
     let command = [&["--context", context], command, &["-o", "json"]].concat();
     let output = home.run(command)?;
     (output.code == 0).then(|| output.json()).transpose()
 }
 
 /// Waits until the result of a command in this context is as wanted.
-fn eventually(
+pub(crate) fn eventually(
     home: &Home,
     context: &str,
     command: &[&str],
@@ -37,7 +37,7 @@ fn eventually(
 }
 
 /// Waits until one of these nodes leads, and returns its context.
-fn leader<'a>(home: &Home, contexts: &[&'a str]) -> Result<&'a str> {
+pub(crate) fn leader<'a>(home: &Home, contexts: &[&'a str]) -> Result<&'a str> {
     for () in polls() {
         for &context in contexts {
             let status = ask(home, context, &["cluster", "status"])?;
@@ -50,7 +50,7 @@ fn leader<'a>(home: &Home, contexts: &[&'a str]) -> Result<&'a str> {
 }
 
 /// Three nodes, which all decide for the cluster. The first one leads.
-fn cluster(home: &Home) -> Result<[NodeProcess; 3]> {
+pub(crate) fn cluster(home: &Home) -> Result<[NodeProcess; 3]> {
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let second = home.start_node(&["--join", &address])?;
@@ -62,7 +62,7 @@ fn cluster(home: &Home) -> Result<[NodeProcess; 3]> {
 }
 
 /// Waits as an operator does before stopping the next of three nodes.
-fn until_healthy(home: &Home, context: &str) -> Result<()> {
+pub(crate) fn until_healthy(home: &Home, context: &str) -> Result<()> {
     let wait = ["cluster", "status", "--wait", "healthy", "--timeout", "60s"];
     let wait = [&["--context", context, "-o", "json"], &wait[..]].concat();
     let status = home.run(wait)?.expect(0)?.json()?;
@@ -233,7 +233,7 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     let read = ["whoami", "--api-key-file", key];
     eventually(&home, "node-3", &read, |_| true)?;
     // No file can take the place of a folder, so the state is not saved.
-    let bundle = home.path().join(THIRD).join("pki/trust-bundle.pem");
+    let bundle = home.path().join(THIRD).join("control/copy.changes");
     let kept = fs::read(&bundle)?;
     fs::remove_file(&bundle)?;
     fs::create_dir(&bundle)?;
@@ -249,10 +249,7 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     for list in ["apikey", "tenant", "token"] {
         let list = ["--context", "node-3", list, "list", "--api-key-file", key];
         let refused = home.run(list)?.stderr;
-        // The node has the revocation if it had written its copy of the control group before the crash.
-        let causes = ["could not save", "the API key was revoked"];
-        let is_named = causes.iter().any(|cause| refused.contains(cause));
-        ensure!(is_named, "{list:?}: {refused}");
+        ensure!(refused.contains("could not save"), "{list:?}: {refused}");
     }
     let first = home.start_node(&["--name", "node-1"])?;
     let second = home.start_node(&["--name", "node-2"])?;

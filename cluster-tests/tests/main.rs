@@ -12,6 +12,7 @@ mod partitions;
 mod released_api;
 mod remote;
 mod remote_messages;
+mod restored_access;
 mod tidy;
 
 /// The binary under test.

@@ -20,6 +20,7 @@ use caxton_config::{Config, Mode, Secret, live::Settings};
 use caxton_control::{
     access::{
         self, first_operator, issuer::TokenIssuer, local_freeze::LocalFreeze, manifests::Manifests,
+        replica::AccessReplica, service::AccessService,
     },
     audit::{self, Audit, StartAuditError, observer},
     checks::{self, Phase},
@@ -61,7 +62,7 @@ use crate::{
     naming::named,
     open_store::open_store,
     parts::{
-        StartNodeError, access_service, agents_max, compiler, data_folder, engine, guard_upgrade,
+        StartNodeError, access_error, agents_max, compiler, data_folder, engine, guard_upgrade,
         history, identity, listen, mesh_socket, prepare_clock, store_options, workers,
     },
     ready::{Ready, ready},
@@ -181,7 +182,8 @@ impl Node {
             environment: Arc::clone(&environment),
         };
         let control = open_control(control_parts, &folder, &store, socket.as_ref()).await?;
-        let in_force = watch::Sender::new(0);
+        let replica = AccessReplica::open(&folder, &control, &audit, &environment).await;
+        let replica = replica.map_err(access_error)?;
         let cluster = cluster::start::start(ClusterParts {
             config: &config,
             data: &folder,
@@ -191,7 +193,7 @@ impl Node {
             environment: &environment,
             control: &control,
             cluster,
-            in_force: in_force.subscribe(),
+            access: &replica,
             socket,
         })
         .await?
@@ -201,7 +203,7 @@ impl Node {
             owner: operator.clone(),
             founding,
             issuers: issuer.issuers().map_err(StartNodeError::Access)?.into(),
-            control: Arc::clone(&control),
+            replica,
             authority: cluster
                 .as_ref()
                 .map(|cluster| Arc::clone(&cluster.authority)),
@@ -212,7 +214,9 @@ impl Node {
                 .unwrap_or_default(),
             local_freeze: LocalFreeze::open(&folder),
         };
-        let access = access_service(access_parts, in_force).await?;
+        let access = AccessService::open(access_parts)
+            .await
+            .map_err(access_error)?;
         let is_required = config.security.require_signed_deployment;
         let manifests = Arc::new(Manifests::new(Arc::clone(&access), is_required));
 
@@ -522,7 +526,6 @@ fn spawn_maintenance(app: &App) {
     let context = MemberContext {
         cluster: Arc::clone(cluster),
         identity: Arc::clone(&app.identity),
-        access: Arc::clone(&app.access),
         audit: Arc::clone(audit),
         environment: Arc::clone(&app.environment),
         gateway: app.tree.gateway.clone(),

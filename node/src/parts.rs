@@ -12,7 +12,7 @@ use std::{
 use caxton_actors::{ports::Ledger as _, supervision::StartError};
 use caxton_config::{AgentsMax, Config, Isolation, Mode, Secret, show_bytes};
 use caxton_control::{
-    access::service::{AccessParts, AccessService, ChangeAccessError},
+    access::service::ChangeAccessError,
     audit::{StartAuditError, export::StartExportError},
     ca::{CaError, Founder, Protection, Terms, found_with, set_aside},
     checks::{DISK_FULL_BYTES, is_disk_full},
@@ -39,7 +39,7 @@ use caxton_store::{
     history::{self, History, OpenHistoryError, Queue, logs::Logs, traces::TraceRing},
 };
 use rustix::process::{Resource, getrlimit};
-use tokio::{net::TcpListener, sync::watch};
+use tokio::net::TcpListener;
 
 use crate::{clock, encryption::EncryptionError, ephemeral};
 
@@ -388,21 +388,13 @@ fn standalone_id(config: &Config) -> Result<SpiffeId, StartNodeError> {
     SpiffeId::node(domain, name).map_err(|error| StartNodeError::Name(error.to_string()))
 }
 
-/// Opens the access service with the committed access document.
-pub(crate) async fn access_service(
-    parts: AccessParts,
-    in_force: watch::Sender<u64>,
-) -> Result<Arc<AccessService>, StartNodeError> {
-    let opened = AccessService::open(parts, in_force).await;
-    opened.map_err(|error| {
-        let reason = match &error {
-            ChangeAccessError::Policies(problems) => {
-                let all: Vec<_> = problems.lines().iter().map(ToString::to_string).collect();
-                format!("{error}: {}", all.join("; "))
-            }
-            other => other.to_string(),
-        };
-        StartNodeError::Access(reason)
+pub(crate) fn access_error(error: ChangeAccessError) -> StartNodeError {
+    StartNodeError::Access(match error {
+        ChangeAccessError::Policies(ref problems) => {
+            let all: Vec<_> = problems.lines().iter().map(ToString::to_string).collect();
+            format!("{error}: {}", all.join("; "))
+        }
+        other => other.to_string(),
     })
 }
 

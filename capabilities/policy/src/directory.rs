@@ -5,12 +5,11 @@
 //! fails on entities that it was not given, so an engine has a directory. Only decisions whose policies read that far
 //! pay for it.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashSet, sync::Arc};
 
-use caxton_capabilities::{Address, Name, PolicyRequest, PrincipalFacts, ResourceId, TenantId};
+use caxton_capabilities::{
+    Address, Name, PolicyRequest, PrincipalFacts, ResourceId, SharedMap, TenantId,
+};
 use cedar_policy::{Entity, EntityUid};
 
 use crate::{
@@ -23,20 +22,27 @@ use crate::{
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Directory {
     /// Groups and roles of operators. An operator who is not listed has none.
-    pub operators: BTreeMap<Name, Arc<PrincipalFacts>>,
+    pub operators: SharedMap<Name, Arc<PrincipalFacts>>,
     /// Groups of agents. An agent that is not listed has none.
-    pub agents: BTreeMap<Address, Arc<PrincipalFacts>>,
+    pub agents: SharedMap<Address, Arc<PrincipalFacts>>,
     /// Owners of tenants; a tenant may have none.
-    pub tenant_owners: BTreeMap<TenantId, Name>,
+    pub tenant_owners: SharedMap<TenantId, Name>,
 }
 
 impl Directory {
     /// This directory with the entries of `other` in place of its own.
     #[must_use]
-    pub fn with(mut self, other: Self) -> Self {
-        self.operators.extend(other.operators);
-        self.agents.extend(other.agents);
-        self.tenant_owners.extend(other.tenant_owners);
+    pub fn with(mut self, other: &Self) -> Self {
+        fn add<K: Ord + Clone, V: Clone>(own: &mut SharedMap<K, V>, other: &SharedMap<K, V>) {
+            own.extend(
+                other
+                    .iter()
+                    .map(|(key, value)| (key.clone(), value.clone())),
+            );
+        }
+        add(&mut self.operators, &other.operators);
+        add(&mut self.agents, &other.agents);
+        add(&mut self.tenant_owners, &other.tenant_owners);
         self
     }
 

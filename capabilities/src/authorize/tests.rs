@@ -1,5 +1,4 @@
 use std::{
-    collections::BTreeSet,
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
@@ -267,7 +266,7 @@ fn frozen_cluster_starts_nothing_and_can_still_be_read() {
 #[test]
 fn revoked_version_does_not_run_but_other_versions_do() {
     let trust = trust(|all| {
-        all.revoked_versions = BTreeSet::from([(address("acme/one"), 2)]);
+        all.revoked_versions = [(address("acme/one"), 2)].into();
     });
     let stops = |agent: &str, version| trust.snapshot().stops(&address(agent), version);
     assert_eq!(stops("acme/one", 2), Some(Reason::VersionRevoked));

@@ -1,4 +1,4 @@
-//! `caxton operator …`, `caxton apikey …`, `caxton tenant …` and `caxton revoke …`: the access document of a cluster.
+//! `caxton operator …`, `caxton apikey …`, `caxton tenant …` and `caxton revoke …`: who may do what in a cluster.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -197,6 +197,9 @@ pub struct QuotaFlags {
     /// Maximum CPU time per second, in milliseconds
     #[arg(long, value_name = "MS")]
     pub cpu: Option<u64>,
+    /// Maximum size of its secrets, models, tools and webhooks together; 4 MiB if not set
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
+    pub secret_bytes: Option<u64>,
 }
 
 /// `caxton revoke …`.

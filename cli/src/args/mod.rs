@@ -382,9 +382,9 @@ mod tests {
                     .iter()
                     .any(|w| name.contains(w));
                 let is_switch = !argument.get_action().takes_values();
-                // A number of a model's tokens, or the name of a secret or of a key's store.
+                // A number of bytes or of a model's tokens, or the name of a secret or of a key's store.
                 let is_other = name.ends_with("-tokens")
-                    || ["secret", "secret-header", "key-store"].contains(&name);
+                    || ["secret", "secret-bytes", "secret-header", "key-store"].contains(&name);
                 let harmless =
                     is_switch || is_other || name.ends_with("-file") || name == "idempotency-key";
                 assert!(!secret || harmless, "--{name}");

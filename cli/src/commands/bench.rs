@@ -37,7 +37,7 @@ use crate::{
 pub(crate) use sessions::{BARE_SERVER, bare_server};
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 14] = [
+const ALL: [BenchPart; 15] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -49,6 +49,7 @@ const ALL: [BenchPart; 14] = [
     BenchPart::Agents,
     BenchPart::Neighbour,
     BenchPart::Cluster,
+    BenchPart::Access,
     BenchPart::Partitions,
     BenchPart::Isolation,
     BenchPart::Sessions,
@@ -144,6 +145,10 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
                 figures.extend(inside(&args, &progress, Part::Neighbour).await?);
             }
             BenchPart::Cluster => figures.extend(cluster(&args, &progress).await?),
+            BenchPart::Access => {
+                let tenants = args.agents.iter().copied().max().unwrap_or_default();
+                figures.extend(inside(&args, &progress, Part::Access(tenants)).await?);
+            }
             BenchPart::Partitions => {
                 progress.step("  measuring three nodes …");
                 let keys = args
@@ -249,6 +254,7 @@ fn word(part: Part) -> String {
         Part::Throughput => "throughput".to_owned(),
         Part::Durable => "durable messages".to_owned(),
         Part::Fetch => "HTTP requests of agents".to_owned(),
+        Part::Access(_) => "changes of access".to_owned(),
         Part::Calls => "calls, timers and topics".to_owned(),
         Part::Neighbour => "neighbours".to_owned(),
         Part::Cluster => "cluster".to_owned(),

@@ -105,7 +105,7 @@ async fn bound(
 }
 
 /// The values of the flags, with their names in the API.
-fn given(quota: &QuotaFlags) -> [(&'static str, Option<u64>); 6] {
+fn given(quota: &QuotaFlags) -> [(&'static str, Option<u64>); 7] {
     [
         ("agents", quota.agents),
         ("memory_bytes", quota.memory),
@@ -113,6 +113,7 @@ fn given(quota: &QuotaFlags) -> [(&'static str, Option<u64>); 6] {
         ("storage_bytes", quota.storage),
         ("messages_per_s", quota.messages),
         ("cpu_ms_per_s", quota.cpu),
+        ("secret_bytes", quota.secret_bytes),
     ]
 }
 

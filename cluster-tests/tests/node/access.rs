@@ -253,7 +253,7 @@ async fn frozen_agent_pauses_and_later_handles_each_message_once() -> Result<()>
     Ok(())
 }
 
-/// The access document as the commands list it.
+/// The access state as the commands list it.
 fn access_document(home: &Home) -> Result<Vec<Value>> {
     let lists = [
         "operator list",
@@ -270,7 +270,7 @@ fn access_document(home: &Home) -> Result<Vec<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn access_document_survives_a_kill_and_a_restart() -> Result<()> {
+async fn access_state_survives_a_kill_and_a_restart() -> Result<()> {
     let home = Home::new(BINARY)?;
     let killed = home.start_node(&[])?;
     let ann = operator_with(&home, "ann", &["viewer", "operator@acme"])?;

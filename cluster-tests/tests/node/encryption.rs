@@ -20,7 +20,7 @@ const LINE: &str = "canary-line-0b93fd";
 const VARIABLE: &str = "canary-variable-c41a88";
 /// The name of an agent, and so a part of audit events and of the replicated state.
 const AGENT: &str = "canary-agent-77e0";
-/// The name of an operator, and so a part of the access document.
+/// The name of an operator, and so a part of the access state.
 const OPERATOR: &str = "canary-operator-9a51";
 /// The beginnings of the operator's API key, the key for tokens and the keys of the audit log.
 const SECRETS: [&str; 3] = ["cxk1_", "cxik1_", "PRIVATE+KEY"];

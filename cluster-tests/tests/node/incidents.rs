@@ -76,43 +76,64 @@ fn revoking_all_sessions_signs_out_of_the_console() -> Result<()> {
 }
 
 #[test]
-fn full_access_document_refuses_growth_and_takes_emergency_actions() -> Result<()> {
-    let (home, _node, _operator) = node()?;
+fn later_operator_has_no_credential_or_tenant_of_a_deleted_one() -> Result<()> {
+    needs!(Curl);
+    let (home, node, _operator) = node()?;
     succeed(
         &home,
-        "set -e; caxton apikey create stolen --out stolen.key; caxton operator set thief --role viewer",
+        "set -e; caxton operator set bob --role administrator; caxton apikey create bob --operator bob --out bob.key
+         caxton operator certificate bob --classical --out bob; caxton tenant create acme --api-key-file bob.key",
     )?;
-    // Each of these characters has six bytes in the document.
-    let comment = format!("// {}\n", "\u{1}".repeat(60));
-    let rule = "@id(\"rule\")\nforbid(principal == Agent::\"acme/none\", action, resource);\n";
-    let (mut lines, mut applied) = (3_000, 0);
-    while lines > 0 {
-        let file = format!("notes-{applied}.CEDAR");
-        fs::write(
-            home.path().join(&file),
-            rule.to_owned() + &comment.repeat(lines),
-        )?;
-        let outcome = run(&home, &format!("caxton policy apply {file}"))?;
-        if outcome.code == 0 {
-            applied += 1;
-        } else {
-            assert!(
-                outcome.stderr.contains("bytes in the access document"),
-                "{outcome:?}"
-            );
-            lines /= 5;
-        }
-    }
-    let reason = format!("--yes --reason {}", "x".repeat(200));
-    for action in [
-        "revoke key stolen",
-        "revoke operator thief",
-        "agent freeze --all",
-    ] {
-        succeed(&home, &format!("caxton {action} {reason}"))?;
-    }
-    let stolen = run(&home, "caxton whoami --api-key-file stolen.key")?;
-    assert!(stolen.stderr.contains("CX0401"), "{stolen:?}");
+    let credentials = [
+        r#"-H "Authorization: Bearer $(cat bob.key)""#,
+        "--cert bob/operator.crt.pem --key bob/operator.key.pem",
+    ];
+    let codes = || -> Result<Vec<String>> {
+        let whoami =
+            |flags| with_curl(&home, &node, &format!("request {flags} $URL/api/v1/whoami"));
+        credentials.into_iter().map(whoami).collect()
+    };
+    let shown = succeed(&home, "caxton operator delete bob --dry-run 2>&1")?;
+    assert!(
+        shown.contains("1 API key") && shown.contains("1 tenant"),
+        "{shown}"
+    );
+    assert_eq!(codes()?, ["200", "200"]);
+    succeed(
+        &home,
+        "set -e; caxton operator delete bob --yes; caxton operator set bob --role viewer",
+    )?;
+    assert_eq!(codes()?, ["401", "401"]);
+    assert_eq!(
+        succeed(&home, "caxton tenant show acme --jq .created_by")?,
+        "node"
+    );
+    let owner = run(&home, "caxton operator delete admin --yes")?;
+    assert!(owner.stderr.contains("is the owner"), "{owner:?}");
+    Ok(())
+}
+
+#[test]
+fn tenant_at_its_quota_of_secrets_holds_back_no_other_tenant() -> Result<()> {
+    let (home, _node, _operator) = node()?;
+    fs::write(home.path().join("value"), "x".repeat(16_000))?;
+    let set = |name: &str, tenant: &str| {
+        let flags = "--file value --host api.example.com";
+        run(
+            &home,
+            &format!("caxton secret set {name} --tenant {tenant} {flags}"),
+        )
+    };
+    succeed(&home, "caxton tenant create acme --secret-bytes 32KiB")?;
+    set("first", "acme")?.expect(0)?;
+    let refused = set("second", "acme")?;
+    assert!(
+        refused.stderr.contains("tenant quota acme --secret-bytes"),
+        "{refused:?}"
+    );
+    set("second", "other")?.expect(0)?;
+    succeed(&home, "caxton secret delete first --tenant acme --yes")?;
+    set("second", "acme")?.expect(0)?;
     Ok(())
 }
 

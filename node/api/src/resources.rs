@@ -335,7 +335,7 @@ pub const OPERATOR: Resource = Resource {
     list: paths::OPERATORS,
     item: paths::OPERATOR,
     by_tenant: false,
-    verbs: &[List, ShowOne],
+    verbs: &[List, ShowOne, Delete],
     summary: &["state", "roles"],
     kind: "Operator",
     plural: "operators",

@@ -124,7 +124,7 @@ impl Directory {
             failed: Notify::new(),
             is_without_group: AtomicBool::new(false),
         };
-        directory.index.update(directory.parts.control.list(AGENTS));
+        directory.index.update(&directory.parts.control);
         directory.read_removals();
         directory.read_partitions();
         directory.read_keys();
@@ -142,7 +142,7 @@ impl Directory {
                 let begun = Instant::now();
                 revision.mark_unchanged();
                 state.mark_unchanged();
-                self.index.update(self.parts.control.list(AGENTS));
+                self.index.update(&self.parts.control);
                 self.read_removals();
                 self.read_partitions();
                 self.updated.send_replace(());

@@ -11,6 +11,7 @@
 //! | [`lanes`] | messages between the gateways of two nodes |
 //! | [`identity`] | this node's certificates, replaced while it runs |
 //! | [`audit`] | the audit log: written, cosigned, exported |
+//! | `upgrade` | reads the data of earlier releases |
 //! | [`checks`] | health checks for readiness, `caxton doctor`, log and metrics |
 //! | [`environment`], [`clocks`] | time, ids and random bytes; whether the clock is right |
 //!
@@ -38,6 +39,7 @@ pub mod lanes;
 pub mod replicated;
 pub mod secrets;
 pub mod tls_client;
+mod upgrade;
 pub mod usage;
 
 pub use identity::IdentityError;

@@ -42,7 +42,7 @@ pub(crate) enum Call {
         agent: Option<Address>,
         after: Option<caxton_capabilities::SessionId>,
     },
-    /// Closes the sessions that these rows and this access document end.
+    /// Closes the sessions that these rows and this access state end.
     Sweep {
         revision: u64,
         epoch: u64,

@@ -250,7 +250,7 @@ impl Devices {
         Ok(self.confirm().await)
     }
 
-    /// Returns when the nodes have closed the connections that this node's rows and access document end.
+    /// Returns when the nodes have closed the connections that this node's rows and access state end.
     pub async fn confirm(&self) -> Confirmation {
         let call = Call::Sweep {
             revision: *self.control().revision().borrow(),
@@ -275,7 +275,7 @@ impl Devices {
         confirmation
     }
 
-    /// Sweeps as soon as this node has these rows and this access document.
+    /// Sweeps as soon as this node has these rows and this access state.
     pub(crate) async fn sweep_at(&self, revision: u64, epoch: u64) -> Result<(), String> {
         let (mut rows, mut access) = (self.control().revision(), self.parts.access.changes());
         let reached = async {

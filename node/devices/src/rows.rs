@@ -1,6 +1,6 @@
 //! The rows of remote agents in the replicated state. Only the leader writes them; each is a format byte and postcard.
 //!
-//! Decision: enrolments are not part of the access document, which is signed and sent as a whole with each change. Revocations are.
+//! Revocations of agents are in the access state.
 
 use std::{collections::BTreeSet, net::Ipv4Addr};
 

@@ -71,7 +71,7 @@ pub struct AppParts {
     pub kept: Arc<Queue>,
     /// Writes trace hops and log lines to disk; none on an ephemeral node.
     pub history: Option<History>,
-    /// The access document and its policies.
+    /// The access state and its policies.
     pub access: Arc<AccessService>,
     /// Verifies that deployments match their signed manifests.
     pub manifests: Arc<Manifests>,

@@ -121,6 +121,15 @@ pub(super) async fn authenticate(
     if is_public(&request) {
         return next.run(request).await;
     }
+    // A valid key would be reported as unknown.
+    if !context.in_force().is_known() {
+        let detail =
+            "this node has not received the operators, keys and policies of its cluster yet";
+        let failure = Failure::new(codes::NOT_READY, detail);
+        return failure
+            .remedy("use another node, and start the control nodes that are down")
+            .into_response();
+    }
     let origin = origin(&context, &request);
     let shown = key(request.headers());
     if shown.is_ok_and(|shown| shown.is_some_and(|shown| shown.starts_with(JWT_PREFIX))) {
@@ -293,8 +302,9 @@ pub(super) fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, &'static str> {
 
 /// The name and the operator of an API key, to follow the reason in an audit event.
 fn holder(context: &HandlerContext, key: &[u8]) -> Option<String> {
-    let (access, hash) = (context.access(), <[u8; 32]>::from(Sha256::digest(key)));
-    let (name, row) = access.keys.iter().find(|(_, row)| row.hash == hash)?;
+    let in_force = context.in_force();
+    let name = in_force.keys.name_of(&Sha256::digest(key).into())?;
+    let row = in_force.access.keys.get(name)?;
     Some(format!(", key:{name} of operator:{}", row.operator))
 }
 

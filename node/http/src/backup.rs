@@ -41,9 +41,9 @@ pub(crate) async fn restore(call: &Call) -> Answer<Plan<'_>> {
         match Box::pin(partitions.restore(&step)).await? {
             // What such a step imports is used only after the last one.
             Restored::Answer(bytes) => answer = bytes,
-            Restored::Access(document) => {
+            Restored::Access(export) => {
                 let edit = Edit::new(RESTORED_ACCESS, |access| {
-                    access.adopt(*document);
+                    access.adopt(&export);
                     Ok(())
                 });
                 // It can add an administrator, which raises an alert.

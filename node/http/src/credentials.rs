@@ -253,6 +253,13 @@ impl Credentials {
         {
             return Err(Reason::OperatorRevoked.into());
         }
+        // A service token from a JSON Web Token is based on nothing that is deleted with its operator.
+        if !self.is_operator(&key_owner.operator) {
+            return Err(
+                AuthenticationFailure::from("the operator was revoked or deleted")
+                    .because(Reason::OperatorRevoked),
+            );
+        }
         Ok(Caller {
             principal: Principal::Operator(key_owner.operator.clone()),
             groups: key_owner.login.clone().unwrap_or_default(),
@@ -265,7 +272,7 @@ impl Credentials {
         })
     }
 
-    /// Identifies the caller by a JSON Web Token: an operator in the access document, or the owner. Every failure
+    /// Identifies the caller by a JSON Web Token: an operator in the access state, or the owner. Every failure
     /// gives the caller the same text.
     fn by_jwt(
         &self,
@@ -311,7 +318,7 @@ impl Credentials {
         })
     }
 
-    /// Identifies the caller by a client certificate: an operator in the access document, or the owner.
+    /// Identifies the caller by a client certificate: an operator in the access state, or the owner.
     fn by_certificate(
         &self,
         presented: &Presented,
@@ -388,8 +395,8 @@ impl Credentials {
 
     /// Whether the credential of `caller` is still valid.
     pub(super) fn is_still_valid(&self, caller: &Caller) -> bool {
-        self.check_basis(&caller.basis, caller.origin.trusted_address())
-            .is_ok()
+        let is_gone = matches!(&caller.principal, Principal::Operator(name) if caller.method == Method::Jwt && !self.is_operator(name));
+        !is_gone && (self.check_basis(&caller.basis, caller.origin.trusted_address())).is_ok()
     }
 
     /// Notifies of changes to the trust anchors and revocation lists of the cluster.

@@ -12,8 +12,7 @@ use caxton_capabilities::{
     Denied, ParseIdError, ParseNameError, PolicyResource, Reason, Refusal as WhyDenied, ResourceId,
 };
 use caxton_control::{
-    access::{document::ChangeError, manifests::NotSigned, service::ChangeAccessError},
-    cluster::ca::CaServiceError,
+    access::{manifests::NotSigned, service::ChangeAccessError, state::ChangeError},
     replicated::CommitError,
 };
 use caxton_files::full_disk::NO_SPACE;
@@ -289,7 +288,7 @@ impl From<ChangeAccessError> for Failure {
         match error {
             ChangeAccessError::Change(ChangeError::Unknown { .. }) => Self::not_found(text),
             ChangeAccessError::Change(ChangeError::Exists { .. } | ChangeError::Changed { .. })
-            | ChangeAccessError::Elsewhere(_) => Self::new(codes::CONFLICT, text),
+            | ChangeAccessError::Elsewhere => Self::new(codes::CONFLICT, text),
             ChangeAccessError::LockedOut(lockouts) => Self::new(codes::CONFLICT, text)
                 .findings(lockouts.lines())
                 .reason(Reason::NeedsForce),
@@ -303,22 +302,17 @@ impl From<ChangeAccessError> for Failure {
                 let findings = problems.lines().iter().map(ToString::to_string);
                 Self::invalid(text).findings(findings.collect())
             }
-            ChangeAccessError::Commit(error)
-            | ChangeAccessError::Publish(CaServiceError::Commit(error)) => error.into(),
-            ChangeAccessError::Publish(CaServiceError::Closed) => Self::new(codes::NOT_READY, text),
-            ChangeAccessError::Publish(error) => Self::internal(
-                "the change could not be published to the cluster; nothing was changed",
-                &error,
-            ),
-            ChangeAccessError::NoPassphrase
-            | ChangeAccessError::Stopping
-            | ChangeAccessError::Late => Self::new(codes::NOT_READY, text),
+            ChangeAccessError::Commit(error) => error.into(),
+            ChangeAccessError::Stopping | ChangeAccessError::Late => {
+                Self::new(codes::NOT_READY, text)
+            }
             ChangeAccessError::File(error) => {
                 Self::internal("a file of the node cannot be written", &error)
             }
-            ChangeAccessError::Damaged(error) => {
-                Self::internal("the access document is damaged", &error)
-            }
+            ChangeAccessError::Unreadable(error) => Self::internal(
+                "this node cannot read the access state of the cluster",
+                &error,
+            ),
         }
     }
 }

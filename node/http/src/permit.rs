@@ -19,9 +19,9 @@ use caxton_capabilities::{
 };
 use caxton_config::MessageAudit;
 use caxton_control::access::{
-    document::{Access, SecretRow},
     manifests::{DeployerManifest, NotSigned},
     service::InForce,
+    state::{Access, SecretRow},
 };
 use caxton_egress::SecretValue;
 use caxton_files::full_disk::SpaceCheck;
@@ -329,7 +329,11 @@ impl HandlerContext {
         partitions.map(|all| all.agents()).unwrap_or_default()
     }
 
-    /// The access document in force.
+    pub(super) fn in_force(&self) -> Arc<InForce> {
+        self.app.access.in_force()
+    }
+
+    /// The access state in force.
     pub(super) fn access(&self) -> Arc<Access> {
         Arc::clone(&self.app.access.in_force().access)
     }
@@ -374,7 +378,7 @@ impl HandlerContext {
         self.credentials.is_still_valid(caller) && self.decide(caller, requested).is_ok()
     }
 
-    /// Notifies of changes to the access document.
+    /// Notifies of changes to the access state.
     pub(super) fn changes(&self) -> watch::Receiver<Arc<InForce>> {
         self.app.access.changes()
     }

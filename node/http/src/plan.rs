@@ -13,8 +13,8 @@ use caxton_audit::{Ending, Event, EventType};
 use caxton_capabilities::Reason;
 use caxton_control::{
     access::{
-        document::{Access, ChangeError},
         service::{Author, ChangeAccessError},
+        state::{Access, ChangeError},
     },
     cluster::ca::Propagation,
 };
@@ -130,7 +130,7 @@ impl Done {
     }
 }
 
-/// A change of the access document. Its dry run makes it on a copy.
+/// A change of the access state. Its dry run makes it on a copy.
 pub(crate) struct Edit<'a> {
     effect: String,
     details: Option<String>,

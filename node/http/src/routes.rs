@@ -166,6 +166,7 @@ pub(super) fn plan(call: &Call) -> BoxFuture<'_, Answer<Plan<'_>>> {
         "set_operator" => change(call, operators::set_operator),
         "add_deployer_key" => change(call, operators::add_deployer_key),
         "remove_deployer_key" => change(call, operators::remove_deployer_key),
+        "delete_operator" => change(call, operators::delete_operator),
         "reinstate_operator" => change(call, operators::reinstate_operator),
         "make_operator_certificate" => change(call, certificates::make_operator_certificate),
         "make_service_token" => change(call, operators::make_service_token),

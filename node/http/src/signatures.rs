@@ -10,7 +10,7 @@ use caxton_api::codes;
 use caxton_capabilities::{
     IssuerPublic, MessageId, MessageSignature, Moment, Principal, SPOKEN_SECONDS, SignedMessage,
 };
-use caxton_control::access::document::Access;
+use caxton_control::access::state::Access;
 
 use super::problem::{Answer, Failure};
 

@@ -87,13 +87,13 @@ impl<S: Source> Open<S> {
             tokio::select! {
                 next = self.source.next() => break next,
                 () = self.stop.cancelled() => return None,
-                // SECURITY: rights are also checked without events, whenever the access document changes.
+                // SECURITY: rights are also checked without events, whenever the access state changes.
                 changed = self.changes.changed() => {
                     if changed.is_err() || !self.access.holds() {
                         return None;
                     }
                 }
-                // Revoked certificates are not in the access document, but in the cluster state.
+                // Revoked certificates are not in the access state, but in the cluster state.
                 () = changed(&mut self.trust) => {
                     if !self.access.holds() {
                         return None;

@@ -12,7 +12,7 @@ use caxton_capabilities::{
     Action, Address, Contents, ExternalKind, Grant, Moment, Name, Pattern, PolicyAction, Rate,
     Reason, Refusal, ResourceId, Rights, TenantId, Widened, widening,
 };
-use caxton_control::access::document::Access;
+use caxton_control::access::state::Access;
 use caxton_runtime::external::reaches;
 
 use super::{

@@ -5,8 +5,8 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use caxton_actors::{envelope::Delivery, registry::Deployment};
 use caxton_capabilities::{Address, Principal};
 use caxton_control::access::{
-    document::{Access, Binding, ChangeRecord, Classification, SecretRow},
     service::Author,
+    state::{Access, Binding, ChangeRecord, Classification, SecretRow},
 };
 use futures_util::future::try_join_all;
 use tokio::{

@@ -17,6 +17,7 @@
 //!
 //! The command line measures the node as a process: start, idle memory, deployment through REST.
 
+mod access;
 mod agents;
 mod authority;
 mod calls;
@@ -69,6 +70,8 @@ pub enum Part {
     Calls,
     /// HTTP requests of agents.
     Fetch,
+    /// Changes of access with this number of tenants.
+    Access(usize),
 }
 
 /// A measurement could not be taken.
@@ -166,6 +169,7 @@ async fn measure(
         Part::Isolation => isolation::measure(&rig, &config, time).await,
         Part::Calls => calls::measure(&rig, &config, time).await,
         Part::Fetch => fetch::measure(&rig, time).await,
+        Part::Access(tenants) => access::measure(&rig, &config, tenants, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
     };
     rig.stop().await;

@@ -247,6 +247,7 @@ async fn incidents(walk: &mut Walk) -> Result<()> {
     for (id, parts) in [
         ("block_user", &["ada"][..]),
         ("reinstate_operator", &["ada"]),
+        ("delete_operator", &["ada"]),
         ("revoke_agent", &["acme/one"]),
         ("reinstate_agent", &AGENT),
         ("block_tenant", &["acme"]),

@@ -305,6 +305,7 @@ fn access() -> Vec<Row> {
     vec![
         row("GET", paths::OPERATORS, Whole, looks),
         row("GET", paths::OPERATOR, operator, all),
+        row("DELETE", paths::OPERATOR, operator, all).query("?dry_run=true"),
         row("POST", paths::OPERATOR_REINSTATE, operator, all),
         row("POST", paths::DEPLOYER_KEYS, operator, all)
             .body(r#"{"public_key":"{public_key}"}"#),

@@ -5,8 +5,8 @@
 use caxton_audit::EventType::{
     AgentRestored, AgentRevoked, CertificateIssued, Frozen, KeyCreated, KeyRevoked,
     OperatorRestored, OperatorRevoked, OperatorUpdated, PasswordChanged, PolicyRemoved,
-    PolicyUpdated, ResourceCreated, SessionOpened, SessionRenewed, TenantBlocked, TenantUnblocked,
-    TenantUpdated, TokenRevoked, Unfrozen,
+    PolicyUpdated, ResourceCreated, ResourceDeleted, SessionOpened, SessionRenewed, TenantBlocked,
+    TenantUnblocked, TenantUpdated, TokenRevoked, Unfrozen,
 };
 use caxton_capabilities::PolicyAction::{
     Freeze, OperatorAdmin, PolicyWrite, Read, Revoke, TenantAdmin, TokenCreate,
@@ -88,6 +88,14 @@ fn access() -> Vec<Operation> {
             .json::<Operator>(201, "The operator was created")
             .status(409, READ_ONLY)
             .status(422, OUT_OF_BOUNDS),
+        delete("delete_operator", OPERATOR)
+            .doc("Deletes an operator with their API keys, and revokes their certificates.\n\n\
+                 Their tenants stay, without an owner. Their agents keep running.")
+            .needs(OperatorAdmin, Target::Operator)
+            .changes(&[ResourceDeleted])
+            .at(Responder::Leader)
+            .status(204, "The operator was deleted")
+            .status(409, "The owner cannot be deleted, or this node does not lead the cluster"),
         post("add_deployer_key", DEPLOYER_KEYS)
             .doc("Adds a key with which the operator signs deployments.")
             .needs(OperatorAdmin, Target::Operator)
@@ -95,8 +103,7 @@ fn access() -> Vec<Operation> {
             .at(Responder::Leader)
             .body::<NewDeployerKey>()
             .json::<Operator>(200, "The operator with the key")
-            .status(409, "The key belongs to another operator, or the access document is read-only on this \
-                 node")
+            .status(409, "The key belongs to another operator, or this node does not lead the cluster")
             .status(422, "The public key is invalid, or the operator has too many keys"),
         delete("remove_deployer_key", DEPLOYER_KEY)
             .doc("Removes a key with which the operator signs deployments.\n\n\
@@ -181,7 +188,7 @@ fn access() -> Vec<Operation> {
             .at(Responder::Leader)
             .body::<NewApiKey>()
             .json::<ApiKey>(201, "The key with its secret")
-            .status(409, "The name is taken, or the access document is read-only on this node")
+            .status(409, "The name is taken, or this node does not lead the cluster")
             .status(422, OUT_OF_BOUNDS),
         get("list_tenants", TENANTS)
             .doc("Lists the tenants that the caller may see.")
@@ -250,8 +257,7 @@ fn access() -> Vec<Operation> {
             .body::<PolicySpec>()
             .json::<PolicyApplied>(200, "The document was updated or is unchanged, or this is a dry run")
             .json::<PolicyApplied>(201, "The document was created")
-            .status(409, "The change would lock out the operators in `findings`, or the access document is \
-                 read-only on this node")
+            .status(409, "The change would lock out the operators in `findings`, or this node does not lead the cluster")
             .status(412, "`if_version` is not the current version")
             .status(422, "The policies are invalid"),
         delete("delete_policy", POLICY)
@@ -261,8 +267,7 @@ fn access() -> Vec<Operation> {
             .at(Responder::Leader)
             .query::<RemoveQuery>()
             .json::<Policy>(200, "The removed document")
-            .status(409, "The change would lock out the operators in `findings`, or the access document is \
-                 read-only on this node"),
+            .status(409, "The change would lock out the operators in `findings`, or this node does not lead the cluster"),
         get("list_revocations", ACCESS_REVOCATIONS)
             .doc("Lists revocations.")
             .needs(Read, Target::Cluster)
@@ -279,7 +284,7 @@ fn access() -> Vec<Operation> {
             .limit(LimitClass::Emergency)
             .body::<NewAccessRevocation>()
             .json::<AccessRevocation>(200, "The revocation")
-            .status(409, "The owner cannot be revoked, or the access document is read-only on this node")
+            .status(409, "The owner cannot be revoked, or this node does not lead the cluster")
             .status(422, "Not exactly one thing is given, or its id is invalid"),
         post("reinstate_agent", AGENT_REINSTATE)
             .doc("Reinstates a revoked agent, which can then send and receive again.\n\n\
@@ -303,7 +308,7 @@ fn access() -> Vec<Operation> {
                  tenant uses")
             .optional_body::<Incident>()
             .json::<AccessRevocation>(200, "The revocation")
-            .status(409, "Several agents have that name, or the access document is read-only on this node"),
+            .status(409, "Several agents have that name, or this node does not lead the cluster"),
         post("block_user", ADMIN_BLOCK_USER)
             .doc("Revokes an operator with all keys, certificates and sessions, or else an agent.\n\n\
                  If no operator has the name, this is `/agents/{id}/revoke`. The path also works \
@@ -316,7 +321,7 @@ fn access() -> Vec<Operation> {
                  `%2F`, or a name that only one tenant uses")
             .optional_body::<Incident>()
             .json::<AccessRevocation>(200, "The revocation")
-            .status(409, "Several agents have that name, or the access document is read-only on this node"),
+            .status(409, "Several agents have that name, or this node does not lead the cluster"),
         get("get_freeze", FREEZE)
             .doc("Shows whether the programs of all tenants are frozen.")
             .needs(Read, Target::Cluster)

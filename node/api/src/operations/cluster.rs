@@ -102,7 +102,7 @@ fn cluster() -> Vec<Operation> {
         get("take_backup", BACKUP)
             .doc(
                 "Takes a backup of all agents, with their keys, messages and programs, and of the \
-                 access document.\n\n\
+                 access state.\n\n\
                  The response is not encrypted. If it ends early, the backup has failed.",
             )
             .needs(ClusterAdmin, Target::Cluster)

@@ -10,9 +10,9 @@ use super::{
 };
 
 // Descriptions that several rows have.
-pub(super) const READ_ONLY: &str = "The access document is read-only on this node";
+pub(super) const READ_ONLY: &str = "This node does not lead the cluster";
 pub(super) const CHANGED: &str =
-    "The access document is read-only on this node, or was changed meanwhile";
+    "This node does not lead the cluster, or the resource was changed meanwhile";
 pub(super) const OUT_OF_BOUNDS: &str = "A value is out of bounds";
 pub(super) const NOT_THE_CA: &str = "This node is not the CA";
 pub(super) const NO_CLUSTER: &str = "This node is in no cluster";

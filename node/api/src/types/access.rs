@@ -180,7 +180,7 @@ pub struct Tenant {
     /// `active` or `blocked`.
     pub state: String,
     /// Quotas, for what is limited: `agents`, `memory_bytes`, `in_flight_bytes`, `storage_bytes`, `messages_per_s`,
-    /// `cpu_ms_per_s`.
+    /// `cpu_ms_per_s`, `secret_bytes`.
     pub quota: BTreeMap<String, u64>,
     /// Current use on this node, by the names of the quotas.
     pub usage: BTreeMap<String, u64>,

@@ -1,15 +1,11 @@
 //! API keys of operators: authentication, scopes and permitted networks.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use caxton_capabilities::{Name, Reason, Scopes};
+use caxton_capabilities::{Name, Reason, Scopes, SharedMap};
 use caxton_config::Network;
 
-use super::document::{Access, KeyRow};
+use super::state::{Access, KeyRow};
 
 /// The operator and the limits of one API key.
 #[derive(Clone, Debug)]
@@ -72,20 +68,39 @@ impl KeyOwner {
     }
 }
 
-/// All keys, by the SHA-256 of each. Published; read for each request.
+/// The keys that have a row, by the SHA-256 of each: the name, and the owner unless the row is malformed.
 #[derive(Clone, Debug, Default)]
-pub struct Keys(Arc<BTreeMap<[u8; 32], Arc<KeyOwner>>>);
+pub(crate) struct ListedKeys(SharedMap<[u8; 32], (Name, Option<Arc<KeyOwner>>)>);
+
+impl ListedKeys {
+    pub(crate) fn insert(&mut self, name: &Name, row: &KeyRow) {
+        (self.0).insert(row.hash, (name.clone(), KeyOwner::of(row).map(Arc::new)));
+    }
+
+    pub(crate) fn remove(&mut self, row: &KeyRow) {
+        self.0.remove(&row.hash);
+    }
+}
+
+/// All keys. Published; read for each request.
+#[derive(Clone, Debug)]
+pub struct Keys {
+    listed: ListedKeys,
+    founding: ([u8; 32], Arc<KeyOwner>),
+}
 
 impl Keys {
-    /// The keys of the access document, and the one that the node was founded with.
+    /// The keys of the access state, and the one that the node was founded with.
     pub(crate) fn of(access: &Access, founding: ([u8; 32], &Name)) -> Self {
-        let rows = access.keys.iter();
-        let known = rows.filter_map(|(_, row)| Some((row.hash, KeyOwner::of(row)?)));
-        let founding = (founding.0, KeyOwner::founding(founding.1.clone()));
-        let all = known.chain([founding]);
-        Self(Arc::new(
-            all.map(|(hash, known)| (hash, Arc::new(known))).collect(),
-        ))
+        Self {
+            listed: access.index().keys,
+            founding: (founding.0, Arc::new(KeyOwner::founding(founding.1.clone()))),
+        }
+    }
+
+    /// The name of the key with this SHA-256, whether it is valid or not. That of the founder has none.
+    pub fn name_of(&self, digest: &[u8; 32]) -> Option<&Name> {
+        self.listed.0.get(digest).map(|(name, _)| name)
     }
 
     /// The owner of the key whose SHA-256 is `digest`, if the key is valid now and permitted from this address.
@@ -100,7 +115,14 @@ impl Keys {
         now_ms: u64,
         from: Option<IpAddr>,
     ) -> Result<Arc<KeyOwner>, Reason> {
-        let known = self.0.get(digest);
+        let known = if *digest == self.founding.0 {
+            Some(&self.founding.1)
+        } else {
+            self.listed
+                .0
+                .get(digest)
+                .and_then(|(_, owner)| owner.as_ref())
+        };
         let known = known.ok_or(Reason::UnknownApiKey)?;
         known.opens(now_ms, from).map(|()| Arc::clone(known))
     }
@@ -109,7 +131,7 @@ impl Keys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::document::ChangeRecord;
+    use crate::access::state::ChangeRecord;
 
     fn row(scopes: &[&str], networks: &[&str]) -> KeyRow {
         let texts = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect();

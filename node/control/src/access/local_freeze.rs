@@ -7,7 +7,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use super::document::ChangeRecord;
+use super::state::ChangeRecord;
 use crate::identity::IdentityError;
 use caxton_files::{FileError, data_file, durable};
 

@@ -11,7 +11,7 @@ use caxton_capabilities::{
     PolicyResource, Principal, ResourceId, TenantId,
 };
 
-use super::document::Access;
+use super::state::Access;
 
 /// Tenants whose agents are checked, besides those in which an operator has a role.
 const TENANTS_MAX: usize = 4;
@@ -175,7 +175,7 @@ pub(crate) fn locked_out(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{document::ChangeRecord, service::documents};
+    use crate::access::{service::documents, state::ChangeRecord};
     use caxton_capabilities::Issuers;
     use caxton_policy::{Engine, Source, load};
 

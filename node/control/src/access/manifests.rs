@@ -1,7 +1,7 @@
 //! Signed deployments: a program runs exactly as its deployer signed it. This is checked at deployment and at every
 //! start.
 //!
-//! A deployer is an operator with a signing key, whose public half is in the access document. A deployment needs the
+//! A deployer is an operator with a signing key, whose public half is in the access state. A deployment needs the
 //! key of an operator who is not revoked. Deployed agents keep running when their deployer leaves.
 
 use std::{
@@ -16,7 +16,7 @@ use caxton_capabilities::{
     Name, SignedManifest, VerifiedManifest, environment::digests, is_downgrade,
 };
 
-use super::{document::Access, service::AccessService};
+use super::{service::AccessService, state::Access};
 
 /// Manifests whose signatures were verified already: each has two, and instances start often.
 const VERIFIED_MAX: usize = 16_384;
@@ -30,7 +30,7 @@ pub enum NotSigned {
     Unsigned,
     #[error("the manifest is malformed")]
     Malformed(#[from] caxton_capabilities::MalformedManifest),
-    /// The access document does not contain the key.
+    /// The access state does not contain the key.
     #[error("the deployment is signed with an unknown key: add the key with caxton operator key")]
     UnknownDeployer,
     #[error("the manifest is not valid: {0}")]
@@ -69,7 +69,7 @@ pub struct DeploymentRequest<'a> {
 pub struct DeployerManifest {
     signed: SignedManifest,
     verified: VerifiedManifest,
-    /// The access document with the deployer's key.
+    /// The access state with the deployer's key.
     access: Arc<Access>,
 }
 

@@ -1,6 +1,6 @@
 //! Passwords with one-time codes (RFC 6238), and their lockout. Pure: time and random bytes are arguments.
 //!
-//! Argon2id derives 52 bytes from a password: 32 verify it, and 20 encrypt the secret of the codes. So the access document,
+//! Argon2id derives 52 bytes from a password: 32 verify it, and 20 encrypt the secret of the codes. So the access state,
 //! which every member and every backup has, reveals neither factor. The price: a new password needs the current one, or a new
 //! secret.
 

@@ -1,16 +1,12 @@
-//! The access service: holds the access document, its policies and its keys, and changes them.
+//! The access service: puts the access state in force on this node, with its policies and keys, and changes it.
 //!
-//! - `change`: commits a change, puts it in force on this node and publishes it to the cluster
-//! - `follower`: follows the committed document
+//! - `change`: checks and commits a change, and waits until it is in force
+//! - `follower`: follows the replica
 //! - `issuers`: whose capability tokens are valid
-//! - `in_force`: the document that is in force, with what follows from it
+//! - `in_force`: the state that is in force, with what follows from it
 //! - `policy_engine`: loads policies, and checks whom changed ones would lock out
-//! - `restore`: merges two documents after the control group was restored from a backup
 //!
-//! The document is a row of the replicated state. In a cluster, the CA on the node that leads commits it together with the
-//! cluster state that it signs, and every node follows that state. A node without a cluster commits the row itself.
-//!
-//! INVARIANT: a document is committed before it is in force anywhere. Policies that cannot be loaded are never in force: the
+//! INVARIANT: a change is committed before it is in force anywhere. Policies that cannot be loaded are never in force: the
 //! caller gets the error, and a node that follows keeps its previous policies and adopts the rest.
 
 use std::{
@@ -25,18 +21,14 @@ use caxton_actors::{
 use caxton_capabilities::{ContactDeadline, Name, Trust};
 use tokio::sync::{Mutex, watch};
 
-use super::{
-    document::{Access, ChangeRecord},
-    local_freeze::LocalFreeze,
-};
-use crate::{cluster::authority::MemberCa, environment::Environment, replicated::ControlState};
+use super::{local_freeze::LocalFreeze, replica::AccessReplica, state::ChangeRecord};
+use crate::{cluster::authority::MemberCa, environment::Environment};
 
 mod change;
 mod follower;
 mod in_force;
 mod issuers;
 mod policy_engine;
-mod restore;
 
 pub use change::{Author, ChangeAccessError, Changed};
 pub use follower::follow;
@@ -58,8 +50,8 @@ pub struct AccessParts {
     pub founding: [u8; 32],
     /// The issuers whose capability tokens are trusted.
     pub issuers: TrustedIssuers,
-    pub control: Arc<ControlState>,
-    /// The cluster's certificate authority, which publishes the document; none on a node without a cluster.
+    pub replica: Arc<AccessReplica>,
+    /// The cluster's certificate authority, whose revocation lists must be valid; none on a node without a cluster.
     pub authority: Option<Arc<MemberCa>>,
     pub environment: Arc<Environment>,
     /// The deadline after which this node has been isolated for too long to decide.
@@ -68,14 +60,12 @@ pub struct AccessParts {
     pub local_freeze: LocalFreeze,
 }
 
-/// Holds the access document and changes it.
+/// Puts the access state in force, and changes it.
 pub struct AccessService {
     parts: AccessParts,
     /// One change at a time.
     turn: Mutex<()>,
     in_force: watch::Sender<Arc<InForce>>,
-    /// The epoch that is in force on this node, for those who wait for it.
-    epoch: watch::Sender<u64>,
     /// The policy actor, and the trust that it publishes. Not the whole tree: its programs hold this service.
     policy_actor: OnceLock<(BoundedRef<PolicyMessage>, PublishedTrust)>,
 }
@@ -87,25 +77,20 @@ impl fmt::Debug for AccessService {
 }
 
 impl AccessService {
-    /// Loads the committed document.
-    pub async fn open(
-        parts: AccessParts,
-        epoch: watch::Sender<u64>,
-    ) -> Result<Arc<Self>, ChangeAccessError> {
-        let committed = Committed::read(&parts);
-        let access = Access::decode(&committed.bytes).map_err(ChangeAccessError::Damaged)?;
+    /// Loads the committed state.
+    pub async fn open(parts: AccessParts) -> Result<Arc<Self>, ChangeAccessError> {
+        let Committed { access, until, .. } = Committed::read(&parts);
         let engine = load_engine(&parts.owner, &access).await?;
-        let first = InForce::new(&parts, Loaded::new(access, engine), committed.until);
+        let first = InForce::new(&parts, Loaded::new(access, engine), until);
         Ok(Arc::new(Self {
             parts,
             turn: Mutex::new(()),
             in_force: watch::Sender::new(Arc::new(first)),
-            epoch,
             policy_actor: OnceLock::new(),
         }))
     }
 
-    /// The document, policies and keys in force.
+    /// The rows, policies and keys in force.
     pub fn in_force(&self) -> Arc<InForce> {
         Arc::clone(&self.in_force.borrow())
     }
@@ -151,7 +136,6 @@ impl AccessService {
     /// Connects the actors that decide: from now on changes take effect there.
     pub fn attach(&self, tree: &Tree) {
         let _once = (self.policy_actor).set((tree.policy.clone(), tree.trust.clone()));
-        self.epoch.send_replace(self.in_force().access.epoch);
     }
 
     /// Returns when this node decides by `next`.
@@ -173,7 +157,6 @@ impl AccessService {
                 Ok(Err(_)) | Err(_) => return Err(ChangeAccessError::Late),
             }
         }
-        self.epoch.send_replace(epoch);
         Ok(())
     }
 }

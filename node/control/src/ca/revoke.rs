@@ -5,7 +5,7 @@ use std::{path::Path, time::SystemTime};
 pub use caxton_api::types::RevokedCertificate as Revoked;
 use caxton_api::types::{DryRun, counted};
 use caxton_pki::{
-    CertificateDer, CertificateSummary, IssuerId, RevocationList, RevocationReason, Serial,
+    CertificateDer, CertificateSummary, IssuerId, RevocationList, RevocationReason, Role, Serial,
     SpiffeId, TrustBundle, pem,
 };
 
@@ -53,6 +53,8 @@ pub enum Which<'a> {
     Certificate(&'a Path),
     /// All unexpired certificates of a node.
     Node(&'a str),
+    /// All unexpired certificates of an operator.
+    Operator(&'a str),
 }
 
 /// Revocation lists for export.
@@ -198,7 +200,8 @@ impl CaFolder {
         match which {
             Which::Serial(text) => self.by_serial(&bundle, text),
             Which::Certificate(path) => by_certificate(&bundle, path),
-            Which::Node(name) => self.by_node(&bundle, name, now),
+            Which::Node(name) => self.by_name(&bundle, Role::Node, name, now),
+            Which::Operator(name) => self.by_name(&bundle, Role::Operator, name, now),
         }
     }
 
@@ -222,14 +225,15 @@ impl CaFolder {
         Ok(vec![target])
     }
 
-    fn by_node(
+    fn by_name(
         &self,
         bundle: &TrustBundle,
+        role: Role,
         name: &str,
         now: SystemTime,
     ) -> Result<Vec<Target>, CaError> {
-        let id = SpiffeId::node(self.trust_domain().clone(), name)
-            .map_err(|error| CaError::Input(format!("`{name}` is not a valid node name: {error}")))?
+        let id = SpiffeId::try_new(self.trust_domain().clone(), role, name)
+            .map_err(|error| CaError::Input(format!("`{name}` is not a valid name: {error}")))?
             .to_string();
         let now = super::state::seconds(now);
         let alive = |noted: &&Noted| noted.id == id && noted.not_after_s >= now;

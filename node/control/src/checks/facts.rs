@@ -13,7 +13,7 @@ use super::{
     ControlGroup, Fill, Kind, OtherMembers, Phase, Protection, Protections, Space, Validity,
 };
 use crate::{
-    access::document::Access,
+    access::state::Access,
     cluster::{
         expiry::{Expiry, Subject},
         readiness::has_protection,

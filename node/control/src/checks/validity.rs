@@ -21,7 +21,7 @@ pub enum Kind {
     RevocationList,
     /// The time that a member works without contact to other members.
     Contact,
-    /// The access document, as this node last received it.
+    /// The access state, as this node last received it.
     Policies,
     ApiKey,
     /// The keys of the issuer of JSON Web Tokens.
@@ -148,7 +148,7 @@ impl Kind {
             }
             Self::Contact => {
                 "check the network between the nodes and whether the others are running: without contact this node \
-                 refuses all requests. If DATA/state-unsaved exists, see \"A full disk\" in docs/operating/recovery.md"
+                 refuses all requests. If DATA/state-unsaved or DATA/control/unsaved exists, see \"A full disk\" in docs/operating/recovery.md"
             }
             Self::ApiKey => {
                 "find the key with caxton apikey list, and replace it with caxton apikey create"

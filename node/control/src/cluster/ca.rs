@@ -59,7 +59,6 @@ pub use publication::Propagation;
 pub use revocation::RevokedCertificates;
 pub use rotate::Rotation;
 use rotate::RotationProgress;
-pub(crate) use rows::ACCESS;
 use rows::{CaRows, ROSTER};
 
 /// Prefix of the rows that name the voters of the control group.
@@ -77,7 +76,7 @@ pub enum CaServiceError {
         "this node leads the cluster, but cannot sign: the keys of the authority are encrypted. Set security.ca_passphrase_file"
     )]
     NoPassphrase,
-    #[error("the CA's roster or access document is damaged")]
+    #[error("the CA's roster is damaged")]
     Damaged(#[source] serde_json::Error),
     #[error("the data of an earlier version cannot be read: {0}")]
     Ledger(#[from] LedgerError),
@@ -127,8 +126,6 @@ pub struct Ca {
     /// A copy for readers, who do not wait for a commit.
     shown: RwLock<Arc<Roster>>,
     mesh: OnceLock<Weak<Mesh>>,
-    /// The last published access document.
-    access: StdMutex<Vec<u8>>,
     progress: StdMutex<RotationProgress>,
     /// The cluster state lacks a change that is committed.
     is_unpublished: AtomicBool,
@@ -181,11 +178,9 @@ impl Ca {
             rows.commit(rows::changed(&committed, &files)).await?;
         }
         let started_ms = environment.expiry_ms();
-        let access = rows.read(ACCESS).map(|bytes| bytes.to_vec());
         let ca = Arc::new(Self {
             files: Mutex::new((folder.edition(), files)),
             folder: Arc::new(StdMutex::new(Some(folder))),
-            access: StdMutex::new(access.unwrap_or_default()),
             placement,
             rows,
             shown: RwLock::new(Arc::new(roster.clone())),

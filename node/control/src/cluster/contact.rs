@@ -11,7 +11,8 @@ use std::{
 use caxton_capabilities::ContactDeadline;
 use caxton_files::durable;
 
-use super::{expiry::Expiry, start::Cluster};
+use super::{expiry::Expiry, import::control_folder, start::Cluster};
+use crate::replicated::is_copy_unsaved;
 
 pub(super) mod observer;
 
@@ -68,10 +69,9 @@ impl Contact {
         let noted = noted.and_then(|since| UNIX_EPOCH.checked_add(since));
         // A future time was saved with a wrong clock.
         let mut at = noted.map_or(now, |noted| noted.min(now));
-        let is_void = data.join(UNSAVED).exists();
+        let is_void = data.join(UNSAVED).exists() || is_copy_unsaved(&control_folder(data));
         if is_void {
             tracing::warn!(
-                file = UNSAVED,
                 "the last change of the cluster was not saved: requests are refused until this node reaches a majority"
             );
             let over = isolation_max + Duration::from_secs(1);

@@ -8,16 +8,13 @@ use caxton_config::Mesh;
 use tokio_util::sync::CancellationToken;
 
 use super::{drain::Drain, start::Cluster};
-use crate::{
-    access::service::AccessService, audit::Audit, environment::Environment, identity::Identity,
-};
+use crate::{audit::Audit, environment::Environment, identity::Identity};
 
 /// A running member and its services.
 #[derive(Clone, Debug)]
 pub struct MemberContext {
     pub cluster: Arc<Cluster>,
     pub identity: Arc<Identity>,
-    pub access: Arc<AccessService>,
     pub audit: Arc<Audit>,
     pub environment: Arc<Environment>,
     pub gateway: Gateway,

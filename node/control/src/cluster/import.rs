@@ -20,7 +20,7 @@ use caxton_store::Store;
 use super::{
     ca::{
         CaServiceError, VOTERS, encode_roster,
-        rows::{ACCESS, AGREED, ROSTER, STATE, changed, files, imported},
+        rows::{AGREED, ROSTER, STATE, changed, files, imported},
     },
     files::{Membership, is_member, read_state},
     roster::Roster,
@@ -34,11 +34,12 @@ use crate::{
     environment::Environment,
     identity::IdentityError,
     replicated::{Change, ControlParts, ControlState, Role},
+    upgrade::ACCESS_ROW,
 };
 
 /// Row of the store in which earlier versions kept the roster.
 const FORMER_ROSTER: &str = "ca-book";
-/// The same for the access document.
+/// The same for the access state.
 const FORMER_ACCESS: &str = "access";
 /// The same for the last confirmed cluster state.
 const FORMER_AGREED: &str = "ca-agreed";
@@ -154,7 +155,7 @@ async fn rows(
 ) -> Result<Option<Vec<(String, Vec<u8>)>>, CaServiceError> {
     let now = environment.now();
     let access = store.meta_get(FORMER_ACCESS)?.unwrap_or_default();
-    let access = (ACCESS.to_owned(), access);
+    let access = (ACCESS_ROW.to_owned(), access);
     let Some(membership) = Membership::read(data, now)? else {
         return Ok(Some(vec![access]));
     };

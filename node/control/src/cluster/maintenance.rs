@@ -30,7 +30,6 @@ use super::{
     state::{Rank, SignedState, StateError},
     state_transfer::{fetch, pass},
 };
-use crate::access::document::Access;
 
 /// Fact of a node that issues certificates.
 pub const CA_FACT: &str = "ca";
@@ -332,9 +331,7 @@ async fn merge(
         context.cluster.authority.stand_back().await;
         return Err("other nodes have the cluster's certificate authority, and this node was restored from an old backup: restart it, so that it follows them".into());
     }
-    ca.adopt(&offered).await?;
-    let theirs = Access::decode(&offered.state.access)?;
-    context.access.merge(ca, &ca.base(), &theirs).await?;
+    ca.merge(&offered).await?;
     ca.push().await;
     Ok(true)
 }
@@ -349,14 +346,6 @@ fn is_earlier_version(facts: &Facts) -> bool {
 /// Whether a member with these facts is the CA of a cluster without control group.
 pub(super) fn is_former_ca(facts: &Facts) -> bool {
     facts.contains_key(CA_FACT) && is_earlier_version(facts)
-}
-
-/// Whether a member with these facts ignores a state of this rank, because it has a later one, and confirms it all the same:
-/// earlier versions do, when the CA was restored from a backup.
-pub(super) fn ignores(facts: &Facts, rank: Rank) -> bool {
-    let mark = facts.get(STATE_FACT);
-    let held = mark.and_then(|mark| mark.parse::<Rank>().ok());
-    is_earlier_version(facts) && held.is_some_and(|held| held > rank)
 }
 
 /// The facts that this node publishes.
@@ -431,19 +420,6 @@ mod tests {
         assert!(!is_former_ca(&facts(&[(CA_FACT, "1"), PROTOCOL])));
         assert!(!is_former_ca(&facts(&[(CA_FACT, "1"), ("protocol", "12")])));
         assert!(!is_former_ca(&facts(&[])));
-    }
-
-    #[test]
-    fn earlier_versions_do_not_confirm_states_that_they_ignore() {
-        let ignores = |mark: &str, protocol: &str| {
-            let facts = [(STATE_FACT, mark), (PROTOCOL.0, protocol)];
-            let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            ignores(&Facts::from(facts), "7.20".parse().unwrap())
-        };
-        assert!(ignores("7.21.aa", "2"));
-        assert!(!ignores("7.20.aa", "2"));
-        assert!(!ignores("6.21.aa", "2"));
-        assert!(!ignores("7.21.aa", PROTOCOL.1));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, OnceLock, Weak},
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
 use caxton_actors::ports::unix_ms;
@@ -25,7 +25,8 @@ use super::{
     state_sync::StateSync,
 };
 use crate::{
-    access::document::Access, environment::Environment, lanes::LaneSlot, replicated::ControlState,
+    access::replica::AccessReplica, environment::Environment, lanes::LaneSlot,
+    replicated::ControlState,
 };
 
 pub(crate) const RENEW: Call<RenewRequest, Admitted> = Call::new(CallKind::Renew);
@@ -35,9 +36,6 @@ pub(crate) const PUSH_STATE: Call<Raw, ()> = Call::new(CallKind::PushState);
 pub(crate) const COSIGN: Call<CosignRequest, CosignReply> = Call::new(CallKind::Cosign);
 /// The answer is in Unix milliseconds.
 pub const TIME: Call<(), u64> = Call::new(CallKind::Time);
-
-/// Timeout for a delivered state to take effect.
-const IN_FORCE: Duration = Duration::from_secs(2);
 
 /// Makes the mesh trust the roots and revocation lists of this state.
 pub(super) fn trust_by(held: &SignedState, mesh: &Mesh) {
@@ -54,8 +52,7 @@ pub(crate) struct Calls {
     pub(crate) state: watch::Receiver<Arc<SignedState>>,
     pub(crate) state_sync: Option<Arc<StateSync>>,
     pub(crate) witness: Arc<MemberWitness>,
-    /// The epoch of the access document that is in force.
-    pub(crate) in_force: watch::Receiver<u64>,
+    pub(crate) access: Option<Arc<AccessReplica>>,
     /// The mesh, once it runs.
     pub(crate) mesh: Arc<OnceLock<Weak<Mesh>>>,
     /// Receives messages for agents, once they are loaded.
@@ -106,14 +103,7 @@ impl Calls {
         if held.bytes != body && !held.covers(body, now) {
             return Err("this node holds a later state".to_owned());
         }
-        let access = Access::decode(&held.state.access)
-            .map_err(|_unknown| "the access document cannot be read")?;
-        let mut in_force = self.in_force.clone();
-        let decided = in_force.wait_for(|epoch| *epoch >= access.epoch);
-        match tokio::time::timeout(IN_FORCE, decided).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err("the state is not in force yet".to_owned()),
-        }
+        Ok(())
     }
 
     async fn leave(&self, from: &Caller) -> Result<(), String> {
@@ -165,6 +155,10 @@ impl Calls {
             | CallKind::Voters => {
                 let control = self.control.as_ref().ok_or(NOT_SERVED)?;
                 control.serve(from, kind, request).await
+            }
+            CallKind::AwaitAccess | CallKind::LastAccess | CallKind::RecoverAccess => {
+                let access = self.access.as_ref().ok_or(NOT_SERVED)?;
+                access.serve(from, kind, request).await
             }
             CallKind::Program | CallKind::Partitions | CallKind::BackupRows => {
                 self.partitions

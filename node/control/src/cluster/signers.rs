@@ -7,7 +7,7 @@ use crate::replicated::ControlState;
 /// certificate authority, so it could issue a certificate for any operator.
 ///
 /// SECURITY: a member itself reports whether it can open the authority. A voter gains nothing by a lie, because it can change
-/// the access document while it leads. The second of two control nodes has no vote, so it is trusted only in a development
+/// the access state while it leads. The second of two control nodes has no vote, so it is trusted only in a development
 /// cluster, where the keys of the authority are not encrypted.
 pub fn is_authority(control: &ControlState, member: &str, is_development: bool) -> bool {
     let group = control.list(VOTERS);

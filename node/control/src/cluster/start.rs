@@ -40,6 +40,7 @@ use super::{
     state_transfer,
 };
 use crate::{
+    access::replica::AccessReplica,
     audit::Audit,
     ca::{CaError, CaView, Passphrase, PassphraseError, authority_folder},
     environment::Environment,
@@ -156,8 +157,7 @@ pub struct ClusterParts<'a> {
     pub control: &'a Arc<ControlState>,
     /// The cluster's name.
     pub cluster: String,
-    /// The epoch of the access document that is in force.
-    pub in_force: watch::Receiver<u64>,
+    pub access: &'a Arc<AccessReplica>,
     /// The mesh socket; none on a node without a cluster.
     pub socket: Option<MeshSocket>,
 }
@@ -183,7 +183,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         environment,
         control,
         cluster,
-        in_force,
+        access,
         socket,
     } = parts;
     let (Some(credentials), Some(socket)) = (identity.credentials(), socket) else {
@@ -216,15 +216,14 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         let offered = earlier.verified(state, now);
         offered.is_ok_and(|offered| earlier.is_behind(&offered, now))
     };
-    let acts = leads
-        && !fetch_member_states(&earlier, &seeds)
-            .await
-            .iter()
-            .any(is_later);
-    let earlier = if leads {
-        earlier
+    let (acts, (earlier, running)) = if leads {
+        let states = fetch_member_states(&earlier, &seeds).await;
+        (!states.iter().any(is_later), (earlier, states.len()))
     } else {
-        catch_up(earlier, &seeds, data, environment.now()).await
+        (
+            false,
+            catch_up(earlier, &seeds, data, environment.now()).await,
+        )
     };
     let is_valid = own_certificates::is_valid(identity, environment.now());
     let Refreshed {
@@ -299,7 +298,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
             state: state.clone(),
             state_sync: Some(Arc::clone(&state_sync)),
             witness: Arc::clone(&witness),
-            in_force,
+            access: Some(Arc::clone(access)),
             mesh: Arc::clone(&mesh_handle),
             lanes: lanes.clone(),
             api: api_calls.clone(),
@@ -351,24 +350,27 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         _neighbour_token: left,
     };
     cluster.await_rows().await;
+    if running > 0 {
+        access.catch_up(running).await;
+    }
     Ok(Some(cluster))
 }
 
-/// The newest cluster state that running members have, which is saved.
+/// The newest cluster state that running members have, which is saved, and how many have answered.
 async fn catch_up(
     held: SignedState,
     seeds: &[SocketAddr],
     data: &Path,
     now: SystemTime,
-) -> SignedState {
+) -> (SignedState, usize) {
     let rank = held.rank;
-    let newest = state_transfer::newest(held, seeds, now).await;
+    let (newest, running) = state_transfer::newest(held, seeds, now).await;
     if newest.rank != rank
         && let Err(error) = files::write_state(data, &newest)
     {
         tracing::warn!(%error, "the cluster's state could not be saved");
     }
-    newest
+    (newest, running)
 }
 
 /// Opens the CA of a node that leads when it starts.

@@ -1,4 +1,4 @@
-//! The cluster state that the CA signs: trust bundle, members, removals and access document. Any member can forward it,
+//! The cluster state that the CA signs: trust bundle, members and removals. Any member can forward it,
 //! and none can change it. Pure.
 
 use std::{
@@ -15,7 +15,6 @@ use caxton_pki::{
 use serde::{Deserialize, Serialize};
 
 use super::decode_exact;
-use crate::access::{document::Access, merge::forgets};
 
 mod lists;
 
@@ -25,7 +24,7 @@ use lists::{lacks, supersedes};
 /// The context of the signature.
 pub(crate) const CONTEXT: &str = "cluster state";
 /// 4.5 MiB, the largest replicated row: a bundle with two roots has 58 KB, a full revocation list 406 KB, 1,024 names
-/// 64 KB. The rest is for the access document.
+/// 64 KB. Caxton 0.1 used the rest for its access state.
 pub(crate) const STATE_BYTES_MAX: usize = (9 << 20) / 2;
 
 /// The signed contents.
@@ -40,8 +39,8 @@ pub struct State {
     pub members: Vec<String>,
     /// Names of removed nodes.
     pub(crate) removed: Vec<String>,
-    /// The access document, as `access` encodes it; empty before the first change.
-    pub(crate) access: Vec<u8>,
+    /// Empty, unless Caxton 0.1 has signed the state: see [`crate::upgrade`].
+    pub(crate) former_access: Vec<u8>,
 }
 
 /// The number of provisional states between two that members have confirmed.
@@ -351,21 +350,11 @@ fn held(state: State, bundle: TrustBundle, bytes: &[u8], since_s: u64) -> Signed
 }
 
 impl State {
-    /// Whether `later` lacks members, operators or revocations of this state. A regular successor never does.
+    /// Whether `later` lacks members or removals of this state. A regular successor never does.
     fn is_forgotten_by(&self, later: &Self) -> bool {
         let known: BTreeSet<&String> = later.members.iter().chain(&later.removed).collect();
         let mut names = self.members.iter().chain(&self.removed);
-        if names.any(|name| !known.contains(name)) {
-            return true;
-        }
-        if self.access == later.access {
-            return false;
-        }
-        // Documents of a later format cannot be compared; that is reported where they are put in force.
-        match (Access::decode(&self.access), Access::decode(&later.access)) {
-            (Ok(own), Ok(later)) => forgets(&own, &later),
-            _ => false,
-        }
+        names.any(|name| !known.contains(name))
     }
 }
 

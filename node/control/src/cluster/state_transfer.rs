@@ -85,21 +85,22 @@ pub(super) async fn ask_all(
     }
 }
 
-/// The newest of `held` and the states of the first members that respond, who are a majority with this node.
+/// The newest of `held` and the states of the first members that respond, who are a majority with this node, and their number.
 ///
-/// SECURITY: a node that was away, or was restored from a backup, must not accept revoked keys until the mesh updates it.
+/// SECURITY: a node that was away, or was restored from a backup, must not accept revoked certificates until the mesh updates it.
 pub(super) async fn newest(
     held: SignedState,
     addresses: &[SocketAddr],
     now: SystemTime,
-) -> SignedState {
+) -> (SignedState, usize) {
     let roots: Vec<[u8; 32]> = held.bundle.mesh_roots().iter().map(root_hash).collect();
     let answers = refresh(addresses, &roots).take(held.state.members.len() / 2);
     let answers = answers.take_until(sleep(NEWEST_TIMEOUT));
-    let later = |newest: SignedState, bytes: Vec<u8>| {
-        ready(newest.next(&bytes, now).ok().flatten().unwrap_or(newest))
+    let later = |(newest, count): (SignedState, usize), bytes: Vec<u8>| {
+        let newest = newest.next(&bytes, now).ok().flatten().unwrap_or(newest);
+        ready((newest, count + 1))
     };
-    answers.fold(held, later).await
+    answers.fold((held, 0), later).await
 }
 
 #[cfg(test)]

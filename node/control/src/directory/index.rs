@@ -11,7 +11,9 @@ use std::{
 use arc_swap::ArcSwap;
 use caxton_capabilities::{Address, Name, TenantId};
 
-use crate::replicated::{AGENTS, AgentRow, InPartition, Row};
+use crate::replicated::{
+    AGENTS, AgentRow, Changes as RowChanges, ControlState, Cursor, InPartition,
+};
 
 /// Parts of a table: with 10,000 agents a change copies some 160 entries.
 const PARTS: usize = 64;
@@ -84,8 +86,8 @@ struct Entry {
 
 impl Entry {
     /// The gateway finds the agents of this node by itself, so those of `own` have no services here.
-    fn read(name: &str, row: &Row, own: &Name) -> Option<Self> {
-        let agent = AgentRow::decode(&row.bytes).ok()?;
+    fn read(name: &str, row: &[u8], own: &Name) -> Option<Self> {
+        let agent = AgentRow::decode(row).ok()?;
         let services = agent.services.iter().filter(|_| agent.node != own.as_str());
         Some(Self {
             address: name.strip_prefix(AGENTS)?.parse().ok()?,
@@ -102,6 +104,7 @@ type Read = (Arc<[u8]>, Option<Entry>);
 /// What the index was made from.
 #[derive(Default)]
 struct Source {
+    cursor: Cursor,
     /// By name of the row.
     entries: BTreeMap<String, Read>,
     services: BTreeMap<(TenantId, Name), BTreeSet<Address>>,
@@ -137,25 +140,28 @@ impl Index {
         self.services.get(service, &key).unwrap_or_default()
     }
 
-    /// Adopts the changes since the last call. `rows` are all rows of agents.
-    pub(super) fn update(&self, rows: Vec<(String, Row)>) {
+    /// Adopts the changes since the last call.
+    pub(super) fn update(&self, control: &ControlState) {
         let mut source = self.source.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = &source.entries;
-        let is_known = |name: &String, row: &Row| {
-            known
-                .get(name)
-                .is_some_and(|(bytes, _)| *bytes == row.bytes)
-        };
-        let present: BTreeSet<&String> = rows.iter().map(|(name, _)| name).collect();
-        let gone = known.keys().filter(|name| !present.contains(name));
-        let mut changed: Vec<(String, Option<Read>)> =
-            gone.map(|name| (name.clone(), None)).collect();
-        changed.extend(rows.iter().filter(|(name, row)| !is_known(name, row)).map(
-            |(name, row)| {
-                let entry = Entry::read(name, row, &self.own);
-                (name.clone(), Some((Arc::clone(&row.bytes), entry)))
-            },
-        ));
+        let changes = control.changes(AGENTS, source.cursor);
+        self.apply(&mut source, changes);
+    }
+
+    fn apply(&self, source: &mut Source, changes: RowChanges) {
+        source.cursor = changes.cursor;
+        let (known, mut changed) = (&source.entries, Vec::<(String, Option<Read>)>::new());
+        if changes.is_complete {
+            let present: BTreeSet<&str> = changes.rows.iter().map(|(name, _, _)| &**name).collect();
+            let gone = known.keys().filter(|name| !present.contains(name.as_str()));
+            changed.extend(gone.map(|name| (name.clone(), None)));
+        }
+        for (name, _, bytes) in changes.rows {
+            if known.get(&*name).map(|(bytes, _)| bytes) != bytes.as_ref() {
+                let read =
+                    bytes.map(|bytes| (Arc::clone(&bytes), Entry::read(&name, &bytes, &self.own)));
+                changed.push((name.to_string(), read));
+            }
+        }
         let (nodes, services) = source.change(changed);
         // An agent is found by its services only once it is found by its address.
         self.nodes.change(nodes);
@@ -228,8 +234,20 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::replicated::Row;
 
     impl Index {
+        fn replace(&self, rows: Vec<(String, Row)>) {
+            let rows = rows.into_iter();
+            let rows = rows.map(|(name, row)| (name.into(), row.revision, Some(row.bytes)));
+            let changes = RowChanges {
+                is_complete: true,
+                rows: rows.collect(),
+                ..RowChanges::default()
+            };
+            self.apply(&mut self.source.lock().unwrap(), changes);
+        }
+
         fn node_of(&self, agent: &Address) -> Option<Name> {
             match self.place_of(agent)? {
                 Place::Node(node) => Some(node),
@@ -264,7 +282,7 @@ mod tests {
     #[test]
     fn index_follows_the_rows() {
         let index = Index::new("node-9".parse().unwrap());
-        index.update(vec![
+        index.replace(vec![
             row(1, "acme/one", "node-1", &["quotes"]),
             row(2, "acme/two", "node-2", &["quotes", "orders"]),
             row(3, "other/two", "node-2", &["quotes"]),
@@ -274,7 +292,7 @@ mod tests {
         assert_eq!(node(&index, "acme/two").as_deref(), Some("node-2"));
         assert_eq!(found(&index, "quotes"), ["acme/one", "acme/two"]);
         // One row is unchanged, one names another node and service, one is gone.
-        index.update(vec![
+        index.replace(vec![
             row(1, "acme/one", "node-1", &["quotes"]),
             row(4, "acme/two", "node-3", &["orders"]),
         ]);
@@ -283,9 +301,9 @@ mod tests {
         assert_eq!(found(&index, "quotes"), ["acme/one"]);
         assert_eq!(found(&index, "orders"), ["acme/two"]);
         // The rows of another control group can have the same revisions.
-        index.update(vec![row(1, "acme/one", "node-4", &["quotes"])]);
+        index.replace(vec![row(1, "acme/one", "node-4", &["quotes"])]);
         assert_eq!(node(&index, "acme/one").as_deref(), Some("node-4"));
-        index.update(Vec::new());
+        index.replace(Vec::new());
         assert_eq!(node(&index, "acme/one"), None);
         assert!(found(&index, "quotes").is_empty());
     }
@@ -295,7 +313,7 @@ mod tests {
         let index = Index::new("node-9".parse().unwrap());
         let (name, mut later) = row(1, "acme/one", "node-1", &[]);
         later.bytes = Arc::from([9, 9, 9]);
-        index.update(vec![(name, later), row(2, "acme/two", "node-2", &[])]);
+        index.replace(vec![(name, later), row(2, "acme/two", "node-2", &[])]);
         assert_eq!(node(&index, "acme/one"), None);
         assert_eq!(node(&index, "acme/two").as_deref(), Some("node-2"));
     }

@@ -331,7 +331,7 @@ pub(super) mod tests {
                 writes: vec![(row_name(&agent.address), Some(row.encode()))],
             };
             control.commit(change).await.unwrap();
-            directory.index.update(control.list(AGENTS));
+            directory.index.update(control);
             let found = directory.member(&agent.address);
             assert_eq!(found, expected.map(|node| node.parse().unwrap()));
         }

@@ -31,6 +31,7 @@ impl ControlState {
             sleep(RETRY).await;
         }
         self.has_caught_up.store(true, Ordering::Release);
+        self.write_copy().await;
     }
 
     /// Waits for a leader, and for the rows that it has now. `None` if they do not arrive soon.

@@ -11,11 +11,11 @@ pub(super) const NAME_BYTES_MAX: usize = 512;
 /// Bytes of a row: the largest is the signed cluster state with up to 4 MiB. A row must fit into an answer of the mesh,
 /// which has up to 5 MiB.
 pub(super) const ROW_BYTES_MAX: usize = (9 << 20) / 2;
-/// Bytes of a transaction: the authority's files have up to 16 MiB, and change together with cluster state, access document
-/// and roster.
+/// Bytes of a transaction: the authority's files have up to 16 MiB, and change together with cluster state and
+/// roster.
 pub(super) const CHANGE_BYTES_MAX: usize = 32 << 20;
 /// Rows of a transaction.
-const WRITES_MAX: usize = 65_536;
+const WRITES_MAX: usize = 131_072;
 
 /// The format of an entry. A later one is written only once every member can read it.
 const VERSION: u8 = 1;

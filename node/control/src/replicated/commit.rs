@@ -11,9 +11,9 @@ use super::{
     change::{Applied, Change, CommitError, Entry, split},
     control_state::{ControlState, Part},
     messages::{COMMIT, CommitAnswer},
-    permission::{is_outdated, outdated_agent, permit},
+    permission::{ACCESS, is_outdated, outdated_agent, permit},
     role::Role,
-    rows::STATE_BYTES_MAX,
+    rows::OTHER_BYTES_MAX,
     voter_row::VoterRow,
 };
 
@@ -105,6 +105,13 @@ impl ControlState {
         })
     }
 
+    /// As [`Self::commit`], for rows that only the leader may write.
+    pub(crate) async fn commit_here(&self, change: Change) -> Result<u64, CommitError> {
+        change.check()?;
+        let leading = self.leadership().ok_or(CommitError::Unavailable)?;
+        Ok(self.propose(&leading.part, &Entry::Change(change)).await?)
+    }
+
     /// Sends a transaction to the leader. `None`: it was not executed, and another node may lead.
     async fn forward(
         &self,
@@ -152,9 +159,10 @@ impl ControlState {
     pub(super) async fn propose(&self, part: &Part, entry: &Entry) -> Result<u64, ProposalError> {
         let too_large = ProposalError::Failed(CommitError::TooLarge);
         if let Entry::Change(change) = entry {
-            let is_growing = change.writes.iter().any(|(_, bytes)| bytes.is_some());
+            let is_growing = (change.writes.iter())
+                .any(|(name, bytes)| bytes.is_some() && !name.starts_with(ACCESS));
             let size = self.rows.with(|rows| rows.size()) + change.size();
-            if is_growing && size > STATE_BYTES_MAX {
+            if is_growing && size > OTHER_BYTES_MAX {
                 return Err(too_large);
             }
         }

@@ -16,7 +16,11 @@ use caxton_consensus::{
     control::{EraseError, Group, OpenGroupError},
 };
 use caxton_files::{FileError, durable};
-use caxton_mesh::{Mesh, PeerName};
+use caxton_mesh::{
+    CallError, Mesh, PeerName,
+    call::{Call, Payload},
+    membership::SharedView,
+};
 use caxton_store::log::Log;
 use tokio::{
     sync::watch,
@@ -26,10 +30,11 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     change::{CommitError, Entry, GroupKey, Row, with_history},
+    copy_file::{CopyFile, read_copy},
     divergence::Diverged,
-    follow::read_copy,
     network::{Network, Sender},
-    published::{Published, SharedRows},
+    permission::{ACCESS, ACCESS_KEY, members},
+    published::{Changes, Cursor, Published, SharedRows},
     role::{Leading, Role},
     voter_file::{VoterFile, VoterFileError},
     voter_row::VoterRow,
@@ -110,8 +115,7 @@ pub struct ControlState {
     pub(super) changing_part: tokio::sync::Mutex<()>,
     /// Held while a transaction is written in several entries.
     pub(super) writing_parts: tokio::sync::Mutex<()>,
-    /// Held while the copy is written.
-    pub(super) writing_copy: tokio::sync::Mutex<()>,
+    pub(super) copy_file: Arc<tokio::sync::Mutex<CopyFile>>,
     pub(super) stop: CancellationToken,
     pub(super) tasks: TaskTracker,
 }
@@ -154,7 +158,7 @@ impl ControlState {
             diverged: Diverged::default(),
             changing_part: tokio::sync::Mutex::default(),
             writing_parts: tokio::sync::Mutex::default(),
-            writing_copy: tokio::sync::Mutex::default(),
+            copy_file: Arc::new(CopyFile::new(folder).into()),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         });
@@ -189,8 +193,12 @@ impl ControlState {
         self: &Arc<Self>,
         task: impl FnOnce(Arc<Self>) -> F,
     ) {
+        self.run(task(Arc::clone(self)));
+    }
+
+    /// The same for a task that uses this state.
+    pub(crate) fn run(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
-        let task = task(Arc::clone(self));
         self.tasks.spawn(async move {
             stop.run_until_cancelled(task).await;
         });
@@ -211,7 +219,7 @@ impl ControlState {
         }
         if self.rows.with(|rows| rows.group()) == GroupKey::default() {
             let group = with_history(self.parts.environment.bytes(), self.next_history());
-            let rows = import.unwrap_or_default();
+            let rows = import.unwrap_or_else(|| self.saved_access());
             let entry = Entry::Found { group, rows };
             let written = self.propose(part, &entry).await;
             written.map_err(|failed| OpenControlError::Import(failed.into()))?;
@@ -235,6 +243,14 @@ impl ControlState {
         }
     }
 
+    /// The access state in the copy, for an only voter that has lost its log and its snapshot.
+    fn saved_access(&self) -> Vec<(String, Vec<u8>)> {
+        let copy = read_copy(&self.parts.folder).unwrap_or_default();
+        let rows = copy.list(ACCESS).chain(copy.list(ACCESS_KEY));
+        rows.map(|(name, row)| (name.to_string(), row.bytes.to_vec()))
+            .collect()
+    }
+
     /// From now on, other members can be reached.
     pub fn attach(&self, mesh: &Arc<Mesh>) {
         self.connect(Arc::new(Arc::downgrade(mesh)));
@@ -249,6 +265,43 @@ impl ControlState {
         let mut senders = self.sender.subscribe();
         let sender = senders.wait_for(Option::is_some).await.ok()?;
         sender.clone()
+    }
+
+    /// Calls another member.
+    pub(crate) async fn call<Q: Payload, A: Payload>(
+        &self,
+        to: &PeerName,
+        call: Call<Q, A>,
+        request: Q,
+        limit: Duration,
+    ) -> Result<A, CallError> {
+        let sender = self.sender.borrow().clone();
+        let sender = sender.ok_or_else(|| CallError::Unreachable(Arc::clone(to)))?;
+        sender.call(to, call, request, limit).await
+    }
+
+    /// The members as gossip knows them; `None` without a mesh.
+    pub(crate) fn view(&self) -> Option<SharedView> {
+        let view = self.sender.borrow().as_ref()?.view()?;
+        Some(Arc::clone(&view.borrow()))
+    }
+
+    /// The name of this node.
+    pub(crate) fn name(&self) -> &str {
+        &self.parts.name
+    }
+
+    /// The names of all members, including those that are down.
+    pub(crate) fn members(&self) -> Vec<String> {
+        self.rows
+            .with(members)
+            .map(|(names, _)| names)
+            .unwrap_or_default()
+    }
+
+    /// The rows whose names start with `prefix`, and that have changed since the call that returned `since`.
+    pub fn changes(&self, prefix: &str, since: Cursor) -> Changes {
+        self.rows.changes(since, |name| name.starts_with(prefix))
     }
 
     /// A row of the local copy: exact on the leader, a moment old elsewhere.
@@ -312,14 +365,11 @@ impl ControlState {
         self.tasks.close();
         self.tasks.wait().await;
         let _last_change = self.changing_part.lock().await;
-        let has_all_rows = self.is_only_voter();
         let part = self.part.send_replace(None);
         if let Some(part) = part {
             part.group.stop().await;
         }
-        if !has_all_rows {
-            self.write_copy().await;
-        }
+        self.write_copy().await;
     }
 
     /// The name of a member of the group.

@@ -6,31 +6,25 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
     sync::Arc,
     time::Duration,
 };
 
-use caxton_files::durable;
 use caxton_mesh::{
     PeerName,
     membership::{State, View},
 };
 use futures_util::{StreamExt as _, stream};
-use sha2::{Digest as _, Sha256};
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep, sleep_until},
-};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    control_state::ControlState,
+    control_state::{ControlState, Part},
     messages::{FOLLOW_ROWS, FollowRequest, News, Position, VOTERS},
     network::Sender,
-    news::{self, Copying},
+    news::{self, Complete, Copying},
     permission::is_public,
-    published::Published,
-    rows::{Rows, STATE_BYTES_MAX},
+    rows::Rows,
+    take_part::ANSWER_TIMEOUT,
     voter_row::VoterRow,
 };
 
@@ -48,56 +42,6 @@ pub(super) const ASKED_AT_ONCE: usize = 8;
 const ASKED_MAX: usize = 64;
 /// How long they may take.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time between two writes of the copy, by which a node finds agents after a crash until it has caught up.
-const COPY_EVERY: Duration = Duration::from_secs(1);
-/// The copy from the last run.
-const COPY: &str = "copy";
-const DIGEST_BYTES: usize = 32;
-
-/// The copy from the last run. A damaged one is ignored, because other members have the rows.
-pub(super) fn read_copy(folder: &Path) -> Option<Rows> {
-    let path = folder.join(COPY);
-    let bytes = match durable::read(&path, 2 * STATE_BYTES_MAX) {
-        Ok(bytes) => bytes,
-        Err(error) if error.source.kind() == std::io::ErrorKind::NotFound => return None,
-        Err(error) => {
-            tracing::warn!(%error, "the copy of the replicated state cannot be read");
-            return None;
-        }
-    };
-    let whole = bytes.split_last_chunk::<DIGEST_BYTES>();
-    let rows =
-        whole.filter(|(rows, digest)| <[u8; DIGEST_BYTES]>::from(Sha256::digest(rows)) == **digest);
-    let rows = rows.and_then(|(rows, _)| Rows::decode(rows).ok());
-    if rows.is_none() {
-        tracing::warn!(path = %path.display(), "the copy of the replicated state is damaged; other members have it");
-    }
-    rows
-}
-
-/// Rows with their names.
-type NamedRows = Vec<(String, super::Row)>;
-
-/// The id of the group and all rows in the copy of a stopped node. `None` without a valid copy.
-#[must_use]
-pub fn copied_rows(folder: &Path) -> Option<([u8; 16], NamedRows)> {
-    let rows = Published::new(Some(read_copy(folder)?));
-    Some((rows.with(|rows| rows.group()), rows.list("")))
-}
-
-fn write_copy(folder: &Path, rows: &Rows) {
-    let mut bytes = rows.encode();
-    let digest: [u8; DIGEST_BYTES] = Sha256::digest(&bytes).into();
-    bytes.extend_from_slice(&digest);
-    let written = durable::write(&folder.join(COPY), &bytes, 0o600);
-    // A node that leaves its cluster has deleted the folder.
-    if let Err(error) = written
-        && error.source.kind() != std::io::ErrorKind::NotFound
-    {
-        let source = &error.source;
-        tracing::warn!(%error, %source, "the copy of the replicated state cannot be written");
-    }
-}
 
 /// The names that more than half of the answers contain.
 fn trusted(answers: &[Vec<String>]) -> Vec<PeerName> {
@@ -122,35 +66,6 @@ pub(super) fn reachable<'a>(view: &'a View, own: &str) -> Vec<&'a PeerName> {
 }
 
 impl ControlState {
-    /// Writes the copy when it has changed. The only voter does not need one.
-    pub(super) async fn keep_copy(self: Arc<Self>) {
-        let mut revision = self.revision();
-        while revision.changed().await.is_ok() {
-            sleep(COPY_EVERY).await;
-            revision.mark_unchanged();
-            if !self.is_only_voter() {
-                let begun = Instant::now();
-                self.write_copy().await;
-                // A large copy takes at most a twentieth of the time.
-                sleep(begun.elapsed().saturating_mul(20)).await;
-            }
-        }
-    }
-
-    /// Writes the copy for the next start.
-    pub(super) async fn write_copy(&self) {
-        let _only = self.writing_copy.lock().await;
-        let rows = self.rows.with(|rows| rows.filtered(is_public));
-        if rows.revision() == 0 {
-            return;
-        }
-        let folder = self.parts.folder.clone();
-        let written = spawn_blocking(move || write_copy(&folder, &rows));
-        if let Err(error) = written.await {
-            tracing::error!(%error, "writing the copy of the replicated state panicked");
-        }
-    }
-
     /// Whether this node is the only voter, so that its log has all rows.
     pub(super) fn is_only_voter(&self) -> bool {
         let part = self.part.borrow();
@@ -164,7 +79,7 @@ impl ControlState {
             let part = self.part.borrow().clone();
             let Some(part) = part else { return };
             let mut status = part.group.status();
-            if status.wait_for(|status| !status.leads).await.is_ok() && !self.is_in_touch() {
+            if status.wait_for(|status| !status.leads).await.is_ok() && !self.applies_entries() {
                 return;
             }
             sleep(TOUCH_EVERY).await;
@@ -280,14 +195,9 @@ impl ControlState {
             let leader = leader.filter(|leader| *leader != self.parts.name);
             let complete = copying.add(news).map_err(|error| error.to_string())?;
             if let Some(complete) = complete {
-                self.rows.copy(
-                    complete.group,
-                    complete.revision,
-                    (!complete.is_restart).then_some(since),
-                    complete.rows,
-                    is_public,
-                );
-                since = complete.revision;
+                let revision = complete.revision;
+                self.adopt(complete, since);
+                since = revision;
             }
             self.followed_leader.send_if_modified(|last| {
                 let is_other = *last != leader;
@@ -295,10 +205,49 @@ impl ControlState {
                 is_other
             });
             self.end_if_removed(sender).await;
-            if self.part.borrow().is_some() && self.is_in_touch() {
+            if self.applies_entries() {
                 return Ok(());
             }
         }
+    }
+
+    /// Whether this node is a member of the group whose leader reaches it, and whose disk takes the entries.
+    fn applies_entries(&self) -> bool {
+        let part = self.part.borrow();
+        let is_sound = |part: &Part| part.group.status().borrow().trouble.is_none();
+        part.as_ref().is_some_and(is_sound) && self.is_in_touch()
+    }
+
+    /// Copies the rows that a member of the group has now, without waiting for entries.
+    pub(crate) async fn fetch_rows(&self, member: &PeerName) -> Option<()> {
+        self.group_members().contains(member).then_some(())?;
+        let (group, since) = self.rows.with(|rows| (rows.group(), rows.revision()));
+        let mut copying = Copying::new(group, since);
+        loop {
+            // The member answers at once, because the request names no leader.
+            let request = FollowRequest {
+                position: copying.position().clone(),
+                leader: None,
+            };
+            let news = self
+                .call(member, FOLLOW_ROWS, request, ANSWER_TIMEOUT)
+                .await;
+            if let Some(complete) = copying.add(news.ok()?).ok()? {
+                self.adopt(complete, since);
+                return Some(());
+            }
+        }
+    }
+
+    fn adopt(&self, complete: Complete, since: u64) {
+        let since = (!complete.is_restart).then_some(since);
+        (self.rows).copy(
+            complete.group,
+            complete.revision,
+            since,
+            complete.rows,
+            is_public,
+        );
     }
 
     /// Waits for rows after the position, or for another leader than the one that the follower knows.
@@ -363,25 +312,5 @@ mod tests {
         assert_eq!(found(&answers), honest);
         assert_eq!(found(&[honest, forged]), ["node-1"]);
         assert!(found(&[]).is_empty());
-    }
-
-    #[test]
-    fn damaged_copy_is_ignored() {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path();
-        assert!(read_copy(folder).is_none());
-        let mut rows = Rows::default();
-        rows.copy(
-            [1; 16],
-            3,
-            vec![("a".into(), 3, Some(b"1".as_slice().into()))],
-        );
-        write_copy(folder, &rows);
-        assert_eq!(read_copy(folder).unwrap().encode(), rows.encode());
-        let path = folder.join(COPY);
-        let mut bytes = std::fs::read(&path).unwrap();
-        bytes[20] ^= 1;
-        std::fs::write(&path, bytes).unwrap();
-        assert!(read_copy(folder).is_none());
     }
 }

@@ -228,6 +228,7 @@ impl ControlState {
             tracing::error!(%error, "this node's part in the control group cannot be ended");
         }
         self.rows.clear();
+        self.write_copy().await;
     }
 
     /// Whether this node's disk has space, and the other members confirm its clock. The CA needs both for every change.

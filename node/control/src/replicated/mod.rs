@@ -13,6 +13,7 @@
 //! | `permission` | which rows a member may write (pure) |
 //! | `published` | the rows as readers get them |
 //! | `news`, `follow` | nodes outside the group copy its rows |
+//! | `copy_file` | the rows on the disk of each node |
 //! | `catching_up` | whether this node has had the leader's rows since its start |
 //! | `candidates`, `voters`, `members` | the leader chooses the members of the group |
 //! | `health` | whether the group can lose a node now, and whether a member answers |
@@ -28,6 +29,7 @@ mod catching_up;
 mod change;
 mod commit;
 mod control_state;
+mod copy_file;
 mod divergence;
 mod follow;
 #[cfg(any(test, fuzzing))]
@@ -54,14 +56,15 @@ mod voter_file;
 mod voter_row;
 mod voters;
 
-pub use crate::cluster::ca::rows::ACCESS;
 pub use agent_row::{AGENTS, AgentRow, DecodeAgentError, InPartition};
 pub use change::{Change, CommitError, Row};
 pub use control_state::{ControlParts, ControlState, OpenControlError};
-pub use follow::copied_rows;
+pub use copy_file::copied_rows;
+pub(crate) use copy_file::is_copy_unsaved;
 pub use partition_row::{Constraint, CopyRow, DISKS, DiskRow, Founding, PARTITIONS, PartitionRow};
-pub use permission::GATEWAYS;
-pub(crate) use permission::USAGE;
+pub use permission::{ACCESS, GATEWAYS};
+pub(crate) use permission::{ACCESS_KEY, USAGE};
+pub use published::{Changes, Cursor};
 pub use role::Role;
 pub(crate) use take_part::verify_files;
 pub use voter_file::VoterFileError;

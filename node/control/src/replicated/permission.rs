@@ -23,6 +23,10 @@ pub(super) const ISSUERS: &str = "issuers/";
 pub const GATEWAYS: &str = "gateways/";
 /// What the agents on each node have used today.
 pub(crate) const USAGE: &str = "usage/";
+/// Operators, keys, tenants, policies, secrets and revocations.
+pub const ACCESS: &str = "access/";
+/// The key by which the leader recognizes those rows.
+pub(crate) const ACCESS_KEY: &str = "authority/access-key";
 /// The signed cluster state.
 pub(super) const STATE: &str = "state";
 /// The files of the certificate authority.
@@ -172,7 +176,7 @@ pub(super) mod tests {
             bundle: Vec::new(),
             members: members.iter().map(|name| (*name).to_owned()).collect(),
             removed: Vec::new(),
-            access: Vec::new(),
+            former_access: Vec::new(),
         };
         let state = postcard::to_allocvec(&state).unwrap();
         postcard::to_allocvec(&(state, Vec::<u8>::new())).unwrap()
@@ -221,7 +225,7 @@ pub(super) mod tests {
             ("usage/node-22/http/acme/a", None, false),
             ("authority/ca.key", own.clone(), false),
             ("roster", None, false),
-            ("access", own.clone(), false),
+            ("access/keys/one", own.clone(), false),
             ("state", own.clone(), false),
             ("voters/1", own.clone(), false),
             ("other", own, false),

@@ -23,6 +23,37 @@ struct Both {
     applied: Rows,
     /// Rows from another member, while they are newer.
     copy: Option<Rows>,
+    /// How often the newest rows were replaced as a whole.
+    replacements: u64,
+    /// That number when they were last declared void.
+    voided: u64,
+}
+
+/// What a reader has seen of the rows. The default has seen nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cursor {
+    replacements: Option<u64>,
+    revision: u64,
+}
+
+impl Cursor {
+    pub const fn revision(self) -> u64 {
+        self.revision
+    }
+}
+
+/// The rows that have changed since a [`Cursor`].
+#[derive(Clone, Debug, Default)]
+pub struct Changes {
+    pub(crate) group: GroupKey,
+    /// For the next call.
+    pub cursor: Cursor,
+    /// These are all rows: the reader's others were deleted.
+    pub is_complete: bool,
+    /// The reader's rows were those of a group that this node has led wrongly.
+    pub is_void: bool,
+    /// Names, revisions and contents. A deleted row has no content.
+    pub rows: Vec<Copied>,
 }
 
 impl Both {
@@ -39,6 +70,7 @@ impl Both {
         };
         if self.copy.as_ref().is_some_and(is_outdated) {
             self.copy = None;
+            self.replacements += 1;
         }
     }
 }
@@ -55,8 +87,8 @@ impl Published {
     pub(super) fn new(copy: Option<Rows>) -> Self {
         let revision = copy.as_ref().map_or(0, Rows::revision);
         let both = Both {
-            applied: Rows::default(),
             copy,
+            ..Both::default()
         };
         Self {
             rows: RwLock::new(both),
@@ -86,6 +118,28 @@ impl Published {
             let found = rows.list(prefix);
             found.map(|(name, row)| (name.to_string(), row)).collect()
         })
+    }
+
+    /// The wanted rows that have changed. It takes as long as there are changes, unless the rows were replaced.
+    pub(super) fn changes(&self, since: Cursor, is_wanted: impl Fn(&str) -> bool) -> Changes {
+        let both = self.read();
+        let rows = both.newest();
+        let is_complete =
+            since.replacements != Some(both.replacements) || rows.forgotten() > since.revision;
+        let first = if is_complete { 0 } else { since.revision + 1 };
+        let changed = rows.changed_after(first, "");
+        Changes {
+            group: rows.group(),
+            cursor: Cursor {
+                replacements: Some(both.replacements),
+                revision: rows.revision(),
+            },
+            is_complete,
+            is_void: since.replacements.is_some_and(|seen| seen < both.voided),
+            rows: changed
+                .filter(|(name, _, bytes)| is_wanted(name) && (bytes.is_some() || !is_complete))
+                .collect(),
+        }
     }
 
     /// The revision of the newest rows, now and whenever it changes.
@@ -129,6 +183,9 @@ impl Published {
         if since.is_some_and(has_gap) {
             return false;
         }
+        if since.is_none() || both.copy.is_none() {
+            both.replacements += 1;
+        }
         let mut copy = if since.is_none() {
             Rows::default()
         } else {
@@ -150,6 +207,7 @@ impl Published {
         let mut both = self.write();
         if both.copy.is_none() && both.applied.revision() > 0 {
             both.copy = Some(both.applied.filtered(is_kept));
+            both.replacements += 1;
         }
         both.applied = Rows::default();
     }
@@ -163,7 +221,14 @@ impl Published {
 
     /// Forgets the copy, too: it came from a restored disk, and other members have later rows.
     pub(super) fn clear(&self) {
-        *self.write() = Both::default();
+        let mut both = self.write();
+        let replacements = both.replacements + 1;
+        *both = Both {
+            replacements,
+            voided: replacements,
+            ..Both::default()
+        };
+        drop(both);
         self.notify();
     }
 }
@@ -190,6 +255,7 @@ impl StateMachine for Published {
         // keep the rows until the entries have reached them: otherwise a revocation would be void meanwhile.
         if both.copy.is_none() {
             both.copy = Some(before.filtered(is_public));
+            both.replacements += 1;
         }
         both.settle();
         drop(both);
@@ -307,6 +373,32 @@ mod tests {
         assert!(published.list("").is_empty());
         assert!(published.copy(GROUP, 3, None, copied(3, "3"), |_| true));
         assert_eq!(read(&published), "3");
+    }
+
+    #[test]
+    fn reader_gets_only_changes_until_the_rows_are_replaced() {
+        let published = Published::new(None);
+        let mut cursor = Cursor::default();
+        let mut read = || {
+            let changes = published.changes(cursor, |_| true);
+            cursor = changes.cursor;
+            (changes.rows.len(), changes.is_complete, changes.is_void)
+        };
+        found(&published, "1");
+        assert_eq!(read(), (2, true, false));
+        assert_eq!(read(), (0, false, false));
+        write(&published, 2, "2");
+        assert_eq!(read(), (1, false, false));
+        published.copy(GROUP, 3, Some(2), copied(3, "3"), |_| true);
+        assert_eq!(read(), (2, true, false));
+        published.copy(GROUP, 4, Some(3), copied(4, "4"), |_| true);
+        assert_eq!(read(), (1, false, false));
+        write(&published, 4, "another history");
+        assert_eq!(read(), (2, true, false));
+        published.clear();
+        found(&published, "1");
+        assert_eq!(read(), (2, true, true));
+        assert_eq!(read(), (0, false, false));
     }
 
     #[test]

@@ -12,11 +12,17 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::change::{Applied, CHANGE_BYTES_MAX, Change, Entry, GroupKey, Row, with_history};
+use super::{
+    change::{Applied, CHANGE_BYTES_MAX, Change, Entry, GroupKey, Row, with_history},
+    permission::ACCESS,
+};
 use crate::cluster::decode_exact;
 
-/// Bytes of all rows and their names: 10,000 agents have about 2 MiB. The state is in the memory of every node.
-pub(super) const STATE_BYTES_MAX: usize = 64 << 20;
+/// Bytes of all rows and their names: the limit of a snapshot. The state is in the memory of every node.
+pub(super) const STATE_BYTES_MAX: usize = 256 << 20;
+/// The same without the access state, which has limits of its own: members cannot fill the room of revocations. 10,000 agents
+/// have about 2 MiB.
+pub(super) const OTHER_BYTES_MAX: usize = 64 << 20;
 /// Deletions that are remembered for followers: 1 MiB with names of 100 bytes.
 const DELETIONS_MAX: usize = 10_000;
 /// Changes by which a restored disk is recognized: more than the rows that a node writes when it starts. 16 KiB with the longest
@@ -47,7 +53,7 @@ pub(super) struct Rows {
     deletions: VecDeque<(u64, Arc<str>)>,
     /// Deletions up to this revision may be forgotten.
     forgotten: u64,
-    /// Bytes of all names and rows.
+    /// Bytes of all names and rows outside the access state.
     size: usize,
     /// The parts of a large entry so far, and the number of its transaction.
     parts: Option<(u64, Vec<u8>)>,
@@ -76,7 +82,7 @@ impl Rows {
         self.forgotten
     }
 
-    /// Bytes of all names and rows.
+    /// Bytes of all names and rows outside the access state.
     pub(super) const fn size(&self) -> usize {
         self.size
     }
@@ -177,7 +183,8 @@ impl Rows {
 
     fn put(&mut self, name: Arc<str>, bytes: Option<Arc<[u8]>>, revision: u64) {
         let is_deletion = bytes.is_none();
-        let length = |slot: &Slot| slot.bytes.as_ref().map(|bytes| bytes.len());
+        let is_counted = !name.starts_with(ACCESS);
+        let length = |slot: &Slot| Some(slot.bytes.as_ref().filter(|_| is_counted)?.len());
         if is_deletion
             && self
                 .slots
@@ -279,6 +286,20 @@ impl Rows {
                 .collect(),
         };
         // Values without maps and floats always have an encoding.
+        postcard::to_allocvec(&(VERSION, encoded)).unwrap_or_default()
+    }
+
+    /// As [`Self::encode`], for rows that were copied.
+    pub(super) fn encode_copied(group: GroupKey, revision: u64, rows: Vec<Copied>) -> Vec<u8> {
+        let rows = rows.into_iter();
+        let encoded = Encoded {
+            group,
+            revision,
+            parts: None,
+            rows: rows
+                .filter_map(|(name, revision, bytes)| Some((name, revision, bytes?)))
+                .collect(),
+        };
         postcard::to_allocvec(&(VERSION, encoded)).unwrap_or_default()
     }
 

@@ -1,4 +1,4 @@
-//! Encryption of tenants' secrets. Their rows are in the access document, so every node has them, sealed.
+//! Encryption of tenants' secrets. Their rows are in the access state, so every node has them, sealed.
 //!
 //! | file | responsibility |
 //! |---|---|

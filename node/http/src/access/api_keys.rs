@@ -7,7 +7,7 @@ use caxton_api::{
 };
 use caxton_capabilities::{Name, PolicyAction, Principal, ResourceId, Scopes};
 use caxton_config::Network;
-use caxton_control::access::document::{Access, ChangeError, KeyRow};
+use caxton_control::access::state::{Access, ChangeError, KeyRow};
 use sha2::{Digest as _, Sha256};
 
 use super::{change_record, operator};

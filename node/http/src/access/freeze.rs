@@ -8,8 +8,8 @@ use caxton_api::{
 use caxton_capabilities::{PolicyAction, ResourceId};
 use caxton_control::{
     access::{
-        document::{Access, ChangeRecord},
         service::ChangeAccessError,
+        state::{Access, ChangeRecord},
     },
     cluster::ca::Propagation,
 };

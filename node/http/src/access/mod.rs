@@ -15,7 +15,7 @@ pub(super) mod tokens;
 use axum::http::StatusCode;
 use caxton_actors::ports::unix_ms;
 use caxton_capabilities::{Name, Principal, environment::mask};
-use caxton_control::access::document::ChangeRecord;
+use caxton_control::access::state::ChangeRecord;
 
 use super::{
     extract::shown,

@@ -4,22 +4,25 @@ use std::collections::BTreeSet;
 
 use axum::{Json, http::StatusCode};
 use caxton_api::{
+    codes,
     queries::PageQuery,
-    types::{NewDeployerKey, Operator, OperatorSpec, Page, ServiceToken},
+    types::{NewDeployerKey, Operator, OperatorSpec, Page, ServiceToken, counted},
 };
 use caxton_capabilities::{IssuerPublic, Name};
 use caxton_config::identities::Identity;
 use caxton_control::access::{
-    document::{Access, OperatorRow, RoleGrant},
     service_tokens::LIFETIME_MS,
+    state::{Access, OperatorRow, RoleGrant},
 };
 
 use super::{change_record, missing};
 use crate::{
     access::saved,
+    authority::failed,
     call::Call,
     convert::rfc3339_ms,
     extract::shown,
+    join_tokens::ca,
     page::{limit, page},
     permit::Permitted,
     plan::{Done, Edit, Plan},
@@ -116,6 +119,41 @@ pub(crate) async fn set_operator(call: &Call) -> Answer<Plan<'_>> {
     let edit = Edit::new(format!("{verb} operator {wanted}: {words}"), change);
     let edit = edit.details(words.replace('→', "to"));
     Ok(edit.respond(move || Ok((status, Json(find_operator(node, &wanted)?)))))
+}
+
+pub(crate) async fn delete_operator(call: &Call) -> Answer<Plan<'_>> {
+    let (node, name): (_, Name) = (call.node()?, call.name("operator")?);
+    find_operator(node, &name)?;
+    if name == *node.access.owner() {
+        let detail = format!("`{name}` is the owner of the cluster, and cannot be deleted");
+        return Err(Failure::new(codes::CONFLICT, detail));
+    }
+    let access = call.context.access();
+    let keys = counted(
+        access
+            .keys
+            .values()
+            .filter(|row| row.operator == name)
+            .count(),
+        "API key",
+    );
+    let tenants = counted(access.tenants_of(&name).len(), "tenant");
+    let effect = format!(
+        "deletes operator {name} with {keys}, revokes their certificates, and leaves {tenants} without an owner"
+    );
+    let ca = match &node.cluster {
+        Some(_) => Some(ca(node).await?),
+        None => None,
+    };
+    Ok(Plan::new(effect.clone(), async move {
+        // SECURITY: first, because they would be valid for a later operator of the same name.
+        if let Some(ca) = ca {
+            (ca.revoke_operator(name.as_str()).await).map_err(|error| failed(&error))?;
+        }
+        call.edit(Edit::new(effect, |access| access.delete_operator(&name)))
+            .await?;
+        Ok(Done::without_event(StatusCode::NO_CONTENT))
+    }))
 }
 
 fn identities(texts: &[String]) -> Answer<BTreeSet<Identity>> {

@@ -9,8 +9,8 @@ use caxton_api::{
 };
 use caxton_capabilities::{Name, Reason};
 use caxton_control::access::{
-    document::Access,
     password::{CodeSecret, PasswordRow, base32, check_strength},
+    state::Access,
 };
 
 use super::{

@@ -13,9 +13,9 @@ use caxton_api::{
 };
 use caxton_capabilities::{Name, Policies as _, PolicyRequest, PrincipalId, hex::hex};
 use caxton_control::access::{
-    document::{Access, PolicyRow},
     lockout::Lockouts,
     service::{Author, ChangeAccessError, documents},
+    state::{Access, PolicyRow},
 };
 use caxton_policy::{Engine, Said, decode_request, lint};
 use sha2::{Digest as _, Sha256};
@@ -145,7 +145,7 @@ pub(crate) async fn evaluate_policies(call: &Call) -> Answer<Json<Evaluated>> {
     };
     // Operators and tenants that the request describes replace those that the node knows.
     let known = node.access.in_force().access.directory();
-    let directory = known.with(question.directory);
+    let directory = known.with(&question.directory);
     let principal = &mut question.request.principal;
     if let PrincipalId::Agent(agent) = &principal.id
         && let Some(listed) = directory.agents.get(agent)

@@ -8,7 +8,7 @@ use caxton_api::{
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, TokenId};
 use caxton_control::{
-    access::document::{Access, ChangeError, ChangeRecord, deployment},
+    access::state::{Access, ChangeError, ChangeRecord, deployment},
     directory::member_of,
 };
 

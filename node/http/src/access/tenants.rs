@@ -9,7 +9,7 @@ use caxton_api::{
     types::{Page, Tenant, TenantSpec},
 };
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
-use caxton_control::{access::document::TenantRow, directory};
+use caxton_control::{access::state::TenantRow, directory};
 
 use super::{change_record, missing};
 use crate::{

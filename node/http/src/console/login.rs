@@ -18,9 +18,9 @@ use caxton_capabilities::{Name, Reason, hex::hex};
 use caxton_config::Identities;
 use caxton_console::{LoggedIn, Login};
 use caxton_control::access::{
-    document::{Access, ChangeError, ChangeRecord, KeyRow},
     password::{Attempt, PasswordRow, check_strength},
     service::Author,
+    state::{Access, ChangeError, ChangeRecord, KeyRow},
 };
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep_until};

@@ -81,7 +81,7 @@ fn a_full_disk_is_reported_for_every_failed_write() {
     });
     let failures = [
         Failure::from(UploadError::Store(program)),
-        Failure::from(ChangeAccessError::Publish(state.into())),
+        Failure::from(ChangeAccessError::File(state)),
         Failure::from(caxton_control::audit::Unaudited::DiskFull),
         Failure::from(LedgerError::DiskFull),
         Failure::from(ResolveError::UnknownDigest(digest)),

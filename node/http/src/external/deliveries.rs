@@ -19,8 +19,8 @@ use caxton_api::{
 use caxton_capabilities::{Address, Digest, Name, Principal, Reason, hex::hex};
 use caxton_control::access::{
     api_keys::KeyOwner,
-    document::{Access, HookRow, Signature, hook_sender},
     service_tokens::CredentialBasis,
+    state::{Access, HookRow, Signature, hook_sender},
 };
 use caxton_egress::webhook::{Scheme, Verified};
 

@@ -2,7 +2,7 @@
 
 use caxton_actors::ports::unix_ms;
 use caxton_capabilities::{ExternalKind, Name, PolicyAction};
-use caxton_control::access::document::{ALL_AGENTS, Access};
+use caxton_control::access::state::{ALL_AGENTS, Access};
 
 use super::{rows::resource, secrets::current};
 use crate::{

@@ -6,7 +6,7 @@ use caxton_api::{
     types::{Hook, NewHook, Page},
 };
 use caxton_capabilities::{Address, ExternalKind, PolicyAction};
-use caxton_control::access::document::{HookRow, Signature, hook_sender};
+use caxton_control::access::state::{HookRow, Signature, hook_sender};
 
 use super::rows::{delete, list, permit_write, usable_secret};
 use crate::{

@@ -1,4 +1,4 @@
-//! Routes for what connects agents to the outside: secrets, models, tools and webhooks. All are rows of the access document, named
+//! Routes for what connects agents to the outside: secrets, models, tools and webhooks. All are rows of the access state, named
 //! `TENANT/NAME`.
 
 pub(super) mod deliveries;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use axum::Json;
 use caxton_api::types::{Model, ModelBudget, ModelUse, NewModel, Page};
 use caxton_capabilities::{Address, ExternalKind, Name};
-use caxton_control::access::document::{Budget, ModelRow, Provider};
+use caxton_control::access::state::{Budget, ModelRow, Provider};
 use caxton_egress::{FailureKind, models::check_fields};
 use serde_json::{Map, Value};
 
@@ -215,7 +215,10 @@ pub(crate) async fn set_model(call: &Call) -> Answer<Plan<'_>> {
         to.origin(),
         secret_words(row.secret.as_ref())
     );
-    let edit = Edit::new(effect, move |access| access.set_model(&address, row));
+    let edit = Edit::new(effect, move |access| {
+        access.models.insert(address, row);
+        Ok(())
+    });
     Ok(edit.event(event).respond(|| current(call)))
 }
 

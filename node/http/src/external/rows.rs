@@ -8,7 +8,7 @@ use caxton_audit::EventType;
 use caxton_capabilities::{
     Address, ExternalKind, Name, PolicyAction, ResourceId, TenantId, WebOrigin,
 };
-use caxton_control::access::document::{Access, ChangeError, RequestHeaders, SecretRow};
+use caxton_control::access::state::{Access, ChangeError, RequestHeaders, SecretRow, Table};
 use caxton_egress::{CallFailure, Destination, FailureKind, names_credential};
 
 use crate::{
@@ -38,7 +38,7 @@ pub(super) fn missing(kind: ExternalKind, name: &Address) -> ChangeError {
 
 /// The row with this name.
 pub(super) fn found<'a, R>(
-    rows: &'a BTreeMap<Address, R>,
+    rows: &'a Table<Address, R>,
     kind: ExternalKind,
     name: &Address,
 ) -> Answer<&'a R> {
@@ -49,7 +49,7 @@ pub(super) fn found<'a, R>(
 /// The rows that the caller may read.
 pub(super) fn list<R, T>(
     call: &Call,
-    (kind, rows): (ExternalKind, &BTreeMap<Address, R>),
+    (kind, rows): (ExternalKind, &Table<Address, R>),
     shape: impl Fn(&Permitted, &Address, &R) -> T,
 ) -> Answer<Json<Page<T>>> {
     let (node, query): (_, RowsQuery) = (call.node()?, call.query()?);
@@ -97,13 +97,6 @@ pub(super) async fn permit_write<'a>(
         (PolicyAction::Register, EventType::ResourceCreated)
     };
     let node = call.permit(action, resource(kind, name)).await?;
-    // SECURITY: an earlier release refuses an access document with such a row, and with it all later revocations.
-    let cluster = node.cluster.as_ref().filter(|_| !exists);
-    if let Some(member) = cluster.and_then(|cluster| cluster.control.earlier_member()) {
-        let detail =
-            format!("member `{member}` runs an earlier release, which cannot store a {kind}");
-        return Err(Failure::new(codes::CONFLICT, detail).remedy("upgrade all nodes first"));
-    }
     Ok((node, event))
 }
 
@@ -240,10 +233,10 @@ pub(super) fn of_server(failure: &CallFailure) -> Failure {
 }
 
 /// Deletes a row that nothing else refers to.
-pub(super) fn delete<R: 'static>(
+pub(super) fn delete<R: Clone + PartialEq + 'static>(
     call: &Call,
     kind: ExternalKind,
-    rows: fn(&mut Access) -> &mut BTreeMap<Address, R>,
+    rows: fn(&mut Access) -> &mut Table<Address, R>,
 ) -> Answer<Plan<'_>> {
     let name = call.address(kind.as_str())?;
     let effect = format!("deletes {kind} {name}");

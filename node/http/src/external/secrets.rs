@@ -15,7 +15,7 @@ use caxton_api::{
     types::{NewSecret, Page, Secret, SecretRotation, SecretText},
 };
 use caxton_capabilities::{Address, ExternalKind, PolicyAction, WebOrigin, hex::hex};
-use caxton_control::access::document::{Access, Binding, Classification, PreviousValue, SecretRow};
+use caxton_control::access::state::{Access, Binding, Classification, PreviousValue, SecretRow};
 use caxton_egress::SecretValue;
 use caxton_runtime::external::{VALUE_BYTES_MAX, ValueError};
 use zeroize::Zeroizing;

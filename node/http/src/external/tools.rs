@@ -12,7 +12,7 @@ use caxton_api::{
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Digest, ExternalKind, Name, PolicyAction};
-use caxton_control::access::document::{Access, ChangeError, RequestHeaders, ToolRow, ToolServer};
+use caxton_control::access::state::{Access, ChangeError, RequestHeaders, ToolRow, ToolServer};
 use caxton_egress::{CallFailure, Destination, FailureKind};
 use caxton_runtime::external::Listing;
 

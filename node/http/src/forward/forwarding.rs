@@ -312,8 +312,7 @@ impl Forwarding {
             .filter(|_| caller.basis.certificate.is_none());
         let key = key.ok_or_else(|| Failure::new(codes::CONFLICT, NO_KEY))?;
         let in_force = self.access.in_force();
-        let mut rows = in_force.access.keys.values();
-        let is_listed = rows.any(|row| row.hash == key);
+        let is_listed = in_force.keys.name_of(&key).is_some();
         // SECURITY: besides the listed keys only the owner's is valid. Another one was deleted since the request began.
         let is_valid = |key: &[u8; 32]| {
             let now_ms = self.environment().expiry_ms();

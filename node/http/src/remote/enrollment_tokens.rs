@@ -16,7 +16,7 @@ use caxton_capabilities::{
 use caxton_control::access::service::InForce;
 use caxton_devices::{AgentSettings, TokenRow, TokenTerms};
 
-use super::facts::{devices, refuse_earlier_member};
+use super::facts::devices;
 use crate::{
     access::operator,
     call::Call,
@@ -35,7 +35,7 @@ const LIFETIME_S: u64 = 24 * 3_600;
 const LIFETIME_BOUNDS_S: RangeInclusive<u64> = 60..=365 * 24 * 3_600;
 /// Permitted numbers of devices that can enrol with one token.
 const USES_BOUNDS: RangeInclusive<u32> = 1..=100_000;
-/// Most groups of a token: as many as the access document stores for one agent.
+/// Most groups of a token: as many as the access state stores for one agent.
 const GROUPS_MAX: usize = 16;
 
 pub(crate) async fn create_enrollment_token(call: &Call) -> Answer<Plan<'_>> {
@@ -106,9 +106,6 @@ pub(crate) async fn create_enrollment_token(call: &Call) -> Answer<Plan<'_>> {
         created_ms,
         created_by: operator(node)?,
     };
-    if !terms.groups.is_empty() {
-        refuse_earlier_member(node)?;
-    }
     let purpose = purpose(&terms);
     let effect = format!("creates an enrolment token for {purpose}, valid for {lifetime_s} s");
     Ok(Plan::new(effect, async move {

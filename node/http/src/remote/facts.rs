@@ -3,7 +3,7 @@
 use caxton_actors::ports::{AgentRecord, Version};
 use caxton_api::{codes, types::RemoteAgent};
 use caxton_capabilities::{Address, hex::hex};
-use caxton_control::access::document::Access;
+use caxton_control::access::state::Access;
 use caxton_devices::{Devices, DevicesError};
 
 use crate::{
@@ -50,19 +50,6 @@ pub(crate) fn refuse_remote(record: &AgentRecord) -> Answer<()> {
     Err(Failure::new(codes::CONFLICT, detail)
         .remedy("deploy the program under another name, or delete the remote agent first")
         .command(format!("caxton agent show {agent}")))
-}
-
-/// Refuses to put an agent into a group while a member could not store that.
-///
-/// SECURITY: an earlier release refuses an access document with groups of agents, and with it all later revocations.
-pub(crate) fn refuse_earlier_member(app: &App) -> Answer<()> {
-    let cluster = app.cluster.as_ref();
-    let Some(member) = cluster.and_then(|cluster| cluster.control.earlier_member()) else {
-        return Ok(());
-    };
-    let detail =
-        format!("member `{member}` runs an earlier release, which cannot store groups of agents");
-    Err(Failure::new(codes::CONFLICT, detail).remedy("upgrade all nodes first"))
 }
 
 pub(crate) fn groups_of(access: &Access, agent: &Address) -> Vec<String> {

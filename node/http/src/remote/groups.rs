@@ -8,10 +8,10 @@ use caxton_api::{
     types::{Group, Page},
 };
 use caxton_capabilities::Name;
-use caxton_control::access::document::Access;
+use caxton_control::access::state::Access;
 use caxton_devices::Devices;
 
-use super::facts::{devices, refuse_earlier_member};
+use super::facts::devices;
 use crate::{
     call::Call,
     extract::shown,
@@ -49,7 +49,6 @@ pub(crate) async fn add_to_group(call: &Call) -> Answer<Plan<'_>> {
             format!("unknown remote agent `{agent}`: only enrolled agents can be in a group");
         return Err(Failure::not_found(detail));
     }
-    refuse_earlier_member(node)?;
     let (effect, details) = (
         format!("adds agent {agent} to group {group}"),
         format!("added {agent}"),
@@ -86,13 +85,13 @@ fn groups(access: &Access) -> BTreeMap<String, Group> {
         })
     }
     let mut all = BTreeMap::new();
-    for (agent, groups) in &access.groups {
+    for (agent, groups) in access.groups.iter() {
         for group in groups {
             let agents = &mut named(&mut all, group.as_str()).agents;
             agents.push(agent.to_string());
         }
     }
-    for (operator, row) in &access.operators {
+    for (operator, row) in access.operators.iter() {
         for group in &row.groups {
             named(&mut all, group).operators.push(operator.to_string());
         }

@@ -7,7 +7,7 @@ use caxton_api::{
     types::{Page, Posture, Session},
 };
 use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, SessionId, TenantId};
-use caxton_control::access::document::Access;
+use caxton_control::access::state::Access;
 use caxton_devices::SessionView;
 
 use super::facts::{devices, groups_of};

@@ -90,6 +90,12 @@ kinds! {
     Devices = 20, MIB, ROW;
     /// Frames of remote agents. A line has up to twice `messages.bytes_max`.
     DeviceFrames = 21, 130 * MIB, SMALL;
+    /// Is answered when the member decides by a change of the access state.
+    AwaitAccess = 22, SMALL, SMALL;
+    /// Returns the member's last change of the access state.
+    LastAccess = 23, SMALL, SMALL;
+    /// Lets the leader commit rows of the access state again that a restore has lost.
+    RecoverAccess = 24, ROW, SMALL;
 }
 
 impl CallKind {

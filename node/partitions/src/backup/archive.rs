@@ -8,7 +8,7 @@ use std::{
 
 use caxton_actors::ports::{AgentRecord, Digest, LedgerError};
 use caxton_capabilities::{Address, AgentId};
-use caxton_control::access::document::Access;
+use caxton_control::access::state::Access;
 use caxton_control::replicated::Constraint;
 use caxton_files::DataFile;
 use caxton_store::{
@@ -99,6 +99,9 @@ pub struct Archive {
     pub(super) _database: Copies,
 }
 
+/// Bytes of access rows that one step adds, in one transaction.
+const ACCESS_PART_BYTES: usize = 2 << 20;
+
 impl Archive {
     /// The addresses of its agents.
     pub fn agents(&self) -> BTreeSet<Address> {
@@ -153,10 +156,15 @@ impl Archive {
                     .map(|agent| (agent.id, (agent, ledger))),
             );
         }
-        send(Piece::Step(encode(
-            &Step::Access(self.header.group),
-            &self.access,
-        )))?;
+        let access = Access::decode(&self.access).map_err(|error| error.to_string());
+        let parts = access.and_then(|access| {
+            access
+                .split(ACCESS_PART_BYTES)
+                .map_err(|error| error.to_string())
+        });
+        for part in parts.map_err(ArchiveError::Source)? {
+            send(Piece::Step(encode(&Step::Access(self.header.group), &part)))?;
+        }
         let mut contents = Contents {
             agents: agents.len(),
             ..Contents::default()

@@ -13,7 +13,6 @@ use caxton_actors::{
     ports::{Digest, LedgerError, PartitionId, unix_ms},
 };
 use caxton_capabilities::Name;
-use caxton_control::replicated::ACCESS;
 use caxton_store::{RowParts, StoredLedger};
 use futures_util::{Stream, future::join_all, stream};
 use serde::{Deserialize, Serialize};
@@ -23,7 +22,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::format::{Gap, Header, Item, Origin, group_id};
+use super::format::{ACCESS_ROWS, Gap, Header, Item, Origin, access_item, group_id};
 use crate::{
     calls::{BACKUP_ROWS, HostCall, LEADER_WITHIN, PartitionError},
     locked,
@@ -334,9 +333,14 @@ impl Partitions {
                 &format!("whose partition {id} has no leader"),
             ))
         });
-        let access = control.get(ACCESS);
+        let rows = control.list(ACCESS_ROWS);
+        let access = spawn_blocking(move || access_item(&rows)).await;
+        let (access_revision, access) = access
+            .map_err(|error| error.to_string())
+            .flatten()
+            .map_err(PartitionError::Invalid)?;
         let header = Header {
-            access_revision: access.as_ref().map_or(0, |row| row.revision),
+            access_revision,
             group: group_id(control.group()),
             taken_ms: unix_ms(self.parts.environment.now()),
             gaps: missing
@@ -348,7 +352,7 @@ impl Partitions {
                 .collect(),
         };
         send(header.item()).await?;
-        send(Item::Access.with(access.as_ref().map_or(&[][..], |row| &row.bytes))).await?;
+        send(access).await?;
         let (layout, mut sent) = (self.service.layout(), BTreeSet::new());
         for (node, (source, programs)) in sources {
             let origin = source.and_then(|partition| {

@@ -2,12 +2,18 @@
 
 use caxton_actors::ports::{Digest, PartitionId};
 use caxton_capabilities::Address;
-use caxton_control::replicated::Constraint;
+use caxton_control::{
+    access::replica::export,
+    replicated::{Constraint, Row},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::service::wire::encode;
 
 pub(super) const VERSION: u8 = 1;
+
+/// How the names of the access rows begin, also that of a data folder of Caxton 0.1.
+pub(super) const ACCESS_ROWS: &str = "access";
 
 /// The largest item: a program.
 pub(super) const ITEM_BYTES_MAX: usize = 1 << 30;
@@ -19,7 +25,7 @@ pub struct Header {
     pub group: [u8; 8],
     /// In milliseconds since the Unix epoch.
     pub taken_ms: u64,
-    /// The revision of the control group that wrote the access document.
+    /// The revision of the control group that last changed the access state.
     pub access_revision: u64,
     /// What the backup lacks.
     pub gaps: Vec<Gap>,
@@ -57,7 +63,7 @@ pub(super) struct Origin {
 pub(super) enum Item {
     /// The first item, with the version of the format. Followed by the [`Header`].
     Begin(u8),
-    /// Followed by the access document.
+    /// Followed by the export of the access state.
     Access,
     /// Begins a ledger: that of a partition, or of a node.
     Ledger(Option<Origin>),
@@ -81,6 +87,19 @@ impl Header {
     pub(super) fn item(&self) -> Vec<u8> {
         Item::Begin(VERSION).with(&encode(self, &[]))
     }
+}
+
+/// The revision and the item of the access state in these rows of the control group.
+pub(super) fn access_item(rows: &[(String, Row)]) -> Result<(u64, Vec<u8>), String> {
+    let own = rows
+        .iter()
+        .filter(|(name, _)| name.starts_with(ACCESS_ROWS));
+    let revision = own.clone().map(|(_, row)| row.revision).max();
+    let access = export(own.map(|(name, row)| (name.as_str(), &*row.bytes)));
+    let access = access.map_err(|error| error.to_string())?;
+    let access =
+        access.ok_or("this node has not received the operators, policies and revocations yet")?;
+    Ok((revision.unwrap_or(0), Item::Access.with(&access.encode())))
 }
 
 /// The part of a control group's key that its history does not change.

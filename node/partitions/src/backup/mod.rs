@@ -1,4 +1,4 @@
-//! Backups: the rows of all ledgers, their programs, and the access document.
+//! Backups: the rows of all ledgers, their programs, and the access state.
 //!
 //! - `format`: the items of a backup; the command line encrypts them
 //! - `capture`: takes a backup of a running cluster; `offline`: of the data folder of a stopped node

@@ -7,13 +7,13 @@ use caxton_consensus::partition::unapplied;
 use caxton_control::{
     cluster::import::control_folder,
     environment::Environment,
-    replicated::{ACCESS, AGENTS, AgentRow, PartitionRow, copied_rows},
+    replicated::{AGENTS, AgentRow, PartitionRow, copied_rows},
 };
 use caxton_store::{Options, RowParts, Store, StoredLedger, copies::Copies, log::GroupId};
 
 use super::{
     archive::ArchiveError,
-    format::{Gap, Header, Item, Origin, group_id},
+    format::{Gap, Header, Item, Origin, access_item, group_id},
 };
 use crate::{
     folder::{Folder, describe},
@@ -110,7 +110,7 @@ pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
 pub fn of_folder(data: &Path, out: &mut dyn Write) -> Result<(), ArchiveError> {
     let source = |error: &dyn std::error::Error| ArchiveError::Source(describe(error));
     let Some((group, rows)) = copied_rows(&control_folder(data)) else {
-        let reason = "it is not the data folder of a node with other members: the only node of a cluster must run for a backup";
+        let reason = "the folder has no copy of what its cluster agrees on: start its node, and take the backup then";
         return Err(ArchiveError::Source(reason.to_owned()));
     };
     let environment = Arc::new(Environment::new());
@@ -141,17 +141,17 @@ pub fn of_folder(data: &Path, out: &mut dyn Write) -> Result<(), ArchiveError> {
         .filter_map(|agent| agent.parse().ok())
         .map(|agent| Gap::of_agent(agent, "of which this node has no intact copy"))
         .collect();
+    let (access_revision, access) = access_item(&rows).map_err(ArchiveError::Source)?;
     out.write_all(
         &Header {
             group: group_id(group),
             taken_ms: unix_ms(environment.now()),
-            access_revision: (rows.iter().find(|(name, _)| name == ACCESS))
-                .map_or(0, |(_, row)| row.revision),
+            access_revision,
             gaps,
         }
         .item(),
     )?;
-    out.write_all(&Item::Access.with(row(ACCESS).unwrap_or_default()))?;
+    out.write_all(&access)?;
 
     let origin = |partition, last| {
         let row = row(&PartitionRow::name(partition)).and_then(PartitionRow::decode);

@@ -59,7 +59,7 @@ struct ReadLedger {
 /// Collects backups of one cluster.
 #[derive(Debug)]
 pub struct ArchiveReader {
-    /// With the newest access document.
+    /// With the newest access state.
     header: Option<(Header, Vec<u8>)>,
     ledgers: Vec<ReadLedger>,
     programs: DataFile,

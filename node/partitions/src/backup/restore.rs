@@ -9,7 +9,7 @@ use std::{
 use caxton_actors::{ports::Digest, registry::RegistryError};
 use caxton_capabilities::{Address, AgentId};
 use caxton_control::{
-    access::document::Access,
+    access::state::Access,
     replicated::{AgentRow, Change, Constraint},
 };
 use caxton_store::{AgentPart, UNNUMBERED};
@@ -44,7 +44,7 @@ pub(super) struct Import {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Step {
-    /// Followed by the access document of the control group with this id.
+    /// Followed by a part of the access state of the control group with this id.
     Access([u8; 8]),
     /// The answer is a sequence with the address and the entry of each complete agent.
     Import(Vec<Import>),
@@ -59,7 +59,7 @@ pub(super) enum Step {
 pub enum Restored {
     /// The answer for the client.
     Answer(Vec<u8>),
-    /// The caller must add the document of another cluster to this one's.
+    /// The caller must add these rows of another cluster to this one's.
     Access(Box<Access>),
     /// This many agents run.
     Finished(Vec<Address>),
@@ -79,15 +79,15 @@ impl Partitions {
     pub async fn restore(self: &Arc<Self>, step: &[u8]) -> Result<Restored, PartitionError> {
         let (step, rest) = decode(step).map_err(PartitionError::Invalid)?;
         match step {
-            // The cluster's own document is newer, and so are its revocations.
+            // The cluster's own rows are newer, and so are its revocations.
             Step::Access(group) if group == group_id(self.parts.cluster.control.group()) => {
                 Ok(Restored::Answer(Vec::new()))
             }
             Step::Access(_) => {
-                let document = Access::decode(rest).map_err(|error| {
-                    PartitionError::Invalid(format!("invalid access document: {error}"))
+                let export = Access::decode(rest).map_err(|error| {
+                    PartitionError::Invalid(format!("invalid access state: {error}"))
                 })?;
-                Ok(Restored::Access(Box::new(document)))
+                Ok(Restored::Access(Box::new(export)))
             }
             Step::Import(imports) => {
                 let mut by_agent: BTreeMap<AgentId, Vec<Import>> = BTreeMap::new();

@@ -5,7 +5,7 @@ use caxton_capabilities::{
     Action, ExternalCaller, ExternalKind, PolicyAction, Reason, Refusal, Resource, ResourceId,
     Right, TokenDenied, allow::DeniedReason,
 };
-use caxton_control::access::{document::Classification, service::InForce};
+use caxton_control::access::{service::InForce, state::Classification};
 use caxton_egress::{CallFailure, FailureKind};
 
 use super::call::{Call, Caller};

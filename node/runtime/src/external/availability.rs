@@ -9,7 +9,7 @@ use std::{
 use caxton_actors::ports::{AgentRecord, Desired, Version};
 use caxton_capabilities::{Action, Address, Grant, Name, Pattern};
 use caxton_control::{
-    access::document::{SecretRow, of_tenant},
+    access::state::{SecretRow, of_tenant},
     checks::SecretCounts,
 };
 
@@ -115,7 +115,7 @@ impl External {
             all: access.secrets.len(),
             ..SecretCounts::default()
         };
-        for (name, row) in &access.secrets {
+        for (name, row) in access.secrets.iter() {
             counts.due += usize::from(self.is_value_due(row));
             match (&row.sealed, self.values.check(row).is_ok()) {
                 (Some(sealed), true) => {

@@ -4,7 +4,7 @@
 
 use caxton_capabilities::Address;
 use caxton_control::{
-    access::document::{Budget, ModelRow},
+    access::state::{Budget, ModelRow},
     usage::{Amount, Usage},
 };
 use caxton_egress::{CallFailure, FailureKind};

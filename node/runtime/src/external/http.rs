@@ -6,8 +6,8 @@ use caxton_capabilities::{
     Action, Address, ExternalKind, HttpTarget, PolicyAction, Resource, Right, WebOrigin,
 };
 use caxton_control::access::{
-    document::{Binding, of_tenant},
     service::InForce,
+    state::{Binding, of_tenant},
 };
 use caxton_egress::{
     CallFailure, FailureKind, FetchRequest, Masker, Permissions, Place, Placeholder, Response,
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::call::{Call, late};
 
-/// The permissions of one request, by the access document of its start.
+/// The permissions of one request, by the access state of its start.
 struct RequestPermissions<'a> {
     call: &'a Call<'a>,
     in_force: Arc<InForce>,

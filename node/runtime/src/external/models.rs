@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use caxton_capabilities::{Action, Address, ExternalKind, Name, PolicyAction};
 use caxton_control::access::{
-    document::{Binding, ModelRow, Provider},
     service::InForce,
+    state::{Binding, ModelRow, Provider},
 };
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,

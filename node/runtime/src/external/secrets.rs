@@ -5,8 +5,8 @@ use std::sync::Arc;
 use caxton_audit::{Ending, EventType};
 use caxton_capabilities::{Action, Address, AgentId, ExternalKind, Name, PolicyAction};
 use caxton_control::access::{
-    document::{Classification, SecretRow},
     service::InForce,
+    state::{Classification, SecretRow},
 };
 use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder, SecretValue};
 use caxton_sandbox::{AgentError, ExternalEvent};

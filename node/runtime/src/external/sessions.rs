@@ -7,7 +7,7 @@ use std::{
 };
 
 use caxton_capabilities::{Address, Name, TenantId};
-use caxton_control::access::document::{
+use caxton_control::access::state::{
     Access, Binding, RequestHeaders, SecretRow, ToolRow, ToolServer,
 };
 use caxton_egress::{

@@ -2,8 +2,8 @@
 
 use caxton_capabilities::{Action, Address, ExternalKind, PolicyAction, hex::hex};
 use caxton_control::access::{
-    document::{Binding, ToolRow, ToolServer, of_tenant},
     service::InForce,
+    state::{Binding, ToolRow, ToolServer, of_tenant},
 };
 use caxton_egress::{CallFailure, Destination, FailureKind, tools::ToolRequest};
 use caxton_sandbox::{ExternalEvent, Tool};

@@ -5,17 +5,19 @@ use std::{sync::Arc, time::Duration};
 use caxton_audit::{Ending, EventType};
 use caxton_control::{
     access::{
-        document::{Access, SecretRow},
         service::Author,
+        state::{Access, SecretRow},
     },
     replicated::Role,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::service::External;
 
 /// The longest time between two rounds, while the cluster has secrets or tools.
 const ROUND_MAX: Duration = Duration::from_secs(15);
+/// Secrets that get new data keys in one change.
+const RESEALED_MAX: usize = 256;
 
 impl External {
     /// Runs until it is dropped.
@@ -25,19 +27,21 @@ impl External {
 
     async fn keep_up(&self) {
         let mut changes = self.access.changes();
+        let mut searched: Option<Instant> = None;
         loop {
             let access = Arc::clone(&changes.borrow_and_update().access);
             self.values.retain(&access);
             self.sessions.retain(&access);
-            if matches!(*self.control.role().borrow(), Role::Leader { .. }) {
-                self.reseal(&access).await;
+            let round = ROUND_MAX.min(self.rotate_after / 4);
+            // Not at each change, because it reads all secrets.
+            if matches!(*self.control.role().borrow(), Role::Leader { .. })
+                && searched.is_none_or(|searched| searched.elapsed() >= round)
+            {
+                let is_done = self.reseal(&access).await;
+                searched = is_done.then(Instant::now);
             }
             let is_unused = access.secrets.is_empty() && access.tools.is_empty();
-            let pause = if is_unused {
-                Duration::MAX
-            } else {
-                ROUND_MAX.min(self.rotate_after / 4)
-            };
+            let pause = if is_unused { Duration::MAX } else { round };
             if let Ok(Err(_ended)) = timeout(pause, changes.changed()).await {
                 return;
             }
@@ -59,8 +63,8 @@ impl External {
         self.values.keys.has(&sealed.kek) && (is_old || has_expired || sealed.kek != own)
     }
 
-    /// Calls go on meanwhile: a node opens the old row until it has the new one.
-    async fn reseal(&self, access: &Access) {
+    /// Calls go on meanwhile: a node opens the old row until it has the new one. Returns false if more secrets can follow at once.
+    async fn reseal(&self, access: &Access) -> bool {
         let mut rows = Vec::new();
         for (name, row) in access.secrets.iter().filter(|(_, row)| self.is_due(row)) {
             match self.resealed(name, row).await {
@@ -69,9 +73,13 @@ impl External {
                     tracing::warn!(secret = %name, %error, "cannot rotate the data key of a secret")
                 }
             }
+            if rows.len() == RESEALED_MAX {
+                break;
+            }
         }
+        let is_done = rows.len() < RESEALED_MAX;
         if rows.is_empty() {
-            return;
+            return true;
         }
         let author = Author {
             operator: self.access.owner(),
@@ -83,7 +91,8 @@ impl External {
             Ok(())
         };
         if let Err(error) = self.access.change(author, change).await {
-            return tracing::debug!(%error, "cannot commit new data keys of secrets; trying again");
+            tracing::debug!(%error, "cannot commit new data keys of secrets; trying again");
+            return true;
         }
         for (name, _, next) in &rows {
             let key = next.sealed.as_ref().map_or("", |sealed| &sealed.kek);
@@ -94,5 +103,6 @@ impl External {
                 .append(event.ended(Ending::Success, &format!("new data key under key {key}")));
         }
         tracing::info!(secrets = rows.len(), "rotated the data keys of secrets");
+        is_done
     }
 }

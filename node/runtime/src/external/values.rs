@@ -12,7 +12,7 @@ use std::{
 
 use caxton_capabilities::Address;
 use caxton_control::{
-    access::document::{Access, Classification, SecretRow},
+    access::state::{Access, Classification, SecretRow},
     secrets::{SealError, Sealed, SecretKeys},
 };
 use caxton_egress::{Masker, SecretValue};
@@ -309,11 +309,12 @@ impl External {
             &self.values.keys,
         );
         let others = access.secrets.iter().filter(|(other, _)| *other != name);
-        let ids: Vec<&String> = others
-            .filter_map(|(_, row)| Some(&row.sealed.as_ref()?.kek))
-            .collect();
-        if let Some(id) = ids.first().filter(|_| !ids.iter().any(|id| keys.has(id))) {
-            return Err(SealError::UnknownKey((*id).clone()).into());
+        let mut ids = others.filter_map(|(_, row)| Some(&row.sealed.as_ref()?.kek));
+        if let Some(id) = ids
+            .next()
+            .filter(|id| !keys.has(id) && !ids.any(|id| keys.has(id)))
+        {
+            return Err(SealError::UnknownKey(id.clone()).into());
         }
         Ok(keys.can_seal().then_some(()).ok_or(SealError::NoKey)?)
     }

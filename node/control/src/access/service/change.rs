@@ -1,26 +1,20 @@
-//! Changes of the access document: committed first, then in force on this node, then published to the cluster.
+//! Changes of the access state: checked, committed, in force on this node, and then confirmed by the members.
 
-use std::sync::Arc;
-
-use caxton_actors::ports::unix_ms;
 use caxton_capabilities::Name;
 use caxton_policy::Problems;
 
-use super::{AccessService, InForce, Loaded};
+use super::AccessService;
 use crate::{
     access::{
-        document::{Access, ChangeError},
         lockout::Lockouts,
+        state::{Access, ChangeError, RowError},
     },
-    cluster::{
-        authority::{MemberCa, NO_PASSPHRASE},
-        ca::{ACCESS, Ca, CaServiceError, Propagation},
-    },
+    cluster::ca::Propagation,
     identity::IdentityError,
-    replicated::{Change, CommitError},
+    replicated::CommitError,
 };
 
-/// The change has no effect. The previous document stays in force, unless the variant says otherwise.
+/// The change has no effect. The previous state stays in force, unless the variant says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeAccessError {
     #[error(transparent)]
@@ -29,28 +23,26 @@ pub enum ChangeAccessError {
     Policies(#[from] Problems),
     #[error("the change would lock operators out; set `force` (`--force`) if that is intended")]
     LockedOut(Lockouts),
-    #[error("operators, keys, tenants, policies and revocations can be changed only on {0}")]
-    Elsewhere(String),
-    #[error("{}", NO_PASSPHRASE)]
-    NoPassphrase,
+    #[error(
+        "operators, keys, tenants, policies and revocations can be changed only on the node that leads; caxton cluster status shows it"
+    )]
+    Elsewhere,
     #[error("the change was not committed: {0}")]
     Commit(#[from] CommitError),
-    #[error("the change could not be published to the cluster: {0}")]
-    Publish(#[from] CaServiceError),
     #[error("the node is stopping")]
     Stopping,
     #[error(transparent)]
     File(#[from] IdentityError),
-    /// The document is durable and takes effect at the next start at the latest.
+    /// The change is durable and takes effect at the next start at the latest.
     #[error(
         "the change was saved, but is not in effect on this node yet: check again in a few seconds"
     )]
     Late,
-    #[error("the access document is damaged")]
-    Damaged(#[source] serde_json::Error),
+    #[error("{0}; update Caxton on this node")]
+    Unreadable(#[from] RowError),
 }
 
-/// Who changes the document.
+/// Who makes a change.
 #[derive(Clone, Copy, Debug)]
 pub struct Author<'a> {
     pub operator: &'a Name,
@@ -70,7 +62,7 @@ pub struct Changed<T> {
 }
 
 impl AccessService {
-    /// Changes the document. When this returns, the change is in effect on this node and on the members that
+    /// Changes the state. When this returns, the change is in effect on this node and on the members that
     /// `Propagation` names.
     ///
     /// # Errors
@@ -83,22 +75,10 @@ impl AccessService {
         by: Author<'_>,
         change: impl FnOnce(&mut Access) -> Result<T, ChangeError>,
     ) -> Result<Changed<T>, ChangeAccessError> {
-        let ca = match &self.parts.authority {
-            Some(authority) => Some(
-                authority
-                    .acting()
-                    .await
-                    .ok_or_else(|| without_ca(authority))?,
-            ),
-            None => None,
-        };
-        let (answer, epoch) = self.change_here(by, ca.as_deref(), change).await?;
-        let reached = match &ca {
-            // Without the lock: a member that does not respond delays no other change. Also if nothing was changed: a
-            // repeated freeze or revocation must report the members that still lack it.
-            Some(ca) => ca.push().await,
-            None => Propagation::default(),
-        };
+        let (answer, epoch) = self.change_here(by, change).await?;
+        // Without the turn: a member that does not respond delays no other change. Also if nothing was changed: a repeated
+        // freeze or revocation must report the members that still lack it.
+        let reached = self.parts.replica.confirm().await;
         Ok(Changed {
             answer,
             reached,
@@ -106,7 +86,7 @@ impl AccessService {
         })
     }
 
-    /// Checks a change as [`Self::change`] does, without making it. Returns whether the document would differ.
+    /// Checks a change as [`Self::change`] does, without making it. Returns whether the state would differ.
     ///
     /// # Errors
     /// The change would be refused.
@@ -115,64 +95,41 @@ impl AccessService {
         by: Author<'_>,
         change: impl FnOnce(&mut Access) -> Result<T, ChangeError>,
     ) -> Result<bool, ChangeAccessError> {
-        if let Some(authority) = &self.parts.authority {
-            (authority.acting().await).ok_or_else(|| without_ca(authority))?;
-        }
-        let before = self.in_force();
-        let mut next = Access::clone(&before.access);
-        change(&mut next)?;
-        next.fit(&before.access)?;
-        if next.policies != before.access.policies {
+        let mut draft = self.parts.replica.draft().await?;
+        change(&mut draft.access)?;
+        let is_changed = draft.check()?.is_some();
+        let next = draft.access.clone();
+        drop(draft);
+        if next.policies.edits().next().is_some() {
             self.check_policies(by, &next).await?;
         }
-        Ok(next != *before.access)
+        Ok(is_changed)
     }
 
-    /// Puts a change in force on this node and publishes it. Returns the epoch that it begins.
+    /// Commits a change and puts it in force on this node. Returns the epoch that it begins.
     async fn change_here<T>(
         &self,
         by: Author<'_>,
-        ca: Option<&Ca>,
         change: impl FnOnce(&mut Access) -> Result<T, ChangeError>,
     ) -> Result<(T, Option<u64>), ChangeAccessError> {
         let _turn = self.turn.lock().await;
+        let mut draft = self.parts.replica.draft().await?;
         // This node may lead since a moment ago, and the caller of the last change may not have waited for it.
-        self.adopt_committed().await?;
-        let before = self.in_force();
-        let mut next = Access::clone(&before.access);
-        let answer = change(&mut next)?;
-        if next == *before.access {
+        self.adopt_committed(None).await?;
+        let answer = change(&mut draft.access)?;
+        let Some(checked) = draft.check()? else {
             return Ok((answer, None));
-        }
-        next.fit(&before.access)?;
-        next.epoch = unix_ms(self.parts.environment.now()).max(before.access.epoch + 1);
-        let new_policies = if next.policies == before.access.policies {
-            None
-        } else {
-            Some(self.check_policies(by, &next).await?.0)
         };
-        let (bytes, epoch) = (next.encode(), Some(next.epoch));
-        match ca {
-            Some(ca) => ca.publish_access(bytes).await?,
-            None => {
-                let change = Change {
-                    conditions: Vec::new(),
-                    writes: vec![(ACCESS.to_owned(), Some(bytes))],
-                };
-                self.parts.control.commit(change).await?;
-            }
-        }
-        let next = Loaded::after(&before, Arc::new(next), new_policies);
-        self.put_in_force(InForce::new(&self.parts, next, None))
+        let mut next = draft.access.clone();
+        next.epoch = checked.epoch();
+        let engine = if next.policies.edits().next().is_some() {
+            Some(self.check_policies(by, &next).await?.0)
+        } else {
+            None
+        };
+        draft.commit(checked).await?;
+        self.adopt_committed(engine.map(|engine| (&next, engine)))
             .await?;
-        Ok((answer, epoch))
+        Ok((answer, Some(next.epoch)))
     }
-}
-
-fn without_ca(authority: &MemberCa) -> ChangeAccessError {
-    if authority.lacks_passphrase() {
-        return ChangeAccessError::NoPassphrase;
-    }
-    let place = "the node with the CA; caxton cluster members -o wide shows it";
-    ChangeAccessError::Elsewhere(place.to_owned())
 }

@@ -1,36 +1,45 @@
-//! The access document that is in force on this node, with its policy engine and keys.
+//! The access state that is in force on this node, with its policy engine and keys.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
-use caxton_capabilities::Trust;
+use caxton_capabilities::{Name, Trust};
 use caxton_config::identities::Identities;
 use caxton_policy::Engine;
 
 use super::AccessParts;
-use crate::{
-    access::{api_keys::Keys, document::Access},
-    cluster::ca::ACCESS,
+use crate::access::{
+    api_keys::Keys,
+    replica::Timeline,
+    state::{Access, PolicyRow, Table},
 };
 
-/// The document, policies and keys that are in force.
+/// The rows, policies and keys that are in force.
 #[derive(Clone, Debug)]
 pub struct InForce {
     pub access: Arc<Access>,
     pub engine: Arc<Engine>,
-    /// The document whose policies the engine has: an earlier one if the newest policies cannot be loaded here.
-    pub(super) engine_of: Arc<Access>,
+    /// The policies that the engine has: earlier ones if the newest cannot be loaded here.
+    pub(super) engine_of: Table<Name, PolicyRow>,
     pub keys: Keys,
-    pub identities: Identities,
+    pub identities: Arc<Identities>,
     pub(super) trust: Trust,
 }
 
 impl InForce {
-    /// What decides requests by this document.
+    /// What decides requests by these rows.
     pub const fn trust(&self) -> &Trust {
         &self.trust
     }
 
-    /// The document in force on this node until `fresh_until`, with what follows from it.
+    /// Whether this node has received the access state. Until then it permits nothing.
+    pub fn is_known(&self) -> bool {
+        self.trust.fresh_until() != Some(UNIX_EPOCH)
+    }
+
+    /// The state in force on this node until `fresh_until`, with what follows from it.
     pub(super) fn new(
         parts: &AccessParts,
         loaded: Loaded,
@@ -42,13 +51,6 @@ impl InForce {
             engine_of,
         } = loaded;
         let mut snapshot = access.snapshot(parts.issuers.now());
-        if snapshot.is_frozen && access.frozen.is_none() {
-            let revoked = access.tokens.len();
-            tracing::error!(
-                revoked,
-                "all programs are frozen: more tokens are revoked than can be checked"
-            );
-        }
         snapshot.is_frozen |= parts.local_freeze.record().is_some();
         let snapshot = Arc::new(snapshot);
         // Owners and roles can change without the policies that refer to them.
@@ -56,7 +58,7 @@ impl InForce {
         let policies = Arc::clone(&engine);
         Self {
             keys: Keys::of(&access, (parts.founding, &parts.owner)),
-            identities: access.identities(),
+            identities: access.index().identities,
             trust: Trust::new(policies, snapshot, fresh_until).with_contact(parts.contact.clone()),
             access,
             engine,
@@ -65,24 +67,23 @@ impl InForce {
     }
 }
 
-/// A document, with the engine that is used beside it.
+/// A state, with the engine that is used beside it.
 pub(super) struct Loaded {
     pub(super) access: Arc<Access>,
     pub(super) engine: Arc<Engine>,
-    pub(super) engine_of: Arc<Access>,
+    pub(super) engine_of: Table<Name, PolicyRow>,
 }
 
 impl Loaded {
-    pub(super) fn new(access: Access, engine: Arc<Engine>) -> Self {
-        let access = Arc::new(access);
+    pub(super) fn new(access: Arc<Access>, engine: Arc<Engine>) -> Self {
         Self {
-            engine_of: Arc::clone(&access),
+            engine_of: access.policies.clone(),
             access,
             engine,
         }
     }
 
-    /// A document with new policies, or with the policies that are in force before.
+    /// A state with new policies, or with the policies that are in force before.
     pub(super) fn after(
         before: &InForce,
         access: Arc<Access>,
@@ -90,12 +91,12 @@ impl Loaded {
     ) -> Self {
         match new_policies {
             Some(engine) => Self {
-                engine_of: Arc::clone(&access),
+                engine_of: access.policies.clone(),
                 engine,
                 access,
             },
             None => Self {
-                engine_of: Arc::clone(&before.engine_of),
+                engine_of: before.engine_of.clone(),
                 engine: Arc::clone(&before.engine),
                 access,
             },
@@ -103,28 +104,29 @@ impl Loaded {
     }
 }
 
-/// The committed document, as far as this node knows.
+/// The committed state, as far as this node knows.
 pub(super) struct Committed {
-    pub(super) bytes: Vec<u8>,
-    /// SECURITY: the document is valid only as long as the revocation lists that came with it, so withholding updates from
-    /// a node does not keep it in the past for ever. The node that leads has the newest.
+    pub(super) access: Arc<Access>,
+    pub(super) timeline: Timeline,
+    /// SECURITY: a member trusts its rows only as long as its revocation lists are valid, so withholding updates from a node does
+    /// not keep it in the past for ever. The node with the CA has the newest.
     pub(super) until: Option<SystemTime>,
 }
 
 impl Committed {
     pub(super) fn read(parts: &AccessParts) -> Self {
-        let Some(authority) = &parts.authority else {
-            let row = parts.control.get(ACCESS);
-            return Self {
-                bytes: row.map(|row| row.bytes.to_vec()).unwrap_or_default(),
-                until: None,
-            };
-        };
-        let held = Arc::clone(&authority.state().borrow());
-        let until = held.bundle.revocations().valid_until();
+        let current = parts.replica.current().borrow().clone();
+        let of_other = parts.authority.as_ref().filter(|own| own.ca().is_none());
+        let until =
+            of_other.and_then(|other| other.state().borrow().bundle.revocations().valid_until());
         Self {
-            bytes: held.state.access.clone(),
-            until: until.filter(|_| authority.ca().is_none()),
+            until: if current.is_known {
+                until
+            } else {
+                Some(UNIX_EPOCH)
+            },
+            access: current.access,
+            timeline: current.timeline,
         }
     }
 }

@@ -38,7 +38,7 @@ impl AccessService {
         let until = before.trust.fresh_until();
         self.put_in_force(InForce::new(&self.parts, same, until))
             .await?;
-        // Other issuers begin no epoch of the document, so that does not wait for them.
+        // Other issuers begin no epoch of the access state, so that does not wait for them.
         if let Some((_, now)) = self.policy_actor.get() {
             let mut now = now.clone();
             let decided = now.wait_for(|trust| trust.snapshot().issuers.epoch() >= epoch);

@@ -1,14 +1,14 @@
-//! Loads the policies of the document into an engine, and checks whom changed policies would lock out.
+//! Loads the policies into an engine, and checks whom changed policies would lock out.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use caxton_capabilities::Name;
+use caxton_capabilities::{Name, SharedMap};
 use caxton_policy::{Engine, PolicyDocument, Source, load};
 
 use super::{AccessService, Author, ChangeAccessError};
 use crate::access::{
-    document::{Access, ChangeError, PolicyRow},
     lockout::{Lockouts, locked_out},
+    state::{Access, ChangeError, PolicyRow},
 };
 
 impl AccessService {
@@ -83,7 +83,7 @@ pub(super) async fn load_engine(
 }
 
 /// The policy documents in the form that the engine loads.
-pub fn documents(policies: &BTreeMap<Name, PolicyRow>) -> Vec<PolicyDocument> {
+pub fn documents(policies: &SharedMap<Name, PolicyRow>) -> Vec<PolicyDocument> {
     let document = |(name, row): (&Name, &PolicyRow)| PolicyDocument {
         name: name.clone(),
         version: row.version,

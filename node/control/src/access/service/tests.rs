@@ -7,13 +7,13 @@ use futures_util::FutureExt as _;
 use super::*;
 use crate::{
     access::issuer::TokenIssuer,
+    access::state::Access,
     ca::{Founder, Protection, Terms, found_with},
     cluster::{
-        ca::{ACCESS, Ca, CaPlacement},
+        ca::{Ca, CaPlacement},
         testing::{ID, NODE, authority, elected, placement},
     },
     environment::Environment,
-    replicated::Change,
 };
 
 const LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
@@ -34,14 +34,20 @@ async fn service(placement: &CaPlacement, authority: Option<Arc<MemberCa>>) -> A
         owner: "admin".parse().unwrap(),
         founding: [0; 32],
         issuers: issuer.issuers().unwrap().into(),
-        control: Arc::clone(&placement.control),
+        replica: AccessReplica::open(
+            &placement.data,
+            &placement.control,
+            &placement.audit,
+            &environment,
+        )
+        .await
+        .unwrap(),
         authority,
         environment,
         contact: Default::default(),
         local_freeze: LocalFreeze::open(&placement.data),
     };
-    let service = AccessService::open(parts, watch::Sender::new(0)).await;
-    service.unwrap()
+    AccessService::open(parts).await.unwrap()
 }
 
 async fn put(service: &AccessService, name: &str) -> Result<(), ChangeAccessError> {
@@ -67,25 +73,26 @@ fn policies(service: &AccessService) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn access_change_of_a_deposed_ca_has_no_effect() {
+async fn access_is_changed_without_the_ca() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let placement = founded(data.path()).await;
     let first = authority(placement.clone()).await;
     let service = service(&placement, Some(Arc::clone(&first))).await;
     put(&service, "first").await.unwrap();
-    // The next leader, with a folder of its own.
-    let next = Ca::open(elected(&placement, other.path()), false).await;
-    let next = next.unwrap();
-    let before = placement.control.get(ACCESS).unwrap();
-    let refused = put(&service, "second").await.unwrap_err();
-    assert!(
-        matches!(refused, ChangeAccessError::Publish(_)),
-        "{refused:?}"
-    );
-    assert_eq!(policies(&service), ["first"]);
-    assert_eq!(placement.control.get(ACCESS).unwrap(), before);
-    assert!(first.ca().is_none(), "it is closed");
-    assert!(next.is_open());
+    // Another CA, with a folder of its own, deposes this one.
+    Ca::open(elected(&placement, other.path()), false)
+        .await
+        .unwrap();
+    let refused = first
+        .ca()
+        .unwrap()
+        .token_create(LIFETIME, 1, "admin", Vec::new())
+        .await;
+    assert!(refused.is_err() && first.ca().is_none());
+    let state = placement.control.get("state").unwrap();
+    put(&service, "second").await.unwrap();
+    assert_eq!(policies(&service), ["first", "second"]);
+    assert_eq!(placement.control.get("state").unwrap(), state);
 }
 
 #[tokio::test]
@@ -108,17 +115,11 @@ async fn cancelled_access_change_takes_effect_as_it_was_committed() {
     };
     // Polled once, and dropped during the commit.
     let _left = service.change(author, change).now_or_never();
-    let later = Change {
-        conditions: Vec::new(),
-        writes: vec![("later".to_owned(), Some(vec![1]))],
-    };
-    placement.control.commit(later).await.unwrap();
-    service.adopt_committed().await.unwrap();
-    let kept = placement.control.get(ACCESS).unwrap();
-    assert_eq!(
-        Access::decode(&kept.bytes).unwrap(),
-        *service.in_force().access
-    );
+    put(&service, "later").await.unwrap();
+    let rows = placement.control.list(crate::replicated::ACCESS);
+    let kept =
+        crate::access::replica::export(rows.iter().map(|(name, row)| (name.as_str(), &*row.bytes)));
+    assert_eq!(kept.unwrap().unwrap(), *service.in_force().access);
 }
 
 /// Occupies the only blocking thread of the runtime once it is free.

@@ -7,17 +7,13 @@ use std::{
 };
 
 use caxton_mesh::membership::State as MemberState;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use tokio::sync::MutexGuard;
 
-use super::{
-    Ca, CaServiceError,
-    rows::{ACCESS, STATE},
-};
+use super::{Ca, CaServiceError, rows::STATE};
 use crate::{
     ca::CaFolder,
     cluster::{
-        maintenance::ignores,
         roster::Roster,
         state::{self, CONTEXT, SignedState, State, group_version, next_version},
         state_transfer::pass,
@@ -34,13 +30,22 @@ pub struct Propagation {
 }
 
 impl Propagation {
-    /// Adds the members that could not be asked. They may still serve clients.
-    fn with_absent(mut self, members: Vec<String>) -> Self {
-        let is_absent =
-            |name: &String| !self.effective_on.contains(name) && !self.awaited.contains(name);
-        let absent: Vec<String> = members.into_iter().filter(is_absent).collect();
-        self.awaited.extend(absent);
-        self
+    /// From the answers of other members. Those of `members` that could not be asked may still serve clients.
+    pub(crate) fn of(own: &str, answers: Vec<(String, bool)>, members: Vec<String>) -> Self {
+        let mut reached = Self::default();
+        let absent: Vec<_> = (members.into_iter())
+            .filter(|name| name != own && answers.iter().all(|(asked, _)| asked != name))
+            .map(|name| (name, false))
+            .collect();
+        reached.effective_on.push(own.to_owned());
+        for (name, is_in_force) in answers.into_iter().chain(absent) {
+            if is_in_force {
+                reached.effective_on.push(name);
+            } else {
+                reached.awaited.push(name);
+            }
+        }
+        reached
     }
 }
 
@@ -48,11 +53,6 @@ impl Ca {
     /// The last published cluster state.
     pub(crate) fn published(&self) -> Arc<SignedState> {
         self.placement.state.current()
-    }
-
-    pub(super) fn access(&self) -> Vec<u8> {
-        let access = self.access.lock().unwrap_or_else(PoisonError::into_inner);
-        access.clone()
     }
 
     /// Signs, commits and publishes the next state. The caller holds the roster's lock.
@@ -70,7 +70,7 @@ impl Ca {
         is_start: bool,
     ) -> Result<(), CaServiceError> {
         self.is_unpublished.store(true, Ordering::Release);
-        let signed = self.sign(roster, self.access(), is_start).await?;
+        let signed = self.sign(roster, is_start).await?;
         if let Some(signed) = signed {
             let row = (STATE.to_owned(), Some(signed.bytes.clone()));
             self.rows.commit(vec![row]).await?;
@@ -100,7 +100,6 @@ impl Ca {
     async fn sign(
         &self,
         roster: &MutexGuard<'_, Roster>,
-        access: Vec<u8>,
         is_start: bool,
     ) -> Result<Option<SignedState>, CaServiceError> {
         let last = self.published();
@@ -112,7 +111,6 @@ impl Ca {
             cluster: self.placement.cluster.clone(),
             members: roster.names(false),
             removed: roster.names(true),
-            access,
             version: if has_group {
                 group_version(version)
             } else {
@@ -121,30 +119,6 @@ impl Ca {
             unless: is_start.then_some(last),
         };
         self.work(move |folder, now| draft.sign(folder, now)).await
-    }
-
-    /// Commits and publishes the access document together with the state that contains it. [`Ca::push`] speeds up its
-    /// distribution.
-    ///
-    /// # Errors
-    /// Nothing was changed, or the outcome is unknown: then this CA is closed, and the next one shows it.
-    pub(crate) fn publish_access(
-        &self,
-        access: Vec<u8>,
-    ) -> BoxFuture<'_, Result<(), CaServiceError>> {
-        Box::pin(async move {
-            let roster = self.roster.lock().await;
-            let signed = self.sign(&roster, access.clone(), false).await?;
-            let signed = signed.ok_or(CaServiceError::State)?;
-            let rows = vec![
-                (ACCESS.to_owned(), Some(access.clone())),
-                (STATE.to_owned(), Some(signed.bytes.clone())),
-            ];
-            self.rows.commit(rows).await?;
-            *self.access.lock().unwrap_or_else(PoisonError::into_inner) = access;
-            self.show(signed);
-            Ok(())
-        })
     }
 
     /// Sends the published state to every reachable member, and waits until each has it in force. The others learn of
@@ -160,22 +134,13 @@ impl Ca {
         });
         let calls = others.map(|member| {
             let (mesh, name, published) = (&mesh, Arc::clone(&member.name), &published);
-            let is_ignored = ignores(&member.facts, published.rank);
             async move {
                 let passed = pass(mesh, &name, published).await;
-                (name.to_string(), passed.is_ok() && !is_ignored)
+                (name.to_string(), passed.is_ok())
             }
         });
-        let mut reached = Propagation::default();
-        reached.effective_on.push(mesh.name().to_string());
-        for (name, is_in_force) in join_all(calls).await {
-            if is_in_force {
-                reached.effective_on.push(name);
-            } else {
-                reached.awaited.push(name);
-            }
-        }
-        reached.with_absent(self.roster().names(false))
+        let answers = join_all(calls).await;
+        Propagation::of(mesh.name(), answers, self.roster().names(false))
     }
 }
 
@@ -184,7 +149,6 @@ struct NextState {
     cluster: String,
     members: Vec<String>,
     removed: Vec<String>,
-    access: Vec<u8>,
     version: u64,
     /// The current state, if a new one is needed only when it differs.
     unless: Option<Arc<SignedState>>,
@@ -202,7 +166,7 @@ impl NextState {
             bundle: folder.bundle()?.encode(),
             members: self.members,
             removed: self.removed,
-            access: self.access,
+            former_access: Vec::new(),
         };
         if let Some(last) = self.unless {
             let next = std::mem::replace(&mut state.version, last.state.version);
@@ -229,11 +193,8 @@ mod tests {
                 .map(|name| (*name).to_owned())
                 .collect::<Vec<_>>()
         };
-        let reached = Propagation {
-            effective_on: names(&["node-1"]),
-            awaited: names(&["node-2"]),
-        };
-        let reached = reached.with_absent(names(&["node-1", "node-2", "node-3"]));
+        let answers = vec![("node-2".to_owned(), false)];
+        let reached = Propagation::of("node-1", answers, names(&["node-1", "node-2", "node-3"]));
         assert_eq!(reached.effective_on, ["node-1"]);
         assert_eq!(reached.awaited, ["node-2", "node-3"]);
     }

@@ -15,15 +15,12 @@ use tokio::sync::MutexGuard;
 
 use super::{
     Ca, CaServiceError, VOTERS, node_named,
-    rows::{ACCESS, AGREED, STATE},
+    rows::{AGREED, STATE},
 };
-use crate::{
-    access::{document::Access, merge::merged},
-    cluster::{
-        maintenance::STATE_FACT,
-        roster::{Names, Roster},
-        state::{self, Offered, SignedState, StateError, has_control_group, is_provisional},
-    },
+use crate::cluster::{
+    maintenance::STATE_FACT,
+    roster::{Names, Roster},
+    state::{self, Offered, SignedState, StateError, has_control_group, is_provisional},
 };
 
 impl Ca {
@@ -125,35 +122,23 @@ impl Ca {
             let lists = own.bundle.clone();
             self.work(move |folder, now| Ok(folder.adopt(&lists, now)?))
                 .await?;
-            if own.is_lost_by(&self.access(), &self.roster()) {
-                self.merge_before_start(&own).await?;
+            let roster = self.roster();
+            let mut names = own.state.members.iter().chain(&own.state.removed);
+            if names.any(|name| !roster.names.contains_key(name)) {
+                self.adopt(&own).await?;
             }
         }
         Ok(())
     }
 
-    async fn merge_before_start(&self, offered: &Offered) -> Result<(), CaServiceError> {
+    /// Merges the later state of the members, and publishes the result.
+    pub(crate) async fn merge(&self, offered: &Offered) -> Result<(), CaServiceError> {
         self.adopt(offered).await?;
-        let read = |bytes: &[u8]| Access::decode(bytes).map_err(CaServiceError::Damaged);
-        let (ours, theirs) = (read(&self.access())?, read(&offered.state.access)?);
-        let mut next = merged(&self.base(), &ours, &theirs);
-        next.epoch += 1;
-        let bytes = next.encode();
-        let row = (ACCESS.to_owned(), Some(bytes.clone()));
-        self.rows.commit(vec![row]).await?;
-        *self.access.lock().unwrap_or_else(PoisonError::into_inner) = bytes;
-        Ok(())
+        self.publish_state(&self.roster.lock().await).await
     }
 
-    /// The last access document that both sides had in common.
-    pub(crate) fn base(&self) -> Access {
-        let agreed = self.agreed().unwrap_or_else(|| self.published());
-        Access::decode(&agreed.state.access).unwrap_or_default()
-    }
-
-    /// Merges members, removals and revocations that this node has lost. The caller merges the access document and
-    /// publishes the result.
-    pub(crate) async fn adopt(&self, offered: &Offered) -> Result<(), CaServiceError> {
+    /// Merges members, removals and revocations that this node has lost.
+    async fn adopt(&self, offered: &Offered) -> Result<(), CaServiceError> {
         let mut roster = self.roster.lock().await;
         let lists = offered.bundle.clone();
         let revoked = self
@@ -210,20 +195,6 @@ impl Ca {
         };
         self.work(move |folder, now| Ok(folder.note(&leaf, now)?))
             .await
-    }
-}
-
-impl Offered {
-    /// Whether the store lacks something that this state has.
-    fn is_lost_by(&self, access: &[u8], roster: &Roster) -> bool {
-        let mut names = self.state.members.iter().chain(&self.state.removed);
-        if names.any(|name| !roster.names.contains_key(name)) {
-            return true;
-        }
-        match (Access::decode(&self.state.access), Access::decode(access)) {
-            (Ok(signed), Ok(kept)) => crate::access::merge::forgets(&signed, &kept),
-            _ => false,
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use caxton_audit::EventType;
 
 use super::{Ca, CaServiceError, node_named};
 use crate::{
-    ca::{CaReport, Revoked, Which},
+    ca::{CaError, CaReport, Revoked, Which},
     cluster::roster::Departure,
 };
 
@@ -18,6 +18,8 @@ pub enum RevokedCertificates {
     Serial(String),
     /// All valid certificates of a node.
     Node(String),
+    /// The same of an operator.
+    Operator(String),
 }
 
 impl RevokedCertificates {
@@ -25,6 +27,7 @@ impl RevokedCertificates {
         match self {
             Self::Serial(serial) => Which::Serial(serial),
             Self::Node(name) => Which::Node(name),
+            Self::Operator(name) => Which::Operator(name),
         }
     }
 }
@@ -67,6 +70,7 @@ impl Ca {
         let mut roster = self.roster.lock().await;
         let member = match &which {
             RevokedCertificates::Node(name) => Some(name.clone()),
+            RevokedCertificates::Operator(_) => None,
             RevokedCertificates::Serial(serial) => {
                 let serial = serial.clone();
                 self.work(move |folder, _| Ok(folder.owner_of(&serial)))
@@ -91,6 +95,17 @@ impl Ca {
         }
         tracing::warn!(certificates = taken.len(), "certificates were revoked");
         Ok(taken)
+    }
+
+    /// Revokes the certificates of an operator, who may have none.
+    pub async fn revoke_operator(&self, name: &str) -> Result<(), CaServiceError> {
+        let all = RevokedCertificates::Operator(name.to_owned());
+        match self.revoke(all, "cessation-of-operation").await {
+            Ok(_revoked) => drop(self.push().await),
+            Err(CaServiceError::Authority(CaError::NotFound(_))) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// The effect of [`Self::revoke`].

@@ -1,4 +1,4 @@
-//! The rows of the CA in the replicated state: its files, its roster, the access document and the signed cluster state.
+//! The rows of the CA in the replicated state: its files, its roster and the signed cluster state.
 //!
 //! INVARIANT: each decision of the CA is committed here before its result is returned. If a commit fails or is cancelled,
 //! this CA is closed for good, and the node opens another one from the rows: so a change that was not committed has no
@@ -24,8 +24,6 @@ const OPENED: &str = "authority/opened";
 pub(in crate::cluster) const AGREED: &str = "authority/agreed";
 /// The roster, as JSON.
 pub(in crate::cluster) const ROSTER: &str = "roster";
-/// The access document.
-pub const ACCESS: &str = "access";
 /// The signed cluster state.
 pub(in crate::cluster) const STATE: &str = "state";
 /// A row has at most 4.5 MiB, and `ca.json` may have 16 MiB: it is stored in parts.
@@ -101,7 +99,7 @@ impl CaRows {
 }
 
 /// The authority's files in the replicated state; none on nodes that are not voters.
-pub(in crate::cluster) fn files(control: &ControlState) -> Files {
+pub(crate) fn files(control: &ControlState) -> Files {
     let mut parts: Vec<(String, usize, Arc<[u8]>)> = control
         .list(FILES)
         .into_iter()

@@ -47,7 +47,7 @@ fn signed_bytes(by: &TestCa, bundle: &TrustBundle, version: u64, members: &[&str
         bundle: bundle.encode(),
         members: members.iter().map(|&name| name.to_owned()).collect(),
         removed: Vec::new(),
-        access: b"{}".to_vec(),
+        former_access: Vec::new(),
     };
     let sign = |body: &[u8]| sign_statement(by.mesh_intermediate(), CONTEXT, body).ok();
     assemble(&state, sign).unwrap()
@@ -268,15 +268,15 @@ fn state_mark_contains_its_rank() {
     }
 }
 
-/// A state with this access document.
-fn state_bytes_with_access(by: &TestCa, version: u64, access: &Access) -> Vec<u8> {
+/// A state in which these nodes were removed.
+fn state_bytes_without(by: &TestCa, version: u64, removed: &[&str]) -> Vec<u8> {
     let state = State {
         version,
         cluster: "test.example".to_owned(),
         bundle: by.bundle().unwrap().encode(),
         members: vec!["a".to_owned()],
-        removed: vec!["gone".to_owned()],
-        access: access.encode(),
+        removed: removed.iter().map(|name| (*name).to_owned()).collect(),
+        former_access: Vec::new(),
     };
     let sign = |body: &[u8]| sign_statement(by.mesh_intermediate(), CONTEXT, body).ok();
     assemble(&state, sign).unwrap()
@@ -303,17 +303,10 @@ fn isolated_restored_ca_ranks_below_confirmed_states() {
 fn changes_of_an_old_copy_are_void_once_other_nodes_have_the_ca() {
     let by = authority();
     let now = now();
-    let state = |version: u64, access: &Access| {
-        own(&state_bytes_with_access(&by, version, access), now).unwrap()
+    let state = |version: u64, removed: &[&str]| {
+        own(&state_bytes_without(&by, version, removed), now).unwrap()
     };
-    let (before, mut alone) = (Access::default(), Access::default());
-    let record = crate::access::document::ChangeRecord {
-        by: "operator:admin".to_owned(),
-        at_ms: 1,
-        reason: "lost".to_owned(),
-    };
-    let token = "tok_01h455vb4pex5vsknk084sn02q".parse().unwrap();
-    alone.revoke_token(token, record).unwrap();
+    let (before, alone) = (["gone"], ["gone", "stolen"]);
     let copy = Offered::from(&state(8, &alone));
     assert!(
         state(9, &before).is_behind(&copy, now),
@@ -326,24 +319,16 @@ fn changes_of_an_old_copy_are_void_once_other_nodes_have_the_ca() {
 #[test]
 fn state_without_a_known_revocation_is_rejected() {
     let mut ours = authority();
-    let (mut revoked, by) = (Access::default(), "operator:admin".to_owned());
-    let token = "tok_01h455vb4pex5vsknk084sn02q".parse().unwrap();
-    let record = crate::access::document::ChangeRecord {
-        by,
-        at_ms: 1,
-        reason: "lost".to_owned(),
-    };
-    let before = Access::default();
-    revoked.revoke_token(token, record).unwrap();
+    let (before, revoked) = (["gone"], ["gone", "stolen"]);
     let first = first(
-        &state_bytes_with_access(&ours, 5, &before),
+        &state_bytes_without(&ours, 5, &before),
         &root_of(&ours),
         now(),
     )
     .unwrap();
-    let held = first.next(&state_bytes_with_access(&ours, 6, &revoked), now());
+    let held = first.next(&state_bytes_without(&ours, 6, &revoked), now());
     let held = held.unwrap().unwrap();
-    let restored = state_bytes_with_access(&ours, 9, &before);
+    let restored = state_bytes_without(&ours, 9, &before);
     assert_eq!(held.next(&restored, now()), Err(StateError::Forgets));
     // A state with fewer members is refused as well.
     assert_eq!(
@@ -368,7 +353,7 @@ fn state_without_a_known_revocation_is_rejected() {
     let serial = caxton_pki::Serial::of(&leaf[0]).unwrap();
     let reason = caxton_pki::RevocationReason::KeyCompromise;
     ours.revoke(issuer, &serial, reason, now()).unwrap();
-    let bytes = state_bytes_with_access(&ours, 10, &revoked);
+    let bytes = state_bytes_without(&ours, 10, &revoked);
     let held = held.next(&bytes, now()).unwrap().unwrap();
     let key = caxton_pki::pem::encode_key(ours.mesh_intermediate().signer()).unwrap();
     let mut restored = TestCa::load(
@@ -381,10 +366,10 @@ fn state_without_a_known_revocation_is_rejected() {
     assert!(restored.is_behind(&held.bundle));
     let later = now() + DAY / 2;
     restored.renew_lists(later).unwrap();
-    let unaware = state_bytes_with_access(&restored, 11, &revoked);
+    let unaware = state_bytes_without(&restored, 11, &revoked);
     assert_eq!(held.next(&unaware, later), Err(StateError::Forgets));
     restored.adopt(&held.bundle, later).unwrap();
-    let merged = state_bytes_with_access(&restored, 12, &revoked);
+    let merged = state_bytes_without(&restored, 12, &revoked);
     assert!(matches!(held.next(&merged, later), Ok(Some(_))));
     assert!(!restored.is_behind(&held.bundle));
 }

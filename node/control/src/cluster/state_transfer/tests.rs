@@ -7,7 +7,6 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::{
-    access::document::Access,
     audit::{Audit, Owner},
     ca::{CaFolder, Founder, Protection, Terms, Which, authority_folder, found_with},
     cluster::{
@@ -63,7 +62,7 @@ async fn member(
             state,
             state_sync,
             witness: Arc::new(witness),
-            in_force: watch::Sender::new(u64::MAX).subscribe(),
+            access: None,
             mesh: Arc::clone(&mesh_handle),
             lanes: crate::lanes::LaneSlot::default(),
             api: HandlerSlot::default(),
@@ -75,19 +74,11 @@ async fn member(
     mesh
 }
 
-/// The state after `held`, with a policy of this size.
+/// The state after `held`, of this size.
 fn next(ca: &CaFolder, held: &SignedState, bytes: usize, now: SystemTime) -> SignedState {
-    let mut access = Access {
-        epoch: held.state.version,
-        ..Access::default()
-    };
-    let (name, by) = ("large".parse().unwrap(), ("ann".parse().unwrap(), 1));
-    access
-        .put_policy(&name, "x".repeat(bytes), by, None)
-        .unwrap();
     let mut state = held.state.clone();
     state.version += 1;
-    state.access = access.encode();
+    state.former_access = vec![0; bytes];
     state.bundle = ca.bundle().unwrap().encode();
     let sign = |body: &[u8]| ca.sign_statement(CONTEXT, body).ok();
     own(&assemble(&state, sign).unwrap(), now).unwrap()

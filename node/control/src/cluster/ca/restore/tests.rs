@@ -4,7 +4,6 @@ use caxton_pki::{CertificateRequest, P384Key};
 
 use super::*;
 use crate::{
-    access::document::ChangeRecord,
     ca::{Founder, Protection, Terms, found_with},
     cluster::{
         ca::{RevokedCertificates, Rotation},
@@ -38,23 +37,13 @@ fn copy(from: &Path, to: &Path) {
     fs::set_permissions(to, fs::metadata(from).unwrap().permissions()).unwrap();
 }
 
-/// A cluster whose CA has revoked a token and a certificate since the backup. Returns its state and the serial number.
+/// A cluster whose CA has revoked a certificate since the backup. Returns its state and the serial number.
 async fn later_state(data: &Path, backup: &Path) -> (Vec<u8>, String) {
     let now = Environment::new().now();
     let founder = Founder::new(data, "acme.example", "node-1");
     found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
     copy(data, backup);
     let ca = open(data, Vec::new()).await;
-    let mut access = Access::default();
-    let record = ChangeRecord {
-        by: "operator:admin".to_owned(),
-        at_ms: 1,
-        reason: "stolen".to_owned(),
-    };
-    let token = "tok_01h455vb4pex5vsknk084sn02q".parse().unwrap();
-    access.revoke_token(token, record).unwrap();
-    access.epoch = 7;
-    ca.publish_access(access.encode()).await.unwrap();
     let request = CertificateRequest::of_own(&P384Key::generate().unwrap());
     let chain = ca.issue_operator(request, "ann".to_owned(), DAY).await;
     let serial = caxton_pki::Serial::of(&chain.unwrap()[0])
@@ -83,13 +72,6 @@ async fn restored_ca_merges_the_members_state_at_start() {
     let members = state::own(&later, now).unwrap();
     assert!(published.rank > members.rank, "members take it over");
     assert!(matches!(members.next(&published.bytes, now), Ok(Some(_))));
-    assert_eq!(
-        Access::decode(&published.state.access)
-            .unwrap()
-            .tokens
-            .len(),
-        1
-    );
 }
 
 #[tokio::test]
@@ -106,10 +88,7 @@ async fn restored_ca_merges_a_state_that_a_member_sends_back() {
     assert!(!ca.offer(&later, now).unwrap());
     let offered = ca.take_offered().expect("it is behind");
     let offered = ca.published().verified(&offered, now).unwrap();
-    ca.adopt(&offered).await.unwrap();
-    ca.publish_access(offered.state.access.clone())
-        .await
-        .unwrap();
+    ca.merge(&offered).await.unwrap();
     assert!(ca.published().covers(&later, now) && revokes(&ca.published(), &serial));
     assert!(ca.published().rank > offered.rank);
     assert!(ca.offer(&later, now).unwrap());
@@ -124,7 +103,6 @@ async fn restored_store_merges_the_state_file_beside_it() {
     let ca = open(backup.path(), Vec::new()).await;
     let now = Environment::new().now();
     assert!(ca.published().covers(&later, now) && revokes(&ca.published(), &serial));
-    assert_eq!(Access::decode(&ca.access()).unwrap().tokens.len(), 1);
 }
 
 #[tokio::test]
@@ -144,8 +122,10 @@ async fn restored_ca_retires_the_root_that_members_have_retired() {
     assert_eq!(members.bundle.mesh_roots().len(), 1);
     assert_eq!(published.bundle.mesh_roots(), members.bundle.mesh_roots());
     // The CA signs no new state at its start if the members' state lacks nothing. They accept the next one.
-    let access = Access::default().encode();
-    restored.publish_access(access).await.unwrap();
+    restored
+        .publish_state(&restored.roster.lock().await)
+        .await
+        .unwrap();
     let next = members.next(&restored.published().bytes, now);
     let next = next.unwrap().expect("it is newer");
     assert_eq!(next.bundle.mesh_roots(), members.bundle.mesh_roots());

@@ -7,18 +7,21 @@ use serde::{Deserialize, Serialize};
 
 use super::{Access, ChangeError, ChangeRecord, bounded, unknown};
 
-const TENANTS_MAX: usize = 1_024;
+const TENANTS_MAX: usize = 100_000;
+/// The quota of secrets, models, tools and webhooks, and its default. A secret with an API key has some 600 bytes.
+const SECRET_BYTES: (&str, u64) = ("secret_bytes", 4 << 20);
 /// Resources of a tenant that a quota can limit.
-const QUOTAS: [&str; 6] = [
+const QUOTAS: [&str; 7] = [
     "agents",
     "memory_bytes",
     "in_flight_bytes",
     "storage_bytes",
     "messages_per_s",
     "cpu_ms_per_s",
+    SECRET_BYTES.0,
 ];
 /// The creator of a tenant that no operator created.
-const NODE: &str = "node";
+pub(super) const NODE: &str = "node";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantRow {
@@ -50,7 +53,7 @@ impl Access {
             }
             return Ok(false);
         }
-        bounded(&self.tenants, "tenants", TENANTS_MAX)?;
+        bounded(self.tenants.len(), "tenants", TENANTS_MAX)?;
         let row = TenantRow {
             quota,
             made,
@@ -79,6 +82,22 @@ impl Access {
         let row = row.ok_or_else(|| unknown("tenant", name))?;
         row.blocked = is_blocked.then(|| row.blocked.take().unwrap_or(record));
         Ok(())
+    }
+
+    /// The bytes that the secrets, models, tools and webhooks of a tenant may have.
+    pub(crate) fn secret_bytes_max(&self, tenant: &str) -> u64 {
+        let row = tenant
+            .parse::<TenantId>()
+            .ok()
+            .and_then(|tenant| self.tenants.get(&tenant));
+        let quota = row.and_then(|row| row.quota.get(SECRET_BYTES.0));
+        quota.copied().unwrap_or(SECRET_BYTES.1)
+    }
+
+    /// The tenants that an operator owns.
+    pub fn tenants_of(&self, operator: &Name) -> Vec<TenantId> {
+        let owned = |tenant: &&TenantId| self.tenant_owner(tenant).as_ref() == Some(operator);
+        self.tenants.keys().filter(owned).cloned().collect()
     }
 
     /// The operator who created a tenant owns it.

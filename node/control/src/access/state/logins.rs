@@ -30,21 +30,30 @@ impl Access {
 
     /// Revokes the keys of an operator's sessions.
     pub(super) fn revoke_logins(&mut self, name: &Name, record: &ChangeRecord) {
-        for key in self
-            .keys
-            .values_mut()
-            .filter(|key| key.operator == *name && key.login.is_some())
-        {
-            key.revoked.get_or_insert_with(|| record.clone());
+        self.revoke_sessions(|key| key.operator == *name, record);
+    }
+
+    fn revoke_sessions(&mut self, is_ended: impl Fn(&KeyRow) -> bool, record: &ChangeRecord) {
+        for name in self.sessions(|key| key.revoked.is_none() && is_ended(key)) {
+            if let Some(key) = self.keys.get_mut(&name) {
+                key.revoked = Some(record.clone());
+            }
         }
+    }
+
+    /// The names of the wanted keys of sessions.
+    fn sessions(&self, is_wanted: impl Fn(&KeyRow) -> bool) -> Vec<Name> {
+        let all = self.index().logins;
+        let wanted = all
+            .iter()
+            .filter(|name| self.keys.get(*name).is_some_and(&is_wanted));
+        wanted.cloned().collect()
     }
 
     /// Ends the sessions of the console of all operators.
     pub fn sign_out_all(&mut self, record: &ChangeRecord) {
         self.sign_outs = self.sign_outs.saturating_add(1);
-        for key in self.keys.values_mut().filter(|key| key.login.is_some()) {
-            key.revoked.get_or_insert_with(|| record.clone());
-        }
+        self.revoke_sessions(|_| true, record);
     }
 
     /// The password of an operator, to count attempts.
@@ -58,13 +67,10 @@ impl Access {
 
     /// Adds the key of a session, and removes the expired ones of all sessions.
     pub fn add_login(&mut self, name: &Name, row: KeyRow) -> Result<(), ChangeError> {
-        self.keys
-            .retain(|_, key| key.login.is_none() || key.expires_ms > row.made.at_ms);
-        let own = self
-            .keys
-            .values()
-            .filter(|key| key.login.is_some() && key.operator == row.operator);
-        if own.count() >= LOGINS_MAX {
+        for expired in self.sessions(|key| key.expires_ms <= row.made.at_ms) {
+            self.keys.remove(&expired);
+        }
+        if self.sessions(|key| key.operator == row.operator).len() >= LOGINS_MAX {
             return Err(ChangeError::Full {
                 what: "sign-ins of one operator within `console.session_max`",
                 max: LOGINS_MAX,

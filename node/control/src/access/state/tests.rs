@@ -1,4 +1,4 @@
-use caxton_capabilities::{Issuers, Role, TokenId};
+use caxton_capabilities::{Issuers, Role};
 
 use super::{operators::KEYS_MAX, policies::POLICY_BYTES_MAX, *};
 
@@ -61,7 +61,7 @@ fn full() -> Access {
 }
 
 #[test]
-fn access_document_round_trips_and_rejects_unknown_fields() {
+fn export_round_trips_and_rejects_unknown_fields() {
     let access = full();
     assert_eq!(Access::decode(&access.encode()).unwrap(), access);
     assert_eq!(Access::decode(b"").unwrap(), Access::default());
@@ -69,7 +69,7 @@ fn access_document_round_trips_and_rejects_unknown_fields() {
 }
 
 #[test]
-fn access_document_determines_roles_quotas_and_revocations() {
+fn rows_determine_roles_quotas_and_revocations() {
     let snapshot = full().snapshot(issuers());
     let facts = &snapshot.operators[&name("ann")];
     assert_eq!(facts.roles, [Role::Viewer].into());
@@ -182,19 +182,34 @@ fn deployment_id_is_an_agent_and_a_version_number() {
 }
 
 #[test]
-fn more_revoked_tokens_than_can_be_checked_freeze_all_agents() {
-    let revoked = |count: u128| {
-        let id = |nth| TokenId::from_uuid(uuid::Uuid::from_u128(nth));
-        let tokens = (0..count).map(|nth| (id(nth), record())).collect();
-        let access = Access {
-            tokens,
-            ..Access::default()
-        };
-        access.snapshot(issuers())
-    };
-    let most = revoked(65_536);
-    assert!(!most.is_frozen && most.revoked.epoch() == 65_536);
-    assert!(revoked(65_537).is_frozen);
+fn index_forgets_deleted_rows() {
+    let mut access = full();
+    access.forget_edits();
+    for (name, _) in full().edited(&Access::default()) {
+        access.put(&name, None).unwrap();
+    }
+    assert_eq!(access, Access::default());
+    let snapshot = access.snapshot(issuers());
+    assert!(snapshot.operators.is_empty() && snapshot.quotas.is_empty());
+    assert!(snapshot.revoked_agents.is_empty() && snapshot.revoked_versions.is_empty());
+    assert_eq!(access.directory(), Default::default());
+    let keys = crate::access::api_keys::Keys::of(&access, ([9; 32], &name("admin")));
+    assert_eq!(keys.name_of(&[1; 32]), None);
+}
+
+#[test]
+fn parts_of_an_export_have_all_rows_and_the_revocations_first() {
+    let parts = full().split(1).unwrap();
+    let parts: Vec<Access> = parts
+        .iter()
+        .map(|part| Access::decode(part).unwrap())
+        .collect();
+    let first = |has: fn(&Access) -> bool| parts.iter().position(has).unwrap();
+    assert!(first(|part| !part.deployments.is_empty()) < first(|part| !part.operators.is_empty()));
+    let (mut whole, mut in_parts) = (Access::default(), Access::default());
+    whole.adopt(&full());
+    parts.iter().for_each(|part| in_parts.adopt(part));
+    assert_eq!((parts.len(), in_parts), (8, whole));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::{Access, ChangeError, ChangeRecord, unknown};
 impl Access {
     /// Revokes a capability token and all tokens derived from it.
     pub fn revoke_token(&mut self, id: TokenId, record: ChangeRecord) -> Result<(), ChangeError> {
-        self.tokens.entry(id).or_insert(record);
+        self.tokens.add(id, record);
         Ok(())
     }
 
@@ -17,7 +17,7 @@ impl Access {
         agent: &Address,
         record: ChangeRecord,
     ) -> Result<(), ChangeError> {
-        self.agents.entry(agent.clone()).or_insert(record);
+        self.agents.add(agent.clone(), record);
         Ok(())
     }
 
@@ -36,7 +36,7 @@ impl Access {
         record: ChangeRecord,
     ) -> Result<(), ChangeError> {
         let key = format!("{agent}@{number}");
-        self.deployments.entry(key).or_insert(record);
+        self.deployments.add(key, record);
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use caxton_capabilities::{Address, Name, UnknownWord, WebOrigin, vocabulary};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, ChangeError, ChangeRecord, unknown};
+use super::{Access, ChangeError, ChangeRecord, of_tenant, unknown};
 use crate::secrets::Sealed;
 
 /// The grantee that stands for all agents of the tenant.
@@ -139,7 +139,7 @@ impl Access {
     /// Creates or replaces a secret, if its row is still `before`.
     ///
     /// # Errors
-    /// The row has changed, the new one contradicts its classification, or a limit is reached.
+    /// The row has changed, or the new one contradicts its classification.
     pub fn set_secret(
         &mut self,
         name: &Address,
@@ -153,9 +153,8 @@ impl Access {
             });
         }
         row.check()?;
-        self.grow(&name.tenant, |access| {
-            drop(access.secrets.insert(name.clone(), row))
-        })
+        self.secrets.insert(name.clone(), row);
+        Ok(())
     }
 
     /// Replaces the row of a secret by one with other data keys, if it is still `before`.
@@ -201,21 +200,14 @@ impl Access {
 
     /// The models, tools and webhooks that use a secret, each as `KIND NAME`.
     pub fn users_of(&self, secret: &Address) -> Vec<String> {
-        let models = self
-            .models
-            .iter()
+        let models = of_tenant(&self.models, &secret.tenant)
             .map(|(name, row)| ("model", name, row.secret.as_ref()));
-        let tools = self
-            .tools
-            .iter()
+        let tools = of_tenant(&self.tools, &secret.tenant)
             .map(|(name, row)| ("tool", name, row.secret.as_ref()));
-        let hooks = self
-            .hooks
-            .iter()
+        let hooks = of_tenant(&self.hooks, &secret.tenant)
             .map(|(name, row)| ("hook", name, Some(&row.secret)));
         let all = models.chain(tools).chain(hooks);
-        let users = all
-            .filter(|(_, name, used)| name.tenant == secret.tenant && *used == Some(&secret.agent));
+        let users = all.filter(|(_, _, used)| *used == Some(&secret.agent));
         users
             .map(|(kind, name, _)| format!("{kind} {}", name.agent))
             .collect()

@@ -43,8 +43,10 @@ impl Access {
             text,
             applied_ms: by.1,
         };
-        let entry = self.policies.entry(name.clone());
-        Ok(entry.insert_entry(row).into_mut())
+        self.policies.insert(name.clone(), row);
+        self.policies
+            .get(name)
+            .ok_or_else(|| unknown("policy", name))
     }
 
     /// Removes a policy document.

@@ -1,4 +1,4 @@
-//! Models, servers of tools and webhooks, and the space that they and secrets have in the document.
+//! Models, servers of tools and webhooks.
 //!
 //! Their names are `TENANT/NAME`, in the form of an agent's address.
 
@@ -8,11 +8,10 @@ use caxton_capabilities::{Address, Name, TenantId, UnknownWord, vocabulary};
 use caxton_egress::{CallFailure, ServerHeaders};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, ChangeError, ChangeRecord};
+use super::{Access, ChangeError, ChangeRecord, Table, bounded};
 
-/// Bytes of these rows and of secrets, of all tenants and of one. A secret with an API key has some 500.
-const BYTES_MAX: usize = 768 << 10;
-const TENANT_BYTES_MAX: usize = 256 << 10;
+/// Webhooks of all tenants: a delivery searches their names.
+const HOOKS_MAX: usize = 8_192;
 /// Servers of tools of one tenant: each can be a process on each node.
 const TOOL_SERVERS_MAX: usize = 32;
 /// How the name of a webhook's sender begins.
@@ -132,62 +131,14 @@ pub fn hook_sender(hook: &Name) -> Option<Name> {
 
 /// The rows of one tenant.
 pub fn of_tenant<'a, R>(
-    rows: &'a BTreeMap<Address, R>,
+    rows: &'a Table<Address, R>,
     tenant: &'a TenantId,
 ) -> impl Iterator<Item = (&'a Address, &'a R)> {
-    rows.iter().filter(move |(name, _)| name.tenant == *tenant)
-}
-
-fn bytes<R: Serialize>(rows: &BTreeMap<Address, R>, tenant: Option<&TenantId>) -> usize {
-    let rows = rows
-        .iter()
-        .filter(|(name, _)| tenant.is_none_or(|tenant| name.tenant == *tenant));
-    rows.map(|row| serde_json::to_vec(&row).map_or(0, |json| json.len()))
-        .sum()
+    let rows = rows.range(Address::new(tenant.clone(), Name::first())..);
+    rows.take_while(move |(name, _)| name.tenant == *tenant)
 }
 
 impl Access {
-    fn external_bytes(&self, tenant: Option<&TenantId>) -> usize {
-        bytes(&self.secrets, tenant)
-            + bytes(&self.models, tenant)
-            + bytes(&self.tools, tenant)
-            + bytes(&self.hooks, tenant)
-    }
-
-    /// Changes rows of a tenant, unless they then exceed their space. What makes them no larger is always possible.
-    pub(super) fn grow(
-        &mut self,
-        tenant: &TenantId,
-        change: impl FnOnce(&mut Self),
-    ) -> Result<(), ChangeError> {
-        let before = self.external_bytes(Some(tenant));
-        change(self);
-        let after = self.external_bytes(Some(tenant));
-        if after > before && after > TENANT_BYTES_MAX {
-            return Err(ChangeError::Full {
-                what: "bytes of secrets, models, tools and webhooks in a tenant",
-                max: TENANT_BYTES_MAX,
-            });
-        }
-        if after > before && self.external_bytes(None) > BYTES_MAX {
-            return Err(ChangeError::Full {
-                what: "bytes of secrets, models, tools and webhooks in the cluster",
-                max: BYTES_MAX,
-            });
-        }
-        Ok(())
-    }
-
-    /// Creates or replaces a model.
-    ///
-    /// # Errors
-    /// A limit is reached.
-    pub fn set_model(&mut self, name: &Address, row: ModelRow) -> Result<(), ChangeError> {
-        self.grow(&name.tenant, |access| {
-            drop(access.models.insert(name.clone(), row))
-        })
-    }
-
     /// Creates or replaces a server of tools.
     ///
     /// # Errors
@@ -201,15 +152,14 @@ impl Access {
                 max: TOOL_SERVERS_MAX,
             });
         }
-        self.grow(&name.tenant, |access| {
-            drop(access.tools.insert(name.clone(), row))
-        })
+        self.tools.insert(name.clone(), row);
+        Ok(())
     }
 
     /// The webhook with this name: it is unique in the cluster, because its URL has no tenant.
     pub fn hook(&self, name: &Name) -> Option<(&Address, &HookRow)> {
         let mut named = self.hooks.iter().filter(|(hook, _)| hook.agent == *name);
-        // A restore or a merge can bring a second one, or an operator with the sender's name, whose roles it must not get.
+        // A restore can bring a second one, or an operator with the sender's name, whose roles it must not get.
         let is_sender_free =
             hook_sender(name).is_some_and(|sender| !self.operators.contains_key(&sender));
         named
@@ -217,12 +167,10 @@ impl Access {
             .filter(|_| is_sender_free && named.next().is_none())
     }
 
-    /// Whether a webhook sends as this operator.
-    pub(super) fn is_hook_sender(&self, operator: &Name) -> bool {
-        let hook = operator.as_str().strip_prefix(SENDER_PREFIX);
-        self.hooks
-            .keys()
-            .any(|name| Some(name.agent.as_str()) == hook)
+    /// The webhook that sends as this operator.
+    pub(super) fn hook_of_sender(&self, operator: &Name) -> Option<(&Address, &HookRow)> {
+        let hook = operator.as_str().strip_prefix(SENDER_PREFIX)?;
+        (self.hooks.iter()).find(|(name, _)| name.agent.as_str() == hook)
     }
 
     /// Creates or replaces a webhook.
@@ -253,9 +201,11 @@ impl Access {
                 name: name.agent.to_string(),
             });
         }
-        self.grow(&name.tenant, |access| {
-            drop(access.hooks.insert(name.clone(), row))
-        })
+        if !self.hooks.contains_key(name) {
+            bounded(self.hooks.len(), "webhooks", HOOKS_MAX)?;
+        }
+        self.hooks.insert(name.clone(), row);
+        Ok(())
     }
 }
 
@@ -273,71 +223,5 @@ impl Provider {
             Self::Anthropic => "x-api-key",
             Self::Openai | Self::OpenaiResponses | Self::Ollama => "authorization",
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::access::merge::merged;
-
-    fn model(url_bytes: usize, at_ms: u64) -> ModelRow {
-        ModelRow {
-            provider: Provider::Openai,
-            url: "u".repeat(url_bytes),
-            model: String::new(),
-            secret: None,
-            headers: RequestHeaders::default(),
-            fields: String::new(),
-            tokens_max: 1,
-            tenant_budget: Budget::default(),
-            agent_budget: Budget::default(),
-            changed: ChangeRecord {
-                by: String::new(),
-                at_ms,
-                reason: String::new(),
-            },
-        }
-    }
-
-    fn name(text: &str) -> Address {
-        text.parse().unwrap()
-    }
-
-    #[test]
-    fn rows_are_limited_for_each_tenant_and_for_the_cluster() {
-        let (mut access, large) = (Access::default(), model(TENANT_BYTES_MAX - 1_000, 1));
-        for tenant in ["one", "two", "three"] {
-            let first = name(&format!("{tenant}/first"));
-            access.set_model(&first, large.clone()).unwrap();
-        }
-        for (next, place) in [
-            ("one/second", "in a tenant"),
-            ("four/first", "in the cluster"),
-        ] {
-            let refused = access.clone().set_model(&name(next), model(4_000, 1));
-            assert!(refused.unwrap_err().to_string().contains(place));
-        }
-    }
-
-    #[test]
-    fn document_without_these_rows_has_the_form_that_earlier_releases_read() {
-        let text = serde_json::to_string(&Access::default()).unwrap();
-        for field in ["secrets", "models", "tools", "hooks"] {
-            assert!(!text.contains(field), "{text}");
-        }
-    }
-
-    #[test]
-    fn merge_keeps_the_rows_and_deletions_of_both_sides() {
-        let mut base = Access::default();
-        base.set_model(&name("one/old"), model(1, 1)).unwrap();
-        let (mut ours, mut theirs) = (base.clone(), base.clone());
-        ours.set_model(&name("one/ours"), model(1, 2)).unwrap();
-        theirs.set_model(&name("one/theirs"), model(1, 2)).unwrap();
-        theirs.models.remove(&name("one/old"));
-        theirs.epoch = 2;
-        let names: Vec<_> = merged(&base, &ours, &theirs).models.into_keys().collect();
-        assert_eq!(names, [name("one/ours"), name("one/theirs")]);
     }
 }

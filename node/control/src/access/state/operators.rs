@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use caxton_capabilities::{Name, Role, TenantId};
+use caxton_capabilities::{Name, Role, SharedMap, TenantId};
 use caxton_config::identities::{Identities, Identity};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, ChangeError, ChangeRecord, bounded, unknown};
+use super::{Access, ChangeError, ChangeRecord, bounded, tenants::NODE, unknown};
 
 const OPERATORS_MAX: usize = 1_024;
 /// Including expired keys that were not removed yet.
-pub(super) const KEYS_MAX: usize = 4_096;
+pub(super) const KEYS_MAX: usize = 200_000;
+/// Expired keys that one change removes.
+const EXPIRED_MAX: usize = 1_000;
 /// Per operator: each has 2 KiB of public key.
 const DEPLOYERS_MAX: usize = 8;
 /// Per operator.
@@ -114,13 +116,13 @@ impl Access {
             (row.roles, row.groups) = (roles, groups);
             return Ok(false);
         }
-        if self.is_hook_sender(name) {
+        if self.hook_of_sender(name).is_some() {
             return Err(ChangeError::Exists {
                 kind: "the sender of a webhook",
                 name: name.to_string(),
             });
         }
-        bounded(&self.operators, "operators", OPERATORS_MAX)?;
+        bounded(self.operators.len(), "operators", OPERATORS_MAX)?;
         let row = OperatorRow {
             roles,
             groups,
@@ -146,8 +148,9 @@ impl Access {
             return Err(ChangeError::Full { what, max });
         }
         let identities: BTreeSet<String> = identities.iter().map(ToString::to_string).collect();
-        let mut others = self.operators.iter().filter(|(other, _)| *other != name);
-        let taken = others.find_map(|(_, row)| row.identities.intersection(&identities).next());
+        let taken = (self.operators.iter())
+            .filter(|(other, _)| *other != name)
+            .find_map(|(_, row)| row.identities.intersection(&identities).next());
         if let Some(taken) = taken {
             let (kind, name) = ("another operator with identity", taken.clone());
             return Err(ChangeError::Exists { kind, name });
@@ -173,10 +176,9 @@ impl Access {
         public: Option<String>,
         made: ChangeRecord,
     ) -> Result<(), ChangeError> {
-        let taken = self.operators.iter();
-        let mut taken =
-            taken.filter(|(other, row)| *other != name && row.deployers.contains_key(&id));
-        if public.is_some() && taken.next().is_some() {
+        let is_taken = (self.operators.iter())
+            .any(|(other, row)| other != name && row.deployers.contains_key(&id));
+        if public.is_some() && is_taken {
             let kind = "another operator with deployer key";
             return Err(ChangeError::Exists { kind, name: id });
         }
@@ -188,7 +190,11 @@ impl Access {
         match public {
             Some(public) => {
                 if !row.deployers.contains_key(&id) {
-                    bounded(&row.deployers, "deployer keys per operator", DEPLOYERS_MAX)?;
+                    bounded(
+                        row.deployers.len(),
+                        "deployer keys per operator",
+                        DEPLOYERS_MAX,
+                    )?;
                 }
                 row.deployers.insert(id, public);
             }
@@ -219,6 +225,22 @@ impl Access {
         Ok(())
     }
 
+    /// Deletes an operator with their API keys. Their tenants stay, without an owner.
+    pub fn delete_operator(&mut self, name: &Name) -> Result<(), ChangeError> {
+        (self.operators.remove(name)).ok_or_else(|| unknown("operator", name))?;
+        let keys = SharedMap::clone(&self.keys);
+        for (key, _) in keys.iter().filter(|(_, row)| row.operator == *name) {
+            self.keys.remove(key);
+        }
+        // SECURITY: a later operator of the same name does not own them.
+        for tenant in self.tenants_of(name) {
+            if let Some(row) = self.tenants.get_mut(&tenant) {
+                NODE.clone_into(&mut row.made.by);
+            }
+        }
+        Ok(())
+    }
+
     /// Adds an API key. When the list is full, expired keys are removed.
     pub fn add_key(&mut self, name: &Name, row: KeyRow) -> Result<(), ChangeError> {
         if self.keys.contains_key(name) {
@@ -226,10 +248,15 @@ impl Access {
             return Err(ChangeError::Exists { kind, name });
         }
         if self.keys.len() >= KEYS_MAX {
-            let now = row.made.at_ms;
-            self.keys.retain(|_, key| key.expires_ms > now);
+            let keys = SharedMap::clone(&self.keys);
+            let expired = keys
+                .iter()
+                .filter(|(_, key)| key.expires_ms <= row.made.at_ms);
+            for (name, _) in expired.take(EXPIRED_MAX) {
+                self.keys.remove(name);
+            }
         }
-        bounded(&self.keys, "keys", KEYS_MAX)?;
+        bounded(self.keys.len(), "keys", KEYS_MAX)?;
         self.keys.insert(name.clone(), row);
         Ok(())
     }

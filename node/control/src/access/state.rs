@@ -1,5 +1,5 @@
-//! The access document: operators, keys, tenants, policies and revocations, and the changes to them. Pure: the caller
-//! makes a change durable before it takes effect.
+//! The access state: operators, keys, tenants, policies, secrets and revocations, and the changes to them. Pure: a change is
+//! made on a copy, which shares all other rows, and the caller commits the edited ones.
 //!
 //! - `operators`: operators, their deployment keys and API keys
 //! - `logins`: passwords, and the keys of sessions of the console
@@ -7,27 +7,26 @@
 //! - `groups`: the groups of agents
 //! - `policies`: policy documents
 //! - `revocations`: revoked tokens, agents and versions
-//! - `room`: the size of the document
 //! - `secrets`: sealed secrets, their bindings and grants
 //! - `external`: models, servers of tools and webhooks
-//! - `snapshot`: the form that decisions are based on
-//!
-//! A change is applied as a whole or not at all.
+//! - `table`, `rows`: the rows of one kind, and their names
+//! - `index`: the form that decisions are based on
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use caxton_capabilities::{Address, Name, TenantId, TokenId};
 use serde::{Deserialize, Serialize};
 
 mod external;
 mod groups;
+mod index;
 mod logins;
 mod operators;
 mod policies;
 mod revocations;
-mod room;
+mod rows;
 mod secrets;
-mod snapshot;
+mod table;
 mod tenants;
 
 pub use external::{
@@ -37,7 +36,10 @@ pub use external::{
 pub use operators::{KeyRow, OperatorRow, RoleGrant};
 pub use policies::PolicyRow;
 pub use revocations::deployment;
+pub use rows::RowError;
+pub(crate) use rows::{Class, Edited};
 pub use secrets::{ALL_AGENTS, Binding, Classification, PreviousValue, SecretRow};
+pub use table::Table;
 pub use tenants::TenantRow;
 
 /// Who made a change, when and why.
@@ -49,43 +51,40 @@ pub struct ChangeRecord {
     pub reason: String,
 }
 
-/// The access document.
+/// The access state. As JSON it is the export in a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Access {
     /// Increases with each change.
     pub epoch: u64,
-    pub operators: BTreeMap<Name, OperatorRow>,
-    pub keys: BTreeMap<Name, KeyRow>,
-    pub tenants: BTreeMap<TenantId, TenantRow>,
-    pub policies: BTreeMap<Name, PolicyRow>,
-    pub tokens: BTreeMap<TokenId, ChangeRecord>,
-    pub agents: BTreeMap<Address, ChangeRecord>,
+    pub operators: Table<Name, OperatorRow>,
+    pub keys: Table<Name, KeyRow>,
+    pub tenants: Table<TenantId, TenantRow>,
+    pub policies: Table<Name, PolicyRow>,
+    pub tokens: Table<TokenId, ChangeRecord>,
+    pub agents: Table<Address, ChangeRecord>,
     /// `TENANT/AGENT@NUMBER`.
-    pub deployments: BTreeMap<String, ChangeRecord>,
+    pub deployments: Table<String, ChangeRecord>,
     pub frozen: Option<ChangeRecord>,
-    // Absent while they are empty: nodes of earlier versions refuse a document with them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub secrets: BTreeMap<Address, SecretRow>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub models: BTreeMap<Address, ModelRow>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub tools: BTreeMap<Address, ToolRow>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub hooks: BTreeMap<Address, HookRow>,
+    #[serde(default)]
+    pub secrets: Table<Address, SecretRow>,
+    #[serde(default)]
+    pub models: Table<Address, ModelRow>,
+    #[serde(default)]
+    pub tools: Table<Address, ToolRow>,
+    #[serde(default)]
+    pub hooks: Table<Address, HookRow>,
     /// The groups of each agent that has any.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub groups: BTreeMap<Address, BTreeSet<Name>>,
+    #[serde(default)]
+    pub groups: Table<Address, BTreeSet<Name>>,
     /// How often all sessions of the console were ended. A session ends when this changes.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default)]
     pub sign_outs: u64,
+    #[serde(skip)]
+    index: index::Index,
 }
 
-const fn is_zero(number: &u64) -> bool {
-    *number == 0
-}
-
-/// The change was refused. The document is unchanged.
+/// The change was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     #[error("{kind} `{name}` not found")]
@@ -104,9 +103,9 @@ pub enum ChangeError {
     Invalid(String),
 }
 
-/// Checks that a map has room for another entry.
-fn bounded<K, V>(map: &BTreeMap<K, V>, what: &'static str, max: usize) -> Result<(), ChangeError> {
-    if map.len() < max {
+/// Checks that there is room for one more than `count`.
+fn bounded(count: usize, what: &'static str, max: usize) -> Result<(), ChangeError> {
+    if count < max {
         Ok(())
     } else {
         Err(ChangeError::Full { what, max })
@@ -119,7 +118,7 @@ fn unknown(kind: &'static str, name: impl ToString) -> ChangeError {
 }
 
 impl Access {
-    /// Decodes a document; no bytes are an empty one.
+    /// Decodes an export; no bytes are an empty one.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         if bytes.is_empty() {
             return Ok(Self::default());
@@ -127,29 +126,30 @@ impl Access {
         serde_json::from_slice(bytes)
     }
 
-    /// Adds the rows of another cluster's document, unless this one has them. API keys
-    /// are not added: they may have been revoked after that document was copied.
-    pub fn adopt(&mut self, other: Self) {
-        fn add<K: Ord, V>(own: &mut BTreeMap<K, V>, mut other: BTreeMap<K, V>) {
-            other.append(own);
-            *own = other;
+    /// Adds the rows of another cluster's export, unless this state has them. API keys
+    /// are not added: they may have been revoked after the export.
+    pub fn adopt(&mut self, other: &Self) {
+        fn add<K: Ord + Clone, V: Clone + PartialEq>(own: &mut Table<K, V>, other: &Table<K, V>) {
+            for (key, row) in other.iter() {
+                own.add(key.clone(), row.clone());
+            }
         }
-        add(&mut self.operators, other.operators);
-        add(&mut self.tenants, other.tenants);
-        add(&mut self.policies, other.policies);
-        add(&mut self.tokens, other.tokens);
-        add(&mut self.agents, other.agents);
-        add(&mut self.deployments, other.deployments);
-        add(&mut self.secrets, other.secrets);
-        add(&mut self.models, other.models);
-        add(&mut self.tools, other.tools);
-        add(&mut self.hooks, other.hooks);
-        add(&mut self.groups, other.groups);
+        add(&mut self.operators, &other.operators);
+        add(&mut self.tenants, &other.tenants);
+        add(&mut self.policies, &other.policies);
+        add(&mut self.tokens, &other.tokens);
+        add(&mut self.agents, &other.agents);
+        add(&mut self.deployments, &other.deployments);
+        add(&mut self.secrets, &other.secrets);
+        add(&mut self.models, &other.models);
+        add(&mut self.tools, &other.tools);
+        add(&mut self.hooks, &other.hooks);
+        add(&mut self.groups, &other.groups);
     }
 
-    /// Encodes the document as JSON, so that a person can read it in an export.
+    /// The export.
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("the document has only text keys")
+        serde_json::to_vec(self).expect("rows have only text keys")
     }
 }
 
