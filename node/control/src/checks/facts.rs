@@ -44,7 +44,7 @@ pub struct Facts {
     pub dead_letters: Option<Fill>,
     /// Of the fullest ledger; none if the store cannot be read.
     pub idempotency_bytes: Option<Fill>,
-    /// Outboxes that have delivered nothing for a minute.
+    /// Receivers to which an outbox has delivered nothing for a minute.
     pub blocked_receivers: usize,
     /// None on a node without a cluster.
     pub other_members: Option<OtherMembers>,
