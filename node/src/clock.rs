@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use caxton_control::{clocks::release::wrong, environment::Environment};
+use caxton_environment::{Environment, clocks::release::wrong};
 use sd_notify::NotifyState;
 
 use crate::node::notify_systemd;

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use caxton_control::ca::authority_folder;
+use caxton_ca::authority_folder;
 
 /// Removes drafts in the data folder and in `pki`. Only for the process that has opened the store there.
 pub(crate) fn remove_drafts(data: &Path) {

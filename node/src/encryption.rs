@@ -158,7 +158,7 @@ pub fn begin_new(
     now: SystemTime,
 ) -> Result<Option<Arc<Vault>>, EncryptionError> {
     // The folder of a member will be refused, and must stay as it is.
-    if settings.key_file.is_none() || caxton_control::cluster::files::is_member(folder) {
+    if settings.key_file.is_none() || caxton_cluster::files::is_member(folder) {
         return unlock(settings, folder);
     }
     caxton_files::durable::make_folder(folder).map_err(UnlockError::from)?;

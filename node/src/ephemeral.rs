@@ -85,7 +85,7 @@ mod tests {
     use super::*;
     use crate::parts::data_folder;
     use caxton_config::{Flags, load};
-    use caxton_control::environment::Environment;
+    use caxton_environment::Environment;
 
     #[test]
     fn folder_is_removed_with_its_node() {

@@ -21,9 +21,14 @@ mod clock;
 pub mod config {
     pub use caxton_config::*;
 
-    pub use caxton_control::identity::unusable_certificates;
+    pub use caxton_cluster::identity::unusable_certificates;
 
     pub use crate::encryption::unusable_keys;
+}
+/// The certificate authority and the founding of a cluster, for the command line.
+pub mod security {
+    pub use caxton_ca::*;
+    pub use caxton_cluster::founding::*;
 }
 mod drafts;
 pub mod encryption;
@@ -77,13 +82,11 @@ pub fn demo_imports(name: &str) -> Option<&'static [&'static str]> {
     Some(caxton_runtime::demos::Demo::find(name)?.imports)
 }
 
+pub use caxton_cluster::{damage::damaged_files, join::JoinClusterError, start::StartClusterError};
 pub use caxton_config::Secret;
-pub use caxton_control::secrets::forbid_core_dumps;
-pub use caxton_control::{
-    IdentityError, ca as security,
-    cluster::{damage::damaged_files, join::JoinClusterError, start::StartClusterError},
-};
 pub use caxton_egress::tools::run_confined;
+pub use caxton_environment::key_files::IdentityError;
+pub use caxton_keys::secrets::forbid_core_dumps;
 pub use caxton_partitions::backup;
 pub use caxton_store as store;
 pub use node::notify_ready;

@@ -3,8 +3,8 @@
 use std::{path::Path, time::SystemTime};
 
 use caxton_capabilities::Name;
+use caxton_cluster::{files::Membership, identity::Identity};
 use caxton_config::{Config, Mode};
-use caxton_control::{cluster::files::Membership, identity::Identity};
 use caxton_store::Store;
 
 /// Names that a development node tries: from node-2 on.

@@ -8,6 +8,14 @@ use std::{
     time::Duration,
 };
 
+use caxton_access::{
+    first_operator,
+    issuer::TokenIssuer,
+    local_freeze::LocalFreeze,
+    manifests::Manifests,
+    replica::AccessReplica,
+    service::{AccessService, RevocationLists},
+};
 use caxton_actors::{
     agent::RetryPolicy,
     gateway::AdmissionLimits,
@@ -16,32 +24,25 @@ use caxton_actors::{
     tree::{Tree, TreeParts},
 };
 use caxton_audit::EventType;
-use caxton_config::{Config, Mode, Secret, live::Settings};
-use caxton_control::{
-    access::{
-        self, first_operator, issuer::TokenIssuer, local_freeze::LocalFreeze, manifests::Manifests,
-        replica::AccessReplica, service::AccessService,
-    },
-    audit::{self, Audit, StartAuditError, observer},
+use caxton_audit_service::{Audit, StartAuditError, observer};
+use caxton_cluster::{
+    authority,
     checks::{self, Phase},
-    clocks,
-    cluster::{
-        self, authority,
-        context::MemberContext,
-        drain::Drain,
-        import::{can_sign, control_folder, open_control},
-        start::{Cluster, ClusterParts},
-    },
-    environment::Environment,
-    replicated::{ControlParts, ControlState},
+    context::MemberContext,
+    drain::Drain,
+    import::{can_sign, open_control},
+    start::{Cluster, ClusterParts},
 };
+use caxton_config::{Config, Mode, Secret, live::Settings};
 use caxton_devices::{Devices, DevicesParts, WithDevices};
+use caxton_environment::Environment;
 use caxton_http::{
     self,
     app::{About, App, AppParts, ReloadRequest},
     outbound::Outbound,
     report,
 };
+use caxton_metadata::{ControlParts, ControlState, control_folder};
 use caxton_partitions::{Partitions, PartitionsParts};
 use caxton_runtime::{
     external::{External, ExternalParts},
@@ -106,11 +107,11 @@ impl Node {
         let scratch = config.node.ephemeral.then(|| Scratch::new(&folder));
         guard_upgrade(&config, &folder, &environment).await?;
         let vault = encryption::begin(&config.encryption, &folder, environment.now())?;
-        clocks::watch::restore(&folder, &environment);
+        caxton_cluster::clock_watch::restore(&folder, &environment);
 
         let store = open_store(&folder, store_options(&config), &environment).await?;
         let store = Arc::new(store);
-        cluster::upgrade::record(&folder);
+        caxton_cluster::upgrade::record(&folder);
         remove_drafts(&folder);
         let orphans = store.finish_removals(unix_ms(environment.now())).await;
         if let Ok(agents @ 1..) = orphans {
@@ -144,7 +145,7 @@ impl Node {
         config
             .audit_export
             .iter()
-            .try_for_each(audit::check_export)?;
+            .try_for_each(caxton_audit_service::check_export)?;
 
         prepare_clock(&config, &folder, &store, &environment, &mut notes).await?;
         let (identity, cluster) = identity(
@@ -155,7 +156,7 @@ impl Node {
             join_token.as_ref(),
         )
         .await?;
-        let owner = audit::Owner {
+        let owner = caxton_audit_service::Owner {
             id: &identity.spiffe_id,
             retention_days: config.audit_retention_days,
         };
@@ -182,9 +183,11 @@ impl Node {
             environment: Arc::clone(&environment),
         };
         let control = open_control(control_parts, &folder, &store, socket.as_ref()).await?;
-        let replica = AccessReplica::open(&folder, &control, &audit, &environment).await;
+        let former = caxton_cluster::upgrade::former_access(&folder, environment.now());
+        let former = former.map_err(access_error)?;
+        let replica = AccessReplica::open(&folder, &control, &audit, &environment, former).await;
         let replica = replica.map_err(access_error)?;
-        let cluster = cluster::start::start(ClusterParts {
+        let cluster = caxton_cluster::start::start(ClusterParts {
             config: &config,
             data: &folder,
             identity: &identity,
@@ -199,14 +202,14 @@ impl Node {
         .await?
         .map(Arc::new);
 
-        let access_parts = access::service::AccessParts {
+        let access_parts = caxton_access::service::AccessParts {
             owner: operator.clone(),
             founding,
             issuers: issuer.issuers().map_err(StartNodeError::Access)?.into(),
             replica,
-            authority: cluster
+            lists: cluster
                 .as_ref()
-                .map(|cluster| Arc::clone(&cluster.authority)),
+                .map(|cluster| Arc::clone(&cluster.authority) as Arc<dyn RevocationLists>),
             environment: Arc::clone(&environment),
             contact: cluster
                 .as_deref()
@@ -499,14 +502,14 @@ fn spawn_maintenance(app: &App) {
         view,
         stop.clone(),
     ));
-    app.tasks.spawn(clocks::watch::watch(
+    app.tasks.spawn(caxton_cluster::clock_watch::watch(
         PathBuf::from(&app.about.data),
         Arc::clone(&app.environment),
         Arc::clone(audit),
         cluster.clone(),
         stop.clone(),
     ));
-    app.tasks.spawn(access::service::follow(
+    app.tasks.spawn(caxton_access::service::follow(
         Arc::clone(&app.access),
         stop.clone(),
     ));
@@ -518,7 +521,7 @@ fn spawn_maintenance(app: &App) {
     let Some(cluster) = cluster else { return };
     app.tasks
         .spawn(authority::run(Arc::clone(&cluster.authority), stop.clone()));
-    app.tasks.spawn(cluster::cosign::request::ask(
+    app.tasks.spawn(caxton_cluster::cosign::request::ask(
         Arc::clone(audit),
         Arc::clone(cluster),
         stop.clone(),
@@ -537,8 +540,8 @@ fn spawn_maintenance(app: &App) {
         stop: stop.clone(),
     };
     app.tasks
-        .spawn(cluster::api_addresses::run(context.clone()));
-    app.tasks.spawn(cluster::maintenance::run(context));
+        .spawn(caxton_cluster::api_addresses::run(context.clone()));
+    app.tasks.spawn(caxton_cluster::maintenance::run(context));
 }
 
 /// Tells systemd that the process is ready, if it started it.

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use caxton_control::environment::Environment;
+use caxton_environment::Environment;
 use caxton_store::{OpenStoreError, Options, Store, Watch};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};

@@ -9,26 +9,28 @@ use std::{
     sync::Arc,
 };
 
+use caxton_access::service::ChangeAccessError;
 use caxton_actors::{ports::Ledger as _, supervision::StartError};
-use caxton_config::{AgentsMax, Config, Isolation, Mode, Secret, show_bytes};
-use caxton_control::{
-    access::service::ChangeAccessError,
-    audit::{StartAuditError, export::StartExportError},
-    ca::{CaError, Founder, Protection, Terms, found_with, set_aside},
-    checks::{DISK_FULL_BYTES, is_disk_full},
-    cluster::{
-        files::{self, Membership},
-        import::clear_roster,
-        join::{self, Applicant, JoinClusterError},
-        provided_certificate,
-        socket::MeshSocket,
-        start::StartClusterError,
-        upgrade::{self, UpgradeError},
-    },
-    environment::Environment,
-    identity::{Identity, IdentityError},
-    replicated::{AGENTS, AgentRow, ControlState},
+use caxton_audit_service::{StartAuditError, export::StartExportError};
+use caxton_ca::{CaError, Protection, Terms};
+use caxton_cluster::{
+    files::{self, Membership},
+    founding::{Founder, found_with, set_aside},
+    identity::Identity,
+    import::clear_roster,
+    join::{self, Applicant, JoinClusterError},
+    provided_certificate,
+    socket::MeshSocket,
+    start::StartClusterError,
+    upgrade::{self, UpgradeError},
 };
+use caxton_config::{AgentsMax, Config, Isolation, Mode, Secret, show_bytes};
+use caxton_environment::{
+    Environment,
+    disk::{DISK_FULL_BYTES, is_disk_full},
+    key_files::IdentityError,
+};
+use caxton_metadata::{AGENTS, AgentRow, ControlState};
 use caxton_pki::{SpiffeId, TrustDomain};
 use caxton_sandbox::{
     Cgroup, CgroupError, CompileLimits, Compiler, CompilerConfig, Engine, EngineConfig,

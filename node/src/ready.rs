@@ -6,8 +6,8 @@ use std::{
 };
 
 use caxton_capabilities::Name;
+use caxton_cluster::files::has_joined;
 use caxton_config::Secret;
-use caxton_control::cluster::files::has_joined;
 use caxton_http::app::App;
 
 /// Facts about a started node, for whoever started it.

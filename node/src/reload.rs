@@ -4,8 +4,8 @@
 use std::{error::Error as _, fmt};
 
 use caxton_api::types::Reloaded;
+use caxton_audit_service::observer;
 use caxton_config::{ConfigError, Loaded, Setting, live::Changes};
-use caxton_control::audit::observer;
 use caxton_http::app::{App, ReloadRequest};
 use sd_notify::NotifyState;
 

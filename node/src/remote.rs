@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use caxton_access::issuer::TokenIssuer;
 use caxton_actors::{
     gateway::Gateway,
     ports::{Ledger as _, LedgerError, remote::OtherNodes},
 };
 use caxton_capabilities::Name;
-use caxton_control::{
-    access::issuer::TokenIssuer,
-    cluster::start::Cluster,
+use caxton_cluster::{
     directory::{Directory, DirectoryParts, OwnEntries},
     lanes::Lanes,
-    replicated::ControlState,
+    start::Cluster,
 };
 use caxton_http::app::App;
+use caxton_metadata::ControlState;
 
 /// The directory and the lanes of a node in a cluster.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use caxton_actors::policy::PolicyMessage;
 use caxton_api::{LOCAL_SOCKET, paths};
 use caxton_capabilities::Trust;
 use caxton_config::{Flags, load};
-use caxton_control::tls_client::connector;
+use caxton_environment::outbound::connector;
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},

@@ -136,8 +136,8 @@ mod tests {
     #[test]
     fn columns_are_fields_of_the_authority() {
         let rows = [
-            include_str!("../../../node/control/src/ca/report.rs"),
-            include_str!("../../../node/control/src/ca/inspect.rs"),
+            include_str!("../../../node/ca/src/report.rs"),
+            include_str!("../../../node/ca/src/inspect.rs"),
             include_str!("../../../node/api/src/types/authority.rs"),
         ]
         .concat();

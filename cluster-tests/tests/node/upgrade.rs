@@ -9,8 +9,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use caxton_cluster::files::Membership;
 use caxton_cluster_tests::{CommandOutput, Home, clock::home_with_clock, polls};
-use caxton_control::{cluster::files::Membership, environment::Environment};
+use caxton_environment::Environment;
 use caxton_mesh::{Trust, quic_server};
 use quinn::rustls;
 

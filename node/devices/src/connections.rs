@@ -249,7 +249,7 @@ impl Devices {
     pub(crate) fn sheds(&self) -> Option<Closed> {
         let has_gateway = |member: &Name| {
             self.control()
-                .get(&format!("{}{member}", caxton_control::replicated::GATEWAYS))
+                .get(&format!("{}{member}", caxton_metadata::GATEWAYS))
                 .is_some()
         };
         let is_other = |member: &Name| {

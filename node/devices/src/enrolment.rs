@@ -11,7 +11,7 @@ use std::{net::SocketAddr, time::Duration};
 use caxton_actors::ports::unix_ms;
 use caxton_audit::{Ending, EventType};
 use caxton_capabilities::{Address, Name, PrincipalId};
-use caxton_control::replicated::Change;
+use caxton_metadata::Change;
 use caxton_pki::{CertificateRequest, CertificateSummary, Role, SpiffeId, pem};
 use caxton_remote::{
     gateway::EnrollRequest,

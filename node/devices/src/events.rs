@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use caxton_audit::{Ending, Event, EventType, Text};
+use caxton_audit_service::Unaudited;
 use caxton_capabilities::{Address, Reason, Refusal, SessionId};
-use caxton_control::audit::Unaudited;
 use caxton_remote::{
     gateway::{EnrollRequest, Session},
     protocol::{EnrollAnswer, EnrollIntent, RefusalKind},

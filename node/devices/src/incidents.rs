@@ -8,7 +8,7 @@ use std::{
 };
 
 use caxton_capabilities::{Address, Name, SessionId};
-use caxton_control::replicated::Change;
+use caxton_metadata::Change;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 
 use caxton_actors::envelope::Protocol;
 use caxton_capabilities::{Address, AgentId, Name, SessionId, TenantId, Topic};
-use caxton_control::replicated::ControlState;
+use caxton_metadata::ControlState;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 const FORMAT: u8 = 1;

@@ -7,16 +7,13 @@ use std::{
     time::Duration,
 };
 
+use caxton_access::service::AccessService;
 use caxton_actors::{gateway::Gateway as Messages, ports::unix_ms, registry::Registry};
+use caxton_audit_service::Audit;
 use caxton_capabilities::{Address, AgentId, Name};
-use caxton_control::{
-    access::service::AccessService,
-    audit::Audit,
-    cluster::{drain::Drain, start::Cluster, state::SignedState},
-    directory::member_of,
-    environment::Environment,
-    replicated::{AGENTS, AgentRow, CommitError, ControlState, GATEWAYS},
-};
+use caxton_cluster::{directory::member_of, drain::Drain, start::Cluster, state::SignedState};
+use caxton_environment::Environment;
+use caxton_metadata::{AGENTS, AgentRow, CommitError, ControlState, GATEWAYS};
 use caxton_partitions::Partitions;
 use caxton_remote::gateway::{Counts, Gateway, GatewaySettings, Published};
 use futures_util::FutureExt as _;

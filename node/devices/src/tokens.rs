@@ -1,8 +1,8 @@
 //! Enrolment tokens: create, list, revoke, and check one that a device presents.
 
 use caxton_capabilities::Address;
-use caxton_control::replicated::Change;
 use caxton_mesh::root_hash;
+use caxton_metadata::Change;
 use caxton_remote::protocol::{EnrollAnswer, EnrollToken, RefusalKind};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;

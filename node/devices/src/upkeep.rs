@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use caxton_access::service::Author;
 use caxton_capabilities::Address;
-use caxton_control::{
-    access::service::Author,
-    replicated::{Change, GATEWAYS},
-};
+use caxton_metadata::{Change, GATEWAYS};
 use caxton_remote::protocol::CloseCode;
 use tokio::{
     task::coop::consume_budget,

@@ -2,19 +2,20 @@
 
 use std::{net::SocketAddr, sync::Arc, time::SystemTime};
 
+use caxton_access::{manifests::Manifests, service::AccessService};
 use caxton_actors::tree::Tree;
 use caxton_api::types::Reloaded;
+use caxton_audit_service::Audit;
 use caxton_capabilities::Name;
-use caxton_config::live::Settings;
-use caxton_control::{
-    access::{manifests::Manifests, service::AccessService},
-    audit::Audit,
+use caxton_cluster::{
     checks::{Phase, Validity},
-    cluster::{drain::Drain, start::Cluster},
-    environment::Environment,
+    drain::Drain,
     identity::Identity,
+    start::Cluster,
 };
+use caxton_config::live::Settings;
 use caxton_devices::Devices;
+use caxton_environment::Environment;
 use caxton_partitions::Partitions;
 use caxton_runtime::programs::Wasm;
 use caxton_store::{

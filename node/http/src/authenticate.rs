@@ -13,12 +13,12 @@ use axum::{
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
+use caxton_access::service_tokens;
 use caxton_api::{
     codes,
     operations::{self, Access, LimitClass, Operation, Responder},
 };
 use caxton_capabilities::{PolicyAction, Reason, ResourceId};
-use caxton_control::access::service_tokens;
 use caxton_jwt::TOKEN_BYTES_MAX;
 use sha2::{Digest as _, Sha256};
 
@@ -257,7 +257,7 @@ async fn known_caller(
     }
     // Also a node that only forwards a value has it in its memory.
     if operation(&request).is_some_and(|operation| operation.has_secret) {
-        caxton_control::secrets::forbid_core_dumps();
+        caxton_keys::secrets::forbid_core_dumps();
     }
     request.extensions_mut().insert(caller);
     let responder = operation(&request).map_or(Responder::Here, |operation| operation.responder);

@@ -9,11 +9,9 @@ use caxton_api::{
         Authority, NewRevocation, NewRotation, RevocationListTerms, RotationKind, TrustedRoots,
     },
 };
+use caxton_ca::Responsible;
 use caxton_capabilities::{PolicyAction, ResourceId};
-use caxton_control::{
-    ca::Responsible,
-    cluster::ca::{CaServiceError, RevokedCertificates, Rotation},
-};
+use caxton_cluster::ca::{CaServiceError, RevokedCertificates, Rotation};
 use caxton_files::full_disk::is_caused_by_full;
 
 use super::{
@@ -181,7 +179,7 @@ mod tests {
     use std::io::ErrorKind;
 
     use super::*;
-    use caxton_control::ca::CaError;
+    use caxton_ca::CaError;
     use caxton_files::FileError;
 
     #[test]

@@ -2,12 +2,10 @@
 
 use axum::Json;
 use caxton_api::types::ClusterStatus;
-use caxton_control::{
-    cluster::{
-        readiness::{degrading_checks, failing_checks},
-        start::Cluster,
-    },
+use caxton_cluster::{
     directory,
+    readiness::{degrading_checks, failing_checks},
+    start::Cluster,
 };
 use caxton_mesh::membership::{SharedView, Side, State as MemberState};
 use caxton_partitions::health::Health;

@@ -3,17 +3,15 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use caxton_access::{
+    api_keys::KeyOwner,
+    jwt::Logins,
+    service_tokens::{self, CredentialBasis, ServiceTokens},
+};
 use caxton_actors::ports::unix_ms;
 use caxton_api::codes;
 use caxton_capabilities::{Name, Principal, Reason, hex::hex};
-use caxton_control::{
-    access::{
-        api_keys::KeyOwner,
-        jwt::Logins,
-        service_tokens::{self, CredentialBasis, ServiceTokens},
-    },
-    cluster::{start::Cluster, state::SignedState},
-};
+use caxton_cluster::{start::Cluster, state::SignedState};
 use caxton_jwt::LEEWAY_SECONDS;
 use caxton_pki::{CertificateDer, CertificateSummary, Role, VerifiedChain, VerifyChainError};
 use sha2::{Digest as _, Sha256};

@@ -3,8 +3,8 @@
 use axum::{Json, http::StatusCode};
 use caxton_actors::ports::Ledger as _;
 use caxton_api::types::{DryRun, counted};
-use caxton_control::cluster::{roster::Departure, start::Cluster};
-use caxton_control::directory::member_of;
+use caxton_cluster::directory::member_of;
+use caxton_cluster::{roster::Departure, start::Cluster};
 use caxton_mesh::membership::State as MemberState;
 use caxton_partitions::health::{CopyState, Health};
 

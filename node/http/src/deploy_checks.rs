@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use caxton_access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
 use caxton_actors::{
     envelope::Protocol,
     ports::{AgentRecord, CanaryShare, Digest, unix_ms},
@@ -17,7 +18,6 @@ use caxton_capabilities::{
     environment::digests,
     triggers::{SCHEDULES_MAX, TOPICS_MAX},
 };
-use caxton_control::access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
 use caxton_runtime::programs::{ResolveError, Resolved};
 
 use super::{

@@ -6,7 +6,7 @@
 use axum::http::Uri;
 use caxton_api::types::counted;
 use caxton_capabilities::{Address, Name};
-use caxton_control::directory;
+use caxton_cluster::directory;
 
 use super::{
     app::App,

@@ -1,5 +1,6 @@
 //! The error code for each error of the inner parts. Client errors are 4xx, errors of the node are 5xx.
 
+use caxton_access::{manifests::NotSigned, service::ChangeAccessError, state::ChangeError};
 use caxton_actors::{
     envelope::UnknownWord,
     gateway::{Refusal, RequestError},
@@ -11,11 +12,8 @@ use caxton_api::codes;
 use caxton_capabilities::{
     Denied, ParseIdError, ParseNameError, PolicyResource, Reason, Refusal as WhyDenied, ResourceId,
 };
-use caxton_control::{
-    access::{manifests::NotSigned, service::ChangeAccessError, state::ChangeError},
-    replicated::CommitError,
-};
 use caxton_files::full_disk::NO_SPACE;
+use caxton_metadata::CommitError;
 use caxton_partitions::PartitionError;
 use caxton_runtime::programs::{ResolveError, RunError, UploadError};
 use caxton_sandbox::{CompileError, LIMITS, LimitError, LoadError};

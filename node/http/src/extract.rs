@@ -13,12 +13,12 @@ use axum::{
     extract::{FromRequestParts, Path, Query, Request},
     http::{HeaderMap, Uri, header, request::Parts as Head},
 };
+use caxton_access::{api_keys::KeyOwner, service_tokens::CredentialBasis};
 use caxton_api::{
     codes,
     operations::{Effect, Operation},
 };
 use caxton_capabilities::{AccessSnapshot, PolicyPrincipal, Principal, TraceId};
-use caxton_control::access::{api_keys::KeyOwner, service_tokens::CredentialBasis};
 use http_body_util::BodyExt as _;
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout_at};

@@ -6,7 +6,7 @@ use caxton_api::{
     queries::PageQuery,
     types::{Health, HealthCheck, NodeChecks, Page},
 };
-use caxton_control::checks::{Check, CheckStatus, connections};
+use caxton_cluster::checks::{Check, CheckStatus, connections};
 
 use super::{
     call::Call,

@@ -7,7 +7,7 @@ use caxton_api::{
     queries::PageQuery,
     types::{JoinToken, NewJoinToken, Page, counted},
 };
-use caxton_control::cluster::{authority::NO_PASSPHRASE, ca::Ca, roster::TokenRow};
+use caxton_cluster::{authority::NO_PASSPHRASE, ca::Ca, roster::TokenRow};
 
 use super::{
     call::Call,

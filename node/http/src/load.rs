@@ -12,7 +12,7 @@ use caxton_api::{
     types::{AgentLoad, LatencyBucket, NodeLoad, Page},
 };
 use caxton_capabilities::{AccessSnapshot, TenantId};
-use caxton_control::checks::CheckStatus;
+use caxton_cluster::checks::CheckStatus;
 use caxton_store::StoredLedger;
 
 use super::{

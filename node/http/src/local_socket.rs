@@ -25,9 +25,9 @@ use axum::{
     middleware::{Next, from_fn_with_state},
     response::Response,
 };
+use caxton_access::{api_keys::KeyOwner, service_tokens::CredentialBasis};
 use caxton_api::{LOCAL_SOCKET, codes};
 use caxton_capabilities::Principal;
-use caxton_control::access::{api_keys::KeyOwner, service_tokens::CredentialBasis};
 use hyper::server::conn::http1;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},

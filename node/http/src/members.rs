@@ -7,16 +7,14 @@ use caxton_api::{
     queries::PageQuery,
     types::{Member, Page},
 };
-use caxton_control::{
-    cluster::{
-        maintenance::{CA_FACT, DRAIN_FACT},
-        readiness::failing_checks,
-        start::Cluster,
-    },
+use caxton_cluster::{
     directory,
-    replicated::DiskRow,
+    maintenance::{CA_FACT, DRAIN_FACT},
+    readiness::failing_checks,
+    start::Cluster,
 };
 use caxton_mesh::membership::{self, SharedView};
+use caxton_metadata::DiskRow;
 use tokio::sync::watch;
 
 use super::{

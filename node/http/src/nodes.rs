@@ -9,7 +9,7 @@ use caxton_api::{
     queries::PageQuery,
     types::{DryRun, LimitInfo, Node, Page, Reloaded, Whoami},
 };
-use caxton_control::checks::{CheckStatus, Phase};
+use caxton_cluster::checks::{CheckStatus, Phase};
 use caxton_sandbox::LIMITS;
 use caxton_store::StoredLedger;
 use tokio::sync::oneshot;

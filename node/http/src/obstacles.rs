@@ -1,10 +1,7 @@
 //! What this node knows about its cluster that explains why a request found no leader or got no answer.
 
 use caxton_api::codes;
-use caxton_control::{
-    checks::facts::control_group,
-    cluster::{readiness::degrading_checks, start::Cluster},
-};
+use caxton_cluster::{checks::facts::control_group, readiness::degrading_checks, start::Cluster};
 use caxton_mesh::membership::State;
 
 use crate::problem::Failure;

@@ -4,8 +4,8 @@
 use std::{io, path::PathBuf};
 
 use caxton_config::{Config, Secret};
-use caxton_control::tls_client::{certificates, network_settings, read_secret};
 use caxton_egress::{Client, Destination, Network, NetworkSettings};
+use caxton_environment::outbound::{certificates, network_settings, read_secret};
 use caxton_telemetry::TlsFiles;
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, pem::PemObject as _};
 use tokio_util::{

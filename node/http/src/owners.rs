@@ -1,7 +1,7 @@
 //! Owner and tenant of resources, which policies can use besides the name.
 
+use caxton_access::state::{Access, OperatorRow};
 use caxton_capabilities::{Name, PolicyResource, Principal, ResourceId, TenantId, Token};
-use caxton_control::access::state::{Access, OperatorRow};
 
 use super::permit::HandlerContext;
 
@@ -70,7 +70,7 @@ fn confined_to(row: &OperatorRow) -> Option<TenantId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use caxton_control::access::state::ChangeRecord;
+    use caxton_access::state::ChangeRecord;
     use std::collections::{BTreeMap, BTreeSet};
 
     fn check(roles: &[&str], groups: &[&str], tenant: Option<&str>) {

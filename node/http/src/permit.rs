@@ -11,6 +11,11 @@ use std::{
 
 use arc_swap::ArcSwap;
 use axum::extract::State;
+use caxton_access::{
+    manifests::{DeployerManifest, NotSigned},
+    service::InForce,
+    state::{Access, SecretRow},
+};
 use caxton_actors::gateway::Routes;
 use caxton_api::codes;
 use caxton_capabilities::{
@@ -18,11 +23,6 @@ use caxton_capabilities::{
     PolicyResource, Principal, Reason, Refusal, ResourceId, RuleName,
 };
 use caxton_config::MessageAudit;
-use caxton_control::access::{
-    manifests::{DeployerManifest, NotSigned},
-    service::InForce,
-    state::{Access, SecretRow},
-};
 use caxton_egress::SecretValue;
 use caxton_files::full_disk::SpaceCheck;
 use caxton_runtime::external::ValueError;

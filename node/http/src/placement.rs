@@ -10,7 +10,7 @@ use caxton_api::{
 };
 use caxton_capabilities::{Address, Name};
 use caxton_config::Labels;
-use caxton_control::replicated::Constraint;
+use caxton_metadata::Constraint;
 use caxton_partitions::Placement;
 
 use crate::{

@@ -8,16 +8,14 @@ use axum::{
     Json,
     response::{IntoResponse, Response},
 };
+use caxton_access::{
+    service::{Author, ChangeAccessError},
+    state::{Access, ChangeError},
+};
 use caxton_api::{codes, types::DryRun};
 use caxton_audit::{Ending, Event, EventType};
 use caxton_capabilities::Reason;
-use caxton_control::{
-    access::{
-        service::{Author, ChangeAccessError},
-        state::{Access, ChangeError},
-    },
-    cluster::ca::Propagation,
-};
+use caxton_metadata::Propagation;
 use futures_util::{
     FutureExt as _,
     future::{BoxFuture, ready},

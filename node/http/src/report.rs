@@ -7,14 +7,13 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use caxton_control::{
-    access::jwt::{KeysHeld, Logins},
-    checks::{
-        Check, CheckStatus, Facts, Fill, Kind, PartitionCounts, Validity,
-        facts::{control_group, of_expiry, of_keys, of_state, other_members, protections, space},
-        judge,
-    },
+use caxton_access::jwt::{KeysHeld, Logins};
+use caxton_cluster::checks::{
+    Check, CheckStatus, Facts, Fill, Kind, PartitionCounts, Validity,
+    facts::{control_group, of_expiry, of_keys, of_state, other_members, protections},
+    judge,
 };
+use caxton_environment::disk::space;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::app::App;
@@ -61,6 +60,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
         .max();
     let freeze = app.access.in_force().access.frozen.clone();
     let freeze = freeze.or_else(|| app.access.frozen_here());
+    let (used, max) = app.audit.queue();
     Facts {
         now,
         phase: *app.phase.borrow(),
@@ -74,7 +74,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
                 .as_ref()
                 .is_none_or(|all| all.service.trouble().is_none()),
         is_audit_writable: app.audit.is_writable(),
-        audit_queue: app.audit.queue(),
+        audit_queue: Fill { used, max },
         audit_month_bytes: app.audit.month_bytes(),
         disk: space(Path::new(&app.about.data)),
         dead_letters: dead_letters.map(|used| Fill {

@@ -5,10 +5,10 @@ use std::time::SystemTime;
 use caxton_actors::ports::unix_ms;
 use caxton_api::codes;
 use caxton_audit::{Context, Ending, Event, EventType, Severity, Text, Timestamp};
+use caxton_audit_service::Unaudited;
 use caxton_capabilities::{
     Name, PolicyAction, PolicyResource, Reason, Refusal, ResourceId, RuleName,
 };
-use caxton_control::audit::Unaudited;
 use caxton_files::full_disk::NO_SPACE;
 
 use super::{

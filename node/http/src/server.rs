@@ -15,9 +15,9 @@ use axum::{
     middleware::from_fn_with_state,
     routing::{get, post},
 };
+use caxton_access::jwks;
 use caxton_api::paths;
 use caxton_console::{LOGIN_PATH, PREFIX};
-use caxton_control::access::jwks;
 use futures_util::future::BoxFuture;
 use hyper::{body::Incoming, rt::Executor as _};
 use tokio::{

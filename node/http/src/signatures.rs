@@ -5,12 +5,12 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use caxton_access::state::Access;
 use caxton_actors::new_message::NewMessage;
 use caxton_api::codes;
 use caxton_capabilities::{
     IssuerPublic, MessageId, MessageSignature, Moment, Principal, SPOKEN_SECONDS, SignedMessage,
 };
-use caxton_control::access::state::Access;
 
 use super::problem::{Answer, Failure};
 

@@ -12,7 +12,8 @@ use axum::{
         sse::{Event, KeepAlive, Sse},
     },
 };
-use caxton_control::{access::service::InForce, cluster::state::SignedState};
+use caxton_access::service::InForce;
+use caxton_cluster::state::SignedState;
 use futures_util::stream;
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, watch};

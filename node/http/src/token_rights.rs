@@ -6,13 +6,13 @@ use std::{
     iter::once,
 };
 
+use caxton_access::state::Access;
 use caxton_actors::{gateway::SENDERS_MAX, ports::Accepts};
 use caxton_api::{codes, types};
 use caxton_capabilities::{
     Action, Address, Contents, ExternalKind, Grant, Moment, Name, Pattern, PolicyAction, Rate,
     Reason, Refusal, ResourceId, Rights, TenantId, Widened, widening,
 };
-use caxton_control::access::state::Access;
 use caxton_runtime::external::reaches;
 
 use super::{

@@ -14,7 +14,7 @@ use caxton_actors::ports::{
     remote::{AgentDirectory, DirectoryError},
 };
 use caxton_capabilities::{Address, AgentId, TenantId};
-use caxton_control::replicated::{AGENTS, AgentRow, Change, CommitError, InPartition};
+use caxton_metadata::{AGENTS, AgentRow, Change, CommitError, InPartition};
 use futures_util::future::BoxFuture;
 use tokio::{
     sync::Notify,

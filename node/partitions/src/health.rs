@@ -2,7 +2,7 @@
 
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
-use caxton_control::replicated::{Constraint, CopyRow, PartitionRow};
+use caxton_metadata::{Constraint, CopyRow, PartitionRow};
 
 use crate::{planner::Planner, report::Leadership};
 

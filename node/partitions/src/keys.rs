@@ -3,9 +3,9 @@
 
 use std::{fmt, sync::Arc};
 
+use caxton_access::issuer::TokenIssuer;
 use caxton_actors::ports::{LedgerError, TokenAuthority, Version};
 use caxton_capabilities::{Address, AgentKeys, HolderKey};
-use caxton_control::access::issuer::TokenIssuer;
 use caxton_store::StoredLedger;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
-use caxton_control::replicated::{CopyRow, DISKS, DiskRow, PARTITIONS, PartitionRow};
+use caxton_metadata::{CopyRow, DISKS, DiskRow, PARTITIONS, PartitionRow};
 
 use crate::ports::Cluster;
 

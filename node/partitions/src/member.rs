@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use caxton_capabilities::Name;
-use caxton_control::{
-    cluster::{drain::Drain, start::Cluster as Membership},
-    environment::Environment,
-    replicated::{Change, CommitError, Role, Row},
-};
+use caxton_cluster::{drain::Drain, start::Cluster as Membership};
+use caxton_environment::Environment;
 use caxton_mesh::{call::Raw, membership::State};
+use caxton_metadata::{Change, CommitError, Role, Row};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 

@@ -11,7 +11,7 @@ use caxton_actors::{
     ports::{AgentRecord, Ledger as _, LedgerError, PartitionId, remote::OutboxId},
 };
 use caxton_capabilities::Address;
-use caxton_control::replicated::{AgentRow, InPartition};
+use caxton_metadata::{AgentRow, InPartition};
 use caxton_store::{AgentPart, StoredLedger};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::{

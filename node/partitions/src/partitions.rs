@@ -8,18 +8,15 @@ use std::{
     time::Duration,
 };
 
+use caxton_access::issuer::TokenIssuer;
 use caxton_actors::{
     gateway::Gateway,
     ports::{Carried, Digest, Ledger as _, PartitionId},
     registry::Registry,
 };
 use caxton_capabilities::{Address, Name};
-use caxton_control::{
-    access::issuer::TokenIssuer,
-    cluster::{drain::Drain, start::Cluster},
-    directory::Directory,
-    environment::Environment,
-};
+use caxton_cluster::{directory::Directory, drain::Drain, start::Cluster};
+use caxton_environment::Environment;
 use caxton_runtime::{external::External, programs::Wasm};
 use caxton_store::{Options, Store, StoredLedger};
 use futures_util::future::BoxFuture;

@@ -10,7 +10,7 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use caxton_actors::ports::{Digest, PartitionId};
 use caxton_capabilities::{Address, Name};
-use caxton_control::replicated::Constraint;
+use caxton_metadata::Constraint;
 use tokio::time::{Instant, sleep};
 
 use crate::{calls::PartitionError, partitions::Partitions, planner::COPIES, service::Creation};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
 use caxton_consensus::VoterId;
-use caxton_control::replicated::{Constraint, CopyRow, Founding, PartitionRow};
+use caxton_metadata::{Constraint, CopyRow, Founding, PartitionRow};
 
 use crate::{
     layout::Layout,

@@ -9,7 +9,7 @@ use std::{
 use caxton_actors::ports::{Carried, Digest, PartitionId};
 use caxton_capabilities::Name;
 use caxton_consensus::Journal;
-use caxton_control::replicated::{Change, CommitError, Row};
+use caxton_metadata::{Change, CommitError, Row};
 use caxton_store::{
     StoredLedger,
     copies::Copies,

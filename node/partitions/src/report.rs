@@ -8,7 +8,7 @@ use std::{
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
 use caxton_consensus::VoterId;
-use caxton_control::replicated::{CopyRow, PartitionRow};
+use caxton_metadata::{CopyRow, PartitionRow};
 use serde::{Deserialize, Serialize};
 
 /// How suitable a node is as a leader; the best first.

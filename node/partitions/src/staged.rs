@@ -6,7 +6,8 @@ use caxton_actors::ports::{
     AgentRecord, Ledger as _, LedgerError, PartitionId, remote::AgentDirectory as _, unix_ms,
 };
 use caxton_capabilities::{Address, AgentId};
-use caxton_control::{directory::OwnEntries, replicated::Change};
+use caxton_cluster::directory::OwnEntries;
+use caxton_metadata::Change;
 use caxton_store::{StagedAgent, UNNUMBERED};
 use futures_util::future::join_all;
 use tokio::time::sleep;

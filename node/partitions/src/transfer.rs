@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use caxton_actors::ports::{AgentRecord, LedgerError, PartitionId};
 use caxton_capabilities::{Address, AgentId};
-use caxton_control::replicated::{AgentRow, Change};
+use caxton_metadata::{AgentRow, Change};
 use caxton_store::{AgentPart, Departure, PartSink, StagedAgent, StoredLedger, UNNUMBERED};
 use futures_util::future::{BoxFuture, try_join_all};
 use serde::{Deserialize, Serialize};

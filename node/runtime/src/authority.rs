@@ -16,7 +16,7 @@ use caxton_capabilities::{
     Address, Caveats, ConversationId, Grant, MessageId, Moment, Narrowing, Performatives,
     Principal, Refusal, Rights, TenantId, Verified, expand_right,
 };
-use caxton_control::environment::Environment;
+use caxton_environment::Environment;
 use caxton_sandbox::{self as sandbox, AgentError};
 use caxton_store::history::logs::LineMessage;
 

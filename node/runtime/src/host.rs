@@ -2,8 +2,9 @@
 
 use std::{fmt, sync::Arc};
 
+use caxton_access::manifests::Manifests;
 use caxton_actors::gateway::Gateway;
-use caxton_control::{access::manifests::Manifests, environment::Environment};
+use caxton_environment::Environment;
 use caxton_store::history::logs::Logs;
 
 use crate::{external::External, programs::Wasm};

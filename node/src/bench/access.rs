@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, fs, time::Duration};
 
-use caxton_capabilities::{Address, Name};
-use caxton_config::Config;
-use caxton_control::access::{
+use caxton_access::{
     service::Author,
     state::{Access, Binding, ChangeError, ChangeRecord, Classification, KeyRow, SecretRow},
 };
+use caxton_capabilities::{Address, Name};
+use caxton_config::Config;
 use tokio::time::{Instant, sleep};
 
 use super::{

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 
 use caxton_actors::envelope::Delivery;
 use caxton_capabilities::{Name, Principal};
+use caxton_cluster::{member_service::TIME, start::Cluster};
 use caxton_config::{AgentsMax, Config};
-use caxton_control::cluster::{member_service::TIME, start::Cluster};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},

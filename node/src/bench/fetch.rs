@@ -2,12 +2,12 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use caxton_actors::{envelope::Delivery, registry::Deployment};
-use caxton_capabilities::{Address, Principal};
-use caxton_control::access::{
+use caxton_access::{
     service::Author,
     state::{Access, Binding, ChangeRecord, Classification, SecretRow},
 };
+use caxton_actors::{envelope::Delivery, registry::Deployment};
+use caxton_capabilities::{Address, Principal};
 use futures_util::future::try_join_all;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},

@@ -15,12 +15,10 @@ use std::{
 
 use caxton_api::types::Alert;
 use caxton_audit::{Event, EventType, Line, Record, Severity};
+use caxton_audit_service::{Audit, follower::Follower};
 use caxton_config::Secret;
-use caxton_control::{
-    audit::{Audit, follower::Follower},
-    environment::Environment,
-};
 use caxton_egress::{Client, Destination};
+use caxton_environment::Environment;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{position::Position, rules::Rules, webhook::Webhook};

@@ -20,8 +20,8 @@ use std::{
 use caxton_actors::{ports::unix_ms, tree::Tree};
 use caxton_capabilities::AgentId;
 use caxton_config::OtelVariables;
-use caxton_control::environment::Environment;
 use caxton_egress::Client;
+use caxton_environment::Environment;
 use caxton_store::history::{
     logs::Logs,
     traces::{Cursor, TraceRing},

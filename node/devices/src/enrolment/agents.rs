@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use caxton_access::service::Author;
 use caxton_actors::{
     ports::{Accepts, AgentRecord, PartitionId, REMOTE_PROGRAM, Version},
     registry::{Deployment, RegistryError},
 };
 use caxton_capabilities::{Address, AgentId, Name, Principal, Triggers};
-use caxton_control::access::service::Author;
 use caxton_partitions::Placement;
 use caxton_remote::protocol::RefusalKind;
 

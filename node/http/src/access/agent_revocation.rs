@@ -7,7 +7,7 @@ use caxton_api::{
     types::{Incident, NewAccessRevocation},
 };
 use caxton_capabilities::{Address, AgentId, Name, PolicyAction, ResourceId};
-use caxton_control::replicated::{AGENTS, AgentRow};
+use caxton_metadata::{AGENTS, AgentRow};
 
 use super::revocations::{is_in_directory, plan};
 use crate::{

@@ -1,13 +1,13 @@
 //! API keys: create and list. They are revoked in `revocations`.
 
 use axum::{Json, http::StatusCode};
+use caxton_access::state::{Access, ChangeError, KeyRow};
 use caxton_api::{
     queries::PageQuery,
     types::{ApiKey, NewApiKey, Page},
 };
 use caxton_capabilities::{Name, PolicyAction, Principal, ResourceId, Scopes};
 use caxton_config::Network;
-use caxton_control::access::state::{Access, ChangeError, KeyRow};
 use sha2::{Digest as _, Sha256};
 
 use super::{change_record, operator};

@@ -1,18 +1,16 @@
 //! The emergency stop: freezes the programs of all tenants.
 
 use axum::Json;
+use caxton_access::{
+    service::ChangeAccessError,
+    state::{Access, ChangeRecord},
+};
 use caxton_api::{
     codes,
     types::{Freeze, NewFreeze},
 };
 use caxton_capabilities::{PolicyAction, ResourceId};
-use caxton_control::{
-    access::{
-        service::ChangeAccessError,
-        state::{Access, ChangeRecord},
-    },
-    cluster::ca::Propagation,
-};
+use caxton_metadata::Propagation;
 
 use super::{change_record, with_reason};
 use crate::{
@@ -161,7 +159,7 @@ mod tests {
     use std::io::ErrorKind;
 
     use super::*;
-    use caxton_control::identity::IdentityError;
+    use caxton_environment::key_files::IdentityError;
 
     #[test]
     fn a_freeze_that_is_not_durable_reports_its_effect() {

@@ -13,9 +13,9 @@ pub(super) mod tenants;
 pub(super) mod tokens;
 
 use axum::http::StatusCode;
+use caxton_access::state::ChangeRecord;
 use caxton_actors::ports::unix_ms;
 use caxton_capabilities::{Name, Principal, environment::mask};
-use caxton_control::access::state::ChangeRecord;
 
 use super::{
     extract::shown,

@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 
 use axum::{Json, http::StatusCode};
+use caxton_access::{
+    service_tokens::LIFETIME_MS,
+    state::{Access, OperatorRow, RoleGrant},
+};
 use caxton_api::{
     codes,
     queries::PageQuery,
@@ -10,10 +14,6 @@ use caxton_api::{
 };
 use caxton_capabilities::{IssuerPublic, Name};
 use caxton_config::identities::Identity;
-use caxton_control::access::{
-    service_tokens::LIFETIME_MS,
-    state::{Access, OperatorRow, RoleGrant},
-};
 
 use super::{change_record, missing};
 use crate::{

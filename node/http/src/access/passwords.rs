@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
+use caxton_access::{
+    password::{CodeSecret, PasswordRow, base32, check_strength},
+    state::Access,
+};
 use caxton_api::{
     codes,
     types::{NewPassword, SecondFactor, SecretText},
 };
 use caxton_capabilities::{Name, Reason};
-use caxton_control::access::{
-    password::{CodeSecret, PasswordRow, base32, check_strength},
-    state::Access,
-};
 
 use super::{
     certificates::{credential_action, require_active},

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use axum::Json;
+use caxton_access::{
+    lockout::Lockouts,
+    service::{Author, ChangeAccessError, documents},
+    state::{Access, PolicyRow},
+};
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
     queries::{PageQuery, RemoveQuery},
@@ -12,11 +17,6 @@ use caxton_api::{
     },
 };
 use caxton_capabilities::{Name, Policies as _, PolicyRequest, PrincipalId, hex::hex};
-use caxton_control::access::{
-    lockout::Lockouts,
-    service::{Author, ChangeAccessError, documents},
-    state::{Access, PolicyRow},
-};
 use caxton_policy::{Engine, Said, decode_request, lint};
 use sha2::{Digest as _, Sha256};
 

@@ -1,16 +1,14 @@
 //! Revocations of tokens, keys, operators, agents and deployments.
 
 use axum::{Json, http::StatusCode};
+use caxton_access::state::{Access, ChangeError, ChangeRecord, deployment};
 use caxton_api::{
     queries::PageQuery,
     types::{AccessRevocation, NewAccessRevocation, Page, Reinstated, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, TokenId};
-use caxton_control::{
-    access::state::{Access, ChangeError, ChangeRecord, deployment},
-    directory::member_of,
-};
+use caxton_cluster::directory::member_of;
 
 use super::{change_record, missing, with_reason};
 use crate::{

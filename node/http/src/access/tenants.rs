@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
+use caxton_access::state::TenantRow;
 use caxton_actors::ports::{AgentRecord, Ledger as _, unix_ms};
 use caxton_api::{
     queries::PageQuery,
     types::{Page, Tenant, TenantSpec},
 };
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
-use caxton_control::{access::state::TenantRow, directory};
+use caxton_cluster::directory;
 
 use super::{change_record, missing};
 use crate::{

@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use caxton_api::types::AuditLine;
 use caxton_audit::{Event, EventType, Line, ReadLogError, Reader, Record};
-use caxton_control::audit::Audit;
+use caxton_audit_service::Audit;
 use tokio_util::sync::CancellationToken;
 
 use crate::{

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use axum::response::Response;
 use caxton_api::{queries::EventsQuery, types::AuditLine};
-use caxton_control::audit::follower::Follower;
+use caxton_audit_service::follower::Follower;
 
 use super::filter::{Conditions, Filter};
 use crate::{

@@ -11,17 +11,17 @@ use axum::{
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
+use caxton_access::{
+    password::{Attempt, PasswordRow, check_strength},
+    service::Author,
+    state::{Access, ChangeError, ChangeRecord, KeyRow},
+};
 use caxton_actors::ports::unix_ms;
 use caxton_api::{codes, types::SecretText};
 use caxton_audit::EventType;
 use caxton_capabilities::{Name, Reason, hex::hex};
 use caxton_config::Identities;
 use caxton_console::{LoggedIn, Login};
-use caxton_control::access::{
-    password::{Attempt, PasswordRow, check_strength},
-    service::Author,
-    state::{Access, ChangeError, ChangeRecord, KeyRow},
-};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep_until};
 

@@ -75,14 +75,14 @@ fn a_full_disk_is_reported_for_every_failed_write() {
         path: "/data/programs".into(),
         source: full(),
     };
-    let state = caxton_control::identity::IdentityError::File(caxton_files::FileError {
+    let state = caxton_environment::key_files::IdentityError::File(caxton_files::FileError {
         path: "/data/pki/cluster.state".into(),
         source: full(),
     });
     let failures = [
         Failure::from(UploadError::Store(program)),
         Failure::from(ChangeAccessError::File(state)),
-        Failure::from(caxton_control::audit::Unaudited::DiskFull),
+        Failure::from(caxton_audit_service::Unaudited::DiskFull),
         Failure::from(LedgerError::DiskFull),
         Failure::from(ResolveError::UnknownDigest(digest)),
     ];

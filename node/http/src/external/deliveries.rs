@@ -10,6 +10,11 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use caxton_access::{
+    api_keys::KeyOwner,
+    service_tokens::CredentialBasis,
+    state::{Access, HookRow, Signature, hook_sender},
+};
 use caxton_actors::{envelope::is_content_type, labels};
 use caxton_api::{
     codes,
@@ -17,11 +22,6 @@ use caxton_api::{
     types::{HookAccepted, Message, SendMessage},
 };
 use caxton_capabilities::{Address, Digest, Name, Principal, Reason, hex::hex};
-use caxton_control::access::{
-    api_keys::KeyOwner,
-    service_tokens::CredentialBasis,
-    state::{Access, HookRow, Signature, hook_sender},
-};
 use caxton_egress::webhook::{Scheme, Verified};
 
 use crate::{

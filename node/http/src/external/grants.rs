@@ -1,8 +1,8 @@
 //! Grants of secrets to agents. A grant is for a name, so it can be made before its agent is deployed, and outlasts that agent.
 
+use caxton_access::state::{ALL_AGENTS, Access};
 use caxton_actors::ports::unix_ms;
 use caxton_capabilities::{ExternalKind, Name, PolicyAction};
-use caxton_control::access::state::{ALL_AGENTS, Access};
 
 use super::{rows::resource, secrets::current};
 use crate::{

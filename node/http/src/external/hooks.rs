@@ -1,12 +1,12 @@
 //! Webhooks: add, list and delete. `deliveries` receives their requests.
 
 use axum::Json;
+use caxton_access::state::{HookRow, Signature, hook_sender};
 use caxton_api::{
     paths,
     types::{Hook, NewHook, Page},
 };
 use caxton_capabilities::{Address, ExternalKind, PolicyAction};
-use caxton_control::access::state::{HookRow, Signature, hook_sender};
 
 use super::rows::{delete, list, permit_write, usable_secret};
 use crate::{

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axum::Json;
+use caxton_access::state::{Budget, ModelRow, Provider};
 use caxton_api::types::{Model, ModelBudget, ModelUse, NewModel, Page};
 use caxton_capabilities::{Address, ExternalKind, Name};
-use caxton_control::access::state::{Budget, ModelRow, Provider};
 use caxton_egress::{FailureKind, models::check_fields};
 use serde_json::{Map, Value};
 

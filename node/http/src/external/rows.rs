@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use axum::{Json, http::StatusCode};
+use caxton_access::state::{Access, ChangeError, RequestHeaders, SecretRow, Table};
 use caxton_api::{codes, queries::RowsQuery, types::Page};
 use caxton_audit::EventType;
 use caxton_capabilities::{
     Address, ExternalKind, Name, PolicyAction, ResourceId, TenantId, WebOrigin,
 };
-use caxton_control::access::state::{Access, ChangeError, RequestHeaders, SecretRow, Table};
 use caxton_egress::{CallFailure, Destination, FailureKind, names_credential};
 
 use crate::{

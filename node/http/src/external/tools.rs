@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use caxton_access::state::{Access, ChangeError, RequestHeaders, ToolRow, ToolServer};
 use caxton_api::{
     codes,
     types::{NewToolServer, Page, Tool, ToolApproval, ToolServer as Shown, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Digest, ExternalKind, Name, PolicyAction};
-use caxton_control::access::state::{Access, ChangeError, RequestHeaders, ToolRow, ToolServer};
 use caxton_egress::{CallFailure, Destination, FailureKind};
 use caxton_runtime::external::Listing;
 

@@ -17,7 +17,7 @@ use caxton_api::{
     types::{AuditLine, MessageStatus, Page, Trace},
 };
 use caxton_capabilities::{Reason, TraceId};
-use caxton_control::cluster::clock_difference::ahead_us;
+use caxton_cluster::clock_difference::ahead_us;
 use caxton_mesh::{PeerName, membership::State};
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, de::DeserializeOwned};

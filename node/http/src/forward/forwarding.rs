@@ -8,13 +8,14 @@ use axum::{
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
+use caxton_access::service::AccessService;
 use caxton_api::{
     codes,
     operations::{Operation, Responder},
     paths,
 };
 use caxton_capabilities::{Address, Name, Reason};
-use caxton_control::{access::service::AccessService, environment::Environment};
+use caxton_environment::Environment;
 use caxton_mesh::{Mesh, PeerName, membership::State as MemberState};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};

@@ -4,12 +4,14 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use caxton_actors::{gateway::Gateway, ports::PartitionId};
 use caxton_capabilities::{Address, Name, TenantId};
-use caxton_control::{
-    cluster::{signers::is_authority, start::Cluster, state::SignedState},
+use caxton_cluster::{
     directory::{member_of, placements},
-    replicated::{ControlState, Role},
+    signers::is_authority,
+    start::Cluster,
+    state::SignedState,
 };
 use caxton_mesh::PeerName;
+use caxton_metadata::{ControlState, Role};
 use caxton_partitions::Partitions;
 use tokio::{
     sync::watch,

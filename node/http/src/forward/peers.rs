@@ -13,7 +13,7 @@ use axum::{
     response::Response,
 };
 use caxton_api::codes;
-use caxton_control::environment::Environment;
+use caxton_environment::Environment;
 use caxton_mesh::{CallError, Mesh, PeerName, call::CallStream, membership::State};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},

@@ -2,7 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use caxton_control::checks::{Check, CheckStatus, Facts, Fill, Space, judge};
+use caxton_cluster::checks::{Check, CheckStatus, Facts, Fill, judge};
+use caxton_environment::disk::Space;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{family::Family, gauge::Gauge},
@@ -85,7 +86,7 @@ pub(super) fn register(facts: &Facts, registry: &mut Registry) {
 mod tests {
     use std::time::Duration;
 
-    use caxton_control::checks::{Kind, Phase, Validity};
+    use caxton_cluster::checks::{Kind, Phase, Validity};
     use prometheus_client::encoding::text;
 
     use super::*;

@@ -8,8 +8,8 @@ use std::{
 
 use caxton_actors::ports::Ids as _;
 use caxton_capabilities::{Name, TraceId};
+use caxton_cluster::checks::{Check, Facts, judge};
 use caxton_config::Config;
-use caxton_control::checks::{Check, Facts, judge};
 use caxton_files::full_disk::RESERVE_BYTES;
 
 use super::HandlerContext;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use axum::{Json, http::StatusCode};
+use caxton_access::service::InForce;
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
     codes,
@@ -13,7 +14,6 @@ use caxton_capabilities::{
     Action, Address, Grant, Name, PolicyAction, PrincipalId, ResourceId, TenantId,
     triggers::TOPICS_MAX,
 };
-use caxton_control::access::service::InForce;
 use caxton_devices::{AgentSettings, TokenRow, TokenTerms};
 
 use super::facts::devices;

@@ -1,9 +1,9 @@
 //! What all routes need to know about remote agents: their service, their devices and their groups.
 
+use caxton_access::state::Access;
 use caxton_actors::ports::{AgentRecord, Version};
 use caxton_api::{codes, types::RemoteAgent};
 use caxton_capabilities::{Address, hex::hex};
-use caxton_control::access::state::Access;
 use caxton_devices::{Devices, DevicesError};
 
 use crate::{

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use axum::{Json, http::StatusCode};
+use caxton_access::state::Access;
 use caxton_api::{
     queries::PageQuery,
     types::{Group, Page},
 };
 use caxton_capabilities::Name;
-use caxton_control::access::state::Access;
 use caxton_devices::Devices;
 
 use super::facts::devices;

@@ -1,13 +1,13 @@
 //! Sessions of remote agents: list and show. The service asks all nodes, so any node answers.
 
 use axum::Json;
+use caxton_access::state::Access;
 use caxton_api::{
     codes,
     queries::SessionsQuery,
     types::{Page, Posture, Session},
 };
 use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, SessionId, TenantId};
-use caxton_control::access::state::Access;
 use caxton_devices::SessionView;
 
 use super::facts::{devices, groups_of};

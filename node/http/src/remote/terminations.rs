@@ -3,9 +3,9 @@
 use std::{pin::pin, time::Duration};
 
 use axum::Json;
+use caxton_access::state::Access;
 use caxton_api::types::{DryRun, Incident, TerminateAll, Terminated, counted};
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
-use caxton_control::access::state::Access;
 use caxton_devices::{Confirmation, Devices, Scope};
 use futures_util::future::join;
 use tokio::time::timeout;

@@ -6,11 +6,11 @@ use std::{
     os::unix::fs::FileExt as _,
 };
 
+use caxton_access::state::Access;
 use caxton_actors::ports::{AgentRecord, Digest, LedgerError};
 use caxton_capabilities::{Address, AgentId};
-use caxton_control::access::state::Access;
-use caxton_control::replicated::Constraint;
 use caxton_files::DataFile;
+use caxton_metadata::Constraint;
 use caxton_store::{
     AgentPart, StoredLedger,
     copies::{Copies, CopyError},

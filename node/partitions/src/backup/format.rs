@@ -1,11 +1,9 @@
 //! The format of a backup: items, each with its length in four bytes, little-endian.
 
+use caxton_access::replica::export;
 use caxton_actors::ports::{Digest, PartitionId};
 use caxton_capabilities::Address;
-use caxton_control::{
-    access::replica::export,
-    replicated::{Constraint, Row},
-};
+use caxton_metadata::{Constraint, Row};
 use serde::{Deserialize, Serialize};
 
 use crate::service::wire::encode;

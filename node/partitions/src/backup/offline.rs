@@ -4,11 +4,8 @@ use std::{collections::BTreeSet, io::Write, path::Path, sync::Arc};
 
 use caxton_actors::ports::{Ledger as _, PartitionId, unix_ms};
 use caxton_consensus::partition::unapplied;
-use caxton_control::{
-    cluster::import::control_folder,
-    environment::Environment,
-    replicated::{AGENTS, AgentRow, PartitionRow, copied_rows},
-};
+use caxton_environment::Environment;
+use caxton_metadata::{AGENTS, AgentRow, PartitionRow, control_folder, copied_rows};
 use caxton_store::{Options, RowParts, Store, StoredLedger, copies::Copies, log::GroupId};
 
 use super::{

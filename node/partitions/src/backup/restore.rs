@@ -6,12 +6,10 @@ use std::{
     sync::Arc,
 };
 
+use caxton_access::state::Access;
 use caxton_actors::{ports::Digest, registry::RegistryError};
 use caxton_capabilities::{Address, AgentId};
-use caxton_control::{
-    access::state::Access,
-    replicated::{AgentRow, Change, Constraint},
-};
+use caxton_metadata::{AgentRow, Change, Constraint};
 use caxton_store::{AgentPart, UNNUMBERED};
 use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use caxton_control::replicated::DiskRow;
+use caxton_metadata::DiskRow;
 
 use super::*;
 use crate::report::{CopyReport, Report};

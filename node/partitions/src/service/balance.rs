@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_control::replicated::CopyRow;
+use caxton_metadata::CopyRow;
 use tokio::{sync::oneshot, time::sleep};
 
 use super::{

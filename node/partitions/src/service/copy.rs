@@ -10,7 +10,7 @@ use std::{
 
 use caxton_actors::ports::{Carried, PartitionId};
 use caxton_consensus::{Replica, Transport, VoterId};
-use caxton_control::replicated::CopyRow;
+use caxton_metadata::CopyRow;
 use caxton_store::{StoredLedger, copies::CopyRows};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::{
@@ -242,7 +242,7 @@ impl LocalCopy {
     async fn found(&self, service: &CopyService) {
         let (layout, id) = (service.layout(), self.replica.id());
         let row = layout.partitions.get(&self.partition);
-        let is_founder = |row: &&caxton_control::replicated::PartitionRow| {
+        let is_founder = |row: &&caxton_metadata::PartitionRow| {
             row.founding.voters.contains(&id) && row.founding.from.is_none()
         };
         let Some(row) = row

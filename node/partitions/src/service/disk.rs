@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_control::replicated::{Change, DiskRow};
+use caxton_metadata::{Change, DiskRow};
 use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
-use caxton_control::replicated::{Change, CommitError, Constraint, PartitionRow};
+use caxton_metadata::{Change, CommitError, Constraint, PartitionRow};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -17,7 +17,7 @@ use caxton_consensus::{
     Journal, VoterId,
     partition::{self, OpenReplicaError, ReplicaParts, retire},
 };
-use caxton_control::replicated::PartitionRow;
+use caxton_metadata::PartitionRow;
 use caxton_store::{
     copies::Copies,
     log::{GroupId, GroupLog, LogError, Record},

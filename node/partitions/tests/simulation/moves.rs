@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use caxton_actors::ports::{AgentRecord, Ledger as _, LedgerError, PartitionId};
-use caxton_control::replicated::{AgentRow, InPartition};
+use caxton_metadata::{AgentRow, InPartition};
 use caxton_partitions::{
     PartitionError,
     transfer::{Destination, Import, Owner, Transfer, end_attempts, entry, settle},

@@ -11,7 +11,7 @@ use std::{
 
 use caxton_actors::ports::Clock;
 use caxton_capabilities::Name;
-use caxton_control::replicated::{Change, CommitError, Row};
+use caxton_metadata::{Change, CommitError, Row};
 use caxton_partitions::ports::{CallError, Cluster};
 use futures_util::future::BoxFuture;
 use tokio::{sync::watch, time::timeout};

@@ -11,8 +11,8 @@ use std::{
 
 use caxton_actors::ports::PartitionId;
 use caxton_capabilities::Name;
-use caxton_control::replicated::{AgentRow, Change, Row};
 use caxton_history::{History, Message, Outcome};
+use caxton_metadata::{AgentRow, Change, Row};
 use caxton_partitions::{
     health::Health,
     ports::Host,

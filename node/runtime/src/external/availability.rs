@@ -6,12 +6,10 @@ use std::{
     time::Duration,
 };
 
+use caxton_access::state::{SecretRow, of_tenant};
 use caxton_actors::ports::{AgentRecord, Desired, Version};
 use caxton_capabilities::{Action, Address, Grant, Name, Pattern};
-use caxton_control::{
-    access::state::{SecretRow, of_tenant},
-    checks::SecretCounts,
-};
+use caxton_cluster::checks::SecretCounts;
 
 use super::service::External;
 

@@ -2,12 +2,10 @@
 //!
 //! A call of a model reserves the most that it can cost, so that calls at the same time cannot spend the same remainder.
 
+use caxton_access::state::{Budget, ModelRow};
 use caxton_capabilities::Address;
-use caxton_control::{
-    access::state::{Budget, ModelRow},
-    usage::{Amount, Usage},
-};
 use caxton_egress::{CallFailure, FailureKind};
+use caxton_metadata::usage::{Amount, Usage};
 
 use super::service::External;
 

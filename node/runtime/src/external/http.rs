@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_capabilities::{
-    Action, Address, ExternalKind, HttpTarget, PolicyAction, Resource, Right, WebOrigin,
-};
-use caxton_control::access::{
+use caxton_access::{
     service::InForce,
     state::{Binding, of_tenant},
+};
+use caxton_capabilities::{
+    Action, Address, ExternalKind, HttpTarget, PolicyAction, Resource, Right, WebOrigin,
 };
 use caxton_egress::{
     CallFailure, FailureKind, FetchRequest, Masker, Permissions, Place, Placeholder, Response,

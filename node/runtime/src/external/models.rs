@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Action, Address, ExternalKind, Name, PolicyAction};
-use caxton_control::access::{
+use caxton_access::{
     service::InForce,
     state::{Binding, ModelRow, Provider},
 };
+use caxton_capabilities::{Action, Address, ExternalKind, Name, PolicyAction};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
     models::{self, Model, Role, ToolCall, Turn},

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use caxton_audit::{Ending, EventType};
-use caxton_capabilities::{Action, Address, AgentId, ExternalKind, Name, PolicyAction};
-use caxton_control::access::{
+use caxton_access::{
     service::InForce,
     state::{Classification, SecretRow},
 };
+use caxton_audit::{Ending, EventType};
+use caxton_capabilities::{Action, Address, AgentId, ExternalKind, Name, PolicyAction};
 use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder, SecretValue};
 use caxton_sandbox::{AgentError, ExternalEvent};
 

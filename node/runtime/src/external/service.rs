@@ -8,21 +8,17 @@ use std::{
     time::Duration,
 };
 
+use caxton_access::service::AccessService;
 use caxton_actors::ports::{PartitionId, unix_ms};
+use caxton_audit_service::Audit;
 use caxton_capabilities::{Address, Name, TenantId};
 use caxton_config::{Config, MessageAudit, ToolCommand};
-use caxton_control::{
-    access::service::AccessService,
-    audit::Audit,
-    environment::Environment,
-    replicated::ControlState,
-    secrets::{SecretKeys, forbid_core_dumps},
-    tls_client::network_settings,
-    usage::Usage,
-};
 use caxton_egress::{
     CallFailure, Client, FailureKind, Network, NetworkSettings, PrivateNetwork, tools::Launcher,
 };
+use caxton_environment::{Environment, outbound::network_settings};
+use caxton_keys::secrets::{SecretKeys, forbid_core_dumps};
+use caxton_metadata::{ControlState, usage::Usage};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     runtime::Handle,
@@ -39,7 +35,7 @@ const FILES_MAX: u64 = 1 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenExternalError {
     #[error(transparent)]
-    Keys(#[from] caxton_control::secrets::OpenKeysError),
+    Keys(#[from] caxton_keys::secrets::OpenKeysError),
     #[error("{0}")]
     Network(String),
     #[error("`tools.commands.{name}` could read or write `{}`, which contains the node's data or keys", .path.display())]

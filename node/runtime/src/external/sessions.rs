@@ -6,10 +6,8 @@ use std::{
     time::Duration,
 };
 
+use caxton_access::state::{Access, Binding, RequestHeaders, SecretRow, ToolRow, ToolServer};
 use caxton_capabilities::{Address, Name, TenantId};
-use caxton_control::access::state::{
-    Access, Binding, RequestHeaders, SecretRow, ToolRow, ToolServer,
-};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
     tools::{Command, Description, Endpoint, Session},

@@ -1,10 +1,10 @@
 //! Programs list and call tools: only those that their rights cover, and only as an operator has approved their descriptions.
 
-use caxton_capabilities::{Action, Address, ExternalKind, PolicyAction, hex::hex};
-use caxton_control::access::{
+use caxton_access::{
     service::InForce,
     state::{Binding, ToolRow, ToolServer, of_tenant},
 };
+use caxton_capabilities::{Action, Address, ExternalKind, PolicyAction, hex::hex};
 use caxton_egress::{CallFailure, Destination, FailureKind, tools::ToolRequest};
 use caxton_sandbox::{ExternalEvent, Tool};
 use futures_util::future::join_all;

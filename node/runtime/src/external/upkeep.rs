@@ -2,14 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_audit::{Ending, EventType};
-use caxton_control::{
-    access::{
-        service::Author,
-        state::{Access, SecretRow},
-    },
-    replicated::Role,
+use caxton_access::{
+    service::Author,
+    state::{Access, SecretRow},
 };
+use caxton_audit::{Ending, EventType};
+use caxton_metadata::Role;
 use tokio::time::{Instant, timeout};
 
 use super::service::External;

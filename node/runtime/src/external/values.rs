@@ -10,13 +10,11 @@ use std::{
     time::Duration,
 };
 
+use caxton_access::state::{Access, Classification, SecretRow};
 use caxton_capabilities::Address;
-use caxton_control::{
-    access::state::{Access, Classification, SecretRow},
-    secrets::{SealError, Sealed, SecretKeys},
-};
 use caxton_egress::{Masker, SecretValue};
 use caxton_files::{durable, text::secret_value};
+use caxton_keys::secrets::{SealError, Sealed, SecretKeys};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 

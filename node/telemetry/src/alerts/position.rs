@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use caxton_control::audit::{Audit, follower::Follower};
+use caxton_audit_service::{Audit, follower::Follower};
 use caxton_files::durable;
 
 /// Lines without an alert after which the position is saved: reading them again after a crash takes some milliseconds.

@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use caxton_api::types::Alert;
 use caxton_audit::{EventType, Record};
+use caxton_audit_service::follower::Follower;
 use caxton_config::Secret;
-use caxton_control::{audit::follower::Follower, environment::Environment};
 use caxton_egress::{Client, Destination, webhook::signature_headers};
+use caxton_environment::Environment;
 use http::{HeaderMap, HeaderValue, Method, header};
 use serde_json::json;
 use tokio::time::{sleep, timeout};

@@ -8,7 +8,7 @@ use std::{
 use caxton_actors::ports::unix_ms;
 use caxton_api::types::LogLine;
 use caxton_capabilities::TraceId;
-use caxton_control::environment::Environment;
+use caxton_environment::Environment;
 use tokio::sync::broadcast;
 use tracing::{Event, Subscriber, field::Field};
 use tracing_subscriber::{Layer, layer::Context};

@@ -1,0 +1,131 @@
+use std::{fs, path::Path, time::Duration};
+
+use caxton_ca::{Protection, Terms};
+use caxton_environment::Environment;
+use caxton_pki::{CertificateRequest, P384Key};
+
+use super::*;
+use crate::{
+    ca::{RevokedCertificates, Rotation},
+    founding::{Founder, found_with},
+    testing::placement,
+};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The CA of the node in this folder, which starts without a mesh, and has received these states.
+pub(in crate::ca) async fn open(data: &Path, member_states: Vec<Vec<u8>>) -> Arc<Ca> {
+    let placement = placement(data).await;
+    for state in member_states {
+        let _refused = placement.state.receive(&state, Environment::new().now());
+    }
+    Ca::open(placement, true).await.unwrap()
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        let place = to.join(entry.file_name());
+        if entry.file_type().unwrap().is_dir() {
+            copy(&entry.path(), &place);
+        } else {
+            fs::copy(entry.path(), &place).unwrap();
+        }
+    }
+    fs::set_permissions(to, fs::metadata(from).unwrap().permissions()).unwrap();
+}
+
+/// A cluster whose CA has revoked a certificate since the backup. Returns its state and the serial number.
+async fn later_state(data: &Path, backup: &Path) -> (Vec<u8>, String) {
+    let now = Environment::new().now();
+    let founder = Founder::new(data, "acme.example", "node-1");
+    found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+    copy(data, backup);
+    let ca = open(data, Vec::new()).await;
+    let request = CertificateRequest::of_own(&P384Key::generate().unwrap());
+    let chain = ca.issue_operator(request, "ann".to_owned(), DAY).await;
+    let serial = caxton_pki::Serial::of(&chain.unwrap()[0])
+        .unwrap()
+        .to_string();
+    let taken = RevokedCertificates::Serial(serial.clone());
+    ca.revoke(taken, "key-compromise").await.unwrap();
+    (ca.published().bytes.clone(), serial)
+}
+
+fn revokes(held: &SignedState, serial: &str) -> bool {
+    let mut lists = held.bundle.revocations().lists();
+    lists.any(|list| {
+        list.revocations()
+            .any(|one| one.serial.to_string() == serial)
+    })
+}
+
+#[tokio::test]
+async fn restored_ca_merges_the_members_state_at_start() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (later, serial) = later_state(data.path(), backup.path()).await;
+    let ca = open(backup.path(), vec![b"nonsense".to_vec(), later.clone()]).await;
+    let (published, now) = (ca.published(), Environment::new().now());
+    assert!(published.covers(&later, now) && revokes(&published, &serial));
+    let members = state::own(&later, now).unwrap();
+    assert!(published.rank > members.rank, "members take it over");
+    assert!(matches!(members.next(&published.bytes, now), Ok(Some(_))));
+}
+
+#[tokio::test]
+async fn restored_ca_merges_a_state_that_a_member_sends_back() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (later, serial) = later_state(data.path(), backup.path()).await;
+    let ca = open(backup.path(), Vec::new()).await;
+    let now = Environment::new().now();
+    assert!(
+        !ca.published().covers(&later, now),
+        "it does not know better"
+    );
+    ca.token_create(DAY, 1, "admin", Vec::new()).await.unwrap();
+    assert!(!ca.offer(&later, now).unwrap());
+    let offered = ca.take_offered().expect("it is behind");
+    let offered = ca.published().verified(&offered, now).unwrap();
+    ca.merge(&offered).await.unwrap();
+    assert!(ca.published().covers(&later, now) && revokes(&ca.published(), &serial));
+    assert!(ca.published().rank > offered.rank);
+    assert!(ca.offer(&later, now).unwrap());
+    assert!(ca.take_offered().is_none(), "nothing is missing any more");
+}
+
+#[tokio::test]
+async fn restored_store_merges_the_state_file_beside_it() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (later, serial) = later_state(data.path(), backup.path()).await;
+    fs::write(backup.path().join("pki/cluster.state"), &later).unwrap();
+    let ca = open(backup.path(), Vec::new()).await;
+    let now = Environment::new().now();
+    assert!(ca.published().covers(&later, now) && revokes(&ca.published(), &serial));
+}
+
+#[tokio::test]
+async fn restored_ca_retires_the_root_that_members_have_retired() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let now = Environment::new().now();
+    let founder = Founder::new(data.path(), "acme.example", "node-1");
+    found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+    let ca = open(data.path(), Vec::new()).await;
+    ca.rotate(Rotation::Root, async {}).await.unwrap();
+    copy(data.path(), backup.path());
+    ca.rotate(Rotation::Retire, async {}).await.unwrap();
+    let later = ca.published().bytes.clone();
+    let restored = open(backup.path(), vec![later.clone()]).await;
+    let (published, now) = (restored.published(), Environment::new().now());
+    let members = state::own(&later, now).unwrap();
+    assert_eq!(members.bundle.mesh_roots().len(), 1);
+    assert_eq!(published.bundle.mesh_roots(), members.bundle.mesh_roots());
+    // The CA signs no new state at its start if the members' state lacks nothing. They accept the next one.
+    restored
+        .publish_state(&restored.roster.lock().await)
+        .await
+        .unwrap();
+    let next = members.next(&restored.published().bytes, now);
+    let next = next.unwrap().expect("it is newer");
+    assert_eq!(next.bundle.mesh_roots(), members.bundle.mesh_roots());
+}

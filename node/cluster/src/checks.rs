@@ -1,0 +1,519 @@
+//! Health checks of this node. Readiness, `caxton doctor`, `/metrics`, the node's log and the start banner show the
+//! same list.
+//!
+//! ```text
+//! connections .. ports, clocks, MTU and seeds, for authenticated callers only
+//! secrets ...... whether this node can use the secrets of tenants
+//! tools ........ descriptions of tools that wait for approval
+//! encryption ... encryption at rest: what is not encrypted yet, and the rotation of its key
+//! protections .. whether all members encrypt and isolate as this one does
+//! facts ........ the observed state of the running node, which the management API collects
+//! validity ..... what expires: certificates, revocation lists, policies, keys
+//! ```
+//!
+//! [`judge`] decides and is pure. A failed check makes the node not ready; a warning does not.
+//!
+//! SECURITY: `/health/ready` needs no credential, so texts contain figures and dates, and never a path, name or
+//! address.
+
+pub mod connections;
+mod encryption;
+mod protections;
+pub use protections::{Protection, Protections};
+mod secrets;
+pub use secrets::SecretCounts;
+pub mod facts;
+mod validity;
+
+use std::time::{Duration, SystemTime};
+
+use caxton_environment::disk::{DISK_FULL_BYTES, Space};
+
+pub use facts::{Facts, ca_files};
+pub use validity::{Kind, Validity};
+
+/// Below this free space, or a tenth of a small disk, there is a warning.
+const DISK_LOW_BYTES: u64 = 1 << 30;
+
+/// Elections take less time, also while a node starts.
+const ELECTION_MAX: Duration = Duration::from_secs(15);
+
+/// Lifecycle phase of the node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Phase {
+    Starting,
+    /// Accepts work.
+    Ready,
+    /// Finishes its work and then stops.
+    Draining,
+}
+
+/// Result of a check, the worst last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum CheckStatus {
+    Pass,
+    /// The node works, but an operator should act soon.
+    Warn,
+    /// The node does not work properly.
+    Fail,
+}
+
+impl CheckStatus {
+    /// The word in the API.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Pass => "pass",
+            Self::Warn => "warn",
+            Self::Fail => "fail",
+        }
+    }
+
+    /// The worst status of some checks; `Pass` if there are none.
+    pub fn worst(checks: &[Check]) -> Self {
+        let all = checks.iter().map(|check| check.outcome);
+        all.max().unwrap_or(Self::Pass)
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Check {
+    pub name: &'static str,
+    pub outcome: CheckStatus,
+    /// The finding.
+    pub text: String,
+    /// What an operator can do about it; none if the check passed.
+    pub remedy: Option<String>,
+}
+
+impl Check {
+    pub fn pass(name: &'static str, text: impl Into<String>) -> Self {
+        Self {
+            name,
+            outcome: CheckStatus::Pass,
+            text: text.into(),
+            remedy: None,
+        }
+    }
+
+    fn warn<T: Into<String>, R: Into<String>>(name: &'static str, text: T, remedy: R) -> Self {
+        Self {
+            outcome: CheckStatus::Warn,
+            remedy: Some(remedy.into()),
+            ..Self::pass(name, text)
+        }
+    }
+
+    fn fail<T: Into<String>, R: Into<String>>(name: &'static str, text: T, remedy: R) -> Self {
+        Self {
+            outcome: CheckStatus::Fail,
+            ..Self::warn(name, text, remedy)
+        }
+    }
+}
+
+/// How much of a limit is used.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Fill {
+    pub used: u64,
+    pub max: u64,
+}
+
+impl Fill {
+    /// Whether `percent` of the limit is used. A limit of 0 is never reached.
+    fn is_at(self, percent: u64) -> bool {
+        self.max > 0 && self.used.saturating_mul(100) >= self.max.saturating_mul(percent)
+    }
+}
+
+/// The other members of the node's cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OtherMembers {
+    /// Members that have not left.
+    pub(crate) known: usize,
+    /// Those with a connection to this node.
+    pub(crate) connected: usize,
+    /// Those that are alive, but are reached only through others.
+    pub(crate) cut_off: usize,
+    /// This node was removed from the cluster.
+    pub(crate) is_removed: bool,
+    /// This node's certificate was revoked. That is the only sign of its removal once another node has its name.
+    pub(crate) is_revoked: bool,
+}
+
+/// The nodes that decide for the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ControlGroup {
+    /// For how long none of them has led; `None` while one leads.
+    pub(crate) without_leader: Option<Duration>,
+    pub(crate) members: usize,
+    /// Those of them that are not known to be down.
+    pub(crate) running: usize,
+    /// Members that can act as the certificate authority.
+    pub(crate) signers: usize,
+    /// Those of them that run.
+    pub(crate) running_signers: usize,
+    /// This node has a passphrase that does not open the authority.
+    pub(crate) has_wrong_passphrase: bool,
+}
+
+impl ControlGroup {
+    /// Whether too few voters run to elect a leader.
+    pub const fn lacks_majority(&self) -> bool {
+        self.members > 1
+            && 2 * self.running <= self.members
+            && (self.members > 2 || self.without_leader.is_some())
+    }
+}
+
+/// Runs all checks, always in the same order.
+pub fn judge(facts: &Facts) -> Vec<Check> {
+    let mut checks = vec![lifecycle(facts.phase), store(facts.is_store_writable)];
+    checks.extend(facts.disk.map(disk));
+    checks.extend(protections::encryption(facts));
+    checks.extend(facts.secrets.map(secrets::check));
+    checks.extend(secrets::check_tools(facts.changed_tools));
+    checks.extend(protections::workers(facts));
+    checks.push(audit_log(facts));
+    checks.extend(Kind::ALL.iter().filter_map(|kind| {
+        let own = facts.validities.iter().filter(|one| one.kind == *kind);
+        kind.check(&own.collect::<Vec<_>>(), facts.now)
+    }));
+    checks.extend(facts.is_without_jwt_keys.then(|| {
+        let text = "no keys of the JSON Web Token issuer are loaded: its tokens are refused";
+        Check::warn(Kind::JwtKeys.word(), text, Kind::JwtKeys.remedy())
+    }));
+    checks.extend(facts.other_members.map(members));
+    checks.extend(facts.control_group.map(control_group));
+    checks.extend(facts.partitions.and_then(partitions));
+    checks.extend(facts.contradicting_clocks.map(clock));
+    checks.push(drain(facts.is_draining));
+    checks.push(freeze(facts));
+    checks.extend(outboxes(facts.blocked_receivers));
+    checks.extend(facts.dead_letters.map(dead_letters));
+    checks.extend(facts.idempotency_bytes.and_then(idempotency_keys));
+    checks
+}
+
+fn lifecycle(phase: Phase) -> Check {
+    let name = "lifecycle";
+    match phase {
+        Phase::Ready => Check::pass(name, "the node is running"),
+        Phase::Starting => Check::fail(name, "the node is starting", "wait until it is ready"),
+        Phase::Draining => {
+            let remedy = "the node stops by itself; start it again if it should run";
+            Check::fail(name, "the node is draining", remedy)
+        }
+    }
+}
+
+fn store(is_writable: bool) -> Check {
+    if is_writable {
+        Check::pass("store", "the store accepts writes")
+    } else {
+        Check::fail(
+            "store",
+            "the store does not accept writes",
+            "see the node's log for the cause; if the disk is full, free space: the store then recovers by itself",
+        )
+    }
+}
+
+fn disk(space: Space) -> Check {
+    let Space { free, size } = space;
+    let text = format!("{} of {} free for data", bytes(free), bytes(size));
+    let remedy =
+        "free space on that disk, or stop the node and move its data folder to a larger one";
+    if free < DISK_FULL_BYTES {
+        Check::fail("disk", text, remedy)
+    } else if free < DISK_LOW_BYTES.min(size / 10) {
+        Check::warn("disk", text, remedy)
+    } else {
+        Check::pass("disk", text)
+    }
+}
+
+fn audit_log(facts: &Facts) -> Check {
+    let (name, is_writable, queue) = ("audit-log", facts.is_audit_writable, facts.audit_queue);
+    let Fill { used, max } = queue;
+    if !is_writable {
+        let text = "the audit log could not write the last event: actions that must be audited are refused";
+        let remedy = "see the node's log for the cause; if the disk is full, free space: the next event is then written again";
+        return Check::warn(name, text, remedy);
+    }
+    let text = format!("{used} of {max} events are queued");
+    if queue.is_at(50) {
+        Check::warn(
+            name,
+            text,
+            "the disk is too slow for the number of audit events: send fewer requests, or use a faster disk",
+        )
+    } else if let Some(disk) = facts
+        .disk
+        .filter(|disk| facts.audit_month_bytes > disk.free.max(DISK_LOW_BYTES))
+    {
+        let (needed, free) = (bytes(facts.audit_month_bytes), bytes(disk.free));
+        Check::warn(
+            name,
+            format!(
+                "at its current rate the audit log fills the disk within a month: it needs {needed}, and {free} are free"
+            ),
+            "set audit.messages to summary, lower audit.retention_days, or use a larger disk",
+        )
+    } else {
+        Check::pass(name, text)
+    }
+}
+
+fn members(other_members: OtherMembers) -> Check {
+    let OtherMembers {
+        known,
+        connected,
+        cut_off,
+        is_removed,
+        is_revoked,
+    } = other_members;
+    let name = "members";
+    if is_removed {
+        return Check::fail(
+            name,
+            "this node was removed from its cluster",
+            "stop the node; to add it again, start it with --join and a new join token: its data is kept",
+        );
+    }
+    if is_revoked {
+        return Check::fail(
+            name,
+            "this node's certificate was revoked: by an operator, or by its removal if another node has its name now",
+            "stop the node; if caxton cluster members on another node shows a running node with this name, this data \
+             folder is obsolete; otherwise run caxton cluster delete there, and start this node with --join and a new \
+             join token",
+        );
+    }
+    match (known, connected) {
+        (0, _) => Check::pass(name, "no other member is known"),
+        (_, 0) => Check::warn(
+            name,
+            format!("isolated: no connection to any of {known} other members"),
+            "check the network and the firewall between the nodes (UDP), and whether the others are running; if their \
+             addresses have changed, set mesh.join to one of them and restart the node; if they refuse this node, its log \
+             names the reason",
+        ),
+        _ if cut_off > 0 => Check::warn(
+            name,
+            format!(
+                "no connection to {cut_off} of {known} other members, which others reach: their agents cannot be called from here"
+            ),
+            "permit UDP between these nodes in both directions; caxton doctor names them",
+        ),
+        _ => Check::pass(
+            name,
+            format!("connected to {connected} of {known} other members"),
+        ),
+    }
+}
+
+fn control_group(group: ControlGroup) -> Check {
+    let ControlGroup {
+        without_leader,
+        members,
+        running: _,
+        signers,
+        running_signers,
+        has_wrong_passphrase,
+    } = group;
+    let name = "control-group";
+    if group.lacks_majority() || without_leader.is_some_and(|time| time >= ELECTION_MAX) {
+        Check::warn(
+            name,
+            "no node leads the cluster: nothing can be changed, issued or revoked",
+            caxton_api::codes::LOST_MAJORITY_REMEDY,
+        )
+    } else if has_wrong_passphrase {
+        Check::warn(
+            name,
+            "this node cannot open the CA's keys, so it cannot take over from the leader",
+            "correct the passphrase in the file of security.ca_passphrase_file, and restart the node; its log has the error",
+        )
+    } else if running_signers == 0 {
+        Check::warn(
+            name,
+            "no control node with the CA's passphrase is running: nothing can be changed, issued or revoked",
+            "start one, or set security.ca_passphrase_file on another control node and restart it",
+        )
+    } else if members > 2 && signers == 1 {
+        Check::warn(
+            name,
+            format!(
+                "only one of {members} control nodes has the CA's passphrase: without it, nothing can be changed"
+            ),
+            "set security.ca_passphrase_file on a second control node, and restart it",
+        )
+    } else {
+        let text = match members {
+            _ if without_leader.is_some() => "the control nodes are electing a leader".to_owned(),
+            1 => "1 control node, which leads".to_owned(),
+            2 => "1 control node leads and must not be lost; the other has only a copy".to_owned(),
+            _ => format!("{members} control nodes, one of which leads"),
+        };
+        Check::pass(name, text)
+    }
+}
+
+/// The partitions with agents, as this node sees them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PartitionCounts {
+    pub all: usize,
+    /// Those of which it has reached no leader for longer than an election takes.
+    pub unreached: usize,
+    /// Whether it also runs pinned agents.
+    pub has_pinned_agents: bool,
+}
+
+fn partitions(counts: PartitionCounts) -> Option<Check> {
+    let (
+        name,
+        PartitionCounts {
+            all,
+            unreached,
+            has_pinned_agents,
+        },
+    ) = ("partitions", counts);
+    let text = format!(
+        "this node reaches the leaders of {} of {all} partitions with agents",
+        all - unreached
+    );
+    let remedy = "start the nodes that are down, or connect them to this one; caxton cluster partitions shows them";
+    (all > 0).then(|| match unreached {
+        0 => Check::pass(name, text),
+        _ if unreached < all || has_pinned_agents => Check::warn(name, text, remedy),
+        _ => Check::fail(name, text, remedy),
+    })
+}
+
+/// Of two clocks either may be the wrong one, so one contradiction takes no node out of service.
+fn clock(members: usize) -> Check {
+    let text = format!(
+        "the clocks of {} contradict this node's",
+        caxton_api::types::counted(members, "other member")
+    );
+    let check = if members > 1 {
+        Check::fail
+    } else {
+        Check::warn
+    };
+    check(
+        "clock",
+        text,
+        "synchronize the clock of each machine with a time server; caxton doctor shows the difference",
+    )
+}
+
+fn drain(is_draining: bool) -> Check {
+    if is_draining {
+        Check::warn(
+            "drain",
+            "the node is drained: it accepts no new agents",
+            "caxton cluster drain --undo",
+        )
+    } else {
+        Check::pass("drain", "the node accepts new agents")
+    }
+}
+
+fn freeze(facts: &Facts) -> Check {
+    if !facts.is_frozen {
+        return Check::pass("freeze", "programs run");
+    }
+    let since = facts
+        .frozen_since
+        .map(|since| format!(" since {}", date(since)));
+    if facts.is_frozen_locally {
+        return Check::warn(
+            "freeze",
+            format!(
+                "the programs of this node are frozen{}",
+                since.unwrap_or_default()
+            ),
+            "on its machine, sudo caxton --local DATA agent unfreeze lets them run again; do that once the cause is gone",
+        );
+    }
+    Check::warn(
+        "freeze",
+        format!(
+            "the programs of all tenants are frozen{}",
+            since.unwrap_or_default()
+        ),
+        "caxton agent unfreeze lets them run again; do that once the cause is gone",
+    )
+}
+
+fn outboxes(blocked: usize) -> Option<Check> {
+    let receivers = caxton_api::types::counted(blocked, "receiver");
+    (blocked > 0).then(|| {
+        Check::warn(
+            "outboxes",
+            format!("durable messages to {receivers} have waited for more than a minute"),
+            "the node's log names each receiver with the reason, in a line `durable messages have waited in an outbox`",
+        )
+    })
+}
+
+fn dead_letters(letters: Fill) -> Check {
+    let Fill { used, max } = letters;
+    let name = "dead-letters";
+    let text = format!("{used} of {max} dead letters are stored");
+    if letters.is_at(80) {
+        Check::warn(
+            name,
+            text,
+            "the oldest are dropped when the limit is reached: see caxton message dead-letters list, \
+             or raise store.dead_letters_max",
+        )
+    } else {
+        Check::pass(name, text)
+    }
+}
+
+fn idempotency_keys(space: Fill) -> Option<Check> {
+    let (used, max) = (bytes(space.used), bytes(space.max));
+    space.is_at(80).then(|| {
+        Check::warn(
+            "idempotency-keys",
+            format!("idempotency keys take {used} of {max}: at the limit, messages with new keys are refused"),
+            "raise store.idempotency_bytes_max, or shorten store.dedupe_window",
+        )
+    })
+}
+
+/// A size in a readable unit: `1.5 GiB`.
+fn bytes(count: u64) -> String {
+    const UNITS: [&str; 4] = ["TiB", "GiB", "MiB", "KiB"];
+    for (place, unit) in UNITS.iter().enumerate() {
+        let one = 1_u64 << (10 * (UNITS.len() - place));
+        if count >= one {
+            let tenths = u128::from(count) * 10 / u128::from(one);
+            return format!("{}.{} {unit}", tenths / 10, tenths % 10);
+        }
+    }
+    format!("{count} B")
+}
+
+/// A duration in its largest unit: `17 days`.
+fn span(time: Duration) -> String {
+    const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
+    let seconds = time.as_secs();
+    let unit = UNITS.iter().find(|(unit, _)| seconds >= 2 * unit);
+    let (unit, word) = unit.copied().unwrap_or((1, "second"));
+    let count = seconds / unit;
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{count} {word}{plural}")
+}
+
+/// RFC 3339 in UTC, to the second.
+fn date(time: SystemTime) -> String {
+    let time = jiff::Timestamp::try_from(time).unwrap_or_default();
+    format!("{time:.0}")
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

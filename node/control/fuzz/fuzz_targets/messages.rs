@@ -1,6 +1,0 @@
-//! Messages between the gateways of two nodes.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    caxton_control::fuzz::messages(bytes);
-});

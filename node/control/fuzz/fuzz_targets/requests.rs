@@ -1,6 +1,0 @@
-//! Requests of members to the CA, and the CA's roster.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    caxton_control::fuzz::requests(bytes);
-});

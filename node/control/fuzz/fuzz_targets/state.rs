@@ -1,6 +1,0 @@
-//! The cluster state that the CA signs.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    caxton_control::fuzz::state(bytes);
-});

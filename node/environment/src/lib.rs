@@ -1,0 +1,23 @@
+//! What a node gets from its machine.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`Environment`] | time, ids and random bytes |
+//! | [`clocks`] | whether the clock is right |
+//! | [`disk`] | free space |
+//! | [`key_files`] | reads certificates and keys |
+//! | [`outbound`] | the CAs and the proxy of connections to other servers |
+#![forbid(unsafe_code)]
+#![expect(
+    missing_docs,
+    clippy::missing_errors_doc,
+    reason = "a name that needs no comment has none, and errors are documented where they are defined"
+)]
+
+pub mod clocks;
+pub mod disk;
+pub mod key_files;
+pub mod outbound;
+mod system;
+
+pub use system::Environment;
