@@ -245,6 +245,10 @@ security:
   # this node's data folder. With systemd: LoadCredential=, and the path below /run/credentials/caxton.service.
   #ca_passphrase_file:
 
+  # Instead of a passphrase: `pkcs11`, `aws-kms` or `google-kms` of the section `keys` has the keys of the CA.
+  # `caxton cluster init` creates them there.
+  #ca_provider:
+
   # Whether only signed deployments are accepted and started (docs/internals/formats/manifest.md). `caxton agent deploy`
   # signs them.
   #require_signed_deployment: true
@@ -296,6 +300,10 @@ messages:
 agents:
   # Maximum number of agents on this node, 1 to 1000000. `auto`: as many as memory and address space allow.
   #max: auto
+
+  # Whether the first agent of an unknown tenant creates it. With `false`, agents, secrets, models, tools and enrolment
+  # tokens need `caxton tenant create` first, except in `default`. Give all nodes the same value.
+  #create_tenants: true
 
   # Versions of an agent's program that are kept for a rollback, 1 to 1000. They use disk space.
   #versions_kept: 20
@@ -433,6 +441,12 @@ encryption:
   # The key that `key_file` replaces. It is needed until the node has logged that the data key was rotated.
   #previous_key_file:
 
+  # Instead of `key_file`, a key in a provider (section `keys`): `pkcs11:LABEL`, `aws-kms:ARN` or `google-kms:NAME`.
+  #key:
+
+  # Instead of `previous_key_file`, in the same form.
+  #previous_key:
+
   # The age at which the node creates a new data key and encrypts its files again, 1s to 365d.
   #rotate_after: 90d
 
@@ -444,15 +458,38 @@ secrets:
   # A second key, which only opens secrets: for the time in which the cluster changes its key.
   #previous_key_file:
 
+  # Instead of `key_file`: a key in a provider, in the form of `encryption.key`.
+  #key:
+
+  # A key in a provider that only opens secrets.
+  #previous_key:
+
   # The age at which a secret gets a new data key, and `caxton secret list` shows its value as due, 1s to 365d.
   #rotate_after: 90d
 
   # The folder for `caxton secret set --from-directory`, with files `TENANT/NAME` or `TENANT.NAME`.
   #directory:
 
-  # Instead of `key_file`: an AES-256 key in a PKCS#11 token, which must not be extractable.
   pkcs11:
-    # The token's library.
+    # The earlier name of `keys.pkcs11.module`.
+    #module:
+
+    # The earlier name of `keys.pkcs11.token`.
+    #token:
+
+    # The earlier name of `keys.pkcs11.pin_file`.
+    #pin_file:
+
+    # The earlier form of `secrets.key`: only the label.
+    #key:
+
+    # The earlier form of `secrets.previous_key`.
+    #previous_key:
+
+# Providers that keep keys outside the node: see docs/operating/keys.md.
+keys:
+  pkcs11:
+    # The token's library. The static binary cannot load one.
     #module:
 
     # The token's label.
@@ -461,11 +498,29 @@ secrets:
     # File with the user's PIN.
     #pin_file:
 
-    # The key's label.
-    #key:
+  aws_kms:
+    # The region of the keys, such as `eu-central-1`.
+    #region:
 
-    # The label of a key that only opens secrets.
-    #previous_key:
+    # File with the credentials, as `~/.aws/credentials` or `aws configure export-credentials` has them. It is read for
+    # each call.
+    #credentials_file:
+
+    # Instead of the region's public endpoint: an https URL.
+    #endpoint:
+
+  google_kms:
+    # The key ring: `projects/PROJECT/locations/LOCATION/keyRings/RING`.
+    #key_ring:
+
+    # File with the JSON key of a service account, or with an access token. It is read for each call.
+    #credentials_file:
+
+    # Where new keys are created: `hsm` or `software`.
+    #protection_level: hsm
+
+    # Instead of the public endpoint: an https URL.
+    #endpoint:
 
 # Connections of agents to HTTP servers, models and tools.
 egress:

@@ -32,7 +32,7 @@ own! {
         "Nothing answered at the address in the context: the node is not running, its address changed, or a firewall drops the packets. For a diagnosis, run `caxton doctor`.");
     /// The node's certificate is not trusted.
     NOT_TRUSTED = ("CX1007", "the node's certificate is not trusted", "find out why before you continue: compare ca_pem in caxton context show -o json with the file pki/trust.pem of the node",
-        "The certificate of the node was not issued by the certificate authority in the context. Another node listens at this address, the node was set up again (an ephemeral development node has a new certificate authority each time), or the connection is intercepted. The API key was not sent.");
+        "The certificate of the node was not issued by the certificate authority in the context. Another node listens at this address, the node was set up again (an ephemeral development node has a new certificate authority each time), the web root was replaced and the old one retired, or the connection is intercepted. The API key was not sent.");
     /// The command's timeout expired.
     NO_ANSWER = ("CX1008", "timeout", "check the node: caxton doctor; wait longer with --timeout where the command has it",
         "The node accepted the connection but did not answer in time. The request may still take effect.");

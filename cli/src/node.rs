@@ -38,7 +38,7 @@ pub use caxton_node::{
 };
 pub(crate) use caxton_node::{
     config, damaged_files, data_file, demo_digest, demo_imports, demo_names, is_encrypted,
-    released_demo_digest, store,
+    recovery, released_demo_digest, store,
 };
 
 /// The argument with which a node starts this program as its compile process.
@@ -76,7 +76,67 @@ pub use caxton_node::{forbid_core_dumps, notify_ready};
 
 /// Unlocks an encrypted data folder with the configured key, for as long as the result is kept.
 pub(crate) fn unlock(config: &config::Config) -> Result<Option<Arc<Vault>>, CliError> {
-    encryption::unlock(&config.encryption, &config.node.data).map_err(|error| locked(&error))
+    encryption::unlock(&config.encryption, &providers(config)?, &config.node.data)
+        .map_err(|error| locked(&error))
+}
+
+/// The key providers of this process: a token must not be opened twice.
+fn providers(config: &config::Config) -> Result<security::Providers, CliError> {
+    static OPENED: std::sync::OnceLock<security::Providers> = std::sync::OnceLock::new();
+    if let Some(opened) = OPENED.get() {
+        return Ok(opened.clone());
+    }
+    let opened = security::Providers::open(config).map_err(|error| {
+        CliError::new(
+            &explain::INPUT,
+            Exit::Usage,
+            "the settings `keys` cannot be used",
+        )
+        .because(&error)
+    })?;
+    Ok(OPENED.get_or_init(|| opened).clone())
+}
+
+/// The providers in this machine's configuration.
+pub(crate) fn configured_providers() -> Result<security::Providers, CliError> {
+    let loaded = config::load_from_system(&config::Flags::default());
+    providers(&loaded.map_err(|error| refused(&error))?.config)
+}
+
+/// The provider for the keys of a new certificate authority, if `security.ca_provider` names one.
+pub(crate) fn ca_provider(
+    app: &App,
+    data: &Path,
+) -> Result<Option<security::Protection>, CliError> {
+    // Without a provider the command needs no configuration, and the start of the node reports an invalid one.
+    let config = match config::load_from_system(&flags_of(data)) {
+        Ok(loaded) => loaded.config,
+        Err(error)
+            if ["`keys", "ca_prov"]
+                .iter()
+                .any(|name| error.to_string().contains(name)) =>
+        {
+            return Err(refused(&error));
+        }
+        Err(_other) => {
+            app.terminal
+                .hint("! the configuration is not valid, and is not used: caxton config validate");
+            return Ok(None);
+        }
+    };
+    let protection = |provider| {
+        Ok(security::Protection::Provider(
+            providers(&config)?,
+            provider,
+        ))
+    };
+    config.security.ca_provider.map(protection).transpose()
+}
+
+/// The port of the API in the configuration, if that is valid and names one.
+pub(crate) fn api_port(data: &Path) -> Option<u16> {
+    let loaded = config::load_from_system(&flags_of(data)).ok()?;
+    Some(loaded.config.api.listen.port()).filter(|port| *port != 0)
 }
 
 fn locked(error: &dyn Error) -> CliError {
@@ -94,7 +154,8 @@ pub(crate) fn encrypt_new_folder(
     let Ok(Loaded { config, .. }) = config::load_from_system(&flags_of(data)) else {
         return Ok(None);
     };
-    encryption::begin_new(&config.encryption, data, now).map_err(|error| locked(&error))
+    encryption::begin_new(&config.encryption, &providers(&config)?, data, now)
+        .map_err(|error| locked(&error))
 }
 
 fn flags_of(data: &Path) -> config::Flags {

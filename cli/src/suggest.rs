@@ -27,7 +27,7 @@ pub(crate) fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> 
 }
 
 /// Words of other tools, and the commands that do the same here.
-const ELSEWHERE: [(&str, &str); 17] = [
+const ELSEWHERE: [(&str, &str); 15] = [
     ("deploy", "agent deploy"),
     ("logs", "agent logs"),
     ("send", "message send"),
@@ -42,8 +42,6 @@ const ELSEWHERE: [(&str, &str); 17] = [
     ("node delete", "cluster delete"),
     ("node drain", "cluster drain"),
     ("operator create", "operator set"),
-    ("operator delete", "revoke operator"),
-    ("tenant delete", "tenant block"),
     ("--json", "--output=json"),
 ];
 

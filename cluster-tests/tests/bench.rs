@@ -94,6 +94,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "durable messages on one node, 512 in flight",
         "a revocation on 5 nodes",
         "idle single node",
+        "  the last tenth",
         "slowest durable request during a drain",
         "idle node of three",
         "process isolation: request and reply",

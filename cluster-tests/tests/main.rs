@@ -3,6 +3,7 @@
 mod bench;
 mod cluster;
 mod failed_counter;
+mod keys;
 mod kill;
 mod lost_founder;
 mod main_job;

@@ -9,9 +9,13 @@ use std::{
 };
 
 use caxton_audit::{Ending, EventType};
-use caxton_config::{Config, Encryption, Problem};
+use caxton_config::{Config, Encryption, KeyReference, Problem};
 use caxton_files::encryption::{Kek, KekError, Maintained, UnlockError, Vault, is_encrypted};
 use caxton_http::app::App;
+use caxton_keys::{
+    KeyUse, OpenProvidersError, Providers,
+    data_folder::{self, WrappedKekError},
+};
 use caxton_runtime::external::refuse_exposure;
 use caxton_store::Store;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -26,12 +30,23 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 pub enum EncryptionError {
     /// The folder is encrypted, but no key is configured.
     #[error(
-        "data folder `{0}` is encrypted: set encryption.key_file (CAXTON_ENCRYPTION_KEY_FILE) to its key-encryption key"
+        "data folder `{0}` is encrypted: set encryption.key_file (CAXTON_ENCRYPTION_KEY_FILE) or encryption.key to its key-encryption key"
     )]
     NoKey(PathBuf),
     /// A configured key cannot be read.
     #[error(transparent)]
     Key(#[from] KekError),
+    /// The settings of a provider cannot be used.
+    #[error(transparent)]
+    Providers(#[from] OpenProvidersError),
+    /// A provider does not wrap or unwrap the key.
+    #[error("the key-encryption key of the data folder cannot be used")]
+    Wrapped(#[from] WrappedKekError),
+    /// The folder has nothing that this key has wrapped.
+    #[error(
+        "data folder `{0}` is not encrypted with `{1}`: name its present key as encryption.previous_key or previous_key_file"
+    )]
+    OtherKey(PathBuf, KeyReference),
     /// The keys of the folder cannot be read or created.
     #[error(transparent)]
     Unlock(#[from] UnlockError),
@@ -41,28 +56,56 @@ pub enum EncryptionError {
 ///
 /// # Errors
 /// The folder is encrypted, and no configured key unlocks it.
-pub fn unlock(settings: &Encryption, folder: &Path) -> Result<Option<Arc<Vault>>, EncryptionError> {
+pub fn unlock(
+    settings: &Encryption,
+    providers: &Providers,
+    folder: &Path,
+) -> Result<Option<Arc<Vault>>, EncryptionError> {
     if !is_encrypted(folder) {
         Vault::refuse_lost_keyring(folder)?;
         return Ok(None);
     }
     forbid_core_dumps();
-    let file = settings.key_file.as_deref();
-    let kek = Kek::read(
-        file.ok_or_else(|| EncryptionError::NoKey(folder.to_owned()))?,
-        folder,
-    )?;
-    let vault = match (
-        Vault::unlock(folder, kek.clone(), None),
-        &settings.previous_key_file,
-    ) {
-        // Read only now: once it is no longer needed, its file may be deleted before its setting.
-        (Err(UnlockError::WrongKey(_)), Some(previous)) => {
-            Vault::unlock(folder, kek, Some(&Kek::read(previous, folder)?))
+    // Read only when it is needed: afterwards it may be deleted before its setting.
+    let previous = || {
+        kek(
+            &settings.previous_key_file,
+            &settings.previous_key,
+            providers,
+            folder,
+        )
+    };
+    let Some(current) = kek(&settings.key_file, &settings.key, providers, folder)? else {
+        let key = settings
+            .key
+            .clone()
+            .ok_or_else(|| EncryptionError::NoKey(folder.to_owned()))?;
+        // The node has not started with the new key yet.
+        let previous =
+            previous()?.ok_or_else(|| EncryptionError::OtherKey(folder.to_owned(), key))?;
+        return Ok(Some(Vault::unlock(folder, previous, None)?));
+    };
+    let vault = match Vault::unlock(folder, current.clone(), None) {
+        Err(UnlockError::WrongKey(_)) if let Some(previous) = previous()? => {
+            Vault::unlock(folder, current, Some(&previous))
         }
-        (unlocked, _) => unlocked,
+        unlocked => unlocked,
     };
     Ok(Some(vault?))
+}
+
+/// The key-encryption key in a file, or the one that a provider's key has wrapped for this folder.
+fn kek(
+    file: &Option<PathBuf>,
+    key: &Option<KeyReference>,
+    providers: &Providers,
+    folder: &Path,
+) -> Result<Option<Kek>, EncryptionError> {
+    match (file, key) {
+        (Some(file), _) => Ok(Some(Kek::read(file, folder)?)),
+        (None, Some(key)) => Ok(data_folder::read(providers, key, folder)?),
+        (None, None) => Ok(None),
+    }
 }
 
 /// A core dump would write the keys, and plain content, to a disk.
@@ -87,15 +130,14 @@ pub fn unusable_keys(config: &Config) -> Vec<Problem> {
         ),
     ];
     let problems = files.map(|(setting, file)| unusable_key(config, setting, file.as_deref()));
-    let token = &config.secrets_token;
     let other_files = [
-        ("secrets.pkcs11.module", &token.module),
-        ("secrets.pkcs11.pin_file", &token.pin_file),
+        ("keys.pkcs11.module", &config.keys.pkcs11.module),
         (
             "egress.proxy_credentials_file",
             &config.egress.proxy_credentials_file,
         ),
     ];
+    let other_files = other_files.into_iter().chain(config.keys.secret_files());
     let missing = other_files.map(|(setting, file)| missing_file(setting, file.as_deref()));
     let exposed = refuse_exposure(config, &config.node.data).err();
     let exposed = exposed.map(|error| Problem::new(error.to_string(), None));
@@ -134,18 +176,26 @@ fn unusable_key(config: &Config, setting: &str, file: Option<&Path>) -> Option<P
 /// [`unlock`] for a node that starts: with a configured key, the folder is encrypted from now on.
 pub(crate) fn begin(
     settings: &Encryption,
+    providers: &Providers,
     folder: &Path,
     now: SystemTime,
 ) -> Result<Option<Arc<Vault>>, EncryptionError> {
     // The start will fail, and must not change the folder of the node that runs.
-    if let Some(file) = settings
-        .key_file
-        .as_ref()
-        .filter(|_| !Store::is_in_use(folder))
-    {
-        Vault::create(folder, &Kek::read(file, folder)?, now)?;
+    if (settings.key_file.is_some() || settings.key.is_some()) && !Store::is_in_use(folder) {
+        if let Some(key) = &settings.key {
+            // Otherwise a wrong key would leave its file.
+            if is_encrypted(folder) {
+                unlock(settings, providers, folder)?;
+            }
+            data_folder::create(providers, key, folder)?;
+        }
+        if !is_encrypted(folder)
+            && let Some(kek) = kek(&settings.key_file, &settings.key, providers, folder)?
+        {
+            Vault::create(folder, &kek, now)?;
+        }
     }
-    unlock(settings, folder)
+    unlock(settings, providers, folder)
 }
 
 /// [`unlock`] for the folder in which a cluster is founded: with a configured key, its first files are encrypted too.
@@ -154,15 +204,18 @@ pub(crate) fn begin(
 /// The key cannot be read, or the folder cannot be created.
 pub fn begin_new(
     settings: &Encryption,
+    providers: &Providers,
     folder: &Path,
     now: SystemTime,
 ) -> Result<Option<Arc<Vault>>, EncryptionError> {
     // The folder of a member will be refused, and must stay as it is.
-    if settings.key_file.is_none() || caxton_cluster::files::is_member(folder) {
-        return unlock(settings, folder);
+    if (settings.key_file.is_none() && settings.key.is_none())
+        || caxton_cluster::files::is_member(folder)
+    {
+        return unlock(settings, providers, folder);
     }
     caxton_files::durable::make_folder(folder).map_err(UnlockError::from)?;
-    begin(settings, folder, now)
+    begin(settings, providers, folder, now)
 }
 
 /// Encrypts existing files and rotates the data key, until the node stops.
@@ -207,6 +260,23 @@ pub(crate) async fn maintain(app: Arc<App>, vault: Arc<Vault>) {
             return;
         }
     }
+}
+
+/// Writes each use of a provider's key to the audit log.
+pub(crate) fn audit_uses(providers: &Providers, audit: &Arc<caxton_audit_service::Audit>) {
+    let audit = Arc::downgrade(audit);
+    providers.record_with(move |used: KeyUse| {
+        let Some(audit) = audit.upgrade() else { return };
+        let event = audit.event(
+            EventType::KeyUsed,
+            used.action,
+            &format!("key:{}", used.key),
+        );
+        audit.append(match used.failure {
+            None => event.ended(Ending::Success, &used.subject),
+            Some(reason) => event.ended(Ending::Failure, &format!("{}: {reason}", used.subject)),
+        });
+    });
 }
 
 fn report(app: &App, vault: &Vault, done: Maintained) {

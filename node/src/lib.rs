@@ -41,6 +41,7 @@ mod open_store;
 mod ownership;
 mod parts;
 mod ready;
+pub mod recovery;
 mod reload;
 mod remote;
 mod signals;

@@ -96,17 +96,19 @@ impl Node {
         let begun = Environment::instant();
         let environment = Arc::new(Environment::new());
         let mut notes = Vec::new();
+        let providers =
+            caxton_keys::Providers::open(&config).map_err(encryption::EncryptionError::from)?;
         // The name of a member is in its files. That of a development node chooses its folder instead.
         let is_production = config.node.mode == Mode::Production;
-        let early =
-            is_production.then(|| encryption::unlock(&config.encryption, &config.node.data));
+        let early = is_production
+            .then(|| encryption::unlock(&config.encryption, &providers, &config.node.data));
         let early = early.transpose()?;
         let config = named(config, environment.now());
         drop(early);
         let folder = data_folder(&config, &environment)?;
         let scratch = config.node.ephemeral.then(|| Scratch::new(&folder));
-        guard_upgrade(&config, &folder, &environment).await?;
-        let vault = encryption::begin(&config.encryption, &folder, environment.now())?;
+        guard_upgrade(&config, &providers, &folder, &environment).await?;
+        let vault = encryption::begin(&config.encryption, &providers, &folder, environment.now())?;
         caxton_cluster::clock_watch::restore(&folder, &environment);
 
         let store = open_store(&folder, store_options(&config), &environment).await?;
@@ -140,7 +142,7 @@ impl Node {
             workers(&config)?,
         ));
         wasm.check_limits(&BTreeMap::new())?;
-        let external_parts = ExternalParts::open(&config, &folder)?;
+        let external_parts = ExternalParts::open(&config, &providers, &folder)?;
         let outbound = Outbound::open(&config).map_err(StartNodeError::Outbound)?;
         config
             .audit_export
@@ -165,6 +167,7 @@ impl Node {
             .record(observer::configured(&audit, &config.summary, "start"))
             .await
             .map_err(StartAuditError::First)?;
+        encryption::audit_uses(&providers, &audit);
         let targets = &config.audit_export;
         let exporters = (targets.iter())
             .map(|to| audit.exporter(&folder, to, targets.len() == 1))
@@ -190,6 +193,7 @@ impl Node {
         let cluster = caxton_cluster::start::start(ClusterParts {
             config: &config,
             data: &folder,
+            providers: &providers,
             identity: &identity,
             store: &store,
             audit: &audit,
@@ -374,6 +378,7 @@ impl Node {
             tree,
             store,
             vault,
+            providers,
             wasm,
             audit,
             traces,
@@ -517,6 +522,11 @@ fn spawn_maintenance(app: &App) {
     app.tasks.spawn(
         stop.clone()
             .run_until_cancelled_owned(async move { external.run().await }),
+    );
+    let providers = app.providers.clone();
+    app.tasks.spawn(
+        stop.clone()
+            .run_until_cancelled_owned(async move { providers.watch().await }),
     );
     let Some(cluster) = cluster else { return };
     app.tasks

@@ -17,7 +17,6 @@ use caxton_cluster::{
     files::{self, Membership},
     founding::{Founder, found_with, set_aside},
     identity::Identity,
-    import::clear_roster,
     join::{self, Applicant, JoinClusterError},
     provided_certificate,
     socket::MeshSocket,
@@ -209,13 +208,14 @@ pub(crate) fn data_folder(
 /// to the folder before this.
 pub(crate) async fn guard_upgrade(
     config: &Config,
+    providers: &caxton_keys::Providers,
     folder: &Path,
     environment: &Environment,
 ) -> Result<(), StartNodeError> {
     if upgrade::is_done(folder) {
         return Ok(());
     }
-    let _unlocked = crate::encryption::unlock(&config.encryption, folder)?;
+    let _unlocked = crate::encryption::unlock(&config.encryption, providers, folder)?;
     Ok(upgrade::check(config, folder, environment.now()).await?)
 }
 
@@ -279,7 +279,7 @@ pub(crate) async fn prepare_clock(
             "replacing the certificate authority of this development node: it is not valid now"
         );
         notes.push(note);
-        let forgotten = clear_roster(store).await;
+        let forgotten = upgrade::clear_roster(store).await;
         forgotten.map_err(|error| StartNodeError::Access(error.to_string()))?;
     }
     // A node with certificates of the operator's own CA issues none.

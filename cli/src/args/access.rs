@@ -162,6 +162,18 @@ pub enum TenantCommand {
         #[arg(long)]
         none: bool,
     },
+    /// Delete a tenant with its agents, messages, dead letters and secrets
+    #[command(
+        after_help = "The tenant is blocked at once. Its name is free when every member has erased its data."
+    )]
+    Delete {
+        /// Name of the tenant
+        #[arg(add = complete::names(&resources::TENANT))]
+        name: String,
+        /// Skip the confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Block a tenant: its agents neither run, send nor receive until --undo
     Block {
         /// Name of the tenant

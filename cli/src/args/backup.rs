@@ -9,7 +9,7 @@ use super::PassphraseFrom;
 /// `caxton backup`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The file contains all agents with their keys, waiting messages, dead letters and programs, and the operators, tenants, \
+    after_help = "The file contains all agents with their keys, waiting messages, dead letters and programs, the keys of devices, and the operators, tenants, \
 policies and revocations. It is kept only if a trial restore succeeds. It is encrypted with the passphrase."
 )]
 pub struct Backup {
@@ -19,6 +19,9 @@ pub struct Backup {
     /// Read the data folder of a stopped node instead of the cluster, for example after the loss of the majority
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub data: Option<PathBuf>,
+    /// Also save the CA, whose keys stay encrypted or in their provider, for caxton cluster init --from-backup
+    #[arg(long)]
+    pub with_ca: bool,
     /// Keep the backup although agents are missing in it
     #[arg(long)]
     pub partial: bool,

@@ -59,12 +59,17 @@ Certificates for the mesh use ML-DSA-87, those for browsers P-384."
         #[command(flatten)]
         watching: Watching,
     },
-    /// Let partitions continue that have lost most of their copies for good
+    /// Continue after most copies of partitions, or most control nodes, are lost for good
     #[command(
         after_help = "First remove the lost nodes with caxton cluster delete. Each partition continues from its newest remaining copy: \
-messages that only the lost copies had are lost, although they were acknowledged."
+messages that only the lost copies had are lost, although they were acknowledged.
+
+If no control node can lead any more, first stop one that remains, and run this command there with --data."
     )]
     Recover {
+        /// Make the stopped node with this data folder the only control node; it keeps the CA, API keys and devices
+        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+        data: Option<PathBuf>,
         /// Skip the confirmation
         #[arg(short, long)]
         yes: bool,
@@ -119,6 +124,12 @@ pub struct InitCluster {
     /// Lifetime of revocation lists, 1h to 30d; the cluster works without this node for at least half of it [default: 7d]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub crl_lifetime: Option<Duration>,
+    /// Continue the CA in this file of caxton backup --with-ca, so that clients and devices keep their roots
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "crl_lifetime")]
+    pub from_backup: Option<PathBuf>,
+    /// File with the passphrase of that backup
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "from_backup")]
+    pub backup_passphrase_file: Option<PathBuf>,
     /// The passphrase for the private keys.
     #[command(flatten)]
     pub passphrase: PassphraseFrom,

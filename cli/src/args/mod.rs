@@ -73,9 +73,9 @@ pub use remote::{
     ListSessions, SessionCommand, SessionRef,
 };
 pub use security::{
-    CaLocation, Crl, EmergencyRotate, GenCert, InitCa, ListFormat, PassphraseFrom, Reason,
-    RenewCert, Retire, Revoke, RotateIntermediate, RotateRoot, SecurityCommand, SetCrlLifetime,
-    ShowSecurity, UnlockedFolder, Verify, folder_for_output,
+    CaLocation, Crl, EmergencyRotate, GenCert, InitCa, ListFormat, MoveKeys, PassphraseFrom,
+    Reason, RenewCert, Retire, Revoke, RotateIntermediate, RotateRoot, SecurityCommand,
+    SetCrlLifetime, ShowSecurity, UnlockedFolder, Verify, folder_for_output,
 };
 pub use token::{Attenuate, CreateToken, KeyFor, TokenCommand, TokenTerms};
 pub use tools::{Bundle, DebugCommand, McpCommand, ServeMcp, SortBy, Top};

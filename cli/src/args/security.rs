@@ -11,7 +11,7 @@ use clap::{Args, Subcommand, ValueHint};
 use super::Watching;
 
 pub use authority::{
-    Crl, EmergencyRotate, InitCa, ListFormat, Retire, RotateIntermediate, RotateRoot,
+    Crl, EmergencyRotate, InitCa, ListFormat, MoveKeys, Retire, RotateIntermediate, RotateRoot,
     SetCrlLifetime,
 };
 pub use certificates::{GenCert, Reason, RenewCert, Revoke, Verify};
@@ -79,7 +79,21 @@ With --dir, copy trust.pem to every member, renew the certificates, and run caxt
 With --dir, copy trust.pem to every member, renew the certificates, and run caxton security retire."
     )]
     RotateRoot(RotateRoot),
-    /// Trust only the newest intermediate and its root
+    /// Create a new web root for browsers and ordinary HTTPS clients
+    #[command(
+        name = "rotate-web-root",
+        after_help = "Nodes present certificates of the old web root until you run caxton security retire.
+Before that, give every client the file pki/trust.pem of any node, which has both."
+    )]
+    RotateWebRoot(RotateRoot),
+    /// Replace all keys of the CA by new ones in a token, a key management service or files
+    #[command(
+        name = "move-keys",
+        after_help = "A rotation of both roots: no key is copied. First configure the provider on the control nodes.
+The old web root and its key stay until you run caxton security retire."
+    )]
+    MoveKeys(MoveKeys),
+    /// Trust only the newest intermediate and the newest roots
     #[command(
         after_help = "The private keys of the older ones are deleted. A member without a certificate from the newest one is locked out."
     )]

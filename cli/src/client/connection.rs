@@ -26,6 +26,9 @@ const HEAD_START: Duration = Duration::from_millis(250);
 /// Maximum size of the list of roots. Today there are two for the mesh with 7.5 KB each, and one for the web.
 const ROOTS_BYTES_MAX: usize = 1 << 20;
 
+/// In the subject of a cluster's web root.
+const WEB_ROOT: &str = "Caxton web root";
+
 /// One server with its TLS configuration.
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
@@ -220,15 +223,17 @@ pub(super) async fn first(
 }
 
 /// The certificates that a context trusts after the cluster has published its roots: these roots, and all certificates that
-/// are not mesh roots, such as the user's own authority. `None` if the cluster published no root.
+/// are not roots of the cluster, such as the user's own authority. `None` if the cluster published no root.
 pub(crate) fn succeed(before: &str, published: &str) -> Option<String> {
     let published = pem::decode_certificates(published).ok()?;
     if published.is_empty() {
         return None;
     }
+    let is_own = |summary: CertificateSummary| {
+        !summary.is_post_quantum && !summary.subject.contains(WEB_ROOT)
+    };
     let is_kept = |certificate: &CertificateDer<'_>| {
-        !published.contains(certificate)
-            && CertificateSummary::parse(certificate).is_ok_and(|summary| !summary.is_post_quantum)
+        !published.contains(certificate) && CertificateSummary::parse(certificate).is_ok_and(is_own)
     };
     let mut after = published.clone();
     after.extend(
@@ -238,6 +243,19 @@ pub(crate) fn succeed(before: &str, published: &str) -> Option<String> {
             .filter(is_kept),
     );
     Some(pem::encode_certificates(&after))
+}
+
+/// The same for a context that has some of the published roots, but not all. SECURITY: one that trusts only another authority
+/// must not begin to trust the cluster's.
+pub(super) fn refreshed(before: &str, published: &str) -> Option<String> {
+    let (own, new) = (
+        pem::decode_certificates(before).ok()?,
+        pem::decode_certificates(published).ok()?,
+    );
+    let known = new.iter().filter(|root| own.contains(root)).count();
+    (1..new.len())
+        .contains(&known)
+        .then(|| succeed(before, published))?
 }
 
 #[cfg(test)]

@@ -151,6 +151,27 @@ impl Client {
         }
     }
 
+    /// Stores the present roots of the cluster in the context, if that has one of them. A failure leaves the context as it is.
+    pub(crate) async fn refresh_roots(&self) {
+        let Some((contexts, name)) = self
+            .contexts
+            .as_ref()
+            .zip(self.target.context.as_ref())
+            .filter(|_| !self.is_dry_run)
+        else {
+            return;
+        };
+        let roots: Result<caxton_api::types::TrustedRoots, _> =
+            self.call(Request::get(caxton_api::paths::TRUST)).await;
+        let before = &self.target.ca_pem;
+        if let Some(after) = roots
+            .ok()
+            .and_then(|roots| connection::refreshed(before, &roots.pem))
+        {
+            let _kept = contexts.replace_trust(name, before, &after);
+        }
+    }
+
     async fn connection(&self) -> Result<Connection, CliError> {
         if let Some(chosen) = self.chosen() {
             return Ok(chosen);

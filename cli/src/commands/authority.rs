@@ -13,10 +13,7 @@ use reqwest::Method;
 
 use super::{App, confirm::Question, security, watched};
 use crate::{
-    args::{
-        CaLocation, EmergencyRotate, PassphraseFrom, Reason, Retire, Revoke, RotateIntermediate,
-        RotateRoot, SetCrlLifetime, Watching,
-    },
+    args::{CaLocation, PassphraseFrom, Reason, Revoke, SetCrlLifetime, Watching},
     client::{Client, Request},
     error::CliError,
     exit::Exit,
@@ -52,6 +49,7 @@ pub(super) async fn show(
 ) -> Result<Exit, CliError> {
     refuse_passphrase(&from.passphrase)?;
     let client = app.client()?;
+    client.refresh_roots().await;
     watched(app, watching, async |app| {
         security::show(app, &look(&client).await?).map(drop)
     })
@@ -60,10 +58,6 @@ pub(super) async fn show(
 
 async fn look(client: &Client) -> Result<Authority, CliError> {
     client.call(Request::get(paths::AUTHORITY)).await
-}
-
-fn rotation(kind: RotationKind, reason: Option<String>) -> Result<Request, CliError> {
-    Request::new(Method::POST, paths::ROTATIONS).json(&NewRotation { kind, reason })
 }
 
 /// Counts the renewals of a rotation until `is_done`.
@@ -110,66 +104,51 @@ async fn await_renewals(
     Ok(now)
 }
 
-async fn rotate(
+pub(super) async fn rotate(
     app: &App,
-    client: &Client,
-    kind: RotationKind,
+    new: &NewRotation,
+    yes: bool,
     wait: bool,
 ) -> Result<Exit, CliError> {
-    let mut begun: Authority = client.call(rotation(kind, None)?).await?;
+    let (client, kind) = (app.client()?, new.kind);
+    let request = Request::new(Method::POST, paths::ROTATIONS).json(new)?;
+    if kind != RotationKind::Intermediate {
+        let domain = look(&client).await?.trust_domain;
+        let question = Question {
+            effect: &security::effect(kind, &domain),
+            answer: &domain,
+            yes: security::is_confirmed(app, kind, yes),
+        };
+        question.about(app, &client, &request).await?;
+    }
+    if kind == RotationKind::Retire {
+        // While this context can still reach the cluster by its old web root.
+        client.refresh_roots().await;
+    }
+    let mut begun: Authority = client.call(request).await?;
+    match kind {
+        RotationKind::Retire => return security::show(app, &begun),
+        RotationKind::Emergency => return end_emergency(app, &client, begun).await,
+        _ => {}
+    }
     if wait {
         // Operators renew their client certificates by hand.
         let is_done = |now: &Authority| !now.waiting_for.iter().any(|id| id.contains("/node/"));
-        begun = await_renewals(app, client, begun, RENEWAL_MAX, is_done).await?;
+        begun = await_renewals(app, &client, begun, RENEWAL_MAX, is_done).await?;
     }
     let note = "members renew their certificates automatically; one minute after the last, the old authority is retired: caxton security show";
     begun.notes.push(note.to_owned());
-    if kind == RotationKind::Root {
-        let note = "contexts of operators get the new root automatically; give other clients the file pki/trust.pem of any node before the old root is retired";
-        begun.notes.push(note.to_owned());
-    }
+    let note = match kind {
+        RotationKind::Root => Some(
+            "contexts of operators get the new root automatically; give other clients the file pki/trust.pem of any node before the old root is retired",
+        ),
+        RotationKind::WebRoot | RotationKind::Move => Some(
+            "the old web root and its key stay until you run caxton security retire. Before that, give browsers and other clients the file pki/trust.pem of any node; caxton security show updates the context of an operator",
+        ),
+        _ => None,
+    };
+    begun.notes.extend(note.map(str::to_owned));
     security::show(app, &begun)
-}
-
-pub(super) async fn rotate_intermediate(
-    app: &App,
-    args: &RotateIntermediate,
-) -> Result<Exit, CliError> {
-    refuse_passphrase(&args.ca.passphrase)?;
-    rotate(app, &app.client()?, RotationKind::Intermediate, args.wait).await
-}
-
-pub(super) async fn rotate_root(app: &App, args: &RotateRoot) -> Result<Exit, CliError> {
-    refuse_passphrase(&args.ca.passphrase)?;
-    let (client, kind) = (app.client()?, RotationKind::Root);
-    confirm(app, &client, kind, &rotation(kind, None)?, args.yes).await?;
-    rotate(app, &client, kind, args.wait).await
-}
-
-async fn confirm(
-    app: &App,
-    client: &Client,
-    kind: RotationKind,
-    request: &Request,
-    yes: bool,
-) -> Result<(), CliError> {
-    let domain = look(client).await?.trust_domain;
-    let effect = security::effect(kind, &domain);
-    let yes = security::is_confirmed(app, kind, yes);
-    Question {
-        effect: &effect,
-        answer: &domain,
-        yes,
-    }
-    .about(app, client, request)
-    .await
-}
-
-pub(super) async fn retire(app: &App, args: &Retire) -> Result<Exit, CliError> {
-    refuse_passphrase(&args.ca.passphrase)?;
-    let (client, request) = (app.client()?, rotation(RotationKind::Retire, None)?);
-    confirm(app, &client, RotationKind::Retire, &request, args.yes).await?;
-    security::show(app, &client.call(request).await?)
 }
 
 pub(super) async fn set_list_lifetime(app: &App, args: &SetCrlLifetime) -> Result<Exit, CliError> {
@@ -182,14 +161,9 @@ pub(super) async fn set_list_lifetime(app: &App, args: &SetCrlLifetime) -> Resul
     security::show(app, &now)
 }
 
-/// Starts an emergency rotation and waits until the older authorities are revoked.
-pub(super) async fn emergency(app: &App, args: &EmergencyRotate) -> Result<Exit, CliError> {
-    refuse_passphrase(&args.ca.passphrase)?;
-    let client = app.client()?;
-    let request = rotation(RotationKind::Emergency, Some(args.reason.clone()))?;
-    confirm(app, &client, RotationKind::Emergency, &request, args.yes).await?;
-    let begun = client.call(request).await?;
-    let now = await_renewals(app, &client, begun, EMERGENCY_MAX, |now| {
+/// Waits until the older authorities are revoked.
+async fn end_emergency(app: &App, client: &Client, begun: Authority) -> Result<Exit, CliError> {
+    let now = await_renewals(app, client, begun, EMERGENCY_MAX, |now| {
         now.rotation != "emergency"
     })
     .await?;

@@ -100,6 +100,28 @@ fn trial_restore<'a>(
     Ok((archive, contents))
 }
 
+/// The files of the certificate authority in a backup.
+pub(super) fn authority_in(
+    app: &App,
+    file: &Path,
+    passphrase_file: Option<PathBuf>,
+) -> Result<crate::node::security::Files, CliError> {
+    let from = PassphraseFrom {
+        passphrase_file,
+        passphrase_stdin: false,
+    };
+    let passphrase = passphrase(app, &from, false).map_err(|error| {
+        error.fix("use --backup-passphrase-file FILE, readable only by its owner")
+    })?;
+    let (archive, _) = trial_restore(&[file.to_owned()], |_own| file, &passphrase)?;
+    if archive.authority.is_empty() {
+        let what = format!("{} contains no certificate authority", file.display());
+        return Err(CliError::new(&explain::BACKUP, Exit::Failed, what)
+            .fix("use a file of caxton backup --with-ca, or omit --from-backup"));
+    }
+    Ok(archive.authority)
+}
+
 fn first_of(files: &[PathBuf]) -> &Path {
     files.first().map_or(Path::new(""), PathBuf::as_path)
 }
@@ -124,6 +146,7 @@ fn report(
         "messages": contents.messages,
         "dead_letters": contents.dead_letters,
         "programs": contents.programs,
+        "has_ca": !archive.authority.is_empty(),
         "gaps": archive.header.gaps.iter().map(|gap| &gap.text).collect::<Vec<_>>(),
         "skipped": skipped.iter().map(ToString::to_string).collect::<Vec<_>>(),
     });
@@ -178,15 +201,14 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
     if let Some(data) = &args.data {
         let _unlocked = crate::node::unlock_folder(data)?;
         let _handover = Handover::of(data);
-        backup::of_folder(data, &mut writer).map_err(|error| match error {
+        backup::of_folder(data, args.with_ca, &mut writer).map_err(|error| match error {
             ArchiveError::Io(error) => unwritable(&error),
             other => failed("cannot be read", data, &other),
         })?;
     } else {
         let client = app.client()?;
-        let mut answer = client
-            .succeed(Request::get(paths::BACKUP).endless())
-            .await?;
+        let request = Request::get(paths::BACKUP).query_if("ca", args.with_ca.then_some(true));
+        let mut answer = client.succeed(request.endless()).await?;
         while let Some(bytes) = answer.chunk().await.map_err(|error| {
             client
                 .fault(&error)

@@ -1,7 +1,8 @@
-//! `caxton bench`: benchmarks nodes on this machine. This file, `api`, `replicated`, `revocation`, `sessions` and `idle` measure node processes from
+//! `caxton bench`: benchmarks nodes on this machine. This file and its modules measure node processes from
 //! outside; the other parts are measured by the code of the node.
 
 mod api;
+mod deployments;
 mod idle;
 mod replicated;
 mod revocation;
@@ -37,7 +38,7 @@ use crate::{
 pub(crate) use sessions::{BARE_SERVER, bare_server};
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 15] = [
+const ALL: [BenchPart; 16] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -50,6 +51,7 @@ const ALL: [BenchPart; 15] = [
     BenchPart::Neighbour,
     BenchPart::Cluster,
     BenchPart::Access,
+    BenchPart::Deployments,
     BenchPart::Partitions,
     BenchPart::Isolation,
     BenchPart::Sessions,
@@ -125,6 +127,7 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
     } else {
         args.parts.clone()
     };
+    let most = args.agents.iter().copied().max().unwrap_or_default();
     let mut rows = Vec::new();
     for part in parts {
         let mut figures = Vec::new();
@@ -146,8 +149,12 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
             }
             BenchPart::Cluster => figures.extend(cluster(&args, &progress).await?),
             BenchPart::Access => {
-                let tenants = args.agents.iter().copied().max().unwrap_or_default();
-                figures.extend(inside(&args, &progress, Part::Access(tenants)).await?);
+                figures.extend(inside(&args, &progress, Part::Access(most)).await?)
+            }
+            BenchPart::Deployments => {
+                progress.step("  deploying on three nodes …");
+                figures.extend(deployments::measure(most.max(1)).await?);
+                progress.done("✓ deployments");
             }
             BenchPart::Partitions => {
                 progress.step("  measuring three nodes …");

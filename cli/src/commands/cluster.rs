@@ -1,6 +1,7 @@
 //! `caxton cluster …`: state and members of the cluster; `init` creates one.
 
 mod init;
+mod survivor;
 
 use std::time::Duration;
 
@@ -24,15 +25,22 @@ use crate::{
 
 /// Polling interval of `--wait`: 60 requests per minute, of the 100 that a production node permits an operator's key.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often `recover` looks whether all partitions have a leader.
+const RECOVERY_LOOKS: usize = 20;
 /// Longer than the longest time for which a node drains.
 const STOP_TIMEOUT: Duration = Duration::from_secs(660);
 /// The command that lists the names.
 const LIST: &str = "caxton cluster members";
 
 pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliError> {
-    // Works offline, so it needs no context.
-    if let ClusterCommand::Init(args) = &command {
-        return init::run(app, args);
+    // These work offline, so they need no context.
+    match &command {
+        ClusterCommand::Init(args) => return init::run(app, args),
+        ClusterCommand::Recover {
+            data: Some(data),
+            yes,
+        } => return survivor::run(app, data, *yes),
+        _ => {}
     }
     let client = app.client()?;
     match command {
@@ -127,7 +135,7 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
             })
             .await
         }
-        ClusterCommand::Recover { yes } => recover(app, &client, yes).await,
+        ClusterCommand::Recover { yes, .. } => recover(app, &client, yes).await,
         ClusterCommand::Drain { member, undo } => drain(app, &client, member, undo).await,
         ClusterCommand::Leave { member, yes } => leave(app, &client, member, yes).await,
         ClusterCommand::Watch | ClusterCommand::Members { changes: true, .. } => {
@@ -219,6 +227,19 @@ fn partition_row(partition: &Partition) -> Result<serde_json::Value, CliError> {
     Ok(row)
 }
 
+/// Waits a while until each partition has a leader: until then lists lack its agents.
+async fn until_agents_run(client: &Client) {
+    for _ in 0..RECOVERY_LOOKS {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let partitions = client
+            .list::<Partition>(Request::get(paths::PARTITIONS), usize::MAX)
+            .await;
+        if partitions.is_ok_and(|all| all.iter().all(|one| one.leader.is_some())) {
+            return;
+        }
+    }
+}
+
 async fn recover(app: &App, client: &Client, yes: bool) -> Result<Exit, CliError> {
     let name = status(client).await?.name;
     let effect =
@@ -236,6 +257,9 @@ async fn recover(app: &App, client: &Client, yes: bool) -> Result<Exit, CliError
             .and_then(|ids| ids.as_array())
             .map_or(0, Vec::len)
     };
+    if count("continued") > 0 {
+        until_agents_run(client).await;
+    }
     let done = match (count("continued"), count("emptied")) {
         (0, 0) => "no partition has lost its majority for good".to_owned(),
         (continued, 0) => format!("{} recovered", counted(continued, "partition")),

@@ -429,6 +429,14 @@ fn source(target: &str) -> String {
 }
 
 fn show(terminal: &Terminal, done: &[Deployed]) -> Result<(), CliError> {
+    for deployed in done.iter().filter(|deployed| deployed.created_tenant) {
+        let tenant = values::sanitize(&deployed.agent.tenant, false);
+        terminal.hint(&if deployed.dry_run {
+            format!("! this would create the tenant {tenant}")
+        } else {
+            format!("! created the tenant {tenant}; if the name is mistyped: caxton tenant delete {tenant}")
+        });
+    }
     match (terminal.format, done) {
         (_, []) => Ok(()),
         (Format::Table | Format::Wide, done) => terminal.write(&human(done)),

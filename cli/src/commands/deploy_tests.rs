@@ -155,6 +155,7 @@ fn plan_lists_the_changes() {
         topics: Vec::new(),
     };
     let mut deployed = Deployed {
+        created_tenant: false,
         outcome: "updated".into(),
         dry_run: true,
         agent,

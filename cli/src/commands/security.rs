@@ -9,12 +9,15 @@ mod revocation_lists;
 
 use std::path::{Path, PathBuf};
 
-use caxton_api::{codes::Code, types::RotationKind};
+use caxton_api::{
+    codes::Code,
+    types::{NewRotation, RotationKind},
+};
 use jiff::Timestamp;
 
 use super::{App, authority};
 use crate::{
-    args::{PassphraseFrom, SecurityCommand},
+    args::{CaLocation, PassphraseFrom, SecurityCommand},
     error::CliError,
     exit::Exit,
     explain,
@@ -25,7 +28,6 @@ use crate::{
     render::{shapes, table},
 };
 
-use offline::Rotation;
 pub(super) use passphrase::required as required_passphrase;
 
 /// The folder of the certificate authority that a command changes.
@@ -37,7 +39,10 @@ fn folder(command: &SecurityCommand) -> Option<&Path> {
         SecurityCommand::Crl(args) => Some(&args.ca.folder.dir),
         SecurityCommand::Revoke(args) => args.ca.dir.as_deref(),
         SecurityCommand::RotateIntermediate(args) => args.ca.dir.as_deref(),
-        SecurityCommand::RotateRoot(args) => args.ca.dir.as_deref(),
+        SecurityCommand::RotateRoot(args) | SecurityCommand::RotateWebRoot(args) => {
+            args.ca.dir.as_deref()
+        }
+        SecurityCommand::MoveKeys(args) => args.rotation.ca.dir.as_deref(),
         SecurityCommand::Retire(args) => args.ca.dir.as_deref(),
         SecurityCommand::EmergencyRotate(args) => args.ca.dir.as_deref(),
         SecurityCommand::SetCrlLifetime(args) => args.ca.dir.as_deref(),
@@ -50,8 +55,16 @@ fn folder(command: &SecurityCommand) -> Option<&Path> {
 pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, CliError> {
     let now = crate::values::system_time();
     let _handover = folder(&command).map(Handover::of);
-    let rotate = |kind, reason: &str, yes, dir: &Path, passphrase: &PassphraseFrom| {
-        Rotation { kind, reason, yes }.run(app, dir, passphrase, now)
+    let of = |kind| NewRotation {
+        kind,
+        ..NewRotation::default()
+    };
+    let rotate = async |new: NewRotation, ca: &CaLocation, yes: bool, wait: bool| match &ca.dir {
+        Some(dir) => offline::rotate(app, new, yes, (dir, &ca.passphrase), now),
+        None => {
+            authority::refuse_passphrase(&ca.passphrase)?;
+            authority::rotate(app, &new, yes, wait).await
+        }
     };
     match command {
         SecurityCommand::InitCa(args) => offline::init(app, &args, now),
@@ -76,35 +89,54 @@ pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, Cli
             Some(dir) => offline::set_list_lifetime(app, &args, dir, now),
             None => authority::set_list_lifetime(app, &args).await,
         },
-        SecurityCommand::RotateIntermediate(args) => match &args.ca.dir {
-            Some(dir) => rotate(
-                RotationKind::Intermediate,
-                "",
-                true,
-                dir,
-                &args.ca.passphrase,
-            ),
-            None => authority::rotate_intermediate(app, &args).await,
-        },
-        SecurityCommand::RotateRoot(args) => match &args.ca.dir {
-            Some(dir) => rotate(RotationKind::Root, "", args.yes, dir, &args.ca.passphrase),
-            None => authority::rotate_root(app, &args).await,
-        },
-        SecurityCommand::Retire(args) => match &args.ca.dir {
-            Some(dir) => rotate(RotationKind::Retire, "", args.yes, dir, &args.ca.passphrase),
-            None => authority::retire(app, &args).await,
-        },
-        SecurityCommand::EmergencyRotate(args) => match &args.ca.dir {
-            Some(dir) => rotate(
-                RotationKind::Emergency,
-                &args.reason,
-                args.yes,
-                dir,
-                &args.ca.passphrase,
-            ),
-            None => authority::emergency(app, &args).await,
-        },
+        SecurityCommand::RotateIntermediate(args) => {
+            rotate(of(RotationKind::Intermediate), &args.ca, true, args.wait).await
+        }
+        SecurityCommand::RotateRoot(args) => {
+            rotate(of(RotationKind::Root), &args.ca, args.yes, args.wait).await
+        }
+        SecurityCommand::RotateWebRoot(args) => {
+            rotate(of(RotationKind::WebRoot), &args.ca, args.yes, args.wait).await
+        }
+        SecurityCommand::MoveKeys(args) => {
+            let new = NewRotation {
+                to: Some(args.to),
+                ..of(RotationKind::Move)
+            };
+            rotate(
+                new,
+                &args.rotation.ca,
+                args.rotation.yes,
+                args.rotation.wait,
+            )
+            .await
+        }
+        SecurityCommand::Retire(args) => {
+            rotate(of(RotationKind::Retire), &args.ca, args.yes, false).await
+        }
+        SecurityCommand::EmergencyRotate(args) => {
+            let new = NewRotation {
+                reason: Some(args.reason),
+                ..of(RotationKind::Emergency)
+            };
+            rotate(new, &args.ca, args.yes, true).await
+        }
     }
+}
+
+/// The provider for the keys of a new authority, if the configuration names one.
+pub(super) fn in_provider(
+    app: &App,
+    data: &Path,
+    from: &PassphraseFrom,
+) -> Result<Option<security::Protection>, CliError> {
+    let provider = crate::node::ca_provider(app, data)?;
+    if provider.is_some() && (from.passphrase_file.is_some() || from.passphrase_stdin) {
+        let what = "a passphrase is given, but security.ca_provider names a provider for the keys";
+        return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
+            .fix("omit the passphrase, or the setting"));
+    }
+    Ok(provider)
 }
 
 /// Shows the contents of files, without verifying them.
@@ -153,26 +185,29 @@ pub(super) fn show(app: &App, report: &CaReport) -> Result<Exit, CliError> {
 
 /// Marks the authorities that a rotation has replaced, and their successors. The newer one expires later.
 fn with_ages(mut rows: Vec<serde_json::Value>) -> Vec<serde_json::Value> {
+    let all = rows.clone();
     let text = |row: &serde_json::Value, field: &str| {
         row.get(field)
             .and_then(|value| value.as_str().map(str::to_owned))
     };
-    let all: Vec<_> = rows
-        .iter()
-        .map(|row| (text(row, "name"), text(row, "expires_at")))
-        .collect();
-    for (row, (name, expires)) in rows.iter_mut().zip(&all) {
-        let same = || all.iter().filter(|(other, _)| other == name);
-        if let Some((shown, name)) = row
-            .get_mut("name")
-            .zip(name.as_ref())
-            .filter(|_| same().count() > 1)
-        {
-            let age = if same().any(|(_, other)| other > expires) {
-                "old"
-            } else {
-                "new"
-            };
+    let same_name = |row: &serde_json::Value| {
+        let name = text(row, "name");
+        all.iter().filter(move |other| text(other, "name") == name)
+    };
+    let is_old =
+        |row| same_name(row).any(|other| text(other, "expires_at") > text(row, "expires_at"));
+    for (row, original) in rows.iter_mut().zip(&all) {
+        let is_issuer = |other| text(other, "subject") == text(original, "issuer");
+        let age = if same_name(original).count() == 1 {
+            continue;
+        } else if is_old(original) {
+            "old"
+        } else if all.iter().any(|other| is_issuer(other) && is_old(other)) {
+            "cross-signed"
+        } else {
+            "new"
+        };
+        if let Some((shown, name)) = row.get_mut("name").zip(text(original, "name")) {
             *shown = format!("{name} ({age})").into();
         }
     }
@@ -185,6 +220,12 @@ pub(super) fn effect(kind: RotationKind, domain: &str) -> String {
         RotationKind::Intermediate => format!("replaces the intermediate of {domain}"),
         RotationKind::Root => {
             format!("replaces the root of {domain}: every member and client needs the new one")
+        }
+        RotationKind::WebRoot => format!(
+            "adds a web root to {domain}: every client needs it before the old one is retired"
+        ),
+        RotationKind::Move => {
+            format!("replaces both roots of {domain}: every member and client needs the new ones")
         }
         RotationKind::Retire => format!(
             "ends the trust in the older authorities of {domain}: it locks out members that have not renewed"
@@ -212,7 +253,7 @@ pub(super) fn refused(error: &CaError) -> CliError {
         Responsible::Input => (&explain::INPUT, Exit::Usage),
         Responsible::Conflict => (&explain::AUTHORITY, Exit::Conflict),
         Responsible::NotFound => (&explain::AUTHORITY, Exit::NotFound),
-        Responsible::Refused => (&explain::AUTHORITY, Exit::Failed),
+        Responsible::Refused | Responsible::Provider => (&explain::AUTHORITY, Exit::Failed),
     };
     let what = "the operation of the certificate authority failed";
     let shown = CliError::new(code, exit, what).because(error);
@@ -262,6 +303,31 @@ mod tests {
             };
             assert_eq!(folder(&command), Some(Path::new("ca")), "{line}");
         }
+    }
+
+    #[test]
+    fn both_certificates_of_a_new_intermediate_are_told_apart() {
+        let row = |name, subject, issuer, expires| serde_json::json!({"name": name, "subject": subject, "issuer": issuer, "expires_at": expires});
+        let rows = with_ages(vec![
+            row("root", "r2", "r2", "2038"),
+            row("root", "r1", "r1", "2037"),
+            row("intermediate", "i2", "r2", "2029"),
+            row("intermediate", "i2", "r1", "2029"),
+            row("intermediate", "i1", "r1", "2028"),
+            row("web", "w", "w", "2037"),
+        ]);
+        let names: Vec<_> = rows.iter().map(|row| &row["name"]).collect();
+        assert_eq!(
+            names,
+            [
+                "root (new)",
+                "root (old)",
+                "intermediate (new)",
+                "intermediate (cross-signed)",
+                "intermediate (old)",
+                "web"
+            ]
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! `caxton tenant …`: tenants, their quotas, and blocking them.
+//! `caxton tenant …`: tenants, their quotas, and blocking and deleting them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use caxton_api::{
     codes, paths,
@@ -19,6 +19,10 @@ use crate::{
     render::{document, shapes},
 };
 
+/// How often, and how long, the command looks whether a tenant is gone.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOOKS_MAX: usize = 120;
+
 pub(super) async fn run(app: &App, command: TenantCommand) -> Result<Exit, CliError> {
     let client = app.client()?;
     match command {
@@ -26,6 +30,7 @@ pub(super) async fn run(app: &App, command: TenantCommand) -> Result<Exit, CliEr
         TenantCommand::Quota { name, quota, none } => {
             bound(app, &client, &name, &quota, none).await?;
         }
+        TenantCommand::Delete { name, yes } => delete(app, &client, &name, yes).await?,
         TenantCommand::Block { name, undo, yes } => {
             block(app, &client, &name, undo, yes).await?;
         }
@@ -36,6 +41,39 @@ pub(super) async fn run(app: &App, command: TenantCommand) -> Result<Exit, CliEr
 async fn look(client: &Client, name: &str) -> Result<Tenant, CliError> {
     let path = paths::fill(paths::TENANT, &[name]);
     client.call(Request::get(path)).await
+}
+
+/// Begins the deletion, and waits until it has ended.
+async fn delete(app: &App, client: &Client, name: &str, yes: bool) -> Result<(), CliError> {
+    let effect =
+        format!("deletes tenant {name} with its agents, messages, dead letters and secrets");
+    let request = Request::new(Method::DELETE, paths::fill(paths::TENANT, &[name]));
+    Question {
+        effect: &effect,
+        answer: name,
+        yes,
+    }
+    .send(app, client, request)
+    .await?;
+    let spinner = app.terminal.spinner("erasing its data");
+    for _ in 0..LOOKS_MAX {
+        tokio::time::sleep(LOOK_EVERY).await;
+        match look(client, name).await {
+            Ok(tenant) if tenant.state == "deleting" => {}
+            Err(error) if error.exit != Exit::NotFound => return Err(error),
+            Ok(_) | Err(_) => {
+                drop(spinner);
+                let document = json!({ "name": name, "state": "deleted" });
+                return app.terminal.item_as(&shapes::OUTCOME, &document, |_| {
+                    format!("✓ tenant {name} deleted\n")
+                });
+            }
+        }
+    }
+    let what = format!("tenant {name} is not erased yet, and its deletion continues");
+    Err(CliError::new(&crate::explain::NO_ANSWER, Exit::TimedOut, what)
+        .why("every member must erase its data: one that is down delays this until it returns or is deleted")
+        .command("caxton cluster members"))
 }
 
 async fn put(client: &Client, name: &str, quota: BTreeMap<String, u64>) -> Result<Value, CliError> {

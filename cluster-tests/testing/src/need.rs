@@ -34,6 +34,7 @@ pub enum Need {
     Iptables,
     Kryoptic,
     MkfsExt4,
+    Moto,
     Nft,
     OpenSsl,
     Ping,
@@ -88,6 +89,10 @@ impl Need {
                 "libkryoptic_pkcs11.so (.ci/run tools builds it)",
             ),
             Self::MkfsExt4 => Program("mkfs.ext4", "e2fsprogs"),
+            Self::Moto => Software(
+                "python3 -c 'import flask, flask_cors, moto'",
+                "pip install moto flask flask-cors 'cryptography>=50'",
+            ),
             Self::Nft => Program("nft", "nftables"),
             Self::OpenSsl => Program("openssl", "openssl"),
             Self::Ping => Program("ping", "iputils-ping"),

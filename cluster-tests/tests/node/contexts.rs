@@ -15,7 +15,11 @@ use crate::node::BINARY;
 /// Starts a rotation and waits until the node has a certificate of the newest CA.
 async fn rotate(client: &Client, kind: RotationKind) -> Result<()> {
     let post = Request::new("POST".parse()?, paths::ROTATIONS);
-    let rotation = NewRotation { kind, reason: None };
+    let rotation = NewRotation {
+        kind,
+        reason: None,
+        to: None,
+    };
     let _begun: Authority = client.call(post.json(&rotation)?).await?;
     until("no member uses an older CA", async || {
         let authority: Authority = client.call(Request::get(paths::AUTHORITY)).await?;

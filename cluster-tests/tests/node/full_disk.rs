@@ -1,27 +1,26 @@
-//! On a disk that agents have filled, operators can still freeze and remove them.
+//! On a full disk, operators can still freeze, remove and revoke.
 
 use std::{
     fs,
     io::{self, Read as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
-    Home,
+    Home, NodeProcess,
     operator::{Operator, message, until},
 };
 use caxton_testing::needs;
 
-use crate::node::{BINARY, access::durable_after};
+use crate::node::{BINARY, access::durable_after, shell};
 
 const AGENT: &str = "hoarder";
 /// Less than what agents can use, and more than what messages leave to operators.
 const FREE_BYTES: u64 = 12 << 20;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn agents_can_be_frozen_and_removed_on_a_full_disk() -> Result<()> {
-    needs!(Mounts);
+/// A node on a disk of its own, and its data folder as the node sees it: the disk is mounted in its namespace only.
+fn node_on_small_disk() -> Result<(Home, NodeProcess, PathBuf)> {
     let home = Home::new(BINARY)?;
     let data = home.path().join("data");
     fs::create_dir(&data)?;
@@ -33,16 +32,83 @@ async fn agents_can_be_frozen_and_removed_on_a_full_disk() -> Result<()> {
     let into = ["unshare", "--mount", "sh", "-c", mount, &data];
     let home = home.with_wrapper(into.map(str::to_owned).into());
     let node = home.start_node(&["--data", &data])?;
+    let seen = PathBuf::from(format!("/proc/{}/root{data}", node.id()));
+    ensure!(
+        free_bytes(&seen)? < 100 << 20,
+        "`{}` is on a larger disk",
+        seen.display()
+    );
+    Ok((home, node, seen))
+}
+
+fn free_bytes(folder: &Path) -> Result<u64> {
+    let disk = rustix::fs::statvfs(folder)?;
+    Ok(disk.f_bavail * disk.f_frsize)
+}
+
+#[test]
+fn key_is_revoked_on_all_nodes_although_the_leader_cannot_write() -> Result<()> {
+    needs!(Mounts);
+    let (home, leader, seen) = node_on_small_disk()?;
+    let join = ["--join", &leader.mesh_address()?];
+    let others = [home.start_node(&join)?, home.start_node(&join)?];
+    let until = |line: &str| {
+        let mut last = String::new();
+        for () in caxton_cluster_tests::polls() {
+            let ran = shell::run(&home, line)?;
+            if ran.code == 0 {
+                return Ok(());
+            }
+            last = ran.stderr;
+        }
+        anyhow::bail!("`{line}` does not succeed: {last}")
+    };
+    let healthy = "caxton --context node-2 cluster status --wait healthy --timeout 60s";
+    shell::succeed(
+        &home,
+        &format!("{healthy} && caxton --context node-2 apikey create stolen --out stolen.key"),
+    )?;
+    until("test $(caxton --context node-2 cluster status --jq .leader) = node-1")?;
+    let exit_codes = || -> Result<Vec<i32>> {
+        let ca_file = others[0].ready["ca_file"].as_str().context("no ca_file")?;
+        let ask = |node: &NodeProcess| {
+            let url = node.ready["api_url"].as_str().context("no api_url")?;
+            let line = format!(
+                "caxton --server {url} --ca-file {ca_file} --api-key-file stolen.key whoami"
+            );
+            Ok(shell::run(&home, &line)?.code)
+        };
+        [&leader].into_iter().chain(&others).map(ask).collect()
+    };
+    assert_eq!(exit_codes()?, [0; 3]);
+
+    let filler = seen.join("filler");
+    let filled = io::copy(
+        &mut io::repeat(0).take(100 << 20),
+        &mut fs::File::create(&filler)?,
+    );
+    ensure!(filled.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull));
+    until("caxton --context node-2 revoke key stolen --yes")?;
+    let codes = exit_codes()?;
+    // The full node may refuse the request because it cannot audit it.
+    assert!(codes[0] != 0 && codes[1..] == [4, 4], "{codes:?}");
+
+    fs::remove_file(&filler)?;
+    shell::succeed(&home, healthy)?;
+    assert_eq!(exit_codes()?, [4; 3]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agents_can_be_frozen_and_removed_on_a_full_disk() -> Result<()> {
+    needs!(Mounts);
+    let (home, _node, seen) = node_on_small_disk()?;
     let operator = Operator {
         client: home.client()?,
     };
     operator.run(AGENT, "demo:echo").await?;
 
-    // The folder as the node sees it: the disk is mounted in the node's namespace only.
-    let seen = PathBuf::from(format!("/proc/{}/root{data}", node.id()));
-    let disk = rustix::fs::statvfs(&seen)?;
-    let free = disk.f_bavail * disk.f_frsize;
-    ensure!(free < 100 << 20, "`{}` is on a larger disk", seen.display());
+    let free = free_bytes(&seen)?;
     let filler = seen.join("filler");
     let mut zeros = io::repeat(0).take(free.saturating_sub(FREE_BYTES));
     io::copy(&mut zeros, &mut fs::File::create(&filler)?)?;

@@ -318,6 +318,12 @@ async fn node_that_was_killed_before_it_stored_any_rows_reports_no_agent_as_unkn
         early.as_ref().is_err_and(|error| error.code == "CX0503"),
         "{early:?}"
     );
+    let delivery = Request::new("POST".parse()?, fill(paths::HOOK_DELIVERY, &["shop"]));
+    let early = two.client.succeed(delivery).await.map(drop);
+    ensure!(
+        early.as_ref().is_err_and(|error| error.code == "CX0503"),
+        "{early:?}"
+    );
     first.signal(Signal::CONT)?;
     until("the agent is found", async || {
         match two.send(&request(), None).await {

@@ -78,8 +78,11 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "caxton-capabilities",
             "caxton-config",
+            "caxton-egress",
+            "caxton-environment",
             "caxton-files",
             "caxton-pkcs11",
+            "caxton-pki",
         ],
     ),
     (
@@ -88,6 +91,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-api",
             "caxton-environment",
             "caxton-files",
+            "caxton-keys",
             "caxton-pki",
         ],
     ),

@@ -93,6 +93,10 @@ pub enum ChangeError {
     Exists { kind: &'static str, name: String },
     #[error("{kind} `{name}` was changed meanwhile: try again")]
     Changed { kind: &'static str, name: String },
+    #[error(
+        "tenant `{0}` is being deleted: its name is free when `caxton tenant list` no longer shows it"
+    )]
+    Deleting(TenantId),
     #[error("limit of {max} {what} reached")]
     Full { what: &'static str, max: usize },
     #[error(

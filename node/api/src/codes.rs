@@ -25,7 +25,7 @@ macro_rules! codes {
 }
 
 /// The way out of a lost majority, which no running node can take.
-pub const LOST_MAJORITY_REMEDY: &str = "start the control nodes that are down. If they are gone for good: stop the others, run `caxton backup FILE --data DATA --partial` on each, and restore these files into a new cluster";
+pub const LOST_MAJORITY_REMEDY: &str = "start the control nodes that are down. If they are gone for good: stop a control node that remains, and run `caxton cluster recover --data DATA` on it (docs/operating/recovery.md)";
 
 codes! {
     /// The request cannot be parsed.

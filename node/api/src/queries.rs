@@ -299,6 +299,16 @@ pub struct StreamQuery {
     pub agents: Option<String>,
 }
 
+/// What a backup contains.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct BackupQuery {
+    /// Also the certificate authority, whose keys stay encrypted or in their provider.
+    #[serde(default)]
+    pub ca: bool,
+}
+
 /// The page to show.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

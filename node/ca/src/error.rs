@@ -24,6 +24,8 @@ pub enum Responsible {
     NotFound,
     /// The current state does not allow the operation.
     Refused,
+    /// A key provider does not work.
+    Provider,
 }
 
 /// The operation failed. The authority is unchanged, unless the variant says otherwise.
@@ -69,6 +71,8 @@ pub enum CaError {
     /// The key of an intermediate, which signs certificates, is missing.
     #[error("the key `{0}` is missing; only root keys may be kept elsewhere")]
     KeyGone(PathBuf),
+    #[error(transparent)]
+    Provider(#[from] caxton_keys::ProviderError),
     #[error("a key could not be encrypted")]
     SealKey(#[source] SealKeyError),
     #[error("a key could not be generated")]
@@ -118,6 +122,7 @@ impl CaError {
             | Self::TrustDomain { .. }
             | Self::SealKey(SealKeyError::Passphrase)
             | Self::Input(_) => Responsible::Input,
+            Self::Provider(_) => Responsible::Provider,
             _ => Responsible::Refused,
         }
     }

@@ -17,10 +17,9 @@ use caxton_pki::{
 
 use super::{
     error::CaError,
-    keys::{Key, Protection, load, load_any},
-    passphrase::Passphrase,
+    keys::{Key, KeyAccess, KeyStore, Protection},
     report::{self, CaReport, certificates},
-    state::{KeyEntry, KeyPurpose, STATE_BYTES_MAX, State},
+    state::{KeyEntry, KeyPurpose, ProviderName, STATE_BYTES_MAX, State},
 };
 use caxton_api::types::DryRun;
 
@@ -79,7 +78,7 @@ fn list_terms(list_lifetime: Duration) -> ListTerms {
 pub struct CaFolder {
     pub(super) folder: PathBuf,
     _lock: FolderLock,
-    pub(super) protection: Protection,
+    pub(super) key_store: KeyStore,
     pub(super) state: State,
     pub(super) authority: OpenAuthorities,
     /// The authority in memory differs from the state that was last written.
@@ -147,10 +146,28 @@ impl CaView {
         report::report(&self.folder, &self.state, &self.bundle)
     }
 
-    /// Whether its keys are encrypted with a passphrase.
+    /// Whether some of its keys are encrypted with a passphrase.
     #[must_use]
     pub fn is_sealed(&self) -> bool {
-        self.state.sealed
+        self.state.needs_passphrase()
+    }
+
+    /// Whether some of its keys are in files, and not encrypted.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.state.is_plain()
+    }
+
+    /// Whether some of its keys are in a provider.
+    #[must_use]
+    pub fn has_provider(&self) -> bool {
+        self.state.keys.iter().any(|entry| entry.provider.is_some())
+    }
+
+    /// The part of `access` that opens it; `None` if its passphrase or a provider is missing.
+    #[must_use]
+    pub fn opened_by(&self, access: &KeyAccess) -> Option<KeyAccess> {
+        access.for_state(&self.state)
     }
 }
 
@@ -169,9 +186,6 @@ impl CaFolder {
         terms: Terms,
         now: SystemTime,
     ) -> Result<Self, CaError> {
-        if let Some(wrong) = caxton_environment::clocks::release::wrong(now) {
-            return Err(CaError::Refused(wrong));
-        }
         let domain: TrustDomain = trust_domain.parse().map_err(|source| {
             let name = trust_domain.to_owned();
             CaError::TrustDomain { name, source }
@@ -204,7 +218,7 @@ impl CaFolder {
     ///
     /// # Errors
     /// There is no authority, another process uses it, other users can access it, or a key cannot be decrypted.
-    pub fn open(folder: &Path, passphrase: Option<Passphrase>) -> Result<Self, CaError> {
+    pub fn open(folder: &Path, access: impl Into<KeyAccess>) -> Result<Self, CaError> {
         if !folder.join(STATE).exists() {
             return Err(CaError::NoCa(folder.to_owned()));
         }
@@ -213,17 +227,13 @@ impl CaFolder {
             return Err(CaError::Exposed(folder.to_owned()));
         }
         let CaView { state, bundle, .. } = CaView::read(folder)?;
-        let mut protection = match (state.sealed, passphrase) {
-            (true, None) => return Err(CaError::PassphraseNeeded),
-            (false, Some(_)) => return Err(CaError::PassphraseUnneeded),
-            (_, passphrase) => Protection::of(passphrase),
-        };
+        let mut key_store = KeyStore::open(access.into(), &state)?;
         let terms = list_terms(state.list_lifetime());
-        let (authority, is_verbatim) = load_any(folder, &state, &bundle, &mut protection, terms)?;
+        let (authority, is_verbatim) = key_store.load_any(folder, &state, &bundle, terms)?;
         Ok(Self {
             folder: folder.to_owned(),
             _lock: lock,
-            protection,
+            key_store,
             state,
             authority,
             is_ahead: false,
@@ -267,7 +277,7 @@ impl CaFolder {
     /// The key cannot sign.
     pub fn sign_statement(&self, context: &str, body: &[u8]) -> Result<Vec<u8>, CaError> {
         let signer = self.authority.mesh_intermediate();
-        Ok(sign_statement(signer, context, body)?)
+        sign_statement(signer, context, body).map_err(|error| self.key_store.explain(error))
     }
 
     /// Sets the lifetime of revocation lists, and signs new ones at once.
@@ -323,6 +333,7 @@ impl CaFolder {
     ) -> Result<T, CaError> {
         if self.is_ahead {
             self.restore()?;
+            tracing::info!("the certificate authority's folder is writable again");
         }
         let mut state = self.state.clone();
         // Every change of an authority changes its revocation lists.
@@ -330,8 +341,9 @@ impl CaFolder {
         let result = match step(&mut self.authority, &mut state) {
             Ok(result) => result,
             Err(error) => {
-                self.is_ahead = *self.authority.revocations() != before;
-                return Err(error);
+                // A provider can fail between two signatures.
+                self.is_ahead = *self.authority.revocations() != before && self.restore().is_err();
+                return Err(self.key_store.explain(error));
             }
         };
         self.is_ahead = true;
@@ -362,11 +374,21 @@ impl CaFolder {
         let bundle = self.state.bundle().map_err(source)?;
         write(&self.folder, &self.state, &bundle)?;
         let terms = list_terms(self.state.list_lifetime());
-        self.authority = load(&self.folder, &self.state, &bundle, &self.protection, terms)?;
+        self.authority = self
+            .key_store
+            .load(&self.folder, &self.state, &bundle, terms)?;
         self.is_ahead = false;
-        tracing::info!("the certificate authority's folder is writable again");
         Ok(())
     }
+}
+
+/// Checks that this machine's clock can be right, before a command creates an authority.
+///
+/// # Errors
+/// It is before this release.
+pub fn refuse_early(now: SystemTime) -> Result<(), CaError> {
+    let wrong = caxton_environment::clocks::release::wrong(now);
+    wrong.map_or(Ok(()), |wrong| Err(CaError::Refused(wrong)))
 }
 
 /// Checks that a folder is empty or does not exist.
@@ -409,20 +431,23 @@ fn make(
 ) -> Result<CaFolder, CaError> {
     let keys = draft.join(KEYS);
     durable::make_new_folder(&keys)?;
-    let (root_entry, root) = protection.make_mesh(KeyPurpose::MeshRoot, &keys)?;
-    let (below_entry, below) = protection.make_mesh(KeyPurpose::MeshIntermediate, &keys)?;
-    let (web_entry, web) = protection.make_web(&keys)?;
+    let (key_store, provider) = KeyStore::new(protection);
+    let (root_entry, root) = key_store.make(provider, KeyPurpose::MeshRoot, &keys)?;
+    let (below_entry, below) = key_store.make(provider, KeyPurpose::MeshIntermediate, &keys)?;
+    let (web_entry, web) = key_store.make(provider, KeyPurpose::WebRoot, &keys)?;
     let lists = list_terms(terms.list_lifetime.unwrap_or(LIST_LIFETIME));
-    let authority = ClusterAuthority::generate(domain, [root, below], web, LIFETIMES, lists, now)?;
+    let authority = ClusterAuthority::generate(domain, [root, below], web, LIFETIMES, lists, now);
+    let authority = authority.map_err(|error| key_store.explain(error))?;
     let bundle = authority.bundle().map_err(CaError::Bundle)?;
-    let mut state = State::new(&bundle, protection.is_sealed(), terms);
+    let mut state = State::new(&bundle, key_store.is_sealed(), terms);
+    state.provider = provider.map(ProviderName);
     state.keys = vec![root_entry, below_entry, web_entry];
     state.add_step("made".to_owned(), "", now);
     write(draft, &state, &bundle)?;
     Ok(CaFolder {
         folder: draft.to_owned(),
         _lock: lock,
-        protection,
+        key_store,
         state,
         authority,
         is_ahead: false,

@@ -90,7 +90,8 @@ impl CaFolder {
     ) -> Result<Vec<CertificateDer<'static>>, CaError> {
         let chain = self
             .authority
-            .issue_mesh_client(request, id, bounded(lifetime)?, now)?;
+            .issue_mesh_client(request, id, bounded(lifetime)?, now)
+            .map_err(|error| self.key_store.explain(error))?;
         Ok(self.bundle()?.chain_to_send(&chain))
     }
 
@@ -321,8 +322,12 @@ pub(super) fn web_leaf(
         lifetime,
         now,
     } = leaf;
-    let root = authority
-        .web_root()
+    // Clients may know only the older root, and nodes know both.
+    let root = match id.role() {
+        Role::Node => authority.web_root(),
+        Role::Agent | Role::Operator => authority.web_roots().first(),
+    };
+    let root = root
         .ok_or_else(|| CaError::Refused("the web root's key is not in this folder".to_owned()))?;
     let leaf = match id.role() {
         Role::Node => root.issue_node(request, id, hosts, lifetime, now)?,

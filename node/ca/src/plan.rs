@@ -2,10 +2,16 @@
 
 use std::time::SystemTime;
 
-use caxton_api::types::{DryRun, RotationKind, counted};
+use caxton_api::types::{DryRun, counted};
 use caxton_pki::ClusterError;
 
-use super::{error::CaError, folder::CaFolder, rotate::emergency_reason, state::seconds};
+use super::{
+    error::CaError,
+    folder::CaFolder,
+    rotate::{emergency_reason, place},
+    rotation::Rotation,
+    state::seconds,
+};
 
 impl CaFolder {
     /// The effect of a rotation; `removed` are the nodes that were members once.
@@ -14,8 +20,7 @@ impl CaFolder {
     /// The rotation would be refused.
     pub fn plan_rotation(
         &self,
-        kind: RotationKind,
-        reason: &str,
+        rotation: &Rotation,
         removed: &[String],
         now: SystemTime,
     ) -> Result<DryRun, CaError> {
@@ -26,18 +31,32 @@ impl CaFolder {
         owners.sort_unstable();
         owners.dedup();
         let owners = counted(owners.len(), "certificate");
-        let effect = match kind {
-            RotationKind::Intermediate => {
+        let effect = match rotation {
+            Rotation::Intermediate => {
                 self.authority.check_rotation(false)?;
                 format!("replaces the intermediate of {domain}: {owners} to renew")
             }
-            RotationKind::Root => {
+            Rotation::Root => {
                 self.authority.check_rotation(true)?;
                 format!(
                     "replaces the root of {domain}: {owners} to renew, and every client needs the new root"
                 )
             }
-            RotationKind::Emergency => {
+            Rotation::WebRoot => {
+                self.authority.check_rotation(false)?;
+                self.authority.check_web_rotation()?;
+                format!(
+                    "adds a web root to {domain}: {owners} to renew, and every client needs it before the old one is retired"
+                )
+            }
+            Rotation::Move(to) => {
+                self.check_move(*to)?;
+                let to = place(*to);
+                format!(
+                    "replaces both roots of {domain} by ones with keys in {to}: {owners} to renew, and every client needs the new roots"
+                )
+            }
+            Rotation::Emergency(reason) => {
                 emergency_reason(reason)?;
                 match self.authority.check_rotation(false) {
                     // An emergency makes room.
@@ -46,17 +65,24 @@ impl CaFolder {
                 }
                 format!("revokes every intermediate of {domain}: {owners} to replace at once")
             }
-            RotationKind::Retire if !self.is_between() => {
+            Rotation::Retire if !self.is_between() && !self.authority.has_former_web_root() => {
                 return Ok(DryRun::unchanged("there is no older authority"));
             }
-            RotationKind::Retire => {
+            Rotation::Retire => {
                 let behind = Vec::from_iter(self.behind(removed, now));
                 let locked_out = if behind.is_empty() {
                     "every certificate was renewed".to_owned()
                 } else {
                     format!("it locks out {}", behind.join(", "))
                 };
-                format!("ends the trust in the older authorities of {domain}: {locked_out}")
+                let web = self
+                    .authority
+                    .has_former_web_root()
+                    .then_some("; clients without the new web root cannot connect any more");
+                format!(
+                    "ends the trust in the older authorities of {domain}: {locked_out}{}",
+                    web.unwrap_or_default()
+                )
             }
         };
         Ok(DryRun::new(effect))

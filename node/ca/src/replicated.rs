@@ -14,7 +14,7 @@ use caxton_pki::{CertificateDer, CertificateSummary};
 use super::{
     error::CaError,
     folder::{CaFolder, CaView, KEYS, STATE, TRUST},
-    keys::KEY_BYTES_MAX,
+    keys::{KEY_BYTES_MAX, KeyAccess},
     state::{KeyEntry, KeyPurpose, State, seconds},
 };
 
@@ -51,10 +51,28 @@ pub fn keys_of(files: &Files) -> Files {
         .collect()
 }
 
-/// Whether the keys among these files are encrypted.
-pub fn is_sealed(files: &Files) -> bool {
-    let state = files.get(STATE).map(|bytes| State::decode(bytes));
-    !matches!(state, Some(Ok((state, _))) if !state.sealed)
+fn state_of(files: &Files) -> Option<State> {
+    Some(State::decode(files.get(STATE)?).ok()?.0)
+}
+
+/// Whether these files are enough to sign with some key.
+pub fn are_plain(files: &Files) -> bool {
+    state_of(files).is_some_and(|state| state.is_plain())
+}
+
+impl KeyAccess {
+    /// Has the providers look for the keys that these files refer to.
+    pub fn require<'a>(&self, files: impl Iterator<Item = &'a [u8]>) {
+        let keys =
+            files.filter_map(|bytes| caxton_keys::StoredKey::decode(str::from_utf8(bytes).ok()?));
+        self.providers.require(&Vec::from_iter(keys));
+    }
+
+    /// As [`CaView::opened_by`], for the authority in these files.
+    #[must_use]
+    pub fn for_files(&self, files: &Files) -> Option<Self> {
+        self.for_state(&state_of(files)?)
+    }
 }
 
 impl CaView {
@@ -174,6 +192,13 @@ pub fn write_files(folder: &Path, files: &Files) -> Result<(), CaError> {
         }
     }
     Ok(())
+}
+
+/// The same for a folder that founds a control group.
+pub(super) fn write_original(folder: &Path, files: &Files) -> Result<(), CaError> {
+    write_files(folder, files)?;
+    let mark = folder.join(REPLICATED);
+    Ok(fs::remove_file(&mark).map_err(at(&mark))?)
 }
 
 fn replace(path: &Path, contents: &[u8], mode: u32) -> Result<(), CaError> {

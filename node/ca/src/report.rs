@@ -5,6 +5,8 @@ use std::{collections::BTreeSet, path::Path, time::SystemTime};
 pub use caxton_api::types::{
     Authority as CaReport, AuthorityCertificate as AuthorityRow, RevocationList as ListRow,
 };
+use caxton_files::durable;
+use caxton_keys::StoredKey;
 use caxton_pki::{
     CertificateDer, CertificateSummary, Custody, Fingerprint, IssuerId, RevocationList,
     TrustBundle, fingerprint,
@@ -14,6 +16,7 @@ use serde::Serialize;
 
 use super::{
     folder::KEYS,
+    keys::KEY_BYTES_MAX,
     state::{KeyEntry, State},
 };
 
@@ -130,14 +133,14 @@ pub(super) fn report(folder: &Path, state: &State, bundle: &TrustBundle) -> CaRe
     }
 }
 
-/// Whether more than one root or intermediate of the mesh is trusted.
+/// Whether an older authority is trusted beside its successor.
 fn is_between(bundle: &TrustBundle) -> bool {
     let issuing: BTreeSet<_> = bundle
         .intermediates()
         .iter()
         .filter_map(|der| IssuerId::of(der).ok())
         .collect();
-    issuing.len() > 1 || bundle.mesh_roots().len() > 1
+    issuing.len() > 1 || bundle.mesh_roots().len() > 1 || bundle.web_roots().len() > 1
 }
 
 fn authority(
@@ -151,7 +154,13 @@ fn authority(
     let file = entry
         .map(|entry| folder.join(KEYS).join(entry.file()))
         .filter(|file| file.exists());
+    let stored = file
+        .as_ref()
+        .filter(|_| entry.is_some_and(|entry| entry.provider.is_some()));
+    let stored =
+        stored.and_then(|file| StoredKey::decode(&durable::read_text(file, KEY_BYTES_MAX).ok()?));
     let custody = match (&file, state.sealed) {
+        _ if let Some(stored) = &stored => stored.custody(),
         (Some(_), true) => Custody::SealedFile.to_string(),
         (Some(_), false) => Custody::File.to_string(),
         (None, _) => "elsewhere: not in this folder".to_owned(),
@@ -165,6 +174,7 @@ fn authority(
         algorithm: summary.key_algorithm.clone(),
         kind_of_key: kind(summary.is_post_quantum),
         custody,
+        provider_key: stored.map(|stored| stored.reference().to_string()),
         key_file: file.map(|file| file.display().to_string()),
         fingerprint: fingerprint.to_string(),
         serial: summary.serial.clone(),

@@ -1,16 +1,75 @@
-//! Merges later changes into an authority whose folder was restored from a backup.
+//! An authority from a backup: continued in a new cluster, or merged with what its members know.
 
-use std::{collections::BTreeSet, time::SystemTime};
+use std::{collections::BTreeSet, fs, path::Path, time::SystemTime};
 
-use caxton_pki::{CertificateDer, CertificateSummary, RevocationList, TrustBundle, issued_by};
+use caxton_files::durable::at;
+use caxton_pki::{
+    CertificateDer, CertificateSummary, RevocationList, RevocationReason, TrustBundle, issued_by,
+};
 
 use super::{
     error::CaError,
-    folder::CaFolder,
+    folder::{CaFolder, CaView, refuse_full},
+    keys::KeyAccess,
+    passphrase::Passphrase,
+    replicated::{Files, write_original},
     state::{Noted, seconds},
 };
 
 impl CaFolder {
+    /// Creates a folder with the authority in these files, for a new cluster.
+    ///
+    /// SECURITY: what was issued and revoked after the backup is unknown. So only the roots and their revocations stay: all
+    /// intermediates are revoked, and all recorded certificates of the web root.
+    ///
+    /// # Errors
+    /// The folder is not empty, the authority has another trust domain, or its keys cannot be used.
+    pub fn continue_from(
+        folder: &Path,
+        trust_domain: &str,
+        files: &Files,
+        access: &KeyAccess,
+        now: SystemTime,
+    ) -> Result<Self, CaError> {
+        refuse_full(folder)?;
+        let draft = folder.with_extension("restored");
+        let continued = || {
+            write_original(&draft, files)?;
+            let view = CaView::read(&draft)?;
+            if view.state.trust_domain != trust_domain {
+                return Err(CaError::Input(format!(
+                    "the backup has the certificate authority of `{}`",
+                    view.state.trust_domain
+                )));
+            }
+            // Opening names what is missing.
+            let providers = || KeyAccess {
+                passphrase: access.passphrase.as_ref().map(Passphrase::share),
+                providers: access.providers.clone(),
+            };
+            let mut ca = Self::open(&draft, view.opened_by(access).unwrap_or_else(providers))?;
+            ca.emergency("continued from a backup", now)?;
+            ca.change(None, now, |authority, state| {
+                let roots: Vec<_> = authority
+                    .web_roots()
+                    .iter()
+                    .map(|root| root.issuer_id())
+                    .collect();
+                for noted in std::mem::take(&mut state.issued) {
+                    let issuer = roots.iter().find(|root| root.to_string() == noted.issuer);
+                    if let Some((issuer, serial)) = issuer.zip(noted.serial.parse().ok()) {
+                        authority.revoke(*issuer, &serial, RevocationReason::Superseded, now)?;
+                    }
+                }
+                Ok(authority.renew_lists(now)?)
+            })?;
+            fs::rename(&draft, folder).map_err(at(folder))?;
+            folder.clone_into(&mut ca.folder);
+            Ok(ca)
+        };
+        continued().inspect_err(|_| drop(fs::remove_dir_all(&draft)))
+    }
+
     /// Merges the revocations in a bundle that this authority signed after the backup. Returns the members whose
     /// certificates are revoked by it.
     ///
@@ -32,6 +91,7 @@ impl CaFolder {
                 Ok(())
             })?;
         }
+        self.retire_web_roots_as(later, now)?;
         if !self.authority.is_behind(later) {
             return Ok(BTreeSet::new());
         }
@@ -58,6 +118,33 @@ impl CaFolder {
         let mut kept = later.mesh_roots().iter();
         Ok(roots.any(|root| !later.mesh_roots().contains(root))
             && kept.any(|root| issued_by(current, root)))
+    }
+
+    /// SECURITY: a web root that was retired after the backup must not be trusted again. If the key of its successor is lost,
+    /// another one is created.
+    fn retire_web_roots_as(&mut self, later: &TrustBundle, now: SystemTime) -> Result<(), CaError> {
+        let since =
+            |root: &CertificateDer<'static>| Some(CertificateSummary::parse(root).ok()?.not_before);
+        let (own, kept) = (self.bundle()?, later.web_roots());
+        let is_retired = |root: &CertificateDer<'static>| {
+            !kept.contains(root) && kept.iter().any(|other| since(other) > since(root))
+        };
+        if !own.web_roots().iter().any(is_retired) {
+            return Ok(());
+        }
+        let what = "the older web root retired: restored from a backup";
+        let retire = |folder: &mut Self| {
+            folder.change(Some((what.to_owned(), "")), now, |authority, _| {
+                authority.retire_web_root();
+                Ok(())
+            })
+        };
+        retire(self)?;
+        if own.web_roots().iter().all(is_retired) {
+            self.rotate_web_root(now)?;
+            retire(self)?;
+        }
+        Ok(())
     }
 
     fn revoked(&self) -> BTreeSet<String> {

@@ -168,10 +168,8 @@ impl CaFolder {
     /// Nodes that were `removed` are not: their certificates from retired authorities are on no revocation list.
     pub fn behind(&self, removed: &[String], now: SystemTime) -> BTreeSet<String> {
         let newest = self.authority.mesh_intermediate().issuer_id().to_string();
-        let web = self
-            .authority
-            .web_root()
-            .map(|root| root.issuer_id().to_string());
+        let web = self.authority.web_roots().iter();
+        let web: Vec<String> = web.map(|root| root.issuer_id().to_string()).collect();
         let lists = || self.authority.revocations().lists();
         let revoked: BTreeSet<String> = lists()
             .flat_map(RevocationList::revocations)
@@ -192,7 +190,7 @@ impl CaFolder {
         };
         let issued = self.state.issued.iter().filter(holds);
         let (new, old): (Vec<_>, Vec<_>) = issued
-            .filter(|noted| Some(&noted.issuer) != web.as_ref())
+            .filter(|noted| !web.contains(&noted.issuer))
             .partition(|noted| noted.issuer == newest);
         let mut behind: BTreeSet<String> = old.into_iter().map(|noted| noted.id.clone()).collect();
         for noted in new {

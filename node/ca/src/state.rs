@@ -4,7 +4,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use caxton_pki::TrustBundle;
+use caxton_keys::KeyProvider;
+use caxton_pki::{KeyAlgorithm, TrustBundle};
 use serde::{Deserialize, Serialize};
 
 use super::folder::{LIST_LIFETIME, Terms};
@@ -44,7 +45,35 @@ pub(super) enum KeyPurpose {
     WebRoot,
 }
 
+/// A provider, by its word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(super) struct ProviderName(pub(super) KeyProvider);
+
+impl From<ProviderName> for String {
+    fn from(name: ProviderName) -> Self {
+        name.0.to_string()
+    }
+}
+
+impl TryFrom<String> for ProviderName {
+    type Error = &'static str;
+
+    fn try_from(word: String) -> Result<Self, Self::Error> {
+        word.parse()
+            .map(Self)
+            .map_err(|_other| "unknown key provider")
+    }
+}
+
 impl KeyPurpose {
+    pub(super) const fn algorithm(self) -> KeyAlgorithm {
+        match self {
+            Self::MeshRoot | Self::MeshIntermediate => KeyAlgorithm::MlDsa87,
+            Self::WebRoot => KeyAlgorithm::P384,
+        }
+    }
+
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::MeshRoot => "mesh-root",
@@ -60,13 +89,17 @@ impl KeyPurpose {
 pub(super) struct KeyEntry {
     pub(super) place: KeyPurpose,
     pub(super) fingerprint: String,
+    /// Who has the key, if its file only refers to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) provider: Option<ProviderName>,
 }
 
 impl KeyEntry {
     /// The file name in `keys/`. 32 digits of the fingerprint are enough to tell keys apart.
     pub(super) fn file(&self) -> String {
         let digits: String = self.fingerprint.chars().take(32).collect();
-        format!("{}-{digits}.key.pem", self.place.name())
+        let format = self.provider.map_or("pem", |_| "json");
+        format!("{}-{digits}.key.{format}", self.place.name())
     }
 }
 
@@ -97,8 +130,11 @@ pub(super) struct Step {
 pub(super) struct State {
     version: u32,
     pub(super) trust_domain: String,
-    /// Whether the keys are encrypted with a passphrase.
+    /// Whether keys in files are encrypted with a passphrase.
     pub(super) sealed: bool,
+    /// Where new keys are created, if not in files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) provider: Option<ProviderName>,
     /// How long the revocation list of an intermediate or web root is valid; see [`Self::list_lifetime`].
     list_lifetime_s: u64,
     /// Whether an operator chose that lifetime.
@@ -121,6 +157,7 @@ impl State {
             version: VERSION,
             trust_domain: bundle.trust_domain().as_str().to_owned(),
             sealed,
+            provider: None,
             list_lifetime_s: terms.list_lifetime.unwrap_or(LIST_LIFETIME).as_secs(),
             list_lifetime_chosen: terms.list_lifetime.is_some(),
             keys: Vec::new(),
@@ -143,6 +180,15 @@ impl State {
         let state: Self = serde_json::from_slice(bytes).map_err(StateError::Malformed)?;
         let bundle = state.bundle()?;
         Ok((state, bundle))
+    }
+
+    pub(super) fn needs_passphrase(&self) -> bool {
+        self.sealed && self.keys.iter().any(|entry| entry.provider.is_none())
+    }
+
+    /// Whether a copy of the folder is enough to sign with some key.
+    pub(super) fn is_plain(&self) -> bool {
+        !self.sealed && self.keys.iter().any(|entry| entry.provider.is_none())
     }
 
     /// How long the revocation list of an intermediate or web root is valid.

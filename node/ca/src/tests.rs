@@ -23,6 +23,7 @@ use super::{
 
 mod passphrases;
 mod steps;
+mod web_roots;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const WORDS: &str = "a few words for tests";

@@ -15,7 +15,7 @@ use std::{
 };
 
 use caxton_access::service::RevocationLists;
-use caxton_ca::{CaFolder, Files, authority_folder, is_sealed, write_files};
+use caxton_ca::{CaFolder, Files, authority_folder, write_files};
 use caxton_mesh::{Mesh, PeerName, membership::Member};
 use caxton_metadata::Role;
 use futures_util::stream::{self, BoxStream};
@@ -42,6 +42,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer it waits for an attempt in progress. After a start of all nodes, none has decrypted the keys beforehand, and a
 /// busy machine needs seconds for each.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
+const MAINTAIN_EVERY: Duration = Duration::from_secs(1);
 /// How often a node that does not lead looks for new keys.
 const PREPARE_EVERY: Duration = Duration::from_secs(10);
 
@@ -269,6 +270,38 @@ impl MemberCa {
         }
     }
 
+    /// Maintains the CA while it runs on this node, until this is dropped. A provider that hangs delays only this loop.
+    pub(super) async fn maintain(&self) {
+        let mut ticks = tokio::time::interval(MAINTAIN_EVERY);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut logged, mut required): (Option<String>, _) = (None, Vec::new());
+        loop {
+            ticks.tick().await;
+            let CaPlacement {
+                keys,
+                provider,
+                control,
+                ..
+            } = &self.placement;
+            if provider.is_some() {
+                let files = control.list(&format!("{}0/keys/", rows::FILES));
+                if files != required {
+                    keys.require(files.iter().map(|(_, row)| &*row.bytes));
+                    required = files;
+                }
+                control.note_provider(keys.providers.have_required());
+            }
+            let Some(ca) = self.ca() else { continue };
+            // Another node may lead since.
+            let error = ca.maintain().await.err().filter(|_| ca.is_open());
+            let error = error.map(|error| error.to_string());
+            if error.is_some() && error != logged {
+                tracing::error!(error, "certificate authority maintenance failed");
+            }
+            logged = error;
+        }
+    }
+
     /// Keeps a copy of the authority's folder and decrypts new keys, as long as this node does not lead.
     async fn prepare(&self) {
         let mut revision = self.placement.control.revision();
@@ -288,7 +321,7 @@ impl MemberCa {
                     let error = error.as_deref();
                     tracing::error!(
                         error,
-                        "this node cannot act as the cluster's certificate authority: check security.ca_passphrase_file"
+                        "this node cannot act as the cluster's certificate authority: check security.ca_passphrase_file and security.ca_provider"
                     );
                 }
                 logged = error;
@@ -304,11 +337,12 @@ impl MemberCa {
     }
 
     async fn copy(&self, files: Files) -> Result<(), CaServiceError> {
-        let passphrase = match (is_sealed(&files), self.placement.passphrase.clone()) {
-            (false, _) => None,
-            (true, Some(passphrase)) => Some(passphrase),
-            // Another member of the group has the passphrase, or the group sends this node no files.
-            (true, None) => return Ok(()),
+        let CaPlacement { keys, provider, .. } = &self.placement;
+        let keys = match keys.for_files(&files) {
+            Some(keys) => keys,
+            // Another member of the group signs.
+            None if keys.passphrase.is_none() && provider.is_none() => return Ok(()),
+            None => return Err(CaServiceError::NoPassphrase),
         };
         let path = authority_folder(&self.placement.data);
         let copying = Arc::clone(&self.copying).lock_owned().await;
@@ -316,7 +350,7 @@ impl MemberCa {
             let _until_the_end = copying;
             write_files(&path, &files)?;
             // The passphrase remembers the keys that it has decrypted.
-            CaFolder::open(&path, passphrase.map(|passphrase| passphrase.share())).map(drop)
+            CaFolder::open(&path, keys).map(drop)
         });
         copied
             .await

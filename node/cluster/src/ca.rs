@@ -24,7 +24,8 @@ use caxton_actors::ports::LedgerError;
 use caxton_audit::{Ending, EventType};
 use caxton_audit_service::Audit;
 use caxton_ca::{
-    CaError, CaFolder, CaReport, CaView, Files, Passphrase, authority_folder, keys_of, write_files,
+    CaError, CaFolder, CaReport, CaView, Files, KeyAccess, Responsible, authority_folder, keys_of,
+    write_files,
 };
 use caxton_environment::{Environment, clocks::Disagreement, key_files::IdentityError};
 use caxton_mesh::Mesh;
@@ -47,13 +48,15 @@ mod revocation;
 mod rotate;
 pub(crate) mod rows;
 
+pub use caxton_ca::Rotation;
+pub use caxton_ca::{Files as AuthorityFiles, are_plain};
 pub(crate) use issue::RenewRequest;
 pub use join_tokens::TokenMade;
 pub(super) use join_tokens::last_neighbour_token;
 pub use revocation::RevokedCertificates;
-pub use rotate::Rotation;
 use rotate::RotationProgress;
 use rows::{CaRows, ROSTER};
+pub use rows::{FILES, files_in};
 
 /// Prefix of the rows that name the voters of the control group.
 pub(super) const VOTERS: &str = "voters/";
@@ -67,7 +70,7 @@ pub enum CaServiceError {
     #[error("this node no longer acts as the CA: try again in a few seconds")]
     Closed,
     #[error(
-        "this node leads the cluster, but cannot sign: the keys of the authority are encrypted. Set security.ca_passphrase_file"
+        "this node leads the cluster, but cannot sign: the keys of the authority are encrypted or in a provider. Set security.ca_passphrase_file, or security.ca_provider"
     )]
     NoPassphrase,
     #[error("the CA's roster is damaged")]
@@ -88,6 +91,13 @@ pub enum CaServiceError {
     Clock(#[from] Disagreement),
 }
 
+impl CaServiceError {
+    /// Whether a key provider does not work.
+    pub fn is_of_provider(&self) -> bool {
+        matches!(self, Self::Authority(error) if error.fault() == Responsible::Provider)
+    }
+}
+
 /// The cluster and node of a CA, its settings, and where it stores its data. The same for each CA that the node opens.
 #[derive(Clone)]
 pub(crate) struct CaPlacement {
@@ -98,8 +108,10 @@ pub(crate) struct CaPlacement {
     pub(crate) hosts: Vec<ServerName<'static>>,
     pub(crate) lifetime: Duration,
     pub(crate) data: PathBuf,
-    /// Decrypts the keys of the authority.
-    pub(crate) passphrase: Option<Arc<Passphrase>>,
+    /// Opens the keys of the authority.
+    pub(crate) keys: Arc<KeyAccess>,
+    /// `security.ca_provider`.
+    pub(crate) provider: Option<caxton_config::KeyProvider>,
     pub(crate) control: Arc<ControlState>,
     /// The node's cluster state, which the CA replaces.
     pub(crate) state: Arc<StateSync>,
@@ -121,6 +133,8 @@ pub struct Ca {
     shown: RwLock<Arc<Roster>>,
     mesh: OnceLock<Weak<Mesh>>,
     progress: StdMutex<RotationProgress>,
+    /// When a provider last failed in a rotation that was due.
+    failed_rotation: StdMutex<Option<tokio::time::Instant>>,
     /// The cluster state lacks a change that is committed.
     is_unpublished: AtomicBool,
     /// The last state could not be written to the disk, which was logged.
@@ -181,6 +195,7 @@ impl Ca {
             roster: Mutex::new(roster),
             mesh: OnceLock::new(),
             progress: StdMutex::default(),
+            failed_rotation: StdMutex::default(),
             is_unpublished: AtomicBool::new(false),
             is_unwritten: AtomicBool::new(false),
             agreed: StdMutex::default(),
@@ -192,15 +207,25 @@ impl Ca {
         let roster = ca.roster.lock().await;
         // Completes interrupted removals.
         let removed: Vec<String> = roster.names(true);
-        ca.work(move |folder, now| {
+        let completed = ca.work(move |folder, now| {
             folder.renew_lists(now)?;
             for name in removed {
                 folder.revoke_member(&name, now)?;
             }
             Ok(())
-        })
-        .await?;
-        ca.publish_changes(&roster, true).await?;
+        });
+        // What needs a provider that is down is left to `maintain`.
+        let unless_down = |error: CaServiceError| {
+            if error.is_of_provider() {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        };
+        completed.await.or_else(unless_down)?;
+        ca.publish_changes(&roster, true)
+            .await
+            .or_else(unless_down)?;
         drop(roster);
         Ok(ca)
     }
@@ -344,19 +369,15 @@ async fn open_folder(
     keeps_changes: bool,
 ) -> Result<(CaFolder, Files), CaServiceError> {
     let path = authority_folder(&placement.data);
-    let (passphrase, now) = (placement.passphrase.clone(), placement.environment.now());
+    let (keys, now) = (Arc::clone(&placement.keys), placement.environment.now());
     let opened = tokio::task::spawn_blocking(move || {
         let held = CaView::find(&path).ok().flatten();
         let held = held.filter(|held| keeps_changes && held.continues(&committed, now));
         let files = held.and_then(|held| held.files().ok());
         let files = files.unwrap_or(committed);
         write_files(&path, &files)?;
-        let passphrase = match (CaView::read(&path)?.is_sealed(), passphrase) {
-            (false, _) => None,
-            (true, Some(passphrase)) => Some(passphrase.share()),
-            (true, None) => return Err(CaServiceError::NoPassphrase),
-        };
-        let folder = CaFolder::open(&path, passphrase)?;
+        let keys = CaView::read(&path)?.opened_by(&keys);
+        let folder = CaFolder::open(&path, keys.ok_or(CaServiceError::NoPassphrase)?)?;
         if let Some(note) = folder.passphrase_note() {
             tracing::warn!("{note}");
         }

@@ -20,6 +20,7 @@ pub mod connections;
 mod encryption;
 mod protections;
 pub use protections::{Protection, Protections};
+mod providers;
 mod secrets;
 pub use secrets::SecretCounts;
 pub mod facts;
@@ -170,6 +171,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     let mut checks = vec![lifecycle(facts.phase), store(facts.is_store_writable)];
     checks.extend(facts.disk.map(disk));
     checks.extend(protections::encryption(facts));
+    checks.extend(providers::check(&facts.key_providers));
     checks.extend(facts.secrets.map(secrets::check));
     checks.extend(secrets::check_tools(facts.changed_tools));
     checks.extend(protections::workers(facts));
@@ -332,21 +334,21 @@ fn control_group(group: ControlGroup) -> Check {
         Check::warn(
             name,
             "this node cannot open the CA's keys, so it cannot take over from the leader",
-            "correct the passphrase in the file of security.ca_passphrase_file, and restart the node; its log has the error",
+            "correct the passphrase in the file of security.ca_passphrase_file, or security.ca_provider, and restart the node; its log has the error",
         )
     } else if running_signers == 0 {
         Check::warn(
             name,
-            "no control node with the CA's passphrase is running: nothing can be changed, issued or revoked",
-            "start one, or set security.ca_passphrase_file on another control node and restart it",
+            "no control node with the CA's passphrase or provider is running: no certificate can be issued or revoked",
+            "start one, or set security.ca_passphrase_file or ca_provider on another control node and restart it",
         )
     } else if members > 2 && signers == 1 {
         Check::warn(
             name,
             format!(
-                "only one of {members} control nodes has the CA's passphrase: without it, nothing can be changed"
+                "only one of {members} control nodes has the CA's passphrase or provider: without it, no certificate can be issued or revoked"
             ),
-            "set security.ca_passphrase_file on a second control node, and restart it",
+            "set security.ca_passphrase_file or ca_provider on a second control node, and restart it",
         )
     } else {
         let text = match members {

@@ -385,6 +385,15 @@ pub fn tenants(control: &ControlState, state: &SignedState) -> BTreeMap<TenantId
     tenants
 }
 
+/// Whether a tenant has an agent on some member.
+#[must_use]
+pub fn has_agents(control: &ControlState, state: &SignedState, tenant: &TenantId) -> bool {
+    let is_on_member = |row: &caxton_metadata::Row| {
+        AgentRow::decode(&row.bytes).is_ok_and(|entry| is_listed(&entry, state))
+    };
+    control.has_row(&format!("{AGENTS}{tenant}/"), is_on_member)
+}
+
 /// The pinned agents of all members, each with its member.
 pub fn placements(control: &ControlState, state: &SignedState) -> Vec<(Address, Name)> {
     let rows = control.list(AGENTS).into_iter();
@@ -442,7 +451,7 @@ impl RemoteAgents for Directory {
             *control.revision().borrow() > 0
                 || control.voters() > 0
                 || has_control_group(state.state.version)
-                || (state.state.members.len() > 1 && !control.sees_earlier_release())
+                || state.state.members.len() > 1
         };
         !control.has_caught_up() && has_group()
     }

@@ -10,7 +10,8 @@ use std::{
 
 use caxton_access::first_operator;
 use caxton_ca::{
-    CaError, CaFolder, CaReport, Passphrase, Protection, Terms, authority_folder, server_names,
+    CaError, CaFolder, CaReport, Files, KeyAccess, Protection, Terms, authority_folder,
+    server_names,
 };
 use caxton_capabilities::id::Name;
 use caxton_config::Secret;
@@ -21,7 +22,7 @@ use serde::Serialize;
 
 use crate::{
     files::{Keys, Membership},
-    state::{CONTEXT, SignedState, State, assemble, own},
+    state::{SignedState, State, own, signed_by},
 };
 
 mod development;
@@ -75,15 +76,15 @@ impl<'a> Founder<'a> {
 pub fn found(
     founder: Founder<'_>,
     hosts: &[String],
-    passphrase: Passphrase,
+    protection: Protection,
     terms: Terms,
     now: SystemTime,
 ) -> Result<Founded, CaError> {
-    let protection = Protection::of(Some(passphrase));
+    caxton_ca::refuse_early(now)?;
     found_with(founder, hosts, protection, terms, LIFETIME, now)
 }
 
-/// The same with any protection of the keys, and a first certificate that is valid for `lifetime`.
+/// The same with a first certificate that is valid for `lifetime`.
 pub fn found_with(
     founder: Founder<'_>,
     hosts: &[String],
@@ -91,6 +92,36 @@ pub fn found_with(
     terms: Terms,
     lifetime: Duration,
     now: SystemTime,
+) -> Result<Founded, CaError> {
+    found_on(founder, hosts, lifetime, now, |folder| {
+        if folder.join("ca.json").exists() {
+            CaFolder::open(folder, protection)
+        } else {
+            CaFolder::create(folder, founder.cluster, protection, terms, now)
+        }
+    })
+}
+
+/// [`found`] with the roots of the authority in a backup.
+pub fn found_from(
+    founder: Founder<'_>,
+    hosts: &[String],
+    files: &Files,
+    access: &KeyAccess,
+    now: SystemTime,
+) -> Result<Founded, CaError> {
+    caxton_ca::refuse_early(now)?;
+    found_on(founder, hosts, LIFETIME, now, |folder| {
+        CaFolder::continue_from(folder, founder.cluster, files, access, now)
+    })
+}
+
+fn found_on(
+    founder: Founder<'_>,
+    hosts: &[String],
+    lifetime: Duration,
+    now: SystemTime,
+    authority: impl FnOnce(&Path) -> Result<CaFolder, CaError>,
 ) -> Result<Founded, CaError> {
     let Founder {
         data,
@@ -104,11 +135,7 @@ pub fn found_with(
     refuse_member(data, now)?;
     let folder = authority_folder(data);
     durable::make_folder(&durable::parent(&folder))?;
-    let mut ca = if folder.join("ca.json").exists() {
-        CaFolder::open(&folder, protection.into_passphrase())?
-    } else {
-        CaFolder::create(&folder, cluster, protection, terms, now)?
-    };
+    let mut ca = authority(&folder)?;
     if ca.trust_domain().as_str() != cluster {
         let there = ca.trust_domain();
         let what = format!(
@@ -183,9 +210,9 @@ fn first_state(
         members: vec![node.to_owned()],
         removed: Vec::new(),
         former_access: Vec::new(),
+        control: vec![node.to_owned()],
     };
-    let bytes = assemble(&state, |body| ca.sign_statement(CONTEXT, body).ok());
-    let bytes = bytes.ok_or(CaError::Issue(caxton_pki::IssueError::Sign))?;
+    let bytes = signed_by(ca, &state)?;
     own(&bytes, now).map_err(|error| CaError::Refused(error.to_string()))
 }
 

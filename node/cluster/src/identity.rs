@@ -179,6 +179,21 @@ impl Identity {
         mesh.map_or_else(Vec::new, |mesh| mesh.chain().to_vec())
     }
 
+    /// Whether the member's certificate for ordinary HTTPS clients is from a web root that was retired.
+    pub(crate) fn lacks_web_root(&self, bundle: &caxton_pki::TrustBundle) -> bool {
+        let current = self.current.load();
+        let is_trusted = |leaf| {
+            bundle
+                .web_roots()
+                .iter()
+                .any(|root| caxton_pki::issued_by(leaf, root))
+        };
+        current
+            .web_leaf
+            .as_ref()
+            .is_some_and(|leaf| !is_trusted(leaf))
+    }
+
     /// Stores and uses certificates from the CA. The caller stores the cluster state that came with them.
     pub(crate) fn adopt(&self, membership: &Membership) -> Result<(), IdentityError> {
         let Source::Member { data, web, .. } = &self.source else {

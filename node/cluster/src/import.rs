@@ -12,7 +12,7 @@ use std::{
 };
 
 use caxton_access::replica::FIRST_ROW;
-use caxton_actors::ports::{LedgerError, unix_ms};
+use caxton_actors::ports::unix_ms;
 use caxton_ca::{CaView, authority_folder};
 use caxton_config::{Config, Mode};
 use caxton_environment::{Environment, key_files::IdentityError};
@@ -32,14 +32,9 @@ use super::{
     start::StartClusterError,
     state::{self, SignedState, has_control_group},
     state_transfer::ask_all,
+    upgrade::store_rows::{FORMER_ACCESS, FORMER_AGREED, FORMER_ROSTER, clear_former_rows},
 };
 
-/// Row of the store in which earlier versions kept the roster.
-const FORMER_ROSTER: &str = "ca-book";
-/// The same for the access state.
-const FORMER_ACCESS: &str = "access";
-/// The same for the last confirmed cluster state.
-const FORMER_AGREED: &str = "ca-agreed";
 /// File in the folder of the replicated state on a node that has founded its control group. The node's data folder is not imported again.
 const FOUNDED: &str = "founded";
 /// How long a starting node waits for members, which may have a later state than its own.
@@ -125,15 +120,16 @@ pub(super) fn forget_control(data: &Path) {
     let _none = fs::remove_dir_all(control_folder(data));
 }
 
-/// Whether the node can open the authority: it has a passphrase, or the keys are not encrypted.
+/// Whether the node can open the authority: it has a passphrase or a provider, or the keys are not encrypted.
 ///
 /// # Errors
 /// The authority's folder cannot be read.
 pub fn can_sign(config: &Config, data: &Path) -> Result<bool, StartClusterError> {
     let view = CaView::find(&authority_folder(data))?;
     Ok(config.security.ca_passphrase_file.is_some()
+        || config.security.ca_provider.is_some()
         || config.node.mode == Mode::Development
-        || view.is_some_and(|view| !view.is_sealed()))
+        || view.is_some_and(|view| view.is_plain()))
 }
 
 /// The rows of a control group that this node founds; none if it is a member of another node's cluster.
@@ -256,24 +252,6 @@ pub(super) async fn replace_former(
     control.commit(Change { conditions, writes }).await?;
     tracing::warn!("the replicated state now has the new certificate authority of this node");
     Ok(())
-}
-
-/// Empties the rows of earlier versions in the store, once the replicated state has them.
-async fn clear_former_rows(store: &Store) -> Result<(), LedgerError> {
-    for row in [FORMER_ROSTER, FORMER_ACCESS, FORMER_AGREED] {
-        if store.meta_get(row)?.is_some_and(|row| !row.is_empty()) {
-            store.meta_put(row, Vec::new()).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Removes all names and join tokens of an earlier version, because the authority that issued them was replaced.
-///
-/// # Errors
-/// The store cannot be written.
-pub async fn clear_roster(store: &Store) -> Result<(), LedgerError> {
-    store.meta_put(FORMER_ROSTER, Vec::new()).await
 }
 
 /// The states of other members, for a node that starts: they are newer if it was restored from a backup.

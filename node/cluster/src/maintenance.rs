@@ -48,6 +48,14 @@ pub(super) const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs these tasks until the node stops.
 pub async fn run(context: MemberContext) {
+    let authority = context.cluster.authority.maintain();
+    tokio::join!(
+        context.stop.run_until_cancelled(authority),
+        keep_member(&context)
+    );
+}
+
+async fn keep_member(context: &MemberContext) {
     let cluster = &*context.cluster;
     let mut publish = tokio::time::interval(PUBLISH_EVERY);
     publish.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -68,7 +76,7 @@ pub async fn run(context: MemberContext) {
         tokio::select! {
             () = context.stop.cancelled() => return,
             () = context.identity.renewal_wanted() => {
-                if !renew(&context).await {
+                if !renew(context).await {
                     renewal.note_failure(&context.identity);
                 }
             }
@@ -82,26 +90,19 @@ pub async fn run(context: MemberContext) {
                     context.audit.append(event);
                 }
                 has_applied = true;
-                if !now.is_newest(&context.identity.mesh_chain()) {
+                if !now.is_newest(&context.identity.mesh_chain()) || context.identity.lacks_web_root(&now.bundle) {
                     context.identity.want_renewal();
                 }
             }
             Ok(()) = view.changed() => {
                 view.mark_unchanged();
-                fetch_newer_state(&context, &mut useless).await;
+                fetch_newer_state(context, &mut useless).await;
                 continue;
             }
             _ = publish.tick() => {
-                if let Some(ca) = cluster.ca()
-                    && let Err(error) = ca.maintain().await
-                    // Another node may lead since.
-                    && ca.is_open()
-                {
-                    tracing::error!(%error, "certificate authority maintenance failed");
-                }
-                count_down(&context, &mut countdowns);
+                count_down(context, &mut countdowns);
                 renewal.request_if_due(cluster);
-                fetch_newer_state(&context, &mut useless).await;
+                fetch_newer_state(context, &mut useless).await;
                 if is_connected_or_alone(&cluster.mesh) {
                     search.ended(Instant::now());
                 } else if search.is_due(Instant::now()) {
@@ -114,13 +115,13 @@ pub async fn run(context: MemberContext) {
                     tokio::select! {
                         () = context.stop.cancelled() => return,
                         _ = has_come => {}
-                        () = reconnect(&context, &mut search) => {}
+                        () = reconnect(context, &mut search) => {}
                     }
                     search.failed(Instant::now());
                 }
             }
         }
-        if let Err(error) = cluster.mesh.tell(facts(&context)) {
+        if let Err(error) = cluster.mesh.tell(facts(context)) {
             tracing::error!(%error, "this node's facts could not be published");
         }
         keep(cluster, &mut kept);
@@ -336,18 +337,6 @@ async fn merge(
     Ok(true)
 }
 
-/// Whether the version of a member with these facts knows no control group: it has no protocol 3.
-fn is_earlier_version(facts: &Facts) -> bool {
-    let protocol = facts.get(PROTOCOL.0);
-    let protocol = protocol.and_then(|number| number.parse::<u32>().ok());
-    protocol.is_none_or(|number| number < 3)
-}
-
-/// Whether a member with these facts is the CA of a cluster without control group.
-pub(super) fn is_former_ca(facts: &Facts) -> bool {
-    facts.contains_key(CA_FACT) && is_earlier_version(facts)
-}
-
 /// The facts that this node publishes.
 fn facts(context: &MemberContext) -> Facts {
     let cluster = &*context.cluster;
@@ -408,19 +397,6 @@ fn keep(cluster: &Cluster, kept: &mut (Vec<SocketAddr>, Vec<PeerName>)) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ca_of_an_earlier_version_is_recognized() {
-        let facts = |facts: &[(&str, &str)]| -> Facts {
-            let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-            facts.iter().map(owned).collect()
-        };
-        assert!(is_former_ca(&facts(&[(CA_FACT, "1")])));
-        assert!(is_former_ca(&facts(&[(CA_FACT, "1"), ("protocol", "2")])));
-        assert!(!is_former_ca(&facts(&[(CA_FACT, "1"), PROTOCOL])));
-        assert!(!is_former_ca(&facts(&[(CA_FACT, "1"), ("protocol", "12")])));
-        assert!(!is_former_ca(&facts(&[])));
-    }
 
     #[test]
     fn useless_state_is_not_fetched_again_at_once() {

@@ -151,8 +151,7 @@ impl Calls {
             | CallKind::IsComplete
             | CallKind::Compare
             | CallKind::Commit
-            | CallKind::FollowRows
-            | CallKind::Voters => {
+            | CallKind::FollowRows => {
                 let control = self.control.as_ref().ok_or(NOT_SERVED)?;
                 control.serve(from, kind, request).await
             }

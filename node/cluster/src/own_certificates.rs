@@ -108,9 +108,9 @@ async fn issue(placement: &CaPlacement) -> Result<Option<Membership>, CaServiceE
     let Some(id) = leaf.and_then(|leaf| CertificateSummary::parse(leaf).ok()?.spiffe) else {
         return Ok(None);
     };
-    let (folder, passphrase) = (
+    let (folder, access) = (
         authority_folder(&placement.data),
-        placement.passphrase.clone(),
+        Arc::clone(&placement.keys),
     );
     let mut hosts = loopback_hosts();
     for host in &placement.hosts {
@@ -120,7 +120,7 @@ async fn issue(placement: &CaPlacement) -> Result<Option<Membership>, CaServiceE
     }
     let lifetime = placement.lifetime.min(INTERIM_LIFETIME);
     let issued = tokio::task::spawn_blocking(move || {
-        let Some(mut ca) = open_copy(&folder, &held.bundle, passphrase)? else {
+        let Some(mut ca) = open_copy(&folder, &held.bundle, &access)? else {
             return Ok(None);
         };
         let keys = membership.keys;
@@ -260,11 +260,20 @@ mod tests {
             renew_before: 30 * DAY,
             check_interval: DAY,
             ca_passphrase_file: None,
+            ca_provider: None,
             require_signed_deployment: true,
             isolation_max: DAY,
         };
         let identity = Identity::member(data, &membership, None, security).unwrap();
-        refreshed(membership.state, false, &[], data, None, &environment).await;
+        refreshed(
+            membership.state,
+            false,
+            &[],
+            data,
+            Arc::default(),
+            &environment,
+        )
+        .await;
         (placement(data).await, identity)
     }
 

@@ -16,7 +16,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use caxton_ca::{CaFolder, CaView, Passphrase, authority_folder};
+use caxton_ca::{CaFolder, CaView, KeyAccess, authority_folder};
 use caxton_environment::Environment;
 use caxton_mesh::{
     join::{self, JoinError, Renewal},
@@ -52,7 +52,7 @@ pub(super) async fn refreshed(
     has_valid_certificate: bool,
     seeds: &[SocketAddr],
     data: &Path,
-    passphrase: Option<Arc<Passphrase>>,
+    keys: Arc<KeyAccess>,
     environment: &Environment,
 ) -> Refreshed {
     let now = environment.now();
@@ -95,7 +95,7 @@ pub(super) async fn refreshed(
             tracing::warn!(
                 "the revocation lists have expired or are not valid yet, and no member has newer valid ones"
             );
-            match renewed(&newest, data, passphrase, now).await {
+            match renewed(&newest, data, keys, now).await {
                 Ok(Some(renewed)) => newest = renewed,
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, "this node cannot renew the revocation lists"),
@@ -128,7 +128,7 @@ pub(super) async fn renewed_without_ca(
         return Ok(None);
     }
     let _not_copied_meanwhile = copying.lock().await;
-    renewed(&held, &placement.data, placement.passphrase.clone(), now).await
+    renewed(&held, &placement.data, Arc::clone(&placement.keys), now).await
 }
 
 /// Whether a member acts as the CA. Only the CA refuses an empty renewal, in every release, and it changes nothing for it.
@@ -156,17 +156,15 @@ async fn reaches_ca(bundle: &TrustBundle, seeds: &[SocketAddr]) -> bool {
 pub(super) fn open_copy(
     folder: &Path,
     bundle: &TrustBundle,
-    passphrase: Option<Arc<Passphrase>>,
+    keys: &KeyAccess,
 ) -> Result<Option<CaFolder>, CaServiceError> {
     let Some(view) = CaView::find(folder)? else {
         return Ok(None);
     };
-    let passphrase = match (view.is_sealed(), passphrase) {
-        (false, _) => None,
-        (true, Some(passphrase)) => Some(passphrase.share()),
-        (true, None) => return Ok(None),
+    let Some(keys) = view.opened_by(keys) else {
+        return Ok(None);
     };
-    let ca = CaFolder::open(folder, passphrase)?;
+    let ca = CaFolder::open(folder, keys)?;
     let known = ca.bundle()?;
     let mut intermediates = bundle.intermediates().iter();
     let is_current = intermediates.all(|one| known.intermediates().contains(one));
@@ -177,12 +175,12 @@ pub(super) fn open_copy(
 async fn renewed(
     held: &SignedState,
     data: &Path,
-    passphrase: Option<Arc<Passphrase>>,
+    keys: Arc<KeyAccess>,
     now: SystemTime,
 ) -> Result<Option<SignedState>, CaServiceError> {
     let (held, folder) = (held.clone(), authority_folder(data));
     let signed = tokio::task::spawn_blocking(move || {
-        let Some(mut ca) = open_copy(&folder, &held.bundle, passphrase)? else {
+        let Some(mut ca) = open_copy(&folder, &held.bundle, &keys)? else {
             return Ok(None);
         };
         ca.adopt(&held.bundle, now)?;
@@ -226,12 +224,16 @@ mod tests {
         found_with(founder, &[], Protection::Plain, terms, 60 * DAY, founded).unwrap();
         let held = files::read_state(data.path(), now).unwrap().unwrap();
         assert!(!has_valid_lists(&held.bundle, now));
-        let next = renewed(&held, data.path(), None, now).await.unwrap();
+        let next = renewed(&held, data.path(), Arc::default(), now)
+            .await
+            .unwrap();
         let next = next.unwrap();
         assert!(has_valid_lists(&next.bundle, now) && next.rank > held.rank);
         assert_eq!(next.state.members, held.state.members);
         let empty = tempfile::tempdir().unwrap();
-        let none = renewed(&held, empty.path(), None, now).await.unwrap();
+        let none = renewed(&held, empty.path(), Arc::default(), now)
+            .await
+            .unwrap();
         assert!(none.is_none(), "this node has no copy of the authority");
     }
 
@@ -250,7 +252,15 @@ mod tests {
         let silent: Vec<UdpSocket> = (0..64).map(|_| silent()).collect();
         let seeds = silent.iter().map(|socket| socket.local_addr().unwrap());
         let (seeds, begun) = (seeds.collect::<Vec<_>>(), Instant::now());
-        let same = refreshed(held.clone(), true, &seeds, data, None, &environment).await;
+        let same = refreshed(
+            held.clone(),
+            true,
+            &seeds,
+            data,
+            Arc::default(),
+            &environment,
+        )
+        .await;
         assert_eq!(same.state.rank, held.rank);
         assert!(begun.elapsed() < LISTS_TIMEOUT + Duration::from_secs(1));
     }
@@ -300,14 +310,14 @@ mod tests {
             let (data, environment) = (tempfile::tempdir().unwrap(), Environment::new());
             let (data, now) = (data.path(), environment.now());
             let held = with_revocation(data, now - DAY);
-            let early = renewed(&held, data, None, now + ahead)
+            let early = renewed(&held, data, Arc::default(), now + ahead)
                 .await
                 .unwrap()
                 .unwrap();
             // As it is read from the disk, without the lists that were valid before.
             let early = state::own(&early.bytes, now).unwrap();
             assert_eq!(check(&early, now), CheckStatus::Fail);
-            let next = refreshed(early, true, &[], data, None, &environment)
+            let next = refreshed(early, true, &[], data, Arc::default(), &environment)
                 .await
                 .state;
             assert_eq!(check(&next, environment.now()), CheckStatus::Pass);
@@ -325,11 +335,11 @@ mod tests {
         for wrong in [now - 10 * DAY, now + 10 * DAY] {
             let data = tempfile::tempdir().unwrap();
             let old = with_revocation(data.path(), now - 30 * DAY);
-            let held = renewed(&old, data.path(), None, now)
+            let held = renewed(&old, data.path(), Arc::default(), now)
                 .await
                 .unwrap()
                 .unwrap();
-            let theirs = renewed(&held, data.path(), None, wrong)
+            let theirs = renewed(&held, data.path(), Arc::default(), wrong)
                 .await
                 .unwrap()
                 .unwrap();

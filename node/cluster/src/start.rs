@@ -34,7 +34,6 @@ use super::{
     import::{fetch_member_states, replace_former},
     join::NeighbourToken,
     join_service::{JoinService, authorities},
-    maintenance::is_former_ca,
     member_service::Calls,
     own_certificates,
     own_lists::{Refreshed, refreshed},
@@ -76,6 +75,10 @@ pub enum StartClusterError {
         "the keys of the authority in `{0}` are encrypted: put the passphrase into a file that only its owner can read, and set security.ca_passphrase_file to that file"
     )]
     NoPassphrase(PathBuf),
+    #[error(
+        "the keys of the authority in `{0}` are in a provider: set security.ca_provider, and its settings in the section `keys`"
+    )]
+    NoProvider(PathBuf),
     #[error("security.ca_passphrase_file: {0}")]
     Passphrase(#[from] PassphraseError),
     #[error(
@@ -147,6 +150,7 @@ pub struct Cluster {
 pub struct ClusterParts<'a> {
     pub config: &'a Config,
     pub data: &'a Path,
+    pub providers: &'a caxton_ca::Providers,
     pub identity: &'a Arc<Identity>,
     pub store: &'a Arc<Store>,
     pub audit: &'a Arc<Audit>,
@@ -174,6 +178,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     let ClusterParts {
         config,
         data,
+        providers,
         identity,
         store,
         audit,
@@ -206,7 +211,10 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     let committed = committed.and_then(|row| earlier.next(&row.bytes, environment.now()).ok()?);
     let earlier = committed.unwrap_or(earlier);
     let leads = matches!(*control.role().borrow(), Role::Leader { .. });
-    let passphrase = passphrase(config, leads && is_sealed(data)?)?;
+    let keys = Arc::new(caxton_ca::KeyAccess {
+        passphrase: passphrase(config, leads && is_sealed(data)?)?,
+        providers: providers.clone(),
+    });
     // Only a node whose disk was restored lacks something that members have.
     let is_later = |state: &Vec<u8>| {
         let now = environment.now();
@@ -237,7 +245,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
             is_valid,
             &seeds,
             data,
-            passphrase.clone(),
+            Arc::clone(&keys),
             environment,
         )
         .await
@@ -249,7 +257,8 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         hosts: own_certificates::hosts(config, data, advertise, environment)?,
         lifetime: config.security.certificate_lifetime,
         data: data.to_owned(),
-        passphrase,
+        keys,
+        provider: config.security.ca_provider,
         control: Arc::clone(control),
         state: Arc::clone(&state_sync),
         audit: Arc::clone(audit),
@@ -307,7 +316,8 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     let _once = mesh_handle.set(Arc::downgrade(&mesh));
     joining.attach(&mesh);
     authority.attach(&mesh);
-    control.attach(&mesh);
+    let signed = state.clone();
+    control.attach(&mesh, move || signed.borrow().state.control.clone());
     let mut left = None;
     let ca = authority.ca();
     if let Some(ca) = &ca {
@@ -379,6 +389,9 @@ async fn open_first(
     let folder = authority_folder(data);
     match authority.open(true).await {
         Ok(()) => Ok(()),
+        Err(CaServiceError::NoPassphrase) if !is_sealed(data)? => {
+            Err(StartClusterError::NoProvider(folder))
+        }
         Err(CaServiceError::NoPassphrase) => Err(StartClusterError::NoPassphrase(folder)),
         Err(error) => {
             let view = CaView::find(&folder)?;
@@ -394,13 +407,10 @@ fn is_sealed(data: &Path) -> Result<bool, CaError> {
 }
 
 /// The passphrase that decrypts the keys of the authority, if this node has one.
-fn passphrase(
-    config: &Config,
-    is_needed: bool,
-) -> Result<Option<Arc<Passphrase>>, StartClusterError> {
+fn passphrase(config: &Config, is_needed: bool) -> Result<Option<Passphrase>, StartClusterError> {
     let path = config.security.ca_passphrase_file.as_ref();
     match path.map(|path| Passphrase::from_file(path)).transpose() {
-        Ok(passphrase) => Ok(passphrase.map(Arc::new)),
+        Ok(passphrase) => Ok(passphrase),
         Err(error) if is_needed => Err(error.into()),
         Err(error) => {
             tracing::warn!(%error, "this node cannot sign for the cluster: check security.ca_passphrase_file");
@@ -437,31 +447,12 @@ impl Cluster {
             .collect()
     }
 
-    /// Whether the node with the CA runs a version without control group: the nodes cannot agree on changes until its upgrade.
-    pub fn has_former_ca(&self) -> bool {
-        let view = self.mesh.view().borrow().clone();
-        self.control_nodes() == 0
-            && view
-                .members
-                .iter()
-                .any(|member| is_former_ca(&member.facts))
-    }
-
     /// Lets a node that has just joined receive what the cluster agrees on before it accepts requests: it would deploy an
     /// agent under a name that another node uses.
     async fn await_rows(&self) {
-        let (mut revision, mut view) = (self.control.revision(), self.mesh.view());
-        let received = async {
-            while self.control_nodes() == 0 && !self.has_former_ca() {
-                let is_running = tokio::select! {
-                    changed = revision.changed() => changed.is_ok(),
-                    changed = view.changed() => changed.is_ok(),
-                };
-                if !is_running {
-                    return;
-                }
-            }
-        };
+        let mut revision = self.control.revision();
+        let received =
+            async { while self.control_nodes() == 0 && revision.changed().await.is_ok() {} };
         if tokio::time::timeout(FIRST_ROWS, received).await.is_err() {
             tracing::warn!("no member has sent the directory of agents yet");
         }

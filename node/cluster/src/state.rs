@@ -1,4 +1,4 @@
-//! The cluster state that the CA signs: trust bundle, members and removals. Any member can forward it,
+//! The cluster state that the CA signs: trust bundle, members, control nodes and removals. Any member can forward it,
 //! and none can change it. Pure.
 
 use std::{
@@ -8,8 +8,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use caxton_metadata::codec::decode_exact;
 pub use caxton_metadata::state_row::State;
+use caxton_metadata::{codec::decode_exact, state_row::DecodeStateError};
 use caxton_pki::{
     CertificateDer, CertificateSummary, IssuerId, RevocationStatus, TrustBundle, TrustBundleError,
     fingerprint, issued_by, statement_issuer,
@@ -177,7 +177,7 @@ pub(crate) fn assemble(
     state: &State,
     sign: impl FnOnce(&[u8]) -> Option<Vec<u8>>,
 ) -> Option<Vec<u8>> {
-    let body = postcard::to_allocvec(state).ok()?;
+    let body = state.encode();
     let signature = sign(&body)?;
     let signed = Signed {
         state: body,
@@ -186,18 +186,24 @@ pub(crate) fn assemble(
     postcard::to_allocvec(&signed).ok()
 }
 
+/// The same with the signature of this authority.
+pub(crate) fn signed_by(
+    ca: &caxton_ca::CaFolder,
+    state: &State,
+) -> Result<Vec<u8>, caxton_ca::CaError> {
+    let signature = ca.sign_statement(CONTEXT, &state.encode())?;
+    assemble(state, |_| Some(signature)).ok_or(caxton_pki::IssueError::Sign.into())
+}
+
 fn parse(bytes: &[u8]) -> Result<(State, TrustBundle, Signed), StateError> {
     if bytes.len() > STATE_BYTES_MAX {
         return Err(StateError::Malformed);
     }
-    let malformed = |_error: postcard::Error| StateError::Malformed;
-    let signed: Signed = decode_exact(bytes).map_err(malformed)?;
-    // Versions start at 1. A zero, followed by a number, marks a later format.
-    if let Ok((0_u64, rest)) = postcard::take_from_bytes(&signed.state) {
-        let format = postcard::take_from_bytes(rest).map_err(malformed)?.0;
-        return Err(StateError::Newer(format));
-    }
-    let state: State = decode_exact(&signed.state).map_err(malformed)?;
+    let signed: Signed = decode_exact(bytes).map_err(|_malformed| StateError::Malformed)?;
+    let state = State::decode(&signed.state).map_err(|error| match error {
+        DecodeStateError::Malformed => StateError::Malformed,
+        DecodeStateError::Newer(format) => StateError::Newer(format),
+    })?;
     let bundle = TrustBundle::decode(&state.bundle).map_err(StateError::Bundle)?;
     Ok((state, bundle, signed))
 }
@@ -248,7 +254,7 @@ fn is_under(certificate: &CertificateDer<'_>, trusted: &TrustBundle) -> bool {
     roots.any(|root| issued_by(certificate, root))
 }
 
-/// Whether trusted roots certify the roots in `offered`.
+/// Whether trusted roots certify the mesh roots in `offered`.
 ///
 /// SECURITY: an intermediate can sign a state, but must not introduce a root. A new root comes with a new intermediate
 /// that the old root has certified too, which needs the old root's key. An intermediate that is already known does not
@@ -269,9 +275,30 @@ fn vouched(trusted: &TrustBundle, offered: &TrustBundle, now: SystemTime) -> boo
         })
     };
     let mut roots = offered.mesh_roots().iter();
-    let mut web = offered.web_roots().iter();
     roots.all(|root| trusted.mesh_roots().contains(root) || is_vouched(root))
-        && web.all(|root| trusted.web_roots().contains(root))
+}
+
+/// Whether the web roots of a verified state are known, or a new intermediate has signed it.
+///
+/// SECURITY: only a mesh root can certify a new intermediate, so the key of a known one is not enough to introduce a web root.
+fn has_vouched_web_roots(
+    trusted: &TrustBundle,
+    offered: &TrustBundle,
+    bytes: &[u8],
+    now: SystemTime,
+) -> bool {
+    let is_by_new = |signed: Signed| {
+        statement_issuer(
+            trusted.intermediates(),
+            CONTEXT,
+            &signed.state,
+            &signed.signature,
+            now,
+        )
+        .is_none()
+    };
+    let mut web = offered.web_roots().iter();
+    web.all(|root| trusted.web_roots().contains(root)) || decode_exact(bytes).is_ok_and(is_by_new)
 }
 
 /// Verifies the first state of a node that joins and knows only the root's SHA-256. An authority that is certified by
@@ -386,7 +413,9 @@ impl SignedState {
                 Err(StateError::Conflict)
             };
         }
-        if !vouched(&self.bundle, &offered, now) {
+        if !vouched(&self.bundle, &offered, now)
+            || !has_vouched_web_roots(&self.bundle, &offered, bytes, now)
+        {
             return Err(StateError::Root);
         }
         // Lists that a node has signed without a leader may have higher numbers than the CA's, or the same. They must not

@@ -11,8 +11,10 @@ use caxton_mesh::{join::earlier_members, root_hash};
 use super::{addresses, files};
 
 mod access;
+pub(crate) mod store_rows;
 
 pub use access::former_access;
+pub use store_rows::clear_roster;
 
 /// Exists in a folder that this version has used. Later starts do not wait for members that are down.
 const FILE: &str = "version";

@@ -15,6 +15,7 @@ use super::{
     contradictions::{check_compile, check_encryption, check_messages, check_security},
     documented,
     external::{self, ToolCommand},
+    keys::{self, KeyProviders},
     limits,
     lists::{Labels, Seeds},
     remote::RemoteListen,
@@ -23,7 +24,7 @@ use super::{
         Agents, Alerts, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Console, Egress,
         Encryption, ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings,
         MessageAudit, Messages, Metrics, Mode, NodeSettings, Oidc, Remote, SecretSettings,
-        Security, Store, TlsSettings, TokenSettings, Top, Trace, Workers,
+        Security, Store, TlsSettings, Top, Trace, Workers,
     },
 };
 
@@ -73,8 +74,8 @@ pub struct Config {
     pub encryption: Encryption,
     /// The keys and files of tenants' secrets.
     pub secrets: SecretSettings,
-    /// The token that can have these keys.
-    pub secrets_token: TokenSettings,
+    /// Who keeps keys outside the node.
+    pub keys: KeyProviders,
     /// Connections of agents to servers outside the cluster.
     pub egress: Egress,
     /// The commands that can be added as tools.
@@ -221,8 +222,13 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let compile = Compile::read(from);
     let store = Store::read(from);
     let encryption = Encryption::read(from);
-    let secrets = SecretSettings::read(from);
-    let secrets_token = TokenSettings::read(from);
+    let mut secrets = SecretSettings::read(from);
+    let keys = keys::read(
+        from,
+        secrets.as_mut(),
+        encryption.as_ref(),
+        security.as_ref(),
+    );
     let egress = Egress::read(from);
     let tool_commands = external::commands(from);
     let workers = Workers::read(from);
@@ -247,9 +253,6 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     }
     if let Some(encryption) = &encryption {
         check_encryption(from, encryption);
-    }
-    if let (Some(secrets), Some(token)) = (&secrets, &secrets_token) {
-        external::check_secrets(from, secrets, token);
     }
     let names = ["api.tls.certificate", "api.tls.key", "api.tls.ca"];
     let tls = tls.map(|tls| check_tls(from, tls, names));
@@ -282,7 +285,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         security: security?,
         encryption: encryption?,
         secrets: secrets?,
-        secrets_token: secrets_token?,
+        keys: keys?,
         egress: egress?,
         tool_commands: tool_commands?,
         isolation: top.as_ref()?.isolation,

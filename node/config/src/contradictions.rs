@@ -50,11 +50,16 @@ pub(super) fn check_security(from: &mut Resolver<'_>, security: &Security) {
 }
 
 pub(super) fn check_encryption(from: &mut Resolver<'_>, encryption: &Encryption) {
-    if encryption.key_file.is_none() && encryption.previous_key_file.is_some() {
+    let previous = match (&encryption.previous_key_file, &encryption.previous_key) {
+        (None, None) => return,
+        (Some(_), _) => "encryption.previous_key_file",
+        (None, Some(_)) => "encryption.previous_key",
+    };
+    if encryption.key_file.is_none() && encryption.key.is_none() {
         from.contradiction(
-            &["encryption.previous_key_file", "encryption.key_file"],
-            "`encryption.previous_key_file` is set without `encryption.key_file`",
-            "set `encryption.key_file` to the new key: encryption cannot be turned off for a data folder",
+            &[previous, "encryption.key_file"],
+            format!("`{previous}` is set without `encryption.key_file`"),
+            "set `encryption.key_file` or `encryption.key` to the new key: encryption cannot be turned off for a data folder",
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The settings for calls outside the cluster: the keys of secrets, the network, and the commands of tools.
+//! The settings for calls outside the cluster: the network, and the commands of tools.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,6 @@ use caxton_capabilities::{Name, TenantId};
 use super::{
     network::Network,
     resolve::Resolver,
-    sections::{SecretSettings, TokenSettings},
     units::{InvalidValue, shown},
     values::{Given, bytes, parsed, path, word},
     yaml::{Entry, Node},
@@ -258,37 +257,4 @@ fn command(from: &mut Resolver<'_>, name: &str) -> Option<(Name, ToolCommand)> {
         );
     }
     Some((parsed.ok()?, command))
-}
-
-pub(super) fn check_secrets(
-    from: &mut Resolver<'_>,
-    secrets: &SecretSettings,
-    token: &TokenSettings,
-) {
-    if secrets.key_file.is_some() && !token.key.is_empty() {
-        from.contradiction(
-            &["secrets.key_file", "secrets.pkcs11.key"],
-            "`secrets.key_file` and `secrets.pkcs11.key` are both set",
-            "a node seals with one key: move the other to `secrets.previous_key_file` or `secrets.pkcs11.previous_key`",
-        );
-    }
-    let has_key = !token.key.is_empty() || !token.previous_key.is_empty();
-    let parts = [
-        token.module.is_some(),
-        !token.token.is_empty(),
-        token.pin_file.is_some(),
-        has_key,
-    ];
-    if parts.contains(&true) && parts.contains(&false) {
-        from.contradiction(
-            &[
-                "secrets.pkcs11.module",
-                "secrets.pkcs11.token",
-                "secrets.pkcs11.pin_file",
-                "secrets.pkcs11.key",
-            ],
-            "the settings of `secrets.pkcs11` are incomplete",
-            "set `module`, `token`, `pin_file` and `key`",
-        );
-    }
 }

@@ -13,7 +13,8 @@
 //! | [`values`], [`units`] | parsers for numbers, sizes, durations and paths |
 //! | [`sections`] | the settings |
 //! | [`api_access`] | access to the management API: rate limits, proxies, JSON Web Tokens |
-//! | [`external`] | keys of secrets, private addresses, and commands of tools |
+//! | [`external`] | private addresses, and commands of tools |
+//! | [`keys`] | providers of keys, and references to keys in them |
 //! | [`remote`] | addresses and networks of the gateway for remote agents |
 //! | [`console`] | the console's identity provider, alerts, and the variables of OpenTelemetry |
 //! | [`limits`] | default limits of programs |
@@ -46,6 +47,7 @@ mod external;
 #[path = "../fuzz/mod.rs"]
 pub mod fuzz;
 pub mod identities;
+mod keys;
 mod limits;
 mod lists;
 pub mod live;
@@ -72,6 +74,7 @@ pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
 pub use console::OtelVariables;
 pub use external::{AllowedAddresses, ToolCommand};
 pub use identities::{Identities, ParseIdentitiesError};
+pub use keys::{KeyProviders, KeyReference, ParseKeyError};
 pub use lists::{Labels, ParseLabelsError, ParseSeedsError, Seeds};
 pub use live::{Changes, Settings};
 pub use load::{ConfigError, Flags, Loaded, load, load_from_system, validate};
@@ -81,9 +84,10 @@ pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Alerts, Cluster, Compile, Console, Egress, Encryption, ExportForm,
-    Isolation, Log, LogFormat, LogLevel, LongReactionPriority, MessageAudit, Messages, Metrics,
-    Mode, Oidc, Remote, SecretSettings, Security, Store, TokenSettings, Trace, Workers,
+    Agents, AgentsMax, Alerts, AwsKmsSettings, Cluster, Compile, Console, Egress, Encryption,
+    ExportForm, GoogleKmsSettings, Isolation, KeyProvider, Log, LogFormat, LogLevel,
+    LongReactionPriority, MessageAudit, Messages, Metrics, Mode, Oidc, Pkcs11Settings,
+    ProtectionLevel, Remote, SecretSettings, Security, Store, Trace, Workers,
 };
 
 pub use units::show_bytes;

@@ -14,6 +14,7 @@ use super::{
     api_access::{Algorithms, Names, Networks, RateMax, rate},
     console,
     external::{AllowedAddresses, label, list},
+    keys::{self, KeyReference},
     lists::{Labels, Seeds},
     remote::{self, RemoteListen},
     resolve::Resolver,
@@ -220,6 +221,8 @@ section! {
         check_interval: Duration = "1m", duration(secs(1), hours(24));
         /// The file with the passphrase of the CA in this node's data folder.
         ca_passphrase_file: Option<PathBuf> = "", path;
+        /// The provider that has the keys of the CA.
+        ca_provider: Option<KeyProvider> = "", keys::provider;
         /// Whether only signed deployments run.
         require_signed_deployment: bool = "true", word;
         /// How long the node works without contact to a majority of the control nodes.
@@ -382,6 +385,8 @@ section! {
     pub struct Agents in "agents." {
         /// The maximum number of agents.
         max: AgentsMax = "auto", agents_max;
+        /// Whether the first agent of an unknown tenant creates it.
+        create_tenants: bool = "true", word;
         /// Versions of an agent's program that are kept for a rollback.
         versions_kept: usize = "20", count(1, 1_000);
         /// Crashes within `restart_period` after which an agent is restarted; one more stops it.
@@ -473,6 +478,10 @@ section! {
         key_file: Option<PathBuf> = "", path;
         /// The file with the key that `key_file` replaces.
         previous_key_file: Option<PathBuf> = "", path;
+        /// Instead of `key_file`: a key in a provider.
+        key: Option<KeyReference> = "", keys::reference;
+        /// Instead of `previous_key_file`.
+        previous_key: Option<KeyReference> = "", keys::reference;
         /// The age at which the data key is rotated.
         rotate_after: Duration = "90d", duration(secs(1), hours(24 * 365));
     }
@@ -485,6 +494,10 @@ section! {
         key_file: Option<PathBuf> = "", path;
         /// The file with a key that only opens.
         previous_key_file: Option<PathBuf> = "", path;
+        /// Instead of `key_file`: a key in a provider.
+        key: Option<KeyReference> = "", keys::reference;
+        /// A key in a provider that only opens.
+        previous_key: Option<KeyReference> = "", keys::reference;
         /// The age at which data keys are rotated, and values are due.
         rotate_after: Duration = "90d", duration(secs(1), hours(24 * 365));
         /// The files of secrets that the cluster does not store.
@@ -493,18 +506,73 @@ section! {
 }
 
 section! {
-    /// A PKCS#11 token with the key-encryption key of secrets.
-    pub struct TokenSettings in "secrets.pkcs11." {
+    /// The earlier names of `keys.pkcs11`, `secrets.key` and `secrets.previous_key`.
+    pub(super) struct FormerToken in "secrets.pkcs11." {
+        module: Option<PathBuf> = "", path;
+        token: String = "", label;
+        pin_file: Option<PathBuf> = "", path;
+        key: String = "", label;
+        previous_key: String = "", label;
+    }
+}
+
+words! {
+    /// Who keeps a key outside the node.
+    enum KeyProvider {
+        /// A token, such as a hardware security module.
+        Pkcs11 = "pkcs11",
+        /// AWS Key Management Service.
+        AwsKms = "aws-kms",
+        /// Google Cloud Key Management Service.
+        GoogleKms = "google-kms",
+    }
+}
+
+section! {
+    /// A PKCS#11 token.
+    pub struct Pkcs11Settings in "keys.pkcs11." {
         /// Its library.
         module: Option<PathBuf> = "", path;
         /// Its label.
         token: String = "", label;
         /// The file with the user's PIN.
         pin_file: Option<PathBuf> = "", path;
-        /// The label of the AES-256 key.
-        key: String = "", label;
-        /// The label of a key that only opens.
-        previous_key: String = "", label;
+    }
+}
+
+section! {
+    /// AWS KMS.
+    pub struct AwsKmsSettings in "keys.aws_kms." {
+        /// The region of the keys.
+        region: String = "", keys::region;
+        /// The file with the credentials.
+        credentials_file: Option<PathBuf> = "", path;
+        /// Instead of the region's public endpoint.
+        endpoint: Option<String> = "", keys::endpoint;
+    }
+}
+
+words! {
+    /// Where Google Cloud KMS creates keys.
+    enum ProtectionLevel {
+        /// In hardware security modules.
+        Hsm = "hsm",
+        /// In software.
+        Software = "software",
+    }
+}
+
+section! {
+    /// Google Cloud KMS.
+    pub struct GoogleKmsSettings in "keys.google_kms." {
+        /// The resource name of the key ring.
+        key_ring: String = "", keys::key_ring;
+        /// The file with the credentials.
+        credentials_file: Option<PathBuf> = "", path;
+        /// Of new keys.
+        protection_level: ProtectionLevel = "hsm", word;
+        /// Instead of the public endpoint.
+        endpoint: Option<String> = "", keys::endpoint;
     }
 }
 
@@ -668,7 +736,10 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Store::KEYS,
         Encryption::KEYS,
         SecretSettings::KEYS,
-        TokenSettings::KEYS,
+        FormerToken::KEYS,
+        Pkcs11Settings::KEYS,
+        AwsKmsSettings::KEYS,
+        GoogleKmsSettings::KEYS,
         Egress::KEYS,
         Workers::KEYS,
         Trace::KEYS,

@@ -13,7 +13,7 @@ mod members;
 mod snapshot;
 pub(crate) mod state;
 
-pub use disk::{EraseError, erase, is_only_voter, last_entry};
+pub use disk::{EraseError, erase, is_only_voter, last_entry, replay};
 pub use group::{ENTRY_BYTES_MAX, Group, Settings};
 pub use instance::OpenGroupError;
 #[cfg(test)]

@@ -51,11 +51,6 @@ impl Devices {
         &self,
         terms: TokenTerms,
     ) -> Result<(String, Zeroizing<String>), DevicesError> {
-        if let Some(member) = self.control().earlier_member() {
-            return Err(DevicesError::Conflict(format!(
-                "node `{member}` runs a version without remote agents: upgrade it first"
-            )));
-        }
         // During a rotation, the root of this node's own chain.
         let (bundle, credentials) = (
             self.publish(false).bundle.clone(),

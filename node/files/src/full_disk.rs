@@ -10,8 +10,7 @@ use std::{
 /// The error text for a full disk.
 pub const NO_SPACE: &str = "no space left on the data disk";
 
-/// Free space that the data of agents does not use, so that operators can still act. Revoking and freezing write the access
-/// document of up to 3 MiB several times: to the store, and to the state of the cluster. On a small disk the reserve is a
+/// Free space that the data of agents does not use, so that operators can still act. On a small disk the reserve is a
 /// sixteenth of it.
 pub const RESERVE_BYTES: u64 = 16 << 20;
 

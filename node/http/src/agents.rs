@@ -167,7 +167,7 @@ pub(crate) async fn roll_back_agent(call: &Call) -> Answer<Plan<'_>> {
         // SECURITY: the version that was checked, whatever has changed meanwhile.
         let plan = registry.rollback(address, Some(version), body.force, false);
         let plan = plan.await.map_err(|error| unknown(node, error))?;
-        Ok(committed(node, plan, ", by a rollback", begun))
+        Ok(committed(node, plan, ", by a rollback", false, begun))
     }))
 }
 
@@ -177,20 +177,33 @@ pub(crate) async fn remove_agent(call: &Call) -> Answer<Plan<'_>> {
     let before = convert::whole_agent(node, &record);
     let preview = async move { Ok(Json(DryRun::new(removal(node, &record)?))) };
     Ok(Plan::with_preview(preview, async move {
-        let removed = node.tree.registry.remove(address).await;
-        let record = removed.map_err(|error| unknown(node, error))?;
-        if let Some(devices) = node.devices.as_ref().filter(|_| before.remote.is_some()) {
-            devices.release_name(&record.address).await;
-        }
-        if let Ok(ledger) = node.ledger(record.partition) {
-            // A mark without its agent means nothing.
-            let _remains = Placed::Fixed.write(&ledger, &record.address).await;
-        }
-        node.logs.forget(record.id);
-        node.freed.notify_one();
+        let record = remove(node, address)
+            .await
+            .map_err(|error| unknown(node, error))?;
         let (details, sequence) = (format!("was version {}", record.current), record.sequence);
         Ok(Done::new(details, Json(Agent { sequence, ..before })))
     }))
+}
+
+/// Removes an agent that runs on this node, with its log and the key of its device.
+pub(crate) async fn remove(
+    node: &crate::app::App,
+    address: Address,
+) -> Result<AgentRecord, RegistryError> {
+    let record = node.tree.registry.remove(address).await?;
+    let is_remote = record
+        .current_version()
+        .is_some_and(|version| version.is_remote());
+    if let Some(devices) = node.devices.as_ref().filter(|_| is_remote) {
+        devices.release_name(&record.address).await;
+    }
+    if let Ok(ledger) = node.ledger(record.partition) {
+        // A mark without its agent means nothing.
+        let _remains = Placed::Fixed.write(&ledger, &record.address).await;
+    }
+    node.logs.forget(record.id);
+    node.freed.notify_one();
+    Ok(record)
 }
 
 /// The effect of removing an agent.

@@ -63,6 +63,7 @@ pub struct AppParts {
     pub store: Arc<Store>,
     /// The keys of the data folder, if it is encrypted.
     pub vault: Option<Arc<caxton_files::encryption::Vault>>,
+    pub providers: caxton_keys::Providers,
     pub wasm: Arc<Wasm>,
     /// The audit log.
     pub audit: Arc<Audit>,

@@ -111,6 +111,16 @@ fn is_public(request: &Request) -> bool {
         .is_some_and(|row| row.access == Access::Public)
 }
 
+/// Refuses a request, as one that can be repeated, until this node knows the access state.
+pub(crate) fn require_access_state(context: &HandlerContext) -> Result<(), Failure> {
+    if context.in_force().is_known() {
+        return Ok(());
+    }
+    let detail = "this node has not received the operators, keys and policies of its cluster yet";
+    Err(Failure::new(codes::NOT_READY, detail)
+        .remedy("use another node, and start the control nodes that are down"))
+}
+
 /// Passes on authenticated requests, all requests for the health probes, and requests whose handlers authenticate them:
 /// deliveries of webhooks by their signatures, WebSockets by the token of their session.
 pub(super) async fn authenticate(
@@ -122,13 +132,8 @@ pub(super) async fn authenticate(
         return next.run(request).await;
     }
     // A valid key would be reported as unknown.
-    if !context.in_force().is_known() {
-        let detail =
-            "this node has not received the operators, keys and policies of its cluster yet";
-        let failure = Failure::new(codes::NOT_READY, detail);
-        return failure
-            .remedy("use another node, and start the control nodes that are down")
-            .into_response();
+    if let Err(failure) = require_access_state(&context) {
+        return failure.into_response();
     }
     let origin = origin(&context, &request);
     let shown = key(request.headers());

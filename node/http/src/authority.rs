@@ -5,10 +5,9 @@ use std::{sync::Arc, time::Duration};
 use axum::{Json, http::StatusCode};
 use caxton_api::{
     codes,
-    types::{
-        Authority, NewRevocation, NewRotation, RevocationListTerms, RotationKind, TrustedRoots,
-    },
+    types::{Authority, NewRevocation, NewRotation, RevocationListTerms, TrustedRoots},
 };
+use caxton_audit::EventType;
 use caxton_ca::Responsible;
 use caxton_capabilities::{PolicyAction, ResourceId};
 use caxton_cluster::ca::{CaServiceError, RevokedCertificates, Rotation};
@@ -37,23 +36,11 @@ pub(crate) async fn get_trust(call: &Call) -> Answer<Json<TrustedRoots>> {
 
 pub(crate) async fn rotate_authority(call: &Call) -> Answer<Plan<'_>> {
     let (node, new): (_, NewRotation) = (call.node()?, call.body()?);
-    let rotation = match (new.kind, new.reason) {
-        (RotationKind::Intermediate, None) => Rotation::Intermediate,
-        (RotationKind::Root, None) => Rotation::Root,
-        (RotationKind::Retire, None) => Rotation::Retire,
-        (RotationKind::Emergency, Some(reason)) => {
+    let rotation = match Rotation::try_from(new).map_err(|error| failed(&error.into()))? {
+        Rotation::Emergency(reason) => {
             Rotation::Emergency(change_record(node, Some(reason))?.reason)
         }
-        (RotationKind::Emergency, None) => {
-            return Err(Failure::invalid(
-                "`reason` is required for an emergency rotation",
-            ));
-        }
-        (_, Some(_)) => {
-            return Err(Failure::invalid(
-                "`reason` is only permitted for an emergency rotation",
-            ));
-        }
+        other => other,
     };
     let ca = ca(node).await?;
     let (asked, planned) = (Arc::clone(&ca), rotation.clone());
@@ -67,7 +54,11 @@ pub(crate) async fn rotate_authority(call: &Call) -> Answer<Plan<'_>> {
     Ok(Plan::with_preview(preview, async move {
         // The CA has changed before it publishes its new state, which can fail.
         let details = rotation.to_string();
-        let record = call.record(rotation.event_type(), &details);
+        let kind = match rotation {
+            Rotation::Retire => EventType::CertificateRevoked,
+            _ => EventType::CertificateRotated,
+        };
+        let record = call.record(kind, &details);
         let begun = ca
             .rotate(rotation, record)
             .await
@@ -153,6 +144,7 @@ pub(super) fn failed(error: &CaServiceError) -> Failure {
     let code = match refused.fault() {
         Responsible::Input => return Failure::invalid(chain(refused)),
         Responsible::NotFound => return Failure::not_found(chain(refused)),
+        Responsible::Provider => codes::NOT_READY,
         Responsible::Conflict | Responsible::Refused => codes::CONFLICT,
     };
     let failure = Failure::new(code, chain(refused));

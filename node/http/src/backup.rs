@@ -25,8 +25,10 @@ const RESTORED_ACCESS: &str = "operators, tenants, policies, revocations, and an
 
 pub(crate) async fn take_backup(call: &Call) -> Answer<Response> {
     let node = call.node()?;
-    let items = partitions(node)?.backup().await?;
-    call.record(EventType::ResourceCreated, "backup").await;
+    let caxton_api::queries::BackupQuery { ca } = call.query()?;
+    let items = partitions(node)?.backup(ca).await?;
+    let details = if ca { "backup with the CA" } else { "backup" };
+    call.record(EventType::ResourceCreated, details).await;
     let items = items.inspect_err(|error| tracing::warn!(%error, "a backup has failed"));
     Ok(([(header::CONTENT_TYPE, OCTETS)], Body::from_stream(items)).into_response())
 }
@@ -48,6 +50,15 @@ pub(crate) async fn restore(call: &Call) -> Answer<Plan<'_>> {
                 });
                 // It can add an administrator, which raises an alert.
                 call.edit(edit.event(EventType::OperatorUpdated)).await?;
+            }
+            Restored::Devices(rows) => {
+                if let Some(devices) = &call.node()?.devices
+                    && let added @ 1.. = devices.adopt_keys(rows).await?
+                {
+                    let details =
+                        format!("the keys of {} restored", counted(added, "remote agent"));
+                    call.record(EventType::ResourceCreated, &details).await;
+                }
             }
             Restored::Finished(agents) => record_restored(call, &agents).await,
         }

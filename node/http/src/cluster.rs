@@ -25,11 +25,6 @@ pub(super) fn part(node: &Permitted) -> Answer<&Cluster> {
         .ok_or_else(|| Failure::not_found("this node is not a member of a cluster".to_owned()))
 }
 
-/// Whether the control group allows stopping a node. A cluster has no group until its node with the CA is upgraded.
-async fn is_group_complete(cluster: &Cluster) -> bool {
-    cluster.has_former_ca() || cluster.control.is_complete().await
-}
-
 /// How many more control nodes can fail; `None` without a leader.
 fn control_survives(cluster: &Cluster, view: &SharedView) -> Option<usize> {
     cluster.leader()?;
@@ -90,7 +85,7 @@ pub(super) async fn status(node: &Permitted, cluster: &Cluster) -> Answer<Cluste
         .map(|partition| partition.survives)
         .chain([control_survives(cluster, &view)]);
     let state = match view.side {
-        Side::Majority if are_all_ready && is_group_complete(cluster).await => "healthy",
+        Side::Majority if are_all_ready && cluster.control.is_complete().await => "healthy",
         Side::Majority => "degraded",
         Side::Minority => "minority",
         Side::Isolated => "isolated",

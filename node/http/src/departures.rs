@@ -48,8 +48,7 @@ pub(crate) async fn remove_member(call: &Call) -> Answer<Plan<'_>> {
     };
     Ok(Plan::with_preview(preview, async move {
         let removed = ca.remove(name, Departure::Removed).await;
-        let removed =
-            removed.map_err(|error| Failure::internal("the member was not removed", &error))?;
+        let removed = removed.map_err(|error| super::authority::failed(&error))?;
         removed.then_some(()).ok_or_else(unknown)?;
         Ok(Done::new(format!("node:{name}"), StatusCode::NO_CONTENT))
     }))

@@ -199,6 +199,7 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
     let verify = async { context.verify_signatures(body.manifest.as_deref()) };
     let (node, manifest) = join(permit, verify).await;
     let node = node?;
+    let is_new_tenant = crate::access::tenants::admit(node, &address.tenant).await?;
     let (dry_run, grant) = (body.dry_run, body.grant);
     let partition = home_for(node, &address, &wanted, dry_run).await?;
     let (existing, asked) = (
@@ -234,7 +235,7 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
             let detail = "no node leads the cluster now, so no agent can be created";
             return Err(Failure::new(codes::NOT_READY, detail));
         }
-        Ok(deployed(node, plan, true, begun))
+        Ok(deployed(node, plan, true, is_new_tenant, begun))
     };
     Ok(Plan::with_preview(preview, async move {
         if existing.is_none() {
@@ -262,16 +263,24 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
         if plan.outcome == PlanResult::Updated {
             node.freed.notify_one(); // An old version may have been dropped.
         }
-        Ok(committed(node, plan, "", begun))
+        Ok(committed(node, plan, "", is_new_tenant, begun))
     }))
 }
 
 /// The outcome of a deployment; `how` follows its version in the audit event.
-pub(super) fn committed(node: &Permitted, plan: DeploymentPlan, how: &str, begun: Instant) -> Done {
+pub(super) fn committed(
+    node: &Permitted,
+    plan: DeploymentPlan,
+    how: &str,
+    is_new_tenant: bool,
+    begun: Instant,
+) -> Done {
     let (event, status) = match plan.outcome {
         PlanResult::Created => (EventType::AgentDeployed, StatusCode::CREATED),
         PlanResult::Updated => (EventType::AgentUpdated, StatusCode::OK),
-        PlanResult::Unchanged => return Done::without_event(deployed(node, plan, false, begun)),
+        PlanResult::Unchanged => {
+            return Done::without_event(deployed(node, plan, false, is_new_tenant, begun));
+        }
     };
     let details = match plan.record.canary {
         Some(canary) => format!("canary version {}, {}", canary.version, canary.share),
@@ -282,7 +291,11 @@ pub(super) fn committed(node: &Permitted, plan: DeploymentPlan, how: &str, begun
     let (app, agent) = (Arc::clone(node), plan.record.address.clone());
     node.tasks
         .spawn(async move { drop(app.tree.gateway.own(&agent)) });
-    Done::new(details, (status, deployed(node, plan, false, begun))).event(event)
+    Done::new(
+        details,
+        (status, deployed(node, plan, false, is_new_tenant, begun)),
+    )
+    .event(event)
 }
 
 /// The response for a deployment.
@@ -290,11 +303,13 @@ fn deployed(
     node: &Permitted,
     plan: DeploymentPlan,
     dry_run: bool,
+    created_tenant: bool,
     begun: Instant,
 ) -> Json<Deployed> {
     Json(Deployed {
         outcome: plan.outcome.as_str().to_owned(),
         dry_run,
+        created_tenant,
         agent: convert::whole_agent(node, &plan.record),
         changes: plan.changes.into_iter().map(convert::change).collect(),
         took_us: convert::micros(begun.elapsed()),

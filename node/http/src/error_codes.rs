@@ -285,7 +285,9 @@ impl From<ChangeAccessError> for Failure {
         let text = error.to_string();
         match error {
             ChangeAccessError::Change(ChangeError::Unknown { .. }) => Self::not_found(text),
-            ChangeAccessError::Change(ChangeError::Exists { .. } | ChangeError::Changed { .. })
+            ChangeAccessError::Change(
+                ChangeError::Exists { .. } | ChangeError::Changed { .. } | ChangeError::Deleting(_),
+            )
             | ChangeAccessError::Elsewhere => Self::new(codes::CONFLICT, text),
             ChangeAccessError::LockedOut(lockouts) => Self::new(codes::CONFLICT, text)
                 .findings(lockouts.lines())

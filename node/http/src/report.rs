@@ -106,6 +106,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
             .clock_disagreement()
             .map(|found| found.members()),
         is_frozen_locally: app.access.frozen_here().is_some(),
+        key_providers: app.providers.health(),
         secrets: app.external.secret_counts(),
         changed_tools: app.external.changed_tool_count(),
         encryption: app.vault.as_ref().map(|vault| vault.status()),

@@ -175,6 +175,7 @@ pub(super) fn plan(call: &Call) -> BoxFuture<'_, Answer<Plan<'_>>> {
         "unlock_password" => change(call, passwords::unlock_password),
         "make_api_key" => change(call, api_keys::make_api_key),
         "set_tenant" => change(call, tenants::set_tenant),
+        "delete_tenant" => change(call, tenants::delete_tenant),
         "block_tenant" => change(call, tenants::block_tenant),
         "unblock_tenant" => change(call, tenants::unblock_tenant),
         "apply_policy" => change(call, policies::apply_policy),

@@ -81,6 +81,9 @@ async fn serve_until_stopped(
     }
     app.tasks
         .spawn(report(Arc::clone(&app), Arc::clone(&context)));
+    let erasure = crate::access::erasure::run(Arc::clone(&app));
+    app.tasks
+        .spawn(app.stop.clone().run_until_cancelled_owned(erasure));
     crate::telemetry::start_export(&app, &context);
     if let Some(socket) = local {
         let serving = local_socket::serve(socket, Arc::clone(&app), Arc::clone(&context));

@@ -30,8 +30,6 @@ const LOST_AFTER: Duration = Duration::from_secs(300);
 const ANSWER_VALID: Duration = Duration::from_secs(5);
 /// How long that of any other node is valid, which is asked again when it is invited: there can be a thousand.
 const OTHER_ANSWER_VALID: Duration = Duration::from_secs(600);
-/// A fact that every release publishes, after its protocol.
-const VERSION: &str = "version";
 /// The fact with a member's protocol, and the first one with the control group.
 const PROTOCOL: &str = "protocol";
 const PROTOCOL_WITH_GROUP: u32 = 3;
@@ -67,7 +65,7 @@ impl Described {
     }
 }
 
-/// Whether a member runs a version with the control group.
+/// Whether a member has published its facts. One that starts has only those of the mesh at first.
 fn is_current(facts: &Facts) -> bool {
     let protocol = facts.get(PROTOCOL);
     protocol.is_some_and(|number| {
@@ -75,12 +73,6 @@ fn is_current(facts: &Facts) -> bool {
             .parse()
             .is_ok_and(|number: u32| number >= PROTOCOL_WITH_GROUP)
     })
-}
-
-/// Whether a member is known to run a version without the control group. A member that starts publishes only the
-/// facts of the mesh at first.
-pub(super) fn is_old(facts: &Facts) -> bool {
-    facts.contains_key(VERSION) && !is_current(facts)
 }
 
 const fn is_live(member: &Member) -> bool {
@@ -120,12 +112,12 @@ impl ControlState {
             is_sound: self.is_sound(),
             contact: Contact::Reachable,
         }];
-        let (now, mut has_old_members) = (Instant::now(), false);
+        let (now, mut has_unknown_members) = (Instant::now(), false);
         for (name, member) in others {
             let described = remembered.described.get(name).map(|one| one.description);
             let described = described.filter(|_| member.is_some_and(is_live));
             let known = known_id(name);
-            has_old_members |= !member.is_some_and(|member| is_current(&member.facts));
+            has_unknown_members |= !member.is_some_and(|member| is_current(&member.facts));
             let contact = if described.is_some() {
                 remembered.down_since.remove(name);
                 Contact::Reachable
@@ -158,7 +150,7 @@ impl ControlState {
             voters: status.voters.clone(),
             learners: status.learners.clone(),
             candidates,
-            has_old_members,
+            has_unknown_members,
         }
     }
 }
@@ -205,21 +197,6 @@ pub(super) async fn describe(sender: &Sender, member: &PeerName) -> Option<Descr
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn starting_member_is_not_taken_for_an_old_one() {
-        for (facts, expected) in [
-            (&[][..], false),
-            (&[("incarnation", "0")], false),
-            (&[(VERSION, "0.1.0"), (PROTOCOL, "3")], false),
-            (&[(VERSION, "0.1.0"), (PROTOCOL, "2")], true),
-            (&[(VERSION, "0.1.0")], true),
-        ] {
-            let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
-            let facts: Facts = facts.iter().map(owned).collect();
-            assert_eq!(is_old(&facts), expected, "{facts:?}");
-        }
-    }
 
     #[tokio::test(start_paused = true)]
     async fn nodes_outside_the_group_are_asked_seldom() {

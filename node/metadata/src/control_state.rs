@@ -33,10 +33,12 @@ use super::{
     change::{CommitError, Entry, GroupKey, Row, with_history},
     copy_file::{CopyFile, read_copy},
     divergence::Diverged,
-    network::{Network, Sender},
+    network::{Connected, Network, Sender},
     permission::{ACCESS, ACCESS_KEY, members},
     published::{Changes, Cursor, Published, SharedRows},
     role::{Leading, Role},
+    rows::Rows,
+    survivor,
     voter_file::{VoterFile, VoterFileError},
     voter_row::VoterRow,
 };
@@ -114,6 +116,8 @@ pub struct ControlState {
     pub(super) leaderless: Mutex<Option<Instant>>,
     /// This node could not open the certificate authority, for example because it has a wrong passphrase.
     is_locked: AtomicBool,
+    /// The provider with the authority's keys does not work on this node.
+    pub(super) lacks_provider: AtomicBool,
     pub(super) has_caught_up: AtomicBool,
     pub(super) diverged: Diverged,
     /// Held while this node's part begins or ends.
@@ -146,7 +150,9 @@ impl ControlState {
         durable::make_folder(&folder)?;
         let voter = VoterFile::read(&folder)?;
         // The log of an only voter has all rows, and a copy can be older or that of another cluster.
-        let is_alone = voter.map_or(import.is_some(), |voter| !voter.has_others);
+        let recovered = survivor::recovered(&folder)?;
+        let is_alone =
+            recovered.is_some() || voter.map_or(import.is_some(), |voter| !voter.has_others);
         let copy = if is_alone { None } else { read_copy(&folder) };
         let state = Arc::new(Self {
             parts,
@@ -159,6 +165,7 @@ impl ControlState {
             heartbeat: Mutex::default(),
             leaderless: Mutex::new(Some(Instant::now())),
             is_locked: AtomicBool::new(false),
+            lacks_provider: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),
             diverged: Diverged::default(),
             changing_part: tokio::sync::Mutex::default(),
@@ -167,7 +174,7 @@ impl ControlState {
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         });
-        let opened = Arc::clone(&state).start(import).await;
+        let opened = Arc::clone(&state).start(import, recovered).await;
         if opened.is_err() {
             state.stop().await;
         }
@@ -177,12 +184,16 @@ impl ControlState {
     async fn start(
         self: Arc<Self>,
         import: Option<Vec<(String, Vec<u8>)>>,
+        recovered: Option<Rows>,
     ) -> Result<(), OpenControlError> {
+        if recovered.is_some() {
+            self.keep_voter(self.new_voter(false))?;
+        }
         self.open_alone(import.is_some()).await?;
         self.spawn(Self::watch_role);
         let part = self.part.borrow().clone();
         if let Some(part) = part {
-            self.lead_alone(&part, import).await?;
+            self.lead_alone(&part, import, recovered).await?;
         }
         self.spawn(Self::report_changes);
         self.spawn(Self::take_part_again);
@@ -214,6 +225,7 @@ impl ControlState {
         &self,
         part: &Part,
         import: Option<Vec<(String, Vec<u8>)>>,
+        recovered: Option<Rows>,
     ) -> Result<(), OpenControlError> {
         let mut status = part.group.status();
         let leads = status.wait_for(|status| status.leads);
@@ -222,7 +234,9 @@ impl ControlState {
             let trouble = trouble.unwrap_or_else(|| "its only voter does not lead".to_owned());
             return Err(OpenControlError::Start(trouble));
         }
-        if self.rows.with(|rows| rows.group()) == GroupKey::default() {
+        if let Some(rows) = recovered {
+            self.write_recovered(part, rows).await?;
+        } else if self.rows.with(|rows| rows.group()) == GroupKey::default() {
             let group = with_history(self.parts.environment.bytes(), self.next_history());
             let rows = import.unwrap_or_else(|| self.saved_access());
             let entry = Entry::Found { group, rows };
@@ -256,9 +270,17 @@ impl ControlState {
             .collect()
     }
 
-    /// From now on, other members can be reached.
-    pub fn attach(&self, mesh: &Arc<Mesh>) {
-        self.connect(Arc::new(Arc::downgrade(mesh)));
+    /// From now on, other members can be reached. `control_nodes` returns those of the newest signed cluster state.
+    pub fn attach(
+        &self,
+        mesh: &Arc<Mesh>,
+        control_nodes: impl Fn() -> Vec<String> + Send + Sync + 'static,
+    ) {
+        let mesh = Arc::downgrade(mesh);
+        self.connect(Arc::new(Connected {
+            mesh,
+            control_nodes,
+        }));
     }
 
     pub(super) fn connect(&self, network: Arc<dyn Network>) {
@@ -317,6 +339,12 @@ impl ControlState {
     /// The rows whose names start with `prefix`, by name.
     pub fn list(&self, prefix: &str) -> Vec<(String, Row)> {
         self.rows.list(prefix)
+    }
+
+    /// Whether one of these rows is wanted. It stops at the first.
+    pub fn has_row(&self, prefix: &str, is_wanted: impl Fn(&Row) -> bool) -> bool {
+        self.rows
+            .with(|rows| rows.list(prefix).any(|(_, row)| is_wanted(&row)))
     }
 
     /// The id of the group and its history. With another one, all rows of the local copy were replaced.
@@ -386,6 +414,11 @@ impl ControlState {
     /// Notes whether this node could open the certificate authority. If not, another one should lead.
     pub fn note_authority(&self, is_opened: bool) {
         self.is_locked.store(!is_opened, Ordering::Release);
+    }
+
+    /// Notes whether the provider with the authority's keys works on this node. If not, one on which it does should lead.
+    pub fn note_provider(&self, works: bool) {
+        self.lacks_provider.store(!works, Ordering::Release);
     }
 
     /// Whether this node can open the certificate authority.

@@ -35,7 +35,7 @@ use super::{
 use crate::codec::decode_exact;
 
 const COPY: &str = "copy";
-const CHANGES: &str = "copy.changes";
+pub(super) const CHANGES: &str = "copy.changes";
 const UNSAVED: &str = "unsaved";
 /// Time between two writes of rows that no caller waits for.
 const SAVE_EVERY: Duration = Duration::from_secs(1);

@@ -1,25 +1,19 @@
 //! Nodes outside the control group follow its rows: a long call to a member of the group, which answers once there are newer ones.
 //!
 //! SECURITY: rows decide about trust, so only members of the group are followed. A node without a copy, and one whose group was
-//! replaced while it was away, asks the members of the cluster for them, and trusts a name that more than half of the answers
-//! contain.
+//! replaced while it was away, takes their names from the cluster state, which the CA has signed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use caxton_mesh::{
     PeerName,
     membership::{State, View},
 };
-use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     control_state::{ControlState, Part},
-    messages::{FOLLOW_ROWS, FollowRequest, News, Position, VOTERS},
+    messages::{FOLLOW_ROWS, FollowRequest, News, Position},
     network::Sender,
     news::{self, Complete, Copying},
     permission::is_public,
@@ -38,24 +32,6 @@ const RETRY: Duration = Duration::from_millis(500);
 const TOUCH_EVERY: Duration = Duration::from_secs(1);
 /// Members that are asked at the same time.
 pub(super) const ASKED_AT_ONCE: usize = 8;
-/// Members that are asked for the group.
-const ASKED_MAX: usize = 64;
-/// How long they may take.
-const VOTERS_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The names that more than half of the answers contain.
-fn trusted(answers: &[Vec<String>]) -> Vec<PeerName> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for answer in answers {
-        let names: BTreeSet<&str> = answer.iter().map(String::as_str).collect();
-        for name in names {
-            *counts.entry(name).or_default() += 1;
-        }
-    }
-    let majority = |(_, count): &(&str, usize)| *count > answers.len() / 2;
-    let named = counts.into_iter().filter(majority);
-    named.map(|(name, _)| name.into()).collect()
-}
 
 /// The other members that can be asked, in the order of their names.
 pub(super) fn reachable<'a>(view: &'a View, own: &str) -> Vec<&'a PeerName> {
@@ -115,7 +91,7 @@ impl ControlState {
             let mut members = self.group_members();
             // Every few rounds, in case that all known members were replaced while this node was away.
             if members.is_empty() || turn % 8 == 7 {
-                members = self.ask_for_members(&sender).await;
+                members = self.signed_members(&sender);
             }
             let chosen = members.get(turn % members.len().max(1)).cloned();
             turn = turn.wrapping_add(1);
@@ -144,26 +120,10 @@ impl ControlState {
         names.filter(|name| *name != self.parts.name).collect()
     }
 
-    pub(super) async fn ask_for_members(&self, sender: &Sender) -> Vec<PeerName> {
-        let view = sender.view().map(|view| Arc::clone(&view.borrow()));
-        let Some(view) = view else {
-            return Vec::new();
-        };
-        let asked = reachable(&view, &self.parts.name)
-            .into_iter()
-            .take(ASKED_MAX);
-        let asked: Vec<PeerName> = asked.cloned().collect();
-        let calls = asked.into_iter().map(|member| {
-            let sender = sender.clone();
-            async move { sender.call(&member, VOTERS, (), VOTERS_TIMEOUT).await }
-        });
-        let answers = stream::iter(calls).buffer_unordered(ASKED_AT_ONCE);
-        let known = answers
-            .filter_map(|answer| async move { answer.ok().filter(|names| !names.is_empty()) });
-        let answers: Vec<Vec<String>> = known.collect().await;
-        let mut members = trusted(&answers);
-        members.retain(|name| *name != self.parts.name);
-        members
+    /// The same by the signed cluster state.
+    pub(super) fn signed_members(&self, sender: &Sender) -> Vec<PeerName> {
+        let names = sender.0.control_nodes().into_iter().map(PeerName::from);
+        names.filter(|name| *name != self.parts.name).collect()
     }
 
     /// Returns once the rows of this node are older than `revision`: they were cleared, and must be copied from the start.
@@ -289,28 +249,5 @@ impl ControlState {
             rows: Vec::new(),
             leader: self.known_leader(),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn names(names: &[&str]) -> Vec<String> {
-        names.iter().map(|name| (*name).to_owned()).collect()
-    }
-
-    #[test]
-    fn one_member_cannot_name_the_group() {
-        let honest = names(&["node-1", "node-2"]);
-        let forged = names(&["node-9", "node-9", "node-1"]);
-        let found = |answers: &[Vec<String>]| {
-            let members = trusted(answers);
-            members.iter().map(ToString::to_string).collect::<Vec<_>>()
-        };
-        let answers = [honest.clone(), forged.clone(), honest.clone()];
-        assert_eq!(found(&answers), honest);
-        assert_eq!(found(&[honest, forged]), ["node-1"]);
-        assert!(found(&[]).is_empty());
     }
 }

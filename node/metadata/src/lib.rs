@@ -19,6 +19,7 @@
 //! | `health` | whether the group can lose a node now, and whether a member answers |
 //! | `renewal` | the only voter was restored from a backup: the other nodes copy its rows again |
 //! | `divergence` | most voters were restored from backups: the rows of the other nodes are replaced |
+//! | `survivor` | most voters are lost: the group continues on one member |
 //! | `take_part` | this node's part in the group: its disk, and whether it may vote after a start |
 //! | `network`, `messages`, `transport` | calls over the mesh |
 //! | `agent_row`, `partition_row`, `state_row`, `node_keys`, `voter_row`, `voter_file`, `codec` | formats |
@@ -60,6 +61,7 @@ mod role;
 mod rows;
 mod serve;
 pub mod state_row;
+mod survivor;
 mod take_part;
 #[cfg(test)]
 mod tests;
@@ -76,9 +78,10 @@ pub use copy_file::copied_rows;
 pub use copy_file::is_copy_unsaved;
 pub use node_keys::NodeKeys;
 pub use partition_row::{Constraint, CopyRow, DISKS, DiskRow, Founding, PARTITIONS, PartitionRow};
-pub use permission::{ACCESS, ACCESS_KEY, GATEWAYS, ISSUERS};
+pub use permission::{ACCESS, ACCESS_KEY, ERASED, GATEWAYS, ISSUERS};
 pub use propagation::Propagation;
 pub use published::{Changes, Cursor};
 pub use role::Role;
+pub use survivor::{Survivor, SurvivorError};
 pub use take_part::verify_files;
 pub use voter_file::VoterFileError;

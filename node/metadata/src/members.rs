@@ -231,10 +231,14 @@ impl ControlState {
         self.write_copy().await;
     }
 
-    /// Whether this node's disk has space, and the other members confirm its clock. The CA needs both for every change.
+    /// Whether this node's disk has space, the other members confirm its clock, and its key provider works. The CA needs all three.
     pub(super) fn is_sound(&self) -> bool {
         let environment = &self.parts.environment;
-        environment.clock_disagreement().is_none() && !is_disk_full(&self.parts.folder)
+        environment.clock_disagreement().is_none()
+            && !is_disk_full(&self.parts.folder)
+            && !self
+                .lacks_provider
+                .load(std::sync::atomic::Ordering::Acquire)
     }
 
     fn log_step(&self, step: &Step) {

@@ -21,8 +21,6 @@ pub(super) const IS_COMPLETE: Call<(), bool> = Call::new(CallKind::IsComplete);
 pub(super) const COMPARE: Call<LastChanges, bool> = Call::new(CallKind::Compare);
 pub(super) const COMMIT: Call<Change, CommitAnswer> = Call::new(CallKind::Commit);
 pub(super) const FOLLOW_ROWS: Call<FollowRequest, News> = Call::new(CallKind::FollowRows);
-/// Every member with a copy of the rows answers.
-pub(super) const VOTERS: Call<(), Vec<String>> = Call::new(CallKind::Voters);
 
 /// A request of the consensus engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -26,9 +26,18 @@ pub(super) trait Network: Send + Sync + 'static {
 
     /// The members, now and whenever they change. `None` when the mesh has stopped.
     fn view(&self) -> Option<watch::Receiver<SharedView>>;
+
+    /// The control nodes in the newest signed cluster state.
+    fn control_nodes(&self) -> Vec<String>;
 }
 
-impl Network for Weak<Mesh> {
+/// The network of a running node.
+pub(super) struct Connected<F> {
+    pub(super) mesh: Weak<Mesh>,
+    pub(super) control_nodes: F,
+}
+
+impl<F: Fn() -> Vec<String> + Send + Sync + 'static> Network for Connected<F> {
     fn call(
         &self,
         to: PeerName,
@@ -36,7 +45,7 @@ impl Network for Weak<Mesh> {
         body: Vec<u8>,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Vec<u8>, CallError>> {
-        let mesh = self.upgrade();
+        let mesh = self.mesh.upgrade();
         Box::pin(async move {
             let mesh = mesh.ok_or_else(|| CallError::Unreachable(Arc::clone(&to)))?;
             let Raw(answer) = mesh.call(&to, Call::new(kind), Raw(body), limit).await?;
@@ -45,7 +54,11 @@ impl Network for Weak<Mesh> {
     }
 
     fn view(&self) -> Option<watch::Receiver<SharedView>> {
-        self.upgrade().map(|mesh| mesh.view())
+        self.mesh.upgrade().map(|mesh| mesh.view())
+    }
+
+    fn control_nodes(&self) -> Vec<String> {
+        (self.control_nodes)()
     }
 }
 

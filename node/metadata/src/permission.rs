@@ -3,7 +3,7 @@
 //! | row | writer |
 //! |---|---|
 //! | `agents/TENANT/NAME` | the node that it names, or one with a copy of its partition; a row of another node only if that one was removed. A node can move an agent that it can run into any partition |
-//! | `issuers/NODE`, `disks/NODE`, `gateways/NODE`, `usage/NODE/…` | that node |
+//! | `issuers/NODE`, `disks/NODE`, `gateways/NODE`, `erased/NODE`, `usage/NODE/…` | that node |
 //! | all others | the leader |
 //!
 //! SECURITY: the leader evaluates this for every transaction of another member, whose name its certificate proves. A
@@ -23,6 +23,8 @@ use crate::codec::decode_exact;
 pub const ISSUERS: &str = "issuers/";
 /// Where remote agents reach each node.
 pub const GATEWAYS: &str = "gateways/";
+/// The ledgers in which each node has erased the tenants that are being deleted.
+pub const ERASED: &str = "erased/";
 /// What the agents on each node have used today.
 pub(crate) const USAGE: &str = "usage/";
 /// Operators, keys, tenants, policies, secrets and revocations.
@@ -62,7 +64,7 @@ pub(super) fn permit(
                 "row `{name}` has more than {MEMBER_ROW_BYTES_MAX} bytes"
             ));
         }
-        if [ISSUERS, DISKS, GATEWAYS]
+        if [ISSUERS, DISKS, GATEWAYS, ERASED]
             .iter()
             .any(|prefix| name.strip_prefix(prefix) == Some(author))
         {
@@ -107,13 +109,8 @@ pub(super) fn permit(
 
 /// Whether the author's own condition on this row is not met.
 pub(super) fn is_outdated(rows: &Rows, change: &Change, name: &str) -> bool {
-    let present = rows.get(name);
-    let conditions = change.conditions.iter();
-    let mut own = conditions.filter(|(condition, _)| condition == name);
-    own.any(|(_, since)| match &present {
-        Some(row) => *since == 0 || row.revision > *since,
-        None => *since > 0,
-    })
+    let mut conditions = change.conditions.iter();
+    conditions.any(|condition| condition.0 == name && !rows.meets(condition))
 }
 
 /// The row of an agent that has moved since the author read it, if such rows are all that forbids `change`.
@@ -143,7 +140,7 @@ pub(super) fn members(rows: &Rows) -> Option<(Vec<String>, u64)> {
     let row = rows.get(STATE)?;
     // The leader verified the signature before it wrote the row.
     let (state, _signature): (Vec<u8>, Vec<u8>) = decode_exact(&row.bytes).ok()?;
-    let state: State = decode_exact(&state).ok()?;
+    let state = State::decode(&state).ok()?;
     Some((state.members, row.revision))
 }
 
@@ -179,8 +176,9 @@ pub(super) mod tests {
             members: members.iter().map(|name| (*name).to_owned()).collect(),
             removed: Vec::new(),
             former_access: Vec::new(),
+            control: Vec::new(),
         };
-        let state = postcard::to_allocvec(&state).unwrap();
+        let state = state.encode();
         postcard::to_allocvec(&(state, Vec::<u8>::new())).unwrap()
     }
 

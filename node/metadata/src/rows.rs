@@ -166,12 +166,16 @@ impl Rows {
         }
     }
 
-    fn change(&mut self, index: u64, change: Change) -> Applied {
-        let is_met = |(name, since): &(String, u64)| match self.get(name) {
+    /// Whether a condition of a [`Change`] holds.
+    pub(super) fn meets(&self, (name, since): &(String, u64)) -> bool {
+        match self.get(name) {
             Some(row) => *since > 0 && row.revision <= *since,
             None => *since == 0,
-        };
-        if let Some((name, _)) = change.conditions.iter().find(|one| !is_met(one)) {
+        }
+    }
+
+    fn change(&mut self, index: u64, change: Change) -> Applied {
+        if let Some((name, _)) = change.conditions.iter().find(|one| !self.meets(one)) {
             return Applied::Conflict(name.clone());
         }
         for (name, bytes) in change.writes {

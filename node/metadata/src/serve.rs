@@ -12,7 +12,7 @@ use super::{
     control_state::ControlState,
     messages::{
         COMMIT, COMPARE, DESCRIBE, ENGINE, EngineRequest, FOLLOW_ROWS, FollowRequest, GROUP_VIEW,
-        GroupView, INVITE, IS_COMPLETE, Known, Leadership, VOTERS,
+        GroupView, INVITE, IS_COMPLETE, Known, Leadership,
     },
     role::Role,
     voter_row::VoterRow,
@@ -69,10 +69,6 @@ impl ControlState {
                 let FollowRequest { position, leader } = FOLLOW_ROWS.request(bytes)?;
                 FOLLOW_ROWS.answer(self.news_after(&position, leader).await?)
             }
-            CallKind::Voters => {
-                let members = self.rows.with(VoterRow::all).into_values();
-                VOTERS.answer(members.map(|member| member.name).collect())
-            }
             _ => return Err(NOT_SERVED.to_owned()),
         })
     }
@@ -117,7 +113,7 @@ impl ControlState {
                 rank: leading.rank(),
                 voter: if status.has_member(voter) {
                     Known::Member
-                } else if leading.part.group.has_removed(voter) {
+                } else if leading.part.group.has_removed(voter) || self.is_former_voter(voter) {
                     Known::Removed
                 } else {
                     Known::Never

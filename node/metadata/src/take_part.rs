@@ -35,7 +35,7 @@ use super::{
 };
 
 /// The group's snapshots.
-const GROUP_FOLDER: &str = "group";
+pub(super) const GROUP_FOLDER: &str = "group";
 /// How long another member may take to answer.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two rounds of questions.
@@ -93,7 +93,7 @@ pub fn verify_files(folder: &Path) -> Vec<String> {
 }
 
 impl ControlState {
-    fn new_voter(&self, has_others: bool) -> VoterFile {
+    pub(super) fn new_voter(&self, has_others: bool) -> VoterFile {
         VoterFile {
             id: VoterId(u64::from_le_bytes(self.parts.environment.bytes())),
             is_blank: true,
@@ -308,7 +308,7 @@ impl ControlState {
             return answers;
         }
         // The copy can be older than the group's last change.
-        let named = self.ask_for_members(sender).await;
+        let named = self.signed_members(sender);
         self.ask_each(sender, voter, named).await
     }
 

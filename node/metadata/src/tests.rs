@@ -2,6 +2,7 @@
 
 mod lagging;
 mod restored;
+mod survivor;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,6 +81,26 @@ impl Network for Link {
 
     fn view(&self) -> Option<watch::Receiver<SharedView>> {
         Some(self.switch.view.subscribe())
+    }
+
+    /// What the leader would sign, or the last one has.
+    fn control_nodes(&self) -> Vec<String> {
+        let nodes = self.switch.nodes.lock().unwrap();
+        let voters = nodes.values().map(|node| {
+            let voters = node.control_nodes();
+            (
+                (
+                    node.leadership().is_some(),
+                    voters.len().min(2),
+                    *node.revision().borrow(),
+                ),
+                voters,
+            )
+        });
+        voters
+            .max()
+            .map(|(_, voters)| voters.into_keys().collect())
+            .unwrap_or_default()
     }
 }
 

@@ -46,8 +46,8 @@ pub(super) struct Situation {
     pub(super) voters: BTreeSet<VoterId>,
     pub(super) learners: BTreeSet<VoterId>,
     pub(super) candidates: Vec<Candidate>,
-    /// Whether a member runs a version without control group.
-    pub(super) has_old_members: bool,
+    /// Whether a member has not been heard since this node's start.
+    pub(super) has_unknown_members: bool,
 }
 
 /// A change of the group.
@@ -91,8 +91,8 @@ impl Situation {
         if let Some(better) = self.better_leader() {
             return Some(Step::HandOver(better));
         }
-        // Members without control group could not follow the others.
-        if self.has_old_members && self.voters.len() + self.learners.len() == 1 {
+        // It may have a later state than this only voter, whose disk was restored.
+        if self.has_unknown_members && self.voters.len() + self.learners.len() == 1 {
             return None;
         }
         let is_free = |one: &&Candidate| one.contact == Contact::Reachable && !self.is_voter(one);
@@ -174,7 +174,7 @@ mod tests {
                 voters: [id("a")].into(),
                 learners: BTreeSet::new(),
                 candidates: members.split(' ').map(candidate).collect(),
-                has_old_members: false,
+                has_unknown_members: false,
             };
             Self { situation }
         }
@@ -286,13 +286,13 @@ mod tests {
     }
 
     #[test]
-    fn old_members_delay_the_first_voters_only() {
+    fn unknown_members_delay_the_first_voters_only() {
         let mut cluster = Cluster::new(3, "a+ b+ c+");
-        cluster.situation.has_old_members = true;
+        cluster.situation.has_unknown_members = true;
         assert_eq!(cluster.settle(), "a/");
-        cluster.situation.has_old_members = false;
+        cluster.situation.has_unknown_members = false;
         assert_eq!(cluster.settle(), "abc/");
-        cluster.situation.has_old_members = true;
+        cluster.situation.has_unknown_members = true;
         assert_eq!(cluster.now("a+ b+! c+ d+"), "acd/");
     }
 }

@@ -14,11 +14,11 @@ use caxton_actors::ports::{
     remote::{AgentDirectory, DirectoryError},
 };
 use caxton_capabilities::{Address, AgentId, TenantId};
-use caxton_metadata::{AGENTS, AgentRow, Change, CommitError, InPartition};
+use caxton_metadata::{AGENTS, AgentRow, Change, CommitError, Cursor, InPartition};
 use futures_util::future::BoxFuture;
 use tokio::{
     sync::Notify,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -34,12 +34,16 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 /// The shortest time between two comparisons, unless one is requested.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 
+/// What each agent adds to that time, and the longest: a comparison reads all of them.
+const COMPARE_PER_AGENT: Duration = Duration::from_millis(20);
+const COMPARE_AT_LEAST_EVERY: Duration = Duration::from_secs(30);
+
 /// The entries of one partition, each with its revision.
 type Listed = BTreeMap<Address, (AgentRow, u64)>;
 
-/// The entries of all partitions, decoded once for each revision.
+/// The entries of all partitions. Each is decoded when it changes.
 #[derive(Default)]
-pub(crate) struct EntryIndex(Mutex<(u64, BTreeMap<PartitionId, Arc<Listed>>)>);
+pub(crate) struct EntryIndex(Mutex<(Cursor, BTreeMap<PartitionId, Arc<Listed>>)>);
 
 pub(crate) fn row_name(agent: &Address) -> String {
     AgentRow::name(agent.tenant.as_str(), agent.agent.as_str())
@@ -92,25 +96,25 @@ impl Partitions {
     }
 
     pub(crate) fn listed(&self, partition: PartitionId) -> Arc<Listed> {
-        let (mut index, revision) = (
-            locked(&self.index.0),
-            *self.parts.cluster.control.revision().borrow(),
-        );
-        if index.0 != revision {
-            let mut all: BTreeMap<PartitionId, Listed> = BTreeMap::new();
-            for (agent, row, revision) in self.entries("") {
-                if let Some(partition) = row.partition {
-                    all.entry(partition.id)
-                        .or_default()
-                        .insert(agent, (row, revision));
-                }
+        let mut index = locked(&self.index.0);
+        let changes = self.parts.cluster.control.changes(AGENTS, index.0);
+        index.0 = changes.cursor;
+        if changes.is_complete {
+            index.1.clear();
+        }
+        for (name, revision, bytes) in changes.rows {
+            let Some(Ok(agent)) = name.strip_prefix(AGENTS).map(str::parse::<Address>) else {
+                continue;
+            };
+            let mut earlier = index.1.values_mut().filter(|_| !changes.is_complete);
+            if let Some(listed) = earlier.find(|listed| listed.contains_key(&agent)) {
+                Arc::make_mut(listed).remove(&agent);
             }
-            *index = (
-                revision,
-                all.into_iter()
-                    .map(|(id, listed)| (id, Arc::new(listed)))
-                    .collect(),
-            );
+            if let Some(row) = bytes.and_then(|bytes| AgentRow::decode(&bytes).ok())
+                && let Some(own) = row.partition
+            {
+                Arc::make_mut(index.1.entry(own.id).or_default()).insert(agent, (row, revision));
+            }
         }
         index.1.get(&partition).cloned().unwrap_or_default()
     }
@@ -296,7 +300,7 @@ impl LedAgents {
     /// Keeps entries and tokens valid. Never returns.
     pub(crate) async fn keep_entries(&self, source: &Source, entries: &Entries) {
         let (service, mut compared, mut issuers) = (&self.partitions.service, None, None);
-        let mut revision = service.cluster().revision();
+        let (mut revision, mut due) = (service.cluster().revision(), Instant::now());
         loop {
             revision.mark_unchanged();
             let copies = service.layout().revisions.get(&self.partition).copied();
@@ -309,7 +313,17 @@ impl LedAgents {
                 issuers = now;
             }
             let listed = self.partitions.listed(self.partition);
-            if compared.as_ref() != Some(&listed) {
+            let has_changed = compared.as_ref() != Some(&listed);
+            let is_postponed = has_changed
+                && compared.is_some()
+                && Instant::now() < due
+                && self.ledger.staged().is_ok_and(|staged| staged.is_empty());
+            if has_changed && !is_postponed {
+                let agents = u32::try_from(listed.len()).unwrap_or(u32::MAX);
+                due = Instant::now()
+                    + COMPARE_PER_AGENT
+                        .saturating_mul(agents)
+                        .min(COMPARE_AT_LEAST_EVERY);
                 let done = self.compare(source, entries).await;
                 if let Err(error) = &done {
                     tracing::debug!(partition = self.partition.0, %error, "the directory is not compared with a partition yet");
@@ -324,7 +338,7 @@ impl LedAgents {
                     return sleep(COMPARE_EVERY / 200).await;
                 }
                 sleep(COMPARE_EVERY).await;
-                if revision.changed().await.is_err() {
+                if !is_postponed && revision.changed().await.is_err() {
                     std::future::pending::<()>().await;
                 }
             };
@@ -351,7 +365,8 @@ impl LedAgents {
         // INVARIANT: a deposed leader does not know the agents of its successor, and must not delete their entries.
         self.ledger.flush().await?;
         known.extend(agents.iter().map(|agent| agent.id));
-        locked(&entries.0.deploying).retain(|id| !agents.iter().any(|agent| agent.id == *id));
+        let stored: HashSet<AgentId> = agents.iter().map(|agent| agent.id).collect();
+        locked(&entries.0.deploying).retain(|id| !stored.contains(id));
 
         let mut change = Change::default();
         for (agent, (_, revision)) in listed
@@ -370,14 +385,13 @@ impl LedAgents {
                 (partitions.discard_revived(source, &agent.address, agent.id)).await?;
                 continue;
             }
-            let (agent, row) = (&agent, entries.row_of(&agent));
             // Nodes can have different default limits.
             let is_same = |(listed, _): &(AgentRow, u64)| {
-                listed.id == row.id && listed.services == row.services
+                listed.id == agent.id && listed.services == agent.listed_services()
             };
             if !listed.get(&agent.address).is_some_and(is_same) {
                 entries
-                    .write(&agent.address, agent.id, Some(row))
+                    .write(&agent.address, agent.id, Some(entries.row_of(&agent)))
                     .await
                     .map_err(|error| PartitionError::Unavailable(error.to_string()))?;
             }

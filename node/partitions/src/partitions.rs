@@ -32,6 +32,7 @@ use crate::{
     locked,
     member::Member,
     ports::{Agents, Host, Refusal},
+    programs::Distributed,
     service::{CopyService, ServiceParts},
 };
 
@@ -66,6 +67,7 @@ pub struct Partitions {
     pub(crate) parts: PartitionsParts,
     pub service: Arc<CopyService>,
     pub(crate) index: EntryIndex,
+    pub(crate) distributed: Distributed,
     /// The agents of the partitions that this node leads.
     pub(crate) led: Mutex<HashMap<PartitionId, Weak<LedAgents>>>,
     /// The agents that are leaving a ledger of this node.
@@ -104,6 +106,7 @@ impl Partitions {
             parts,
             service,
             index: EntryIndex::default(),
+            distributed: Distributed::default(),
             led: Mutex::default(),
             leaving: Mutex::default(),
             staging: Arc::default(),

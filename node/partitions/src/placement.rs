@@ -70,7 +70,7 @@ impl Partitions {
             {
                 return true;
             }
-            if Instant::now() > deadline || self.parts.cluster.has_former_ca() {
+            if Instant::now() > deadline {
                 return false;
             }
             sleep(Duration::from_millis(20)).await;

@@ -1,14 +1,19 @@
 //! Brings programs to the nodes with copies of a partition.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use caxton_actors::ports::{Digest, PartitionId};
 use caxton_capabilities::Name;
 use futures_util::future::join_all;
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::Instant};
 
 use crate::{
     calls::{HostCall, PROGRAM, PartitionError},
+    locked,
     partitions::Partitions,
     ports::CallError,
 };
@@ -21,6 +26,30 @@ const COMPILED_WITHIN: Duration = Duration::from_secs(600);
 
 /// How often a deployment looks whether a node that compiles is down.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// How long further deployments of a program rely on the answers of its nodes. A node keeps an unused program for an hour.
+const DISTRIBUTED_FOR: Duration = Duration::from_secs(1);
+
+/// A program that all nodes with copies of a partition had, those nodes, and the time.
+type Distribution = (Digest, Vec<Name>, Instant);
+
+/// The last distribution in each partition.
+#[derive(Default)]
+pub(crate) struct Distributed(Mutex<HashMap<PartitionId, Distribution>>);
+
+impl Distributed {
+    fn contains(&self, partition: PartitionId, program: Digest, nodes: &[Name]) -> bool {
+        locked(&self.0)
+            .get(&partition)
+            .is_some_and(|(last, on, at)| {
+                *last == program && on == nodes && at.elapsed() < DISTRIBUTED_FOR
+            })
+    }
+
+    fn insert(&self, partition: PartitionId, program: Digest, nodes: Vec<Name>) {
+        locked(&self.0).insert(partition, (program, nodes, Instant::now()));
+    }
+}
 
 impl Partitions {
     pub(crate) async fn stored_program(&self, program: Digest) -> Result<Vec<u8>, String> {
@@ -94,6 +123,10 @@ impl Partitions {
             .partitions
             .get(&partition)
             .map_or(&[][..], |row| &row.copies);
+        let nodes: Vec<Name> = copies.iter().map(|copy| copy.node.clone()).collect();
+        if self.distributed.contains(partition, program, &nodes) {
+            return Ok(());
+        }
         let compile = async |node: &Name| {
             let down = async {
                 while self.service.cluster().members().get(node) == Some(&true) {
@@ -112,11 +145,34 @@ impl Partitions {
         let results = join_all(copies.iter().map(|copy| compile(&copy.node))).await;
         let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
         if 2 * failures.len() < copies.len() {
+            if failures.is_empty() {
+                self.distributed.insert(partition, program, nodes);
+            }
             return Ok(());
         }
         Err(PartitionError::Unavailable(format!(
             "most copies of partition {partition} lack the program: {}",
             failures.join("; ")
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn distribution_counts_only_for_its_program_and_nodes_and_not_for_long() {
+        let nodes: Vec<Name> = ["node-1", "node-2"]
+            .map(|name| name.parse().unwrap())
+            .into();
+        let (known, partition, program) = (Distributed::default(), PartitionId(1), Digest([1; 32]));
+        known.insert(partition, program, nodes.clone());
+        assert!(known.contains(partition, program, &nodes));
+        assert!(!known.contains(PartitionId(2), program, &nodes));
+        assert!(!known.contains(partition, Digest([2; 32]), &nodes));
+        assert!(!known.contains(partition, program, &nodes[..1]));
+        tokio::time::advance(DISTRIBUTED_FOR).await;
+        assert!(!known.contains(partition, program, &nodes));
     }
 }

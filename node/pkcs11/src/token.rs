@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
-use cryptoki::session::{Session, UserType};
+use cryptoki::session::{Session, SessionState, UserType};
 use cryptoki::slot::Slot;
 use cryptoki::types::RawAuthPin;
 use zeroize::Zeroizing;
@@ -58,7 +58,7 @@ pub enum TokenError {
         source: Error,
     },
     /// The module has no such token.
-    #[error("no token has this label")]
+    #[error("the module has no token with the configured label")]
     NoToken,
     /// Several tokens have the label. Use the slot number instead.
     #[error("several tokens have this label")]
@@ -135,6 +135,8 @@ impl From<Error> for TokenError {
 #[derive(Clone)]
 pub struct Token {
     session: Arc<Mutex<Session>>,
+    module: Pkcs11,
+    slot: Slot,
 }
 
 impl Token {
@@ -163,7 +165,18 @@ impl Token {
         }
         Ok(Self {
             session: Arc::new(Mutex::new(session)),
+            module,
+            slot,
         })
+    }
+
+    /// An error unless the token is there and the login lasts.
+    pub(crate) fn probe(&self) -> Result<(), TokenError> {
+        let is_there = self.module.get_token_info(self.slot)?.token_initialized();
+        let state = self.with(Session::get_session_info)?.session_state();
+        (is_there && state == SessionState::RwUser)
+            .then_some(())
+            .ok_or(TokenError::NoToken)
     }
 
     /// Runs `act` with exclusive access to the session.

@@ -10,6 +10,8 @@
 //! | [`next_intermediate`](ClusterAuthority::next_intermediate) | those of the old and of the new intermediate |
 //! | [`next_root`](ClusterAuthority::next_root) | the same, also by members that know only one of the roots |
 //! | [`retire`](ClusterAuthority::retire) | those of the newest intermediate under the newest root |
+//! | [`next_web_root`](ClusterAuthority::next_web_root) | those of the old and of the new web root |
+//! | [`retire_web_root`](ClusterAuthority::retire_web_root) | those of the newest web root |
 //! | [`emergency`](ClusterAuthority::emergency) | those of a new intermediate |
 //! | [`disown_former`](ClusterAuthority::disown_former) | those of the newest intermediate; the roots' lists revoke the others |
 //!
@@ -39,7 +41,7 @@ pub use load::LoadClusterError;
 /// Intermediates that may be trusted beside the one that signs: the last one, and one more while a root is
 /// rotated.
 const FORMER_MAX: usize = 2;
-/// Roots of the mesh at one time: the one that goes and the one that comes.
+/// Roots of the mesh, or of the web, at one time: the one that goes and the one that comes.
 const ROOTS_MAX: usize = 2;
 
 /// Why a rotation or the renewal of a list failed. Nothing has changed.
@@ -119,7 +121,8 @@ pub struct ClusterAuthority<S, W> {
     former: Vec<Generation<S>>,
     /// Mesh roots whose keys are here, newest first.
     roots: Vec<CertificateAuthority<S>>,
-    web_root: Option<CertificateAuthority<W>>,
+    /// Web roots whose keys are here, newest first.
+    web_roots: Vec<CertificateAuthority<W>>,
     /// Authorities whose keys are not here.
     keyless: Vec<CertificateDer<'static>>,
     revocations: Revocations,
@@ -155,7 +158,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
             },
             former: Vec::new(),
             roots: vec![root],
-            web_root: Some(web_root),
+            web_roots: vec![web_root],
             keyless: Vec::new(),
             revocations: Revocations::new(),
             terms,
@@ -182,10 +185,16 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
         &self.current.authority
     }
 
-    /// The root for browsers and ordinary HTTPS clients, when its key is here. Classical.
+    /// The root that browsers and ordinary HTTPS clients know, when its key is here: of two, the older. Classical.
     #[must_use]
     pub fn web_root(&self) -> Option<&CertificateAuthority<W>> {
-        self.web_root.as_ref()
+        self.web_roots.last()
+    }
+
+    /// The web roots whose keys are here, newest first.
+    #[must_use]
+    pub fn web_roots(&self) -> &[CertificateAuthority<W>] {
+        &self.web_roots
     }
 
     /// The newest list of each authority.
@@ -256,7 +265,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
 
     fn certificates(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
         let roots = self.roots.iter().map(CertificateAuthority::certificate);
-        let web = self.web_root.iter().map(CertificateAuthority::certificate);
+        let web = self.web_roots.iter().map(CertificateAuthority::certificate);
         let issuing = self.generations().flat_map(Generation::certificates);
         roots.chain(web).chain(issuing).chain(&self.keyless)
     }

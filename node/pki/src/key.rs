@@ -11,7 +11,7 @@ use aws_lc_rs::signature::{
     ECDSA_P384_SHA384_ASN1_SIGNING, EcdsaKeyPair, KeyPair, ML_DSA_87_SIGNING, PqdsaKeyPair,
 };
 use rcgen::{PublicKeyData, SigningKey};
-use x509_parser::x509::SubjectPublicKeyInfo;
+use x509_parser::{prelude::FromDer as _, x509::SubjectPublicKeyInfo};
 use zeroize::Zeroizing;
 
 use crate::algorithm::KeyAlgorithm;
@@ -334,6 +334,13 @@ impl PublicKey {
     #[must_use]
     pub fn of_certificate(der: &[u8]) -> Option<Self> {
         Self::from_parsed(crate::summary::parse_certificate(der).ok()?.public_key())
+    }
+
+    /// The key in a SubjectPublicKeyInfo, if it is of a kind that Caxton uses.
+    #[must_use]
+    pub fn from_der(der: &[u8]) -> Option<Self> {
+        let (rest, info) = SubjectPublicKeyInfo::from_der(der).ok()?;
+        Self::from_parsed(&info).filter(|_| rest.is_empty())
     }
 
     /// The key's algorithm.

@@ -89,6 +89,17 @@ pub struct RotateRoot {
     pub yes: bool,
 }
 
+/// `caxton security move-keys`.
+#[derive(Args, Clone, Debug)]
+pub struct MoveKeys {
+    /// Where the new keys are created
+    #[arg(long, value_name = "PROVIDER", value_parser = ["pkcs11", "aws-kms", "google-kms", "file"])]
+    pub to: String,
+    /// The certificate authority.
+    #[command(flatten)]
+    pub rotation: RotateRoot,
+}
+
 /// `caxton security retire`.
 #[derive(Args, Clone, Debug)]
 pub struct Retire {

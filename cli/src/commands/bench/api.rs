@@ -177,10 +177,19 @@ impl Server {
         path: &str,
         body: &impl serde::Serialize,
     ) -> Result<Arc<[u8]>, CliError> {
+        self.with_body("POST", path, body)
+    }
+
+    pub(super) fn with_body(
+        &self,
+        method: &str,
+        path: &str,
+        body: &impl serde::Serialize,
+    ) -> Result<Arc<[u8]>, CliError> {
         let body = serde_json::to_string(body);
         let body = body.map_err(|error| cannot("the message cannot be encoded", &error))?;
         let request = format!(
-            "POST {path} HTTP/1.1\r\n{}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.1\r\n{}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             self.headers,
             body.len()
         );
@@ -217,7 +226,10 @@ impl Connection {
         let took = begun.elapsed().as_secs_f64() * 1e6;
         let answered = answered.map_err(|error| cannot("the node did not answer", &error))?;
         answered.map_err(|error| cannot("the connection to the node failed", &error))?;
-        if self.response.starts_with(b"HTTP/1.1 200 ") {
+        if matches!(
+            self.response.get(..13),
+            Some(b"HTTP/1.1 200 " | b"HTTP/1.1 201 ")
+        ) {
             return Ok(took);
         }
         let response = String::from_utf8_lossy(&self.response);

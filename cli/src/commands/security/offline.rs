@@ -2,7 +2,7 @@
 
 use std::{io, path::Path, time::SystemTime};
 
-use caxton_api::types::{DryRun, RotationKind};
+use caxton_api::types::{DryRun, NewRotation};
 
 use super::{
     super::confirm::Question, App, effect, is_confirmed, passphrase, passphrase_file, refused, show,
@@ -12,7 +12,9 @@ use crate::{
     error::CliError,
     exit::Exit,
     explain,
-    node::security::{self, CaError, CaFolder, CaView, Protection, Terms},
+    node::security::{
+        self, CaError, CaFolder, CaView, KeyAccess, Protection, Providers, Rotation, Terms,
+    },
 };
 
 const UNENCRYPTED: &str = "the private keys in this folder are NOT encrypted: anyone who can read them controls the certificate authority. Use it only for development";
@@ -24,9 +26,17 @@ pub(super) fn init(app: &App, args: &InitCa, now: SystemTime) -> Result<Exit, Cl
             .fix("remove it, or name another file with --ca-cert"));
     }
     // Before a passphrase file is created: it would hide the real passphrase of an existing authority.
-    security::refuse_full(&args.dir).map_err(|error| refused(&error))?;
+    security::refuse_full(&args.dir)
+        .and_then(|()| security::refuse_early(now))
+        .map_err(|error| refused(&error))?;
+    let provider = if args.no_passphrase {
+        None
+    } else {
+        super::in_provider(app, &args.dir, &args.passphrase)?
+    };
+    let has_files = provider.is_none();
     let (phrase, note) = match passphrase::read(&args.passphrase)? {
-        None if args.no_passphrase => (None, None),
+        None if args.no_passphrase || !has_files => (None, None),
         None if app.terminal.can_ask() => (Some(passphrase::ask_new(app)?), None),
         None => {
             let (phrase, note) = passphrase_file::make(&args.dir)?;
@@ -37,7 +47,7 @@ pub(super) fn init(app: &App, args: &InitCa, now: SystemTime) -> Result<Exit, Cl
     let terms = Terms {
         list_lifetime: args.crl_lifetime,
     };
-    let protection = Protection::of(phrase);
+    let protection = provider.unwrap_or_else(|| Protection::of(phrase));
     let spinner = app.terminal.spinner("creating the keys");
     let made = CaFolder::create(&args.dir, &args.trust_domain, protection, terms, now);
     drop(spinner);
@@ -57,13 +67,31 @@ pub(super) fn init(app: &App, args: &InitCa, now: SystemTime) -> Result<Exit, Cl
             format!("warning: {UNENCRYPTED}.\n").as_bytes(),
         );
     }
-    report.notes.push("store the key of the mesh root elsewhere: it is needed only for a rotation, and every 45 days for its revocation list".to_owned());
+    report.notes.extend(has_files.then(|| "store the key of the mesh root elsewhere: it is needed only for a rotation, and every 45 days for its revocation list".to_owned()));
     show(app, &report)
 }
 
 /// Opens the certificate authority in a folder. The passphrase comes from the flags, or from the file next to the folder, or
 /// from the terminal.
 pub(super) fn open(app: &App, dir: &Path, from: &PassphraseFrom) -> Result<CaFolder, CliError> {
+    open_with(app, dir, from, providers_of(dir)?)
+}
+
+/// The configuration is read only for an authority with keys in a provider.
+pub(super) fn providers_of(dir: &Path) -> Result<Providers, CliError> {
+    let is_needed = CaView::read(dir).is_ok_and(|view| view.has_provider());
+    let providers = is_needed
+        .then(crate::node::configured_providers)
+        .transpose()?;
+    Ok(providers.unwrap_or_default())
+}
+
+fn open_with(
+    app: &App,
+    dir: &Path,
+    from: &PassphraseFrom,
+    providers: Providers,
+) -> Result<CaFolder, CliError> {
     let is_sealed = || CaView::read(dir).is_ok_and(|view| view.is_sealed());
     let phrase = match passphrase::read(from)? {
         None if is_sealed() => match passphrase_file::read(dir)? {
@@ -76,7 +104,14 @@ pub(super) fn open(app: &App, dir: &Path, from: &PassphraseFrom) -> Result<CaFol
         given => given,
     };
     let spinner = app.terminal.spinner("opening the keys");
-    let opened = CaFolder::open(dir, phrase).map_err(|error| refused(&error))?;
+    let opened = CaFolder::open(
+        dir,
+        KeyAccess {
+            passphrase: phrase,
+            providers,
+        },
+    )
+    .map_err(|error| refused(&error))?;
     drop(spinner);
     if let Some(note) = opened.passphrase_note() {
         app.terminal.hint(&format!("  {note}"));
@@ -107,42 +142,32 @@ pub(super) fn set_list_lifetime(
     show(app, &report.map_err(|error| refused(&error))?)
 }
 
-/// A rotation of the certificate authority in a folder.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Rotation<'a> {
-    pub(super) kind: RotationKind,
-    /// What has happened, in an emergency.
-    pub(super) reason: &'a str,
-    pub(super) yes: bool,
-}
-
-impl Rotation<'_> {
-    pub(super) fn run(
-        self,
-        app: &App,
-        dir: &Path,
-        passphrase: &PassphraseFrom,
-        now: SystemTime,
-    ) -> Result<Exit, CliError> {
-        let Self { kind, reason, yes } = self;
-        let view = CaView::read(dir).map_err(|error| refused(&error))?;
-        let domain = view.report().trust_domain;
-        Question {
-            effect: &effect(kind, &domain),
-            answer: &domain,
-            yes: is_confirmed(app, kind, yes),
-        }
-        .ask(app)?;
-        let mut ca = open(app, dir, passphrase)?;
-        if app.global.is_dry_run {
-            return show_plan(app, ca.plan_rotation(kind, reason, &[], now));
-        }
-        let report = match kind {
-            RotationKind::Intermediate => ca.rotate_intermediate(now),
-            RotationKind::Root => ca.rotate_root(now),
-            RotationKind::Retire => ca.retire(now),
-            RotationKind::Emergency => ca.emergency(reason, now),
-        };
-        show(app, &report.map_err(|error| refused(&error))?)
+/// Rotates the certificate authority in a folder.
+pub(super) fn rotate(
+    app: &App,
+    new: NewRotation,
+    yes: bool,
+    (dir, from): (&Path, &PassphraseFrom),
+    now: SystemTime,
+) -> Result<Exit, CliError> {
+    let view = CaView::read(dir).map_err(|error| refused(&error))?;
+    let domain = view.report().trust_domain;
+    Question {
+        effect: &effect(new.kind, &domain),
+        answer: &domain,
+        yes: is_confirmed(app, new.kind, yes),
     }
+    .ask(app)?;
+    let rotation = Rotation::try_from(new).map_err(|error| refused(&error))?;
+    let mut ca = match rotation {
+        Rotation::Move(Some(_)) => open_with(app, dir, from, crate::node::configured_providers()?)?,
+        _ => open(app, dir, from)?,
+    };
+    if app.global.is_dry_run {
+        return show_plan(app, ca.plan_rotation(&rotation, &[], now));
+    }
+    show(
+        app,
+        &ca.rotate(&rotation, now).map_err(|error| refused(&error))?,
+    )
 }

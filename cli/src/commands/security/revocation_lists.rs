@@ -8,7 +8,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     explain,
-    node::security::{CaError, CaFolder, CaView, Lists},
+    node::security::{CaError, CaFolder, CaView, KeyAccess, Lists},
     render::shapes,
 };
 
@@ -21,7 +21,14 @@ pub(super) fn write(app: &App, args: &Crl, now: SystemTime) -> Result<Exit, CliE
     };
     let mut lists = view.lists(now);
     if phrase.is_some() || !view.is_sealed() {
-        match CaFolder::open(dir, phrase) {
+        let providers = super::offline::providers_of(dir)?;
+        match CaFolder::open(
+            dir,
+            KeyAccess {
+                passphrase: phrase,
+                providers,
+            },
+        ) {
             // A running node renews the lists itself.
             Err(CaError::Busy(_)) => {}
             opened => {

@@ -244,6 +244,8 @@ async fn operators(walk: &mut Walk, home: &Home) -> Result<()> {
 }
 
 async fn incidents(walk: &mut Walk) -> Result<()> {
+    walk.change(step("set_tenant", &["mistyped"]).json(&json!({"quota": {}})))
+        .await?;
     for (id, parts) in [
         ("block_user", &["ada"][..]),
         ("reinstate_operator", &["ada"]),
@@ -252,6 +254,7 @@ async fn incidents(walk: &mut Walk) -> Result<()> {
         ("reinstate_agent", &AGENT),
         ("block_tenant", &["acme"]),
         ("unblock_tenant", &["acme"]),
+        ("delete_tenant", &["mistyped"]),
         ("freeze", &[]),
         ("unfreeze", &[]),
     ] {

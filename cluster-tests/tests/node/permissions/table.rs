@@ -352,6 +352,7 @@ fn revocations() -> Vec<Row> {
             .undone("POST", paths::AGENT_REINSTATE),
         // There is no version with this number.
         revoke(Agent, stops, r#"{"deployment":"{tenant}/{agent}@999"}"#),
+        row("DELETE", paths::TENANT, Thing("default", "none"), all).query("?dry_run=true"),
         row("POST", paths::TENANT_BLOCK, Tenant, stops).undone("DELETE", paths::TENANT_BLOCK),
         row("DELETE", paths::TENANT_BLOCK, Tenant, stops),
         row("POST", paths::FREEZE, Whole, Allowed::Roles("ao")).undone("DELETE", paths::FREEZE),

@@ -24,7 +24,7 @@ pub(crate) struct Index {
     revoked_agents: SharedSet<Address>,
     revoked_versions: SharedSet<(Address, u64)>,
     revoked_tokens: Revoked,
-    blocked_tenants: SharedSet<TenantId>,
+    pub(super) blocked_tenants: SharedSet<TenantId>,
     quotas: SharedMap<TenantId, Quota>,
 }
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use caxton_capabilities::{Name, Quota, TenantId};
+use caxton_capabilities::{Address, Name, Quota, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, ChangeError, ChangeRecord, bounded, unknown};
+use super::{Access, ChangeError, ChangeRecord, RoleGrant, Table, bounded, of_tenant, unknown};
 
 const TENANTS_MAX: usize = 100_000;
 /// The quota of secrets, models, tools and webhooks, and its default. A secret with an API key has some 600 bytes.
@@ -28,6 +28,9 @@ pub struct TenantRow {
     pub quota: BTreeMap<String, u64>,
     pub made: ChangeRecord,
     pub blocked: Option<ChangeRecord>,
+    /// Set while the nodes erase its data. It is blocked meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleting: Option<ChangeRecord>,
 }
 
 impl Access {
@@ -46,6 +49,7 @@ impl Access {
                 QUOTAS.join(", ")
             )));
         }
+        self.refuse_deleting(name)?;
         if let Some(row) = self.tenants.get_mut(name) {
             row.quota = quota;
             if row.made.by == NODE {
@@ -58,6 +62,7 @@ impl Access {
             quota,
             made,
             blocked: None,
+            deleting: None,
         };
         self.tenants.insert(name.clone(), row);
         Ok(true)
@@ -70,6 +75,9 @@ impl Access {
         record: ChangeRecord,
         is_blocked: bool,
     ) -> Result<(), ChangeError> {
+        if !is_blocked {
+            self.refuse_deleting(name)?;
+        }
         if !self.tenants.contains_key(name) {
             // Blocking a tenant does not make the caller its owner.
             let made = ChangeRecord {
@@ -82,6 +90,77 @@ impl Access {
         let row = row.ok_or_else(|| unknown("tenant", name))?;
         row.blocked = is_blocked.then(|| row.blocked.take().unwrap_or(record));
         Ok(())
+    }
+
+    /// An error while this tenant is being deleted.
+    pub fn refuse_deleting(&self, name: &TenantId) -> Result<(), ChangeError> {
+        match self.tenants.get(name) {
+            Some(row) if row.deleting.is_some() => Err(ChangeError::Deleting(name.clone())),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Blocks a tenant for good, and deletes its secrets, models, tools and webhooks. [`Self::end_deletion`] follows when the
+    /// nodes have erased its data.
+    pub fn begin_deletion(
+        &mut self,
+        name: &TenantId,
+        record: ChangeRecord,
+    ) -> Result<(), ChangeError> {
+        self.block_tenant(name, record.clone(), true)?;
+        if let Some(row) = self.tenants.get_mut(name) {
+            row.deleting.get_or_insert(record);
+        }
+        self.delete_rows_of(name);
+        Ok(())
+    }
+
+    /// The tenants that are being deleted, each with the time at which that began.
+    pub fn deletions(&self) -> Vec<(TenantId, u64)> {
+        let begun = |name: &TenantId| {
+            Some((
+                name.clone(),
+                self.tenants.get(name)?.deleting.as_ref()?.at_ms,
+            ))
+        };
+        self.index()
+            .blocked_tenants
+            .iter()
+            .filter_map(begun)
+            .collect()
+    }
+
+    /// Frees the name of a tenant whose deletion began at this time. Revocations of its agents stay.
+    pub fn end_deletion(&mut self, name: &TenantId, begun_ms: u64) {
+        if !self.deletions().contains(&(name.clone(), begun_ms)) {
+            return;
+        }
+        self.delete_rows_of(name);
+        self.tenants.remove(name);
+        // SECURITY: these roles would apply to a later tenant of the same name.
+        let is_own = |grant: &RoleGrant| grant.tenant.as_ref() == Some(name);
+        let holders = self
+            .operators
+            .iter()
+            .filter(|(_, row)| row.roles.iter().any(is_own));
+        for operator in Vec::from_iter(holders.map(|(operator, _)| operator.clone())) {
+            if let Some(row) = self.operators.get_mut(&operator) {
+                row.roles.retain(|grant| !is_own(grant));
+            }
+        }
+    }
+
+    fn delete_rows_of(&mut self, tenant: &TenantId) {
+        fn delete<R: Clone + PartialEq>(rows: &mut Table<Address, R>, tenant: &TenantId) {
+            for name in Vec::from_iter(of_tenant(rows, tenant).map(|(name, _)| name.clone())) {
+                rows.remove(&name);
+            }
+        }
+        delete(&mut self.secrets, tenant);
+        delete(&mut self.models, tenant);
+        delete(&mut self.tools, tenant);
+        delete(&mut self.hooks, tenant);
+        delete(&mut self.groups, tenant);
     }
 
     /// The bytes that the secrets, models, tools and webhooks of a tenant may have.

@@ -9,7 +9,7 @@ use caxton_audit::EventType::{
     TenantUnblocked, TenantUpdated, TokenRevoked, Unfrozen,
 };
 use caxton_capabilities::PolicyAction::{
-    Freeze, OperatorAdmin, PolicyWrite, Read, Revoke, TenantAdmin, TokenCreate,
+    ClusterAdmin, Freeze, OperatorAdmin, PolicyWrite, Read, Revoke, TenantAdmin, TokenCreate,
 };
 
 use super::{
@@ -211,6 +211,14 @@ fn access() -> Vec<Operation> {
             .json::<Tenant>(201, "The tenant was created")
             .status(409, READ_ONLY)
             .status(422, OUT_OF_BOUNDS),
+        delete("delete_tenant", TENANT)
+            .doc("Deletes a tenant with its agents, messages, dead letters, secrets, models, tools and webhooks.\n\n\
+                 It is blocked at once, and has the state `deleting` until every member has erased its data.")
+            .needs(ClusterAdmin, Target::Cluster)
+            .changes(&[ResourceDeleted])
+            .at(Responder::Leader)
+            .json::<Tenant>(202, "The tenant is being deleted")
+            .status(409, READ_ONLY),
         post("block_tenant", TENANT_BLOCK)
             .doc("Blocks a tenant.\n\n\
                  Its agents stop, and can neither send nor receive. Waiting messages are kept.")

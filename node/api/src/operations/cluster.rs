@@ -107,8 +107,12 @@ fn cluster() -> Vec<Operation> {
             )
             .needs(ClusterAdmin, Target::Cluster)
             .at(Responder::Leader)
+            .query::<crate::queries::BackupQuery>()
             .raw(Content::Bytes("application/octet-stream"), "The backup")
-            .status(409, "Another backup is being taken"),
+            .status(
+                409,
+                "Another backup is being taken, or the keys of the CA are not encrypted",
+            ),
         post("restore", RESTORE)
             .doc("Performs one step of a restore. Agents start only with the last one.")
             .needs(ClusterAdmin, Target::Cluster)

@@ -177,7 +177,7 @@ pub struct ServiceToken {
 pub struct Tenant {
     /// Name of the tenant.
     pub name: String,
-    /// `active` or `blocked`.
+    /// `active`, `blocked` or `deleting`.
     pub state: String,
     /// Quotas, for what is limited: `agents`, `memory_bytes`, `in_flight_bytes`, `storage_bytes`, `messages_per_s`,
     /// `cpu_ms_per_s`, `secret_bytes`.

@@ -217,6 +217,9 @@ pub struct Deployed {
     pub outcome: String,
     /// Whether this was a dry run, which changes nothing.
     pub dry_run: bool,
+    /// Whether the tenant did not exist before.
+    #[serde(default)]
+    pub created_tenant: bool,
     /// The agent after the deployment.
     pub agent: Agent,
     /// Differences from the previous version.

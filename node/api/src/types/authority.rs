@@ -55,7 +55,10 @@ pub struct AuthorityCertificate {
     pub kind_of_key: String,
     /// Where the private key is stored.
     pub custody: String,
-    /// File of the private key.
+    /// The key in its provider that signs, or that wraps the private key: `PROVIDER:NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider_key: Option<String>,
+    /// File of the private key, or of the reference to it.
     pub key_file: Option<String>,
     /// SHA-256 of the certificate.
     pub fingerprint: String,
@@ -93,6 +96,10 @@ pub enum RotationKind {
     Intermediate,
     /// A new root with a new intermediate.
     Root,
+    /// A new web root, with a new intermediate. The old web root stays until `retire`.
+    WebRoot,
+    /// New roots and a new intermediate, whose keys are created where `to` says.
+    Move,
     /// A new intermediate; the older ones are revoked within 30 seconds.
     Emergency,
     /// End an overlap at once: stop trusting the older authorities.
@@ -145,6 +152,9 @@ pub struct NewRotation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(min_length = 1, max_length = 500))]
     pub reason: Option<String>,
+    /// `file`, `pkcs11`, `aws-kms` or `google-kms`; required for `move`, not permitted otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
 }
 
 /// Settings for new revocation lists.

@@ -29,7 +29,7 @@ async fn node_with_a_wrong_passphrase_reports_that_it_cannot_sign() {
     let now = Environment::new().now();
     found_with(founder, &[], sealed, Terms::default(), DAY, now).unwrap();
     let mut placement = placement(data.path()).await;
-    placement.passphrase = Some(Arc::new(phrase("other words for tests")));
+    placement.keys = Arc::new(Some(phrase("other words for tests")).into());
     let control = Arc::clone(&placement.control);
     assert!(control.can_sign());
 

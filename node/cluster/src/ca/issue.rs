@@ -227,6 +227,10 @@ impl Ca {
             tracing::error!(%error, peer = id.name(), "a certificate could not be issued");
             match error {
                 CaServiceError::Clock(disagreement) => format!("on the CA, {disagreement}"),
+                _ if error.is_of_provider() => {
+                    "the key provider of the CA does not work: see `caxton doctor`, and try again"
+                        .to_owned()
+                }
                 _ => "the CA cannot issue certificates now: try again".to_owned(),
             }
         };

@@ -15,7 +15,7 @@ use tokio::sync::MutexGuard;
 use super::{Ca, CaServiceError, rows::STATE};
 use crate::{
     roster::Roster,
-    state::{self, CONTEXT, SignedState, State, group_version, next_version},
+    state::{self, SignedState, State, group_version, next_version},
     state_transfer::pass,
 };
 
@@ -23,6 +23,10 @@ impl Ca {
     /// The last published cluster state.
     pub(crate) fn published(&self) -> Arc<SignedState> {
         self.placement.state.current()
+    }
+
+    pub(super) fn control_nodes(&self) -> Vec<String> {
+        self.placement.control.control_nodes().into_keys().collect()
     }
 
     /// Signs, commits and publishes the next state. The caller holds the roster's lock.
@@ -81,6 +85,12 @@ impl Ca {
             cluster: self.placement.cluster.clone(),
             members: roster.names(false),
             removed: roster.names(true),
+            // At a start members have not confirmed a state, and `maintain` names the nodes when they have.
+            control: if is_start && !last.state.control.is_empty() {
+                last.state.control.clone()
+            } else {
+                self.control_nodes()
+            },
             version: if has_group {
                 group_version(version)
             } else {
@@ -119,6 +129,7 @@ struct NextState {
     cluster: String,
     members: Vec<String>,
     removed: Vec<String>,
+    control: Vec<String>,
     version: u64,
     /// The current state, if a new one is needed only when it differs.
     unless: Option<Arc<SignedState>>,
@@ -137,6 +148,7 @@ impl NextState {
             members: self.members,
             removed: self.removed,
             former_access: Vec::new(),
+            control: self.control,
         };
         if let Some(last) = self.unless {
             let next = std::mem::replace(&mut state.version, last.state.version);
@@ -145,8 +157,7 @@ impl NextState {
             }
             state.version = next;
         }
-        let sign = |body: &[u8]| folder.sign_statement(CONTEXT, body).ok();
-        let bytes = state::assemble(&state, sign).ok_or(CaServiceError::State)?;
+        let bytes = state::signed_by(folder, &state)?;
         let held = state::own(&bytes, now).map_err(|_of_our_own_making| CaServiceError::State)?;
         Ok(Some(held))
     }

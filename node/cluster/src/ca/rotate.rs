@@ -2,14 +2,13 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
     sync::{MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
-use caxton_api::types::{DryRun, RotationKind};
+use caxton_api::types::DryRun;
 use caxton_audit::EventType;
-use caxton_ca::CaReport;
+use caxton_ca::{CaReport, Rotation};
 use caxton_mesh::membership::State as Liveness;
 use tokio::time::Instant;
 
@@ -24,41 +23,8 @@ const SETTLE: Duration = Duration::from_secs(60);
 const SETTLE_IN_EMERGENCY: Duration = Duration::from_secs(5);
 /// Longest time that an emergency waits for members that are up and do not renew.
 const EMERGENCY_MAX: Duration = Duration::from_secs(30);
-
-/// Kinds of rotation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rotation {
-    /// Creates an intermediate; the old one is retired when every member has a certificate from the new one.
-    Intermediate,
-    /// The same with a new root.
-    Root,
-    /// Creates an intermediate; the old one is revoked as soon as every member that is up has a certificate from the
-    /// new one, and after [`EMERGENCY_MAX`] at the latest.
-    Emergency(String),
-    /// Retires the older authorities, even if some members still depend on them.
-    Retire,
-}
-
-impl Rotation {
-    /// The type of its audit event.
-    pub const fn event_type(&self) -> EventType {
-        match self {
-            Self::Intermediate | Self::Root | Self::Emergency(_) => EventType::CertificateRotated,
-            Self::Retire => EventType::CertificateRevoked,
-        }
-    }
-}
-
-impl fmt::Display for Rotation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Intermediate => f.write_str("new intermediate"),
-            Self::Root => f.write_str("new root"),
-            Self::Emergency(reason) => write!(f, "emergency, reason: {reason}"),
-            Self::Retire => f.write_str("older authorities retired"),
-        }
-    }
-}
+/// The pause after a provider has failed in a rotation that was due: each attempt can leave a key in it.
+const ROTATE_AGAIN: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// How long a rotation has been in progress, as far as this process knows.
 #[derive(Debug, Default)]
@@ -80,11 +46,10 @@ impl Ca {
         let (shown, removed) = (rotation.to_string(), roster.names(true));
         let report = self
             .work(move |folder, now| {
-                match rotation {
-                    Rotation::Intermediate => drop(folder.rotate_intermediate(now)?),
-                    Rotation::Root => drop(folder.rotate_root(now)?),
-                    Rotation::Emergency(reason) => folder.begin_emergency(&reason, now)?,
-                    Rotation::Retire => drop(folder.retire(now)?),
+                match &rotation {
+                    // The old one is revoked when every member that is up has renewed, after `EMERGENCY_MAX` at the latest.
+                    Rotation::Emergency(reason) => folder.begin_emergency(reason, now)?,
+                    other => drop(folder.rotate(other, now)?),
                 }
                 Ok(folder.report_of_cluster(&removed, now)?)
             })
@@ -102,14 +67,8 @@ impl Ca {
     /// The effect of [`Self::rotate`].
     pub async fn plan_rotation(&self, rotation: Rotation) -> Result<DryRun, CaServiceError> {
         self.check_clock()?;
-        let (kind, reason) = match rotation {
-            Rotation::Intermediate => (RotationKind::Intermediate, String::new()),
-            Rotation::Root => (RotationKind::Root, String::new()),
-            Rotation::Emergency(reason) => (RotationKind::Emergency, reason),
-            Rotation::Retire => (RotationKind::Retire, String::new()),
-        };
         let removed = self.roster.lock().await.names(true);
-        self.work(move |folder, now| Ok(folder.plan_rotation(kind, &reason, &removed, now)?))
+        self.work(move |folder, now| Ok(folder.plan_rotation(&rotation, &removed, now)?))
             .await
     }
 
@@ -121,8 +80,11 @@ impl Ca {
     pub(crate) async fn maintain(&self) -> Result<(), CaServiceError> {
         let roster = self.roster.lock().await;
         // What could not be published, for example on a full disk, is published now.
-        let is_due =
-            || self.is_unpublished.load(Ordering::Acquire) || self.is_newly_confirmed(&roster);
+        let is_due = || {
+            self.is_unpublished.load(Ordering::Acquire)
+                || self.is_newly_confirmed(&roster)
+                || self.published().state.control != self.control_nodes()
+        };
         self.revoke_presented(&roster, self.all_presented()).await?;
         // Members have valid lists for another half of the lifetime. The clock watch logs the problem.
         if self.check_clock().is_err() {
@@ -141,9 +103,15 @@ impl Ca {
             self.publish_state(&roster).await?;
         }
         let removed = roster.names(true);
+        let failed = || {
+            self.failed_rotation
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let may_rotate = failed().is_none_or(|at| at.elapsed() >= ROTATE_AGAIN);
         let status = self
             .work(move |folder, now| {
-                let rotated = folder.is_intermediate_due(now);
+                let rotated = may_rotate && folder.is_intermediate_due(now);
                 if rotated {
                     folder.rotate_intermediate(now)?;
                     tracing::warn!(
@@ -156,7 +124,11 @@ impl Ca {
                     behind: folder.is_between().then(|| folder.behind(&removed, now)),
                 })
             })
-            .await?;
+            .await;
+        if status.as_ref().is_err_and(CaServiceError::is_of_provider) {
+            *failed() = Some(Instant::now());
+        }
+        let status = status?;
         if status.rotated {
             let words = "half of the intermediate's lifetime has passed";
             self.record_event(EventType::CertificateRotated, "rotate", AUTHORITY, words);

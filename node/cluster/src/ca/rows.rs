@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::CaServiceError;
 
 /// Prefix of the rows with the authority's files.
-const FILES: &str = "authority/file/";
+pub const FILES: &str = "authority/file/";
 /// Written by each CA when it opens. Every commit depends on it, so that a former CA can commit nothing.
 const OPENED: &str = "authority/opened";
 /// The last cluster state that members had confirmed, while newer ones are not confirmed.
@@ -98,18 +98,22 @@ impl CaRows {
 
 /// The authority's files in the replicated state; none on nodes that are not voters.
 pub(crate) fn files(control: &ControlState) -> Files {
-    let mut parts: Vec<(String, usize, Arc<[u8]>)> = control
-        .list(FILES)
-        .into_iter()
+    let rows = control.list(FILES);
+    files_in(rows.iter().map(|(name, row)| (name.as_str(), &*row.bytes)))
+}
+
+/// The authority's files among these rows.
+pub fn files_in<'a>(rows: impl Iterator<Item = (&'a str, &'a [u8])>) -> Files {
+    let mut parts: Vec<(String, usize, &[u8])> = rows
         .filter_map(|(row, content)| {
             let (part, name) = row.strip_prefix(FILES)?.split_once('/')?;
-            Some((name.to_owned(), part.parse().ok()?, content.bytes))
+            Some((name.to_owned(), part.parse().ok()?, content))
         })
         .collect();
     parts.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
     let mut files = Files::new();
     for (name, _, bytes) in parts {
-        files.entry(name).or_default().extend_from_slice(&bytes);
+        files.entry(name).or_default().extend_from_slice(bytes);
     }
     files
 }

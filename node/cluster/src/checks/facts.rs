@@ -43,7 +43,7 @@ pub struct Facts {
     pub blocked_receivers: usize,
     /// None on a node without a cluster.
     pub other_members: Option<OtherMembers>,
-    /// None on a node without a cluster, and while the CA runs a version without control group.
+    /// None on a node without a cluster.
     pub control_group: Option<ControlGroup>,
     pub validities: Vec<Validity>,
     /// Whether JSON Web Tokens are accepted, but there are no keys to verify them.
@@ -59,6 +59,8 @@ pub struct Facts {
     pub is_frozen_locally: bool,
     /// None if the data folder is not encrypted.
     pub encryption: Option<caxton_files::encryption::Status>,
+    /// Each configured provider of keys, and why it does not work.
+    pub key_providers: std::collections::BTreeMap<String, Option<String>>,
     /// `None` if the cluster has no secrets.
     pub secrets: Option<super::SecretCounts>,
     /// Approved tools whose descriptions have changed, as far as this node's sessions have seen.

@@ -74,6 +74,7 @@ pub(crate) fn healthy() -> Facts {
         encryption: None,
         secrets: None,
         changed_tools: 0,
+        key_providers: [].into(),
     }
 }
 
@@ -189,7 +190,10 @@ fn control_group_that_cannot_act_is_a_warning() {
             ..GROUP
         })
     };
-    assert!(signers(3, 2, 0).contains("no control node with the CA's passphrase is running"));
+    assert!(
+        signers(3, 2, 0)
+            .contains("no control node with the CA's passphrase or provider is running")
+    );
     assert!(signers(3, 1, 1).contains("only one of 3 control nodes has the CA's passphrase"));
     // The second of two nodes has no vote, and could not take over.
     assert_eq!(signers(2, 1, 1), "");

@@ -10,7 +10,7 @@ use caxton_actors::{
     ports::{AgentRecord, Ledger, remote::DirectoryError},
 };
 use caxton_capabilities::{Address, AgentId};
-use caxton_metadata::{AGENTS, AgentRow, Change};
+use caxton_metadata::{AGENTS, AgentRow, Change, Cursor, Row};
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +20,7 @@ use super::{Directory, index::Place, member_of, removals::REMOVED};
 const BATCH: usize = 256;
 /// Delay before failed changes are tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Pause between two readings of this node's rows, which decode the whole directory.
+/// Pause between two readings of the entries that have changed.
 const READ_EVERY: Duration = Duration::from_secs(1);
 
 /// The differences between the directory and the agents of this node.
@@ -196,8 +196,24 @@ impl Directory {
     /// Waits until this node has other entries or removals than these.
     async fn until_changed(&self, own_rows: &[(String, AgentId)]) {
         let mut updated = self.updated.subscribe();
-        while self.own_rows() == own_rows {
-            if updated.changed().await.is_err() {
+        let mut cursor = Cursor::default();
+        loop {
+            let changes = self.parts.control.changes(AGENTS, cursor);
+            cursor = changes.cursor;
+            let differs = |(name, revision, bytes): (Arc<str>, u64, Option<Arc<[u8]>>)| {
+                let found = own_rows.binary_search_by(|(own, _)| own.as_str().cmp(&name));
+                let before = found
+                    .ok()
+                    .and_then(|index| own_rows.get(index))
+                    .map(|(_, id)| *id);
+                bytes.and_then(|bytes| self.own_id(&Row { bytes, revision })) != before
+            };
+            let has_changed = if changes.is_complete {
+                self.own_rows() != own_rows
+            } else {
+                changes.rows.into_iter().any(differs)
+            };
+            if has_changed || updated.changed().await.is_err() {
                 return;
             }
             sleep(READ_EVERY).await;

@@ -26,7 +26,7 @@ pub fn set_aside(data: &Path, now: SystemTime) -> Result<Option<String>, CaError
     if caxton_environment::clocks::release::wrong(now).is_some() {
         return Ok(None);
     }
-    let is_own = CaView::find(&authority_folder(data))?.is_some_and(|view| !view.is_sealed());
+    let is_own = CaView::find(&authority_folder(data))?.is_some_and(|view| view.is_plain());
     let unread =
         |error: caxton_environment::key_files::IdentityError| CaError::Refused(error.to_string());
     let Some(held) = files::read_state(data, now)

@@ -7,6 +7,8 @@ use caxton_config::{self, Flags, Tls};
 use caxton_pki::{Purpose, SealCost};
 use tempfile::TempDir;
 
+use caxton_ca::Passphrase;
+
 use super::*;
 use crate::{identity::Identity, provided_certificate, state};
 

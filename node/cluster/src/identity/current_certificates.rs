@@ -21,6 +21,8 @@ pub(super) struct CurrentCertificates {
     pub(super) tls: Arc<ServerConfig>,
     pub(super) not_after: SystemTime,
     pub(super) mesh: Option<Credentials>,
+    /// The classical certificate from the cluster's CA.
+    pub(super) web_leaf: Option<caxton_pki::CertificateDer<'static>>,
     pub(super) roots: Roots,
     /// The validity of each certificate.
     pub(super) validities: Vec<Validity>,
@@ -47,6 +49,7 @@ pub(super) fn of_member(
         return Ok(CurrentCertificates {
             not_after: current.not_after.min(ends),
             mesh: Some(mesh),
+            web_leaf: membership.web_chain.first().cloned(),
             roots: Roots {
                 pem: format!("{}{trusted}", roots.pem),
                 ..roots
@@ -67,6 +70,7 @@ pub(super) fn of_member(
         tls: server_config(resolver, Some(bundle))?,
         not_after: ends,
         mesh: Some(mesh),
+        web_leaf: membership.web_chain.first().cloned(),
         roots,
         validities: own
             .into_iter()
@@ -112,6 +116,7 @@ pub(super) fn load_files(
         tls: server_config(resolver, callers)?,
         not_after: not_after.unwrap_or(SystemTime::UNIX_EPOCH),
         mesh: None,
+        web_leaf: None,
         roots: Roots {
             // The root is the last certificate of a chain.
             fingerprint: trusted

@@ -48,6 +48,7 @@ fn signed_bytes(by: &TestCa, bundle: &TrustBundle, version: u64, members: &[&str
         members: members.iter().map(|&name| name.to_owned()).collect(),
         removed: Vec::new(),
         former_access: Vec::new(),
+        control: Vec::new(),
     };
     let sign = |body: &[u8]| sign_statement(by.mesh_intermediate(), CONTEXT, body).ok();
     assemble(&state, sign).unwrap()
@@ -241,6 +242,51 @@ fn unknown_web_root_is_rejected() {
 }
 
 #[test]
+fn web_root_is_accepted_only_with_a_new_intermediate() {
+    let mut ours = authority();
+    let held = held(&ours, 5);
+    ours.next_web_root(P384Key::generate().unwrap(), LIFETIMES.root, now())
+        .unwrap();
+    assert_eq!(
+        held.next(&state_bytes(&ours, 6), now()),
+        Err(StateError::Root)
+    );
+    ours.next_intermediate(key(), LIFETIMES.intermediate, now())
+        .unwrap();
+    let next = held.next(&state_bytes(&ours, 6), now()).unwrap().unwrap();
+    assert_eq!(next.bundle.web_roots().len(), 2);
+    let both = ours.bundle().unwrap();
+    ours.retire_web_root();
+    let retired = next.next(&state_bytes(&ours, 7), now()).unwrap().unwrap();
+    assert_eq!(retired.bundle.web_roots().len(), 1);
+    let revived = signed_bytes(&ours, &both, 8, &["a"]);
+    assert_eq!(retired.next(&revived, now()), Err(StateError::Root));
+}
+
+#[test]
+fn state_of_the_first_format_names_no_control_node() {
+    let ours = authority();
+    let held = held(&ours, 5);
+    let fields = (
+        6_u64,
+        "test.example",
+        &held.state.bundle,
+        vec!["a"],
+        [""; 0].to_vec(),
+        vec![7_u8],
+    );
+    let state = postcard::to_allocvec(&fields).unwrap();
+    let signature = sign_statement(ours.mesh_intermediate(), CONTEXT, &state).unwrap();
+    let bytes = postcard::to_allocvec(&Signed { state, signature }).unwrap();
+    let expected = State {
+        version: 6,
+        former_access: vec![7],
+        ..held.state.clone()
+    };
+    assert_eq!(held.next(&bytes, now()).unwrap().unwrap().state, expected);
+}
+
+#[test]
 fn chain_of_an_older_intermediate_is_detected() {
     let mut ours = authority();
     let id = SpiffeId::node(ours.trust_domain().clone(), "a").unwrap();
@@ -277,6 +323,7 @@ fn state_bytes_without(by: &TestCa, version: u64, removed: &[&str]) -> Vec<u8> {
         members: vec!["a".to_owned()],
         removed: removed.iter().map(|name| (*name).to_owned()).collect(),
         former_access: Vec::new(),
+        control: Vec::new(),
     };
     let sign = |body: &[u8]| sign_statement(by.mesh_intermediate(), CONTEXT, body).ok();
     assemble(&state, sign).unwrap()
@@ -377,7 +424,7 @@ fn state_without_a_known_revocation_is_rejected() {
 #[test]
 fn state_of_a_later_format_is_reported_as_newer() {
     let ours = authority();
-    let body = postcard::to_allocvec(&(0_u64, 2_u64, "whatever follows")).unwrap();
+    let body = postcard::to_allocvec(&(0_u64, 3_u64, "whatever follows")).unwrap();
     let signature = sign_statement(ours.mesh_intermediate(), CONTEXT, &body).unwrap();
     let signed = Signed {
         state: body,
@@ -385,7 +432,7 @@ fn state_of_a_later_format_is_reported_as_newer() {
     };
     let bytes = postcard::to_allocvec(&signed).unwrap();
     let held = held(&ours, 5);
-    assert_eq!(held.next(&bytes, now()), Err(StateError::Newer(2)));
+    assert_eq!(held.next(&bytes, now()), Err(StateError::Newer(3)));
     // Signed values have one exact encoding.
     let longer = [state_bytes(&ours, 6), vec![0]].concat();
     assert_eq!(held.next(&longer, now()), Err(StateError::Malformed));

@@ -25,7 +25,8 @@ pub fn former_access(data: &Path, now: SystemTime) -> Result<Former, ChangeAcces
 /// data folder of 0.1 that is restored after the upgrade gets the same key, and can recover the rows of its members.
 fn access_key(control: &ControlState) -> Option<[u8; 32]> {
     let mut files = files(control).into_iter();
-    let (_, file) = files.find(|(name, _)| name.starts_with("keys/web-root-"))?;
+    let (_, file) =
+        files.find(|(name, _)| name.starts_with("keys/web-root-") && name.ends_with(".key.pem"))?;
     Some(
         Sha256::new_with_prefix("caxton access rows 1")
             .chain_update(file)

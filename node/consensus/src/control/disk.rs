@@ -5,7 +5,13 @@ use std::{collections::BTreeSet, fs, io, path::Path};
 use caxton_files::{FileError, durable};
 use caxton_store::log::{GroupId, Log, LogError};
 
-use super::{instance::OpenGroupError, snapshot};
+use openraft::EntryPayload;
+
+use super::{
+    instance::OpenGroupError,
+    snapshot,
+    state::{self, StateMachine},
+};
 use crate::{
     entries::{FoundLog, replacement},
     ports::VoterId,
@@ -50,6 +56,40 @@ pub fn is_only_voter(log: &Log, folder: &Path, id: VoterId) -> Result<bool, Open
             .unwrap_or_default(),
     };
     Ok(found.voter == Some(id) && voters == BTreeSet::from([id.0]))
+}
+
+/// Gives `machine` the snapshot and all entries on the disk of a stopped member, also those that may not be committed: they
+/// include all that it has acknowledged. Returns why not. Blocks.
+///
+/// # Errors
+/// Log or snapshot cannot be read, or do not belong together.
+pub fn replay(log: &Log, folder: &Path, machine: &dyn StateMachine) -> Result<(), String> {
+    let found = FoundLog::read(log).map_err(|error| error.to_string())?;
+    let saved = snapshot::read(folder).map_err(|error| error.to_string())?;
+    let last = saved
+        .as_ref()
+        .and_then(|saved| saved.meta.last_log_id)
+        .map(|id| id.index());
+    if found.purged().map(|id| id.index()) > last
+        || saved
+            .as_ref()
+            .is_some_and(|saved| Some(saved.voter) != found.voter)
+    {
+        return Err(
+            "the log and the snapshot of the control group do not belong together".to_owned(),
+        );
+    }
+    if let Some(saved) = saved {
+        let (_removed, rows) =
+            state::split(&saved.contents).ok_or("the snapshot of the control group is damaged")?;
+        machine.restore(rows)?;
+    }
+    for entry in found.entries_after(last) {
+        if let EntryPayload::Normal(proposal) = &entry.payload {
+            machine.apply(entry.log_id.index(), &proposal.0);
+        }
+    }
+    Ok(())
 }
 
 /// Erases log and snapshot of an earlier member, so that the new member `next` can be opened. Its id MUST be new. The caller

@@ -158,7 +158,7 @@ pub(crate) fn join(removed: &BTreeSet<VoterId>, state: &[u8]) -> Result<Vec<u8>,
     Ok(contents)
 }
 
-fn split(contents: &[u8]) -> Option<(BTreeSet<VoterId>, &[u8])> {
+pub(super) fn split(contents: &[u8]) -> Option<(BTreeSet<VoterId>, &[u8])> {
     postcard::take_from_bytes(contents).ok()
 }
 

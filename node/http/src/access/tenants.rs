@@ -1,13 +1,17 @@
-//! Tenants: quotas and blocks.
+//! Tenants: quotas, blocks and deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::Json;
-use caxton_access::state::TenantRow;
-use caxton_actors::ports::{AgentRecord, Ledger as _, unix_ms};
+use axum::{Json, http::StatusCode};
+use caxton_access::state::{TenantRow, of_tenant};
+use caxton_actors::{
+    ports::{AgentRecord, Ledger as _, unix_ms},
+    registry::PageOf,
+};
 use caxton_api::{
+    codes,
     queries::PageQuery,
-    types::{Page, Tenant, TenantSpec},
+    types::{Page, Tenant, TenantSpec, counted},
 };
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
 use caxton_cluster::directory;
@@ -22,7 +26,7 @@ use crate::{
     page::{limit, page},
     permit::{Permitted, RequestedAction},
     plan::{Edit, Plan},
-    problem::Answer,
+    problem::{Answer, Failure},
 };
 
 pub(crate) async fn list_tenants(call: &Call) -> Answer<Json<Page<Tenant>>> {
@@ -79,6 +83,66 @@ pub(crate) async fn set_tenant(call: &Call) -> Answer<Plan<'_>> {
         access.set_tenant(&changed, quota, made)
     });
     Ok(edit.respond(move || Ok((status, Json(find_tenant(node, &tenant)?)))))
+}
+
+pub(crate) async fn delete_tenant(call: &Call) -> Answer<Plan<'_>> {
+    let (node, tenant): (_, TenantId) = (call.node()?, call.name("tenant")?);
+    let access = call.context.access();
+    let external = [
+        (of_tenant(&access.secrets, &tenant).count(), "secret"),
+        (of_tenant(&access.models, &tenant).count(), "model"),
+        (of_tenant(&access.tools, &tenant).count(), "tool server"),
+        (of_tenant(&access.hooks, &tenant).count(), "webhook"),
+    ];
+    if external.iter().all(|(count, _)| *count == 0) {
+        find_tenant(node, &tenant)?;
+    }
+    let agents = dry_run::agents(node, |agent, _| agent.tenant == tenant);
+    let external = external
+        .map(|(count, what)| counted(count, what))
+        .join(", ");
+    let effect = format!(
+        "deletes tenant {tenant}: {agents} with their keys, messages and dead letters, {external}, and all roles in it"
+    );
+    let (record, changed) = (change_record(node, None)?, tenant.clone());
+    let edit = Edit::new(effect, move |access| {
+        access.begin_deletion(&changed, record)
+    });
+    Ok(edit.respond(move || {
+        let row = node.access.in_force().access.tenants.get(&tenant).cloned();
+        Ok((
+            StatusCode::ACCEPTED,
+            Json(shape(&tenant, row.as_ref(), &BTreeMap::new(), node)),
+        ))
+    }))
+}
+
+/// Checks that something may be created in a tenant. Returns whether that tenant does not exist yet.
+pub(crate) async fn admit(node: &App, tenant: &TenantId) -> Answer<bool> {
+    let access = std::sync::Arc::clone(&node.access.in_force().access);
+    (access.refuse_deleting(tenant))
+        .map_err(|error| Failure::new(codes::CONFLICT, error.to_string()))?;
+    let is_listed = || {
+        node.cluster.as_ref().is_some_and(|cluster| {
+            directory::has_agents(&cluster.control, &cluster.state().borrow(), tenant)
+        })
+    };
+    if tenant.as_str() == "default" || access.tenants.contains_key(tenant) || is_listed() {
+        return Ok(false);
+    }
+    let first = PageOf {
+        tenant: Some(tenant.clone()),
+        after: None,
+        limit: 1,
+    };
+    let is_new = node.tree.registry.page(first).await?.is_empty();
+    if is_new && !node.config.agents.create_tenants {
+        let detail = format!(
+            "unknown tenant `{tenant}`, and agents.create_tenants is false: check the name, or run caxton tenant create {tenant}"
+        );
+        return Err(Failure::not_found(detail));
+    }
+    Ok(is_new)
 }
 
 pub(crate) async fn block_tenant(call: &Call) -> Answer<Plan<'_>> {
@@ -139,10 +203,14 @@ fn shape(
     // Without a row and agents, the last agent was removed just now.
     let made = made.or_else(|| begun.get(tenant).copied());
     let made = made.unwrap_or_else(|| unix_ms(node.environment.now()));
-    let blocked = row.is_some_and(|row| row.blocked.is_some());
+    let state = match row {
+        Some(row) if row.deleting.is_some() => "deleting",
+        Some(row) if row.blocked.is_some() => "blocked",
+        Some(_) | None => "active",
+    };
     Tenant {
         name: tenant.to_string(),
-        state: if blocked { "blocked" } else { "active" }.to_owned(),
+        state: state.to_owned(),
         quota: row.map(|row| row.quota.clone()).unwrap_or_default(),
         usage: usage(tenant, node),
         created_at: rfc3339_ms(made),

@@ -25,7 +25,7 @@ use caxton_capabilities::{Address, Digest, Name, Principal, Reason, hex::hex};
 use caxton_egress::webhook::{Scheme, Verified};
 
 use crate::{
-    authenticate::origin,
+    authenticate::{origin, require_access_state},
     extract::{
         Caller, Method, OCTETS, PathParam, RequestTrace, UnauthenticatedRequest, any_body, name,
     },
@@ -99,6 +99,8 @@ pub(crate) async fn deliver_hook(
     RequestTrace(trace): RequestTrace,
     request: Request,
 ) -> Answer<Response> {
+    // A sender does not repeat a delivery to an unknown webhook.
+    require_access_state(&context)?;
     let (origin, access, hook) = (
         origin(&context, &request),
         context.access(),

@@ -97,6 +97,9 @@ pub(super) async fn permit_write<'a>(
         (PolicyAction::Register, EventType::ResourceCreated)
     };
     let node = call.permit(action, resource(kind, name)).await?;
+    if !exists {
+        crate::access::tenants::admit(node, &name.tenant).await?;
+    }
     Ok((node, event))
 }
 

@@ -123,6 +123,7 @@ mod tests {
             validities: vec![key.named("ci")],
             secrets: None,
             changed_tools: 0,
+            key_providers: [].into(),
             is_without_jwt_keys: false,
             protections: Default::default(),
             partitions: None,

@@ -46,6 +46,7 @@ pub(crate) async fn create_enrollment_token(call: &Call) -> Answer<Plan<'_>> {
     let agent: Option<Name> = agent.transpose()?;
     let deployed = resource(&tenant, agent.as_ref());
     let node = call.permit(PolicyAction::Deploy, deployed).await?;
+    crate::access::tenants::admit(node, &tenant).await?;
     let label: Name = name("name", &new.name)?;
     let (lifetime_s, uses_max) = bounds(&new)?;
     let mut groups: BTreeSet<Name> = set_of("group", &new.groups, GROUPS_MAX)?;

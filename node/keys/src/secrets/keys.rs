@@ -3,24 +3,23 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use caxton_capabilities::hex::hex;
-use caxton_config::{Config, Mode, TokenSettings};
+use caxton_config::{Config, KeyReference, Mode};
 use caxton_files::{
-    FileError, durable,
+    durable,
     encryption::{Kek, KekError},
-    secret_file::{self, ExposedError},
 };
-use caxton_pkcs11::{TokenConfig, TokenError, TokenPlace, WrappingKeys};
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
 use zeroize::Zeroizing;
 
 use super::sealed::{SealError, random};
+use crate::{Cause, ProviderError, Providers};
 
 /// The file in which a development node creates its key, and the folder of the nodes that share it.
 const DEVELOPMENT_FILE: &str = "secrets.key";
@@ -28,104 +27,136 @@ const DEVELOPMENT_NODES: &str = "caxton/dev";
 /// Separates this use of a key file from that for the data folder.
 const PURPOSE: &[u8] = b"caxton secrets 1";
 /// The text whose ciphertext is the id of a key. Only it is encrypted with a nonce of zeroes.
-const ID_TEXT: &[u8] = b"key id 1";
-const PIN_BYTES_MAX: usize = 4_096;
-
-pub(super) type GcmNonce = [u8; 12];
+pub(crate) const ID_TEXT: &[u8] = b"key id 1";
 
 /// A configured key cannot be used. The node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenKeysError {
     #[error("`{0}` cannot be used")]
     Key(&'static str, #[source] KekError),
-    #[error("`secrets.pkcs11.pin_file` cannot be read")]
-    Pin(#[from] FileError),
-    #[error("`secrets.pkcs11.pin_file`: {0}")]
-    Exposed(#[from] ExposedError),
-    #[error("`secrets.pkcs11` cannot be used")]
-    Token(#[from] TokenError),
+    #[error("`{0}` cannot be used")]
+    Provider(&'static str, #[source] ProviderError),
     #[error(transparent)]
     Seal(#[from] SealError),
 }
 
-/// A key of AES-256-GCM.
-pub(super) enum Cipher {
-    Memory(Box<LessSafeKey>),
-    /// With its label.
-    Token(Arc<WrappingKeys>, String),
-}
+/// A key of AES-256-GCM in memory. A ciphertext has its nonce before it, and its tag behind it.
+pub(super) struct Cipher(Box<LessSafeKey>);
 
 impl Cipher {
     pub(super) fn new(key: &[u8]) -> Result<Self, SealError> {
         let key = UnboundKey::new(&AES_256_GCM, key).map_err(|_length| SealError::Damaged)?;
-        Ok(Self::Memory(Box::new(LessSafeKey::new(key))))
+        Ok(Self(Box::new(LessSafeKey::new(key))))
     }
 
-    pub(super) fn encrypt(
+    fn encrypt_with(
         &self,
-        nonce: GcmNonce,
+        nonce: [u8; 12],
         context: &[u8],
         plain: &[u8],
     ) -> Result<Vec<u8>, SealError> {
-        match self {
-            Self::Token(keys, label) => keys
-                .encrypt(label, nonce, context, plain)
-                .map_err(SealError::of_token),
-            Self::Memory(key) => {
-                let mut bytes = Vec::with_capacity(plain.len() + AES_256_GCM.tag_len());
-                bytes.extend_from_slice(plain);
-                let sealed = key.seal_in_place_append_tag(
-                    Nonce::assume_unique_for_key(nonce),
-                    Aad::from(context),
-                    &mut bytes,
-                );
-                sealed.map(|()| bytes).map_err(|_length| SealError::Damaged)
-            }
-        }
+        let mut bytes = Vec::with_capacity(plain.len() + AES_256_GCM.tag_len());
+        bytes.extend_from_slice(plain);
+        let sealed = self.0.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::from(context),
+            &mut bytes,
+        );
+        sealed.map(|()| bytes).map_err(|_length| SealError::Damaged)
+    }
+
+    pub(super) fn encrypt(&self, context: &[u8], plain: &[u8]) -> Result<Vec<u8>, SealError> {
+        let nonce = random()?;
+        Ok([&nonce[..], &self.encrypt_with(nonce, context, plain)?].concat())
     }
 
     pub(super) fn decrypt(
         &self,
-        nonce: GcmNonce,
         context: &[u8],
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, SealError> {
-        match self {
-            Self::Token(keys, label) => keys
-                .decrypt(label, nonce, context, sealed)
-                .map_err(SealError::of_token),
-            Self::Memory(key) => {
-                let mut bytes = Zeroizing::new(sealed.to_vec());
-                let opened = key.open_in_place(
-                    Nonce::assume_unique_for_key(nonce),
-                    Aad::from(context),
-                    &mut bytes,
-                );
-                let length = opened.map_err(|_tag| SealError::Damaged)?.len();
-                bytes.truncate(length);
-                Ok(bytes)
-            }
-        }
+        let (nonce, sealed) = sealed.split_first_chunk().ok_or(SealError::Damaged)?;
+        let mut bytes = Zeroizing::new(sealed.to_vec());
+        let opened = self.0.open_in_place(
+            Nonce::assume_unique_for_key(*nonce),
+            Aad::from(context),
+            &mut bytes,
+        );
+        let length = opened.map_err(|_tag| SealError::Damaged)?.len();
+        bytes.truncate(length);
+        Ok(bytes)
     }
+}
+
+enum Place {
+    Memory(Cipher),
+    Provider(Providers, KeyReference),
 }
 
 /// A key-encryption key.
 pub(super) struct Key {
-    /// The same on each node that has the key, wherever it keeps it.
-    pub(super) id: String,
-    pub(super) cipher: Cipher,
+    /// The same on each node that has the key, wherever it keeps it. Unknown until its provider has answered.
+    id: OnceLock<String>,
+    place: Place,
 }
 
 impl Key {
-    fn new(cipher: Cipher) -> Result<Self, SealError> {
+    pub(super) fn of(kek: &Kek) -> Result<Self, SealError> {
         forbid_core_dumps();
-        let encrypted = cipher.encrypt([0; 12], b"", ID_TEXT)?;
-        let id = hex(encrypted.get(..ID_TEXT.len()).unwrap_or_default());
-        Ok(Self { id, cipher })
+        let cipher = Cipher::new(kek.derive(PURPOSE).as_ref())?;
+        let encrypted = cipher.encrypt_with([0; 12], b"", ID_TEXT)?;
+        Ok(Self {
+            id: hex(encrypted.get(..ID_TEXT.len()).unwrap_or_default()).into(),
+            place: Place::Memory(cipher),
+        })
     }
 
-    pub(super) fn of(kek: &Kek) -> Result<Self, SealError> {
-        Self::new(Cipher::new(kek.derive(PURPOSE).as_ref())?)
+    /// A provider that is down is asked again later.
+    fn in_provider(providers: &Providers, key: &KeyReference) -> Result<Self, ProviderError> {
+        let key = Self {
+            id: OnceLock::new(),
+            place: Place::Provider(providers.clone(), key.clone()),
+        };
+        match key.identify() {
+            Err(error) if error.cause != Cause::Unavailable => Err(error),
+            Ok(_) | Err(_) => Ok(key),
+        }
+    }
+
+    /// Its id. Blocks while that is unknown.
+    pub(super) fn identify(&self) -> Result<&str, ProviderError> {
+        if let (None, Place::Provider(providers, key)) = (self.id.get(), &self.place) {
+            let _same = self.id.set(hex(&providers.identify(key, "secrets")?));
+        }
+        Ok(self.id.get().map_or("", String::as_str))
+    }
+
+    pub(super) fn wrap(
+        &self,
+        secret: &str,
+        context: &[u8],
+        key: &[u8],
+    ) -> Result<Vec<u8>, SealError> {
+        match &self.place {
+            Place::Memory(cipher) => cipher.encrypt(context, key),
+            Place::Provider(providers, own) => {
+                Ok(providers.wrap(own, &format!("secret {secret}"), context, key)?)
+            }
+        }
+    }
+
+    pub(super) fn unwrap(
+        &self,
+        secret: &str,
+        context: &[u8],
+        wrapped: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, SealError> {
+        match &self.place {
+            Place::Memory(cipher) => cipher.decrypt(context, wrapped),
+            Place::Provider(providers, own) => {
+                Ok(providers.unwrap(own, &format!("secret {secret}"), context, wrapped)?)
+            }
+        }
     }
 }
 
@@ -158,19 +189,23 @@ impl fmt::Debug for SecretKeys {
 }
 
 impl SecretKeys {
-    /// Reads the configured keys, and logs in to the token. Blocks.
+    /// Reads the configured keys, and identifies those of providers. Blocks.
     ///
     /// # Errors
     /// See [`OpenKeysError`].
-    pub fn open(config: &Config, data: &Path) -> Result<Self, OpenKeysError> {
+    pub fn open(
+        config: &Config,
+        providers: &Providers,
+        data: &Path,
+    ) -> Result<Self, OpenKeysError> {
         let read = |setting, file: &Path, data: &Path| {
             let kek = Kek::read(file, data).map_err(|error| OpenKeysError::Key(setting, error))?;
             Ok::<_, OpenKeysError>(Key::of(&kek)?)
         };
-        let (settings, token) = (&config.secrets, open_token(&config.secrets_token)?);
-        let in_token = |label: &str| {
-            let token = token.clone().filter(|_| !label.is_empty());
-            token.map(|token| Ok(Key::new(Cipher::Token(token, label.to_owned()))?))
+        let settings = &config.secrets;
+        let in_provider = |setting, key: &Option<KeyReference>| {
+            let key = key.as_ref().map(|key| Key::in_provider(providers, key));
+            key.map(|key| key.map_err(|error| OpenKeysError::Provider(setting, error)))
         };
         let shared = data.parent().filter(|all| all.ends_with(DEVELOPMENT_NODES));
         let own = shared.unwrap_or(data).join(DEVELOPMENT_FILE);
@@ -182,7 +217,7 @@ impl SecretKeys {
             .key_file
             .as_deref()
             .map(|file| read("secrets.key_file", file, data));
-        let configured = configured.or_else(|| in_token(&config.secrets_token.key));
+        let configured = configured.or_else(|| in_provider("secrets.key", &settings.key));
         let (current, created) = if configured.is_some() {
             (configured, created)
         } else {
@@ -194,7 +229,7 @@ impl SecretKeys {
             .map(|file| read("secrets.previous_key_file", file, data));
         let previous = [
             previous,
-            in_token(&config.secrets_token.previous_key),
+            in_provider("secrets.previous_key", &settings.previous_key),
             created,
         ];
         Ok(Self {
@@ -206,12 +241,12 @@ impl SecretKeys {
 
     /// The id of the key that seals.
     pub fn current_id(&self) -> Option<&str> {
-        self.current.get().map(|key| key.id.as_str())
+        self.current.get()?.id.get().map(String::as_str)
     }
 
     /// Whether this node can open what the key with this id has sealed.
     pub fn has(&self, id: &str) -> bool {
-        self.find(id).is_some()
+        self.find(id).is_ok()
     }
 
     /// The key that seals, which another development node may have created since the start.
@@ -229,11 +264,38 @@ impl SecretKeys {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn find(&self, id: &str) -> Option<&Key> {
-        self.current()
-            .into_iter()
-            .chain(&self.previous)
-            .find(|key| key.id == id)
+    fn all(&self) -> impl Iterator<Item = &Key> {
+        self.current().into_iter().chain(&self.previous)
+    }
+
+    pub(super) fn find(&self, id: &str) -> Result<&Key, SealError> {
+        let found = self
+            .all()
+            .find(|key| key.id.get().is_some_and(|own| own == id));
+        found.ok_or_else(|| self.missing(id))
+    }
+
+    /// The error for a key that this node does not have.
+    pub fn missing(&self, id: &str) -> SealError {
+        if self.are_identified() {
+            SealError::UnknownKey(id.to_owned())
+        } else {
+            SealError::Unavailable(
+                "its provider has not answered since the node started".to_owned(),
+            )
+        }
+    }
+
+    /// Whether the ids of all keys are known.
+    pub fn are_identified(&self) -> bool {
+        self.all().all(|key| key.id.get().is_some())
+    }
+
+    /// Asks providers for the ids that are not known. Blocks.
+    pub fn identify(&self) {
+        for key in self.all() {
+            let _shown_by_its_check = key.identify();
+        }
     }
 
     /// Whether this node has a key that seals, or would create one.
@@ -263,28 +325,4 @@ impl SecretKeys {
         let key = Key::of(&Kek::new(&bytes))?;
         Ok(self.current.get_or_init(|| key))
     }
-}
-
-fn open_token(settings: &TokenSettings) -> Result<Option<Arc<WrappingKeys>>, OpenKeysError> {
-    let (Some(module), Some(pin_file)) = (&settings.module, &settings.pin_file) else {
-        return Ok(None);
-    };
-    secret_file::check(pin_file).map_err(durable::at(pin_file))??;
-    let pin = durable::read_text(pin_file, PIN_BYTES_MAX)?;
-    let config = TokenConfig {
-        module: module.clone(),
-        place: TokenPlace::Label(settings.token.clone()),
-        pin: pin
-            .trim_end_matches(['\r', '\n'])
-            .as_bytes()
-            .to_vec()
-            .into(),
-    };
-    let labels = [&settings.key, &settings.previous_key]
-        .into_iter()
-        .filter(|label| !label.is_empty());
-    Ok(Some(Arc::new(WrappingKeys::open(
-        config,
-        labels.cloned().collect(),
-    )?)))
 }

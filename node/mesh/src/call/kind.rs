@@ -76,8 +76,6 @@ kinds! {
     Commit = 13, ENTRIES, 64 * KIB;
     /// Returns rows that have changed, as soon as there are any.
     FollowRows = 14, 64 * KIB, ROW;
-    /// Returns the names of the control nodes.
-    Voters = 15, SMALL, 64 * KIB;
     /// Forwards the request of a client; a streaming call. The head has headers of 32 KiB and a chain of certificates.
     Forward = 16, 256 * KIB, 256 * KIB;
     /// Returns a program, which has up to `api.program_bytes_max`.

@@ -17,7 +17,7 @@ use caxton_store::{
 };
 
 use super::{
-    format::Header,
+    format::{DeviceRows, Header},
     restore::{Import, Step},
 };
 use crate::service::wire::{decode, encode};
@@ -93,6 +93,9 @@ pub(super) struct ArchivedLedger {
 pub struct Archive {
     pub header: Header,
     pub(super) access: Vec<u8>,
+    pub(super) devices: DeviceRows,
+    /// Empty unless the backup was taken with the certificate authority.
+    pub authority: caxton_cluster::ca::AuthorityFiles,
     pub(super) ledgers: Vec<ArchivedLedger>,
     /// The offset and the length of each program in its file.
     pub(super) programs: (DataFile, BTreeMap<Digest, (u64, usize)>),
@@ -101,6 +104,9 @@ pub struct Archive {
 
 /// Bytes of access rows that one step adds, in one transaction.
 const ACCESS_PART_BYTES: usize = 2 << 20;
+
+/// Keys of remote agents that one step adds, in one transaction.
+const DEVICES_AT_ONCE: usize = 8_192;
 
 impl Archive {
     /// The addresses of its agents.
@@ -231,6 +237,13 @@ impl Archive {
         })?;
         flush(&mut imports)?;
         send(Piece::Step(encode(&Step::Finish, &entries.concat())))?;
+        // Also for agents that were skipped, so that a repeated restore completes this step.
+        for some in self.devices.chunks(DEVICES_AT_ONCE) {
+            send(Piece::Step(encode(
+                &Step::Devices(self.header.group, some.to_vec()),
+                &[],
+            )))?;
+        }
         Ok(contents)
     }
 

@@ -22,7 +22,10 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::format::{ACCESS_ROWS, Gap, Header, Item, Origin, access_item, group_id};
+use super::format::{
+    ACCESS_ROWS, DEVICE_ROWS, Gap, Header, Item, Origin, access_item, authority_item, devices_item,
+    group_id,
+};
 use crate::{
     calls::{BACKUP_ROWS, HostCall, LEADER_WITHIN, PartitionError},
     locked,
@@ -254,17 +257,21 @@ impl Partitions {
     /// The items of a new backup. Call it on the leader of the control group.
     pub async fn backup(
         self: &Arc<Self>,
+        with_ca: bool,
     ) -> Result<impl Stream<Item = Result<Vec<u8>, PartitionError>> + use<>, PartitionError> {
         let only = Arc::clone(&self.backing_up).try_lock_owned();
         let only = only.map_err(|_locked| {
             PartitionError::Conflict("another backup is being taken".to_owned())
         })?;
+        let authority = with_ca
+            .then(|| authority_item(&self.parts.cluster.control.list(caxton_cluster::ca::FILES)));
+        let authority = authority.transpose().map_err(PartitionError::Conflict)?;
         let (items, mut taken) = mpsc::channel(1);
         let partitions = Arc::clone(self);
         self.service.spawn(async move {
             let _only = only;
             let id = partitions.service.cluster().random();
-            if let Err(error) = partitions.send_backup(id, &items).await {
+            if let Err(error) = partitions.send_backup(id, authority, &items).await {
                 let _gone = items.send(Err(error)).await;
             }
             let _expires_otherwise = partitions
@@ -292,6 +299,7 @@ impl Partitions {
     async fn send_backup(
         self: &Arc<Self>,
         id: u64,
+        authority: Option<Vec<u8>>,
         items: &mpsc::Sender<Result<Vec<u8>, PartitionError>>,
     ) -> Result<(), PartitionError> {
         let send = async |item| {
@@ -353,6 +361,10 @@ impl Partitions {
         };
         send(header.item()).await?;
         send(access).await?;
+        send(devices_item(&control.list(DEVICE_ROWS))).await?;
+        if let Some(authority) = authority {
+            send(authority).await?;
+        }
         let (layout, mut sent) = (self.service.layout(), BTreeSet::new());
         for (node, (source, programs)) in sources {
             let origin = source.and_then(|partition| {

@@ -3,12 +3,20 @@
 use caxton_access::replica::export;
 use caxton_actors::ports::{Digest, PartitionId};
 use caxton_capabilities::Address;
+use caxton_cluster::ca::{are_plain, files_in};
 use caxton_metadata::{Constraint, Row};
 use serde::{Deserialize, Serialize};
 
 use crate::service::wire::encode;
 
-pub(super) const VERSION: u8 = 1;
+/// Version 1 lacks the items behind [`Item::End`].
+pub(super) const VERSION: u8 = 2;
+
+/// How the names of the rows with the keys of remote agents begin.
+pub(super) const DEVICE_ROWS: &str = "remote/agents/";
+
+/// The rest of each row's name, and its content.
+pub type DeviceRows = Vec<(String, Vec<u8>)>;
 
 /// How the names of the access rows begin, also that of a data folder of Caxton 0.1.
 pub(super) const ACCESS_ROWS: &str = "access";
@@ -71,6 +79,10 @@ pub(super) enum Item {
     Program(Digest),
     /// The last item.
     End,
+    /// Followed by the [`DeviceRows`]. With the revision of their last change.
+    Devices(u64),
+    /// Followed by the files of the certificate authority. With the revision of their last change.
+    Authority(u64),
 }
 
 impl Item {
@@ -98,6 +110,31 @@ pub(super) fn access_item(rows: &[(String, Row)]) -> Result<(u64, Vec<u8>), Stri
     let access =
         access.ok_or("this node has not received the operators, policies and revocations yet")?;
     Ok((revision.unwrap_or(0), Item::Access.with(&access.encode())))
+}
+
+/// The item with the keys of remote agents in these rows.
+pub(super) fn devices_item(rows: &[(String, Row)]) -> Vec<u8> {
+    let own = rows
+        .iter()
+        .filter_map(|(name, row)| Some((name.strip_prefix(DEVICE_ROWS)?, row)));
+    let revision = own.clone().map(|(_, row)| row.revision).max();
+    let rows: Vec<(&str, &[u8])> = own.map(|(name, row)| (name, &*row.bytes)).collect();
+    Item::Devices(revision.unwrap_or(0)).with(&encode(&rows, &[]))
+}
+
+/// The item with the certificate authority in its rows.
+pub(super) fn authority_item(rows: &[(String, Row)]) -> Result<Vec<u8>, String> {
+    let files = files_in(rows.iter().map(|(name, row)| (name.as_str(), &*row.bytes)));
+    // SECURITY: the right to take a backup must not be enough to sign.
+    if are_plain(&files) {
+        return Err(
+            "the keys of this certificate authority are not encrypted, so no backup contains them"
+                .to_owned(),
+        );
+    }
+    let revision = rows.iter().map(|(_, row)| row.revision).max();
+    let revision = revision.ok_or("this node does not have the certificate authority")?;
+    Ok(Item::Authority(revision).with(&encode(&files, &[])))
 }
 
 /// The part of a control group's key that its history does not change.

@@ -1,4 +1,4 @@
-//! Backups: the rows of all ledgers, their programs, and the access state.
+//! Backups: the rows of all ledgers, their programs, the access state, the keys of remote agents, and optionally the CA.
 //!
 //! - `format`: the items of a backup; the command line encrypts them
 //! - `capture`: takes a backup of a running cluster; `offline`: of the data folder of a stopped node
@@ -17,7 +17,7 @@ mod restore;
 
 pub use archive::{Archive, ArchiveError, Contents, Piece};
 pub(crate) use capture::{Capture, CaptureCall};
-pub use format::{Gap, Header};
+pub use format::{DeviceRows, Gap, Header};
 pub use offline::{CopiesReport, check_copies, of_folder};
 pub use reading::ArchiveReader;
 pub use restore::Restored;

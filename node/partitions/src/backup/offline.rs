@@ -5,12 +5,12 @@ use std::{collections::BTreeSet, io::Write, path::Path, sync::Arc};
 use caxton_actors::ports::{Ledger as _, PartitionId, unix_ms};
 use caxton_consensus::partition::unapplied;
 use caxton_environment::Environment;
-use caxton_metadata::{AGENTS, AgentRow, PartitionRow, control_folder, copied_rows};
+use caxton_metadata::{AGENTS, AgentRow, PartitionRow, Survivor, control_folder, copied_rows};
 use caxton_store::{Options, RowParts, Store, StoredLedger, copies::Copies, log::GroupId};
 
 use super::{
     archive::ArchiveError,
-    format::{Gap, Header, Item, Origin, access_item, group_id},
+    format::{Gap, Header, Item, Origin, access_item, authority_item, devices_item, group_id},
 };
 use crate::{
     folder::{Folder, describe},
@@ -104,7 +104,7 @@ pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
 }
 
 /// Writes a backup of everything that a stopped node has.
-pub fn of_folder(data: &Path, out: &mut dyn Write) -> Result<(), ArchiveError> {
+pub fn of_folder(data: &Path, with_ca: bool, out: &mut dyn Write) -> Result<(), ArchiveError> {
     let source = |error: &dyn std::error::Error| ArchiveError::Source(describe(error));
     let Some((group, rows)) = copied_rows(&control_folder(data)) else {
         let reason = "the folder has no copy of what its cluster agrees on: start its node, and take the backup then";
@@ -149,6 +149,14 @@ pub fn of_folder(data: &Path, out: &mut dyn Write) -> Result<(), ArchiveError> {
         .item(),
     )?;
     out.write_all(&access)?;
+    out.write_all(&devices_item(&rows))?;
+    if with_ca {
+        let all =
+            Survivor::read(&control_folder(data), &store.log()).map_err(|error| source(&error))?;
+        out.write_all(
+            &authority_item(&all.list(caxton_cluster::ca::FILES)).map_err(ArchiveError::Source)?,
+        )?;
+    }
 
     let origin = |partition, last| {
         let row = row(&PartitionRow::name(partition)).and_then(PartitionRow::decode);

@@ -9,6 +9,7 @@ use std::{
 };
 
 use caxton_actors::ports::{Digest, Ledger as _, PartitionId};
+use caxton_cluster::ca::AuthorityFiles;
 use caxton_files::DataFile;
 use caxton_store::{
     StoredLedger, UNNUMBERED,
@@ -17,7 +18,7 @@ use caxton_store::{
 
 use super::{
     archive::{Archive, ArchiveError, ArchivedLedger},
-    format::{Gap, Header, ITEM_BYTES_MAX, Item, Origin, VERSION},
+    format::{DeviceRows, Gap, Header, ITEM_BYTES_MAX, Item, Origin, VERSION},
 };
 use crate::service::wire::decode;
 
@@ -61,6 +62,9 @@ struct ReadLedger {
 pub struct ArchiveReader {
     /// With the newest access state.
     header: Option<(Header, Vec<u8>)>,
+    /// The newest of each, with its revision.
+    devices: (u64, DeviceRows),
+    authority: (u64, AuthorityFiles),
     ledgers: Vec<ReadLedger>,
     programs: DataFile,
     /// The offset and the length of each program in that file.
@@ -74,6 +78,8 @@ impl ArchiveReader {
     pub fn new(rows: File, programs: File) -> Result<Self, ArchiveError> {
         Ok(Self {
             header: None,
+            devices: Default::default(),
+            authority: Default::default(),
             ledgers: Vec::new(),
             programs: DataFile::temporary(programs)?,
             places: BTreeMap::new(),
@@ -85,7 +91,9 @@ impl ArchiveReader {
     /// Reads a backup to its end.
     pub fn add(&mut self, backup: &mut dyn Read) -> Result<(), ArchiveError> {
         let header: Header = match decode(&next_item(backup)?).map_err(|_malformed| unexpected())? {
-            (Item::Begin(VERSION), header) => decode(header).map_err(|_malformed| unexpected())?.0,
+            (Item::Begin(1..=VERSION), header) => {
+                decode(header).map_err(|_malformed| unexpected())?.0
+            }
             (Item::Begin(version), _) => return Err(ArchiveError::Format(version)),
             _ => return Err(unexpected()),
         };
@@ -111,6 +119,16 @@ impl ArchiveReader {
                         .insert(digest, (self.program_bytes, program.len()));
                     self.program_bytes += program.len() as u64;
                 }
+                (Item::Devices(revision), rows) if revision >= self.devices.0 => {
+                    self.devices = (revision, decode(rows).map_err(|_malformed| unexpected())?.0);
+                }
+                (Item::Authority(revision), files) if revision >= self.authority.0 => {
+                    self.authority = (
+                        revision,
+                        decode(files).map_err(|_malformed| unexpected())?.0,
+                    );
+                }
+                (Item::Devices(_) | Item::Authority(_), _) => {}
                 (Item::End, _) => break,
                 (Item::Begin(_) | Item::Program(_), _) => return Err(unexpected()),
             }
@@ -208,6 +226,8 @@ impl ArchiveReader {
         Ok(Archive {
             header,
             access,
+            devices: self.devices.1,
+            authority: self.authority.1,
             ledgers,
             programs: (self.programs, self.places),
             _database: self.database,

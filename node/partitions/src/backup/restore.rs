@@ -14,7 +14,7 @@ use caxton_store::{AgentPart, UNNUMBERED};
 use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use serde::{Deserialize, Serialize};
 
-use super::format::group_id;
+use super::format::{DeviceRows, group_id};
 use crate::{
     calls::{HostCall, PartitionError},
     entries::row_name,
@@ -50,6 +50,8 @@ pub(super) enum Step {
     Finish,
     /// Changes nothing. The answer lists the agents that exist; the others must have a node.
     Check(Vec<(Address, Constraint)>),
+    /// Keys of remote agents of the control group with this id.
+    Devices([u8; 8], DeviceRows),
 }
 
 /// The result of a step.
@@ -59,6 +61,8 @@ pub enum Restored {
     Answer(Vec<u8>),
     /// The caller must add these rows of another cluster to this one's.
     Access(Box<Access>),
+    /// The same for the keys of its remote agents.
+    Devices(DeviceRows),
     /// This many agents run.
     Finished(Vec<Address>),
 }
@@ -78,7 +82,9 @@ impl Partitions {
         let (step, rest) = decode(step).map_err(PartitionError::Invalid)?;
         match step {
             // The cluster's own rows are newer, and so are its revocations.
-            Step::Access(group) if group == group_id(self.parts.cluster.control.group()) => {
+            Step::Access(group) | Step::Devices(group, _)
+                if group == group_id(self.parts.cluster.control.group()) =>
+            {
                 Ok(Restored::Answer(Vec::new()))
             }
             Step::Access(_) => {
@@ -87,6 +93,7 @@ impl Partitions {
                 })?;
                 Ok(Restored::Access(Box::new(export)))
             }
+            Step::Devices(_, rows) => Ok(Restored::Devices(rows)),
             Step::Import(imports) => {
                 let mut by_agent: BTreeMap<AgentId, Vec<Import>> = BTreeMap::new();
                 for import in imports {

@@ -33,6 +33,10 @@ const COMPACT_EVERY: Duration = Duration::from_secs(10);
 /// The pause after programs could not be prepared.
 const PREPARE_AGAIN: Duration = Duration::from_secs(2);
 
+/// The pause for each agent whose record was read for its programs, and the longest one.
+const PREPARE_PER_AGENT: Duration = Duration::from_millis(1);
+const PREPARE_AT_LEAST_EVERY: Duration = Duration::from_secs(10);
+
 /// The time between two checks of the agents' secrets. A node that lacks a key reads all its agents each time.
 const CHECK_SECRETS_EVERY: Duration = Duration::from_secs(2);
 
@@ -88,10 +92,11 @@ impl Session {
     /// Fetches and compiles the programs of new agents, so that a failover does not wait for that.
     async fn prepare(&self, service: &CopyService, host: &dyn Host) {
         loop {
-            let mut pause = TICK;
+            let (mut pause, mut read) = (TICK, 0_u32);
             for copy in self.copies().iter().filter(|copy| !copy.has_programs()) {
                 let rows = &copy.rows;
                 let (changes, was_prepared) = (rows.agent_changes(), copy.is_prepared());
+                read = read.saturating_add(u32::try_from(rows.agent_count()).unwrap_or(u32::MAX));
                 let programs = rows.view().0.used_programs();
                 let is_complete = match programs {
                     Ok(programs) => host.prepare(copy.partition, programs).await,
@@ -105,7 +110,14 @@ impl Session {
                     service.changed.send_replace(());
                 }
             }
-            sleep(pause).await;
+            sleep(
+                pause.max(
+                    PREPARE_PER_AGENT
+                        .saturating_mul(read)
+                        .min(PREPARE_AT_LEAST_EVERY),
+                ),
+            )
+            .await;
         }
     }
 

@@ -7,7 +7,7 @@
     reason = "helpers of tests fail by panicking, as the tests do"
 )]
 
-mod envelope;
+mod connection;
 mod fixture;
 mod key;
 mod opening;

@@ -36,7 +36,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
             let authority = &generation.authority;
             lists.extend(union(authority, held, theirs, terms.issuing, now)?);
         }
-        if let Some(root) = &self.web_root {
+        for root in &self.web_roots {
             lists.extend(union(root, held, theirs, terms.issuing, now)?);
         }
         let unknown: Vec<_> = self.unknown(later).cloned().collect();

@@ -30,7 +30,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
                 now,
             )?);
         }
-        if let Some(root) = &self.web_root {
+        for root in &self.web_roots {
             renewed.push(issuing_list(
                 root,
                 &self.revocations,
@@ -71,7 +71,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
     fn own_lists(&self) -> impl Iterator<Item = Option<&RevocationList>> {
         let roots = self.roots.iter().map(CertificateAuthority::issuer_id);
         let issuing = self.generations().map(|g| g.authority.issuer_id());
-        let web = self.web_root.iter().map(CertificateAuthority::issuer_id);
+        let web = self.web_roots.iter().map(CertificateAuthority::issuer_id);
         let issuers = roots.chain(issuing).chain(web);
         issuers.map(|issuer| self.revocations.list(issuer))
     }
@@ -102,7 +102,10 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
         let issuing = self
             .generations()
             .find(|g| g.authority.issuer_id() == issuer);
-        let web = self.web_root.iter().find(|root| root.issuer_id() == issuer);
+        let web = self
+            .web_roots
+            .iter()
+            .find(|root| root.issuer_id() == issuer);
         let list = match (issuing, web) {
             (Some(found), _) => issuing_list(&found.authority, held, terms, Some(entry), now)?,
             (None, Some(root)) => issuing_list(root, held, terms, Some(entry), now)?,

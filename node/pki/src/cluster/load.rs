@@ -32,7 +32,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
     pub fn load(
         bundle: &TrustBundle,
         mesh_keys: Vec<S>,
-        web_key: Option<W>,
+        web_keys: impl IntoIterator<Item = W>,
         terms: ListTerms,
     ) -> Result<Self, LoadClusterError> {
         let mut keyless: Vec<CertificateDer<'static>> = [
@@ -50,9 +50,10 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
                 generations.push(Generation { authority, cross });
             }
         }
-        let web_root = web_key
+        let web_roots = web_keys
+            .into_iter()
             .map(|key| take(&mut keyless, key, &[]).map(|(authority, _)| authority))
-            .transpose()?;
+            .collect::<Result<_, _>>()?;
         if generations.is_empty() {
             return Err(LoadClusterError::NoIntermediate);
         }
@@ -62,7 +63,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
             current,
             former: generations,
             roots,
-            web_root,
+            web_roots,
             keyless,
             revocations: bundle.revocations().clone(),
             terms,

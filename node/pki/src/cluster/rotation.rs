@@ -119,6 +119,60 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
         Ok(())
     }
 
+    /// Checks that a new web root can be created now.
+    ///
+    /// # Errors
+    /// When there are two already.
+    pub fn check_web_rotation(&self) -> Result<(), ClusterError> {
+        if self.has_former_web_root() {
+            return Err(ClusterError::TooManyAuthorities);
+        }
+        Ok(())
+    }
+
+    /// A new web root, which is trusted beside the old one until that is retired.
+    ///
+    /// # Errors
+    /// When there are two already, or signing fails.
+    pub fn next_web_root(
+        &mut self,
+        key: W,
+        lifetime: Duration,
+        now: SystemTime,
+    ) -> Result<(), ClusterError> {
+        self.check_web_rotation()?;
+        let now = self
+            .known_web_roots()
+            .fold(now, |now, last| succeeding(last, now));
+        let root = CertificateAuthority::web_root(&self.trust_domain, key, lifetime, now)
+            .map_err(ClusterError::Issue)?;
+        let list = issuing_list(&root, &self.revocations, &self.terms, None, now)?;
+        self.web_roots.insert(0, root);
+        self.hold(vec![list]);
+        Ok(())
+    }
+
+    /// Keeps only the newest web root.
+    pub fn retire_web_root(&mut self) {
+        if !self.web_roots.is_empty() {
+            self.web_roots.truncate(1);
+            self.keyless
+                .retain(|certificate| !is_classical(certificate));
+            self.forget_lists();
+        }
+    }
+
+    /// Whether an older web root is trusted beside the newest.
+    #[must_use]
+    pub fn has_former_web_root(&self) -> bool {
+        self.known_web_roots().count() >= ROOTS_MAX
+    }
+
+    fn known_web_roots(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+        let own = self.web_roots.iter().map(CertificateAuthority::certificate);
+        own.chain(self.keyless.iter().filter(|der| is_classical(der)))
+    }
+
     /// Keeps only the intermediate that signs now and the root that issued it. Members with the new bundle
     /// reject all leaves of the others: they have no list of theirs.
     pub fn retire(&mut self) {
@@ -266,7 +320,7 @@ fn is_root(certificate: &CertificateDer<'_>) -> bool {
     issued_by(certificate, certificate)
 }
 
-/// True for web roots, which these steps do not concern.
+/// True for web roots.
 fn is_classical(certificate: &CertificateDer<'_>) -> bool {
     crate::CertificateSummary::parse(certificate).is_ok_and(|summary| !summary.is_post_quantum)
 }

@@ -54,7 +54,11 @@ impl ExternalParts {
     ///
     /// # Errors
     /// See [`OpenExternalError`].
-    pub fn open(config: &Config, data: &Path) -> Result<Self, OpenExternalError> {
+    pub fn open(
+        config: &Config,
+        providers: &caxton_keys::Providers,
+        data: &Path,
+    ) -> Result<Self, OpenExternalError> {
         let egress = &config.egress;
         refuse_exposure(config, data)?;
         if config.secrets.directory.is_some() {
@@ -75,7 +79,7 @@ impl ExternalParts {
             ..network_settings(config).map_err(OpenExternalError::Network)?
         };
         Ok(Self {
-            keys: SecretKeys::open(config, data)?,
+            keys: SecretKeys::open(config, providers, data)?,
             network,
         })
     }
@@ -86,7 +90,6 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
     let files = [
         &config.secrets.key_file,
         &config.secrets.previous_key_file,
-        &config.secrets_token.pin_file,
         &config.encryption.key_file,
         &config.encryption.previous_key_file,
         &config.security.ca_passphrase_file,
@@ -97,7 +100,13 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
         &config.node.certificate.as_ref().map(|tls| tls.key.clone()),
         &config.api.tls.as_ref().map(|tls| tls.key.clone()),
     ];
-    files.into_iter().flatten().cloned().collect()
+    let of_providers = config.keys.secret_files().map(|(_, file)| file);
+    files
+        .into_iter()
+        .chain(of_providers)
+        .flatten()
+        .cloned()
+        .collect()
 }
 
 /// Checks that no command can reach the node's data or keys. SECURITY: a command runs as the node's user, so only its paths keep

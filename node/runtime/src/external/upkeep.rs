@@ -8,19 +8,30 @@ use caxton_access::{
 };
 use caxton_audit::{Ending, EventType};
 use caxton_metadata::Role;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::service::External;
 
 /// The longest time between two rounds, while the cluster has secrets or tools.
 const ROUND_MAX: Duration = Duration::from_secs(15);
+/// The pause before a provider that was down at the start is asked again.
+const IDENTIFY_AGAIN: Duration = Duration::from_secs(5);
 /// Secrets that get new data keys in one change.
 const RESEALED_MAX: usize = 256;
 
 impl External {
     /// Runs until it is dropped.
     pub async fn run(&self) {
-        tokio::join!(self.usage.run(), self.keep_up());
+        tokio::join!(self.usage.run(), self.keep_up(), self.identify_keys());
+    }
+
+    /// Returns once the providers of the key-encryption keys have answered.
+    async fn identify_keys(&self) {
+        while !self.values.keys.are_identified() {
+            sleep(IDENTIFY_AGAIN).await;
+            let keys = Arc::clone(&self.values.keys);
+            let _stopping = tokio::task::spawn_blocking(move || keys.identify()).await;
+        }
     }
 
     async fn keep_up(&self) {
@@ -68,7 +79,10 @@ impl External {
             match self.resealed(name, row).await {
                 Ok(next) => rows.push((name, row, next)),
                 Err(error) => {
-                    tracing::warn!(secret = %name, %error, "cannot rotate the data key of a secret")
+                    tracing::warn!(secret = %name, %error, "cannot rotate the data key of a secret");
+                    if error.is_of_node() {
+                        break;
+                    }
                 }
             }
             if rows.len() == RESEALED_MAX {

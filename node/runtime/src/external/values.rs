@@ -100,7 +100,7 @@ impl Values {
     pub(super) fn check(&self, row: &SecretRow) -> Result<(), ValueError> {
         match &row.sealed {
             Some(sealed) if !self.keys.has(&sealed.kek) => {
-                Err(SealError::UnknownKey(sealed.kek.clone()).into())
+                Err(self.keys.missing(&sealed.kek).into())
             }
             None if self.directory.is_none() => Err(ValueError::NoDirectory),
             Some(_) | None => Ok(()),
@@ -143,7 +143,7 @@ impl Values {
                 row.classification != Classification::Public,
             );
             let current = match &row.sealed {
-                Some(sealed) => keys.unseal(&context, sealed)?,
+                Some(sealed) => keys.unseal(&name.to_string(), &context, sealed)?,
                 None => read_file(
                     &directory.ok_or(ValueError::NoDirectory)?,
                     &protected,
@@ -154,7 +154,7 @@ impl Values {
             let sealed_before = row.previous.map(|previous| previous.sealed);
             let previous = sealed_before
                 .as_ref()
-                .and_then(|sealed| keys.unseal(&context, sealed).ok());
+                .and_then(|sealed| keys.unseal(&name.to_string(), &context, sealed).ok());
             Ok(Cached {
                 source: (row.classification, row.sealed, sealed_before),
                 read_at: Instant::now(),
@@ -312,7 +312,7 @@ impl External {
             .next()
             .filter(|id| !keys.has(id) && !ids.any(|id| keys.has(id)))
         {
-            return Err(SealError::UnknownKey(id.clone()).into());
+            return Err(keys.missing(id).into());
         }
         Ok(keys.can_seal().then_some(()).ok_or(SealError::NoKey)?)
     }
@@ -333,7 +333,8 @@ impl External {
             row.context(name),
             self.now_ms(),
         );
-        blocking(move || Ok(keys.seal(&context, &value, now_ms)?)).await
+        let name = name.to_string();
+        blocking(move || Ok(keys.seal(&name, &context, &value, now_ms)?)).await
     }
 
     /// The row with new data keys under this node's current key, and without a previous value that has expired.
@@ -347,8 +348,12 @@ impl External {
             self.now_ms(),
             row.clone(),
         );
+        let name = name.to_string();
         blocking(move || {
-            let is_lost = |sealed: &Sealed| keys.unseal(&context, sealed).is_err();
+            let is_lost = |sealed: &Sealed| {
+                let opened = keys.unseal(&name, &context, sealed);
+                matches!(opened, Err(SealError::Damaged | SealError::UnknownKey(_)))
+            };
             row.previous
                 .take_if(|previous| previous.until_ms <= now_ms || is_lost(&previous.sealed));
             for sealed in row
@@ -356,7 +361,12 @@ impl External {
                 .iter_mut()
                 .chain(row.previous.iter_mut().map(|previous| &mut previous.sealed))
             {
-                *sealed = keys.seal(&context, &keys.unseal(&context, sealed)?, now_ms)?;
+                *sealed = keys.seal(
+                    &name,
+                    &context,
+                    &keys.unseal(&name, &context, sealed)?,
+                    now_ms,
+                )?;
             }
             Ok(row)
         })

@@ -1,0 +1,122 @@
+//! A provider that is down delays only what needs it.
+
+use anyhow::Result;
+use caxton_testing::needs;
+
+use super::site::{Provider, Site};
+
+const NAMED: &str = "caxton api GET /health/ready | grep 'does not work'";
+
+#[test]
+fn node_serves_messages_and_revokes_keys_while_its_token_is_unplugged() -> Result<()> {
+    needs!(SoftHsm, Pkcs11Tool);
+    let mut site = Site::with(Provider::SoftHsm)?;
+    site.configure("security: {ca_provider: pkcs11}\nsecrets: {key: 'pkcs11:kek'}")?;
+    site.found(1, "")?;
+    site.on(
+        1,
+        "caxton agent deploy demo:echo; echo first-value | caxton secret set key --stdin",
+    )?;
+    let state = site.on(1, "caxton secret show key --jq .state")?;
+    site.sh("mv tokens away; mkdir tokens")?;
+    for key in ["before-restart", "after-restart"] {
+        site.on(1, &format!("caxton apikey create {key} --out {key}; KEY={key} caxton whoami; caxton revoke key {key} --yes"))?;
+        assert_eq!(site.run(1, &format!("KEY={key} caxton whoami"))?.code, 4);
+        site.on(1, "caxton message send --to echo --content hello --wait; caxton agent deploy demo:echo --name later")?;
+        site.refuses(
+            1,
+            "caxton security rotate-intermediate",
+            "key provider `pkcs11`",
+        )?;
+        site.refuses(
+            1,
+            "echo second-value | caxton secret rotate key --stdin",
+            "the key-encryption key cannot be used",
+        )?;
+        site.until(1, NAMED)?;
+        site.stop(1)?;
+        site.start(1, &[])?;
+    }
+    site.sh("rmdir tokens; mv away tokens")?;
+    site.until(
+        1,
+        &format!("test $(caxton secret show key --jq .state) = {state}"),
+    )?;
+    site.on(
+        1,
+        "caxton security rotate-intermediate --wait; echo second-value | caxton secret rotate key --stdin",
+    )?;
+    site.until(1, "caxton api GET /health/ready | grep 'the node reaches'")?;
+    let uses = site.on(
+        1,
+        "caxton audit list --type administration.key_used --tail 1000 -o ndjson",
+    )?;
+    assert!(
+        ["secret default/key", "mesh-intermediate", "failure"]
+            .iter()
+            .all(|text| uses.contains(text)),
+        "{uses}"
+    );
+    Ok(())
+}
+
+#[test]
+fn leader_without_its_provider_hands_over_and_failed_revocations_can_be_repeated() -> Result<()> {
+    needs!(Moto);
+    let mut site = Site::with(Provider::Service("google"))?;
+    site.configure("security: {ca_provider: google-kms}")?;
+    site.sh("cp credentials first; cp node.yaml others.yaml; sed -i 's/: credentials/: first/' node.yaml")?;
+    site.found(1, "")?;
+    site.sh("cp others.yaml node.yaml")?;
+    site.grow()?;
+    site.sh("echo expired-access-token >first")?;
+    site.until(
+        2,
+        "leader=$(caxton cluster status --jq .leader); test $leader = node-2 -o $leader = node-3",
+    )?;
+    site.on(
+        1,
+        &format!("{NAMED} | grep UNAUTHENTICATED | grep -v expired-access-token"),
+    )?;
+    site.join(4, 2)?;
+
+    site.sh("touch down")?;
+    site.refuses(
+        2,
+        "caxton cluster delete node-4 --yes",
+        "key provider `google-kms`",
+    )?;
+    site.until(2, "caxton tenant create acme")?;
+    site.sh("rm down")?;
+    site.until(2, "caxton cluster delete node-4 --yes")?;
+    assert_eq!(
+        site.on(2, "caxton security show --jq '[.lists[].revoked] | add'")?,
+        "2"
+    );
+    Ok(())
+}
+
+#[test]
+fn control_node_with_another_token_reports_the_missing_keys() -> Result<()> {
+    needs!(SoftHsm, Pkcs11Tool);
+    let (mut site, other) = (
+        Site::with(Provider::SoftHsm)?,
+        Site::with(Provider::SoftHsm)?,
+    );
+    site.configure("security: {ca_provder: pkcs11}")?;
+    let refused = format!(
+        "{:#}",
+        site.found(1, "--passphrase-file passphrase").unwrap_err()
+    );
+    assert!(refused.contains("CX1016"), "{refused}");
+    site.configure("security: {ca_provider: pkcs11}")?;
+    site.found(1, "")?;
+    site.home.set(
+        "SOFTHSM2_CONF",
+        other.path("token.conf").display().to_string(),
+    );
+    site.join(2, 1)?;
+    site.until(2, &format!("{NAMED} | grep 'a key of the CA is missing'"))?;
+    site.on(1, "caxton api GET /health/ready | grep 'the node reaches'")
+        .map(drop)
+}

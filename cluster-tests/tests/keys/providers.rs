@@ -1,0 +1,178 @@
+//! The life of a CA in each provider, and the move of a cluster from files into one.
+
+use anyhow::Result;
+use caxton_testing::needs;
+
+use super::site::{Provider, Site};
+
+/// Succeeds once all nodes have certificates of the newest authorities.
+const RENEWED: &str = "test $(caxton security show --jq '.waiting_for | length') = 0";
+/// Where the keys are, by the names of their authorities.
+const CUSTODY: &str =
+    r#"caxton security show --jq '.authorities[] | "\(.name): \(.custody)"' | sort -u"#;
+const CURL: &str = "curl -sf -m 60 $URL/health/live --cacert";
+
+fn check_life(provider: Provider, has_ml_dsa: bool) -> Result<()> {
+    let mut site = Site::with(provider)?;
+    let (word, kek) = (site.provider, site.kek.clone());
+    site.configure(&format!(
+        "security: {{ca_provider: {word}}}\nencryption: {{key: '{kek}'}}\nsecrets: {{key: '{kek}'}}"
+    ))?;
+    site.found(1, "")?;
+    site.grow()?;
+    site.on(
+        1,
+        "echo first-value | caxton secret set key --stdin; caxton agent deploy demo:echo",
+    )?;
+    for rotation in [
+        "rotate-intermediate",
+        "rotate-root --yes",
+        "rotate-web-root --yes",
+    ] {
+        site.on(1, &format!("caxton security {rotation} --wait"))?;
+        site.on(1, "caxton security retire --yes")?;
+        for node in 1..=3 {
+            // Each node has left the old web root, so it needs no older file.
+            site.until(node, &format!("{CURL} node-1/pki/trust.pem; test $(caxton security show node-{node}/pki/trust.pem --jq '.items | length') -le 3"))?;
+        }
+    }
+    site.on(1, "caxton security emergency-rotate --reason drill --yes")?;
+    site.until_healthy(2)?;
+
+    site.kill(1)?;
+    site.until(2, "caxton cluster delete node-1 --yes")?;
+    site.join(4, 3)?;
+    site.until_healthy(4)?;
+    site.on(
+        4,
+        "caxton security rotate-intermediate; caxton message send --to echo --content hello --wait",
+    )?;
+    site.until(4, RENEWED)?;
+    assert_eq!(
+        site.on(4, "caxton secret show key --jq .state")?,
+        site.on(2, "caxton secret show key --jq .state")?
+    );
+
+    let mesh = if has_ml_dsa {
+        format!("in {word}")
+    } else {
+        format!("wrapped by {word}, in memory while it signs")
+    };
+    assert_eq!(
+        site.on(2, CUSTODY)?,
+        format!("mesh-intermediate: {mesh}\nmesh-root: {mesh}\nweb-root: in {word}")
+    );
+    let fields = site.sh("cat node-*/pki/ca/keys/* | cut -d '\"' -f 2 | sort -u | tr -d '{}\n'")?;
+    assert_eq!(
+        fields,
+        if has_ml_dsa {
+            "keypublic_key"
+        } else {
+            "keypublic_keywrapped"
+        }
+    );
+    let uses = site.on(
+        2,
+        "caxton audit list --type administration.key_used --tail 1000 -o ndjson",
+    )?;
+    assert!(
+        uses.contains(&format!("key:{kek}")) && uses.contains("data folder"),
+        "{uses}"
+    );
+    site.on(2, "caxton api GET /health/ready | grep 'the node reaches'")?;
+    Ok(())
+}
+
+#[test]
+fn ca_lives_in_a_token_with_ml_dsa() -> Result<()> {
+    needs!(Kryoptic, Pkcs11Tool, Curl);
+    check_life(Provider::Kryoptic, true)
+}
+
+#[test]
+fn ca_lives_in_a_token_without_ml_dsa() -> Result<()> {
+    needs!(SoftHsm, Pkcs11Tool, Curl);
+    check_life(Provider::SoftHsm, false)
+}
+
+#[test]
+fn ca_lives_in_aws_kms() -> Result<()> {
+    needs!(Moto, Curl);
+    check_life(Provider::Service("aws-ml-dsa"), true)
+}
+
+#[test]
+fn ca_lives_in_google_kms() -> Result<()> {
+    needs!(Moto, Curl);
+    check_life(Provider::Service("google"), true)
+}
+
+#[test]
+fn cluster_moves_from_files_into_a_provider() -> Result<()> {
+    needs!(Moto, Curl);
+    let mut site = Site::with(Provider::Service("aws"))?;
+    site.configure("security: {ca_passphrase_file: passphrase}\nencryption: {key_file: file.key}\nsecrets: {key_file: file.key}")?;
+    site.found(1, "--passphrase-file passphrase")?;
+    site.grow()?;
+    site.on(
+        1,
+        "echo first-value | caxton secret set key --stdin; cp node-1/pki/trust.pem old.pem",
+    )?;
+    let first = site.on(1, "caxton secret show key --jq .key")?;
+    site.refuses(
+        1,
+        "caxton security move-keys --to pkcs11 --yes",
+        "`keys.pkcs11` are missing",
+    )?;
+    site.on(
+        1,
+        "caxton security move-keys --to aws-kms --dry-run 2>&1 | grep aws-kms",
+    )?;
+    site.on(1, "caxton security move-keys --to aws-kms --yes --wait")?;
+    site.on(3, &format!("{CURL} old.pem; caxton security retire --yes"))?;
+    site.until(
+        3,
+        &format!("{CURL} node-3/pki/trust.pem; if {CURL} old.pem; then false; fi"),
+    )?;
+    site.until(1, "if ls node-*/pki/ca/keys/*.pem; then false; fi")?;
+
+    let kek = site.kek.clone();
+    let settings = |previous: &str| {
+        format!(
+            "security: {{ca_provider: aws-kms}}\nencryption: {{key: '{kek}'{previous}}}\nsecrets: {{key: '{kek}'{previous}}}"
+        )
+    };
+    site.configure(&settings(""))?;
+    site.stop(3)?;
+    let refused = site.start(3, &[]).unwrap_err().to_string();
+    assert!(refused.contains("is not encrypted with"), "{refused}");
+    site.configure(&settings(", previous_key_file: file.key"))?;
+    site.start(3, &[])?;
+    for (node, seed) in [(2, 3), (1, 2)] {
+        site.until_healthy(seed)?;
+        site.restart(node, seed)?;
+    }
+    site.until_healthy(1)?;
+    site.until(
+        1,
+        &format!("key=$(caxton secret show key --jq .key); test $key != {first}"),
+    )?;
+    site.until(
+        1,
+        "caxton api GET /health/ready | grep 'the data folder is encrypted with data key 2'",
+    )?;
+    site.configure(&settings(""))?;
+    site.sh("rm file.key passphrase")?;
+    site.restart(1, 2)?;
+    site.until_healthy(1)?;
+    site.on(
+        1,
+        "caxton security rotate-root --yes --wait; echo second-value | caxton secret rotate key --stdin",
+    )?;
+    assert!(
+        site.on(1, CUSTODY)?
+            .lines()
+            .all(|line| line.contains("aws-kms"))
+    );
+    Ok(())
+}
