@@ -254,13 +254,18 @@ async fn incidents(walk: &mut Walk) -> Result<()> {
         ("reinstate_agent", &AGENT),
         ("block_tenant", &["acme"]),
         ("unblock_tenant", &["acme"]),
-        ("delete_tenant", &["mistyped"]),
         ("freeze", &[]),
         ("unfreeze", &[]),
+        ("delete_tenant", &["mistyped"]),
     ] {
         walk.change(step(id, parts)).await?;
     }
-    Ok(())
+    // The tenant is erased after the response, which a later step would take for an effect of its dry run.
+    until("the end of the deletion", async || {
+        let tenants = call(&walk.owner, "GET", paths::TENANTS, Value::Null).await?;
+        Ok((!tenants.to_string().contains("mistyped")).then_some(()))
+    })
+    .await
 }
 
 async fn devices(walk: &mut Walk, node: &NodeProcess) -> Result<()> {
