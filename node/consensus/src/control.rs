@@ -19,4 +19,4 @@ pub use instance::OpenGroupError;
 #[cfg(test)]
 pub(crate) use snapshot::Saved;
 pub use snapshot::{SnapshotError, verify_snapshot};
-pub use state::StateMachine;
+pub use state::{Encoder, StateMachine};

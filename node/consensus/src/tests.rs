@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     ProposeError, Transport, VoterId,
-    control::{Group, OpenGroupError, Settings, StateMachine},
+    control::{Encoder, Group, OpenGroupError, Settings, StateMachine},
     engine::Entry,
 };
 
@@ -62,8 +62,9 @@ impl StateMachine for Counter {
         count.to_le_bytes().to_vec()
     }
 
-    fn snapshot(&self) -> Vec<u8> {
-        postcard::to_stdvec(&*self.counts.lock().unwrap()).unwrap()
+    fn snapshot(&self) -> Encoder {
+        let counts = self.counts.lock().unwrap().clone();
+        Box::new(move || postcard::to_stdvec(&counts).unwrap())
     }
 
     fn restore(&self, snapshot: &[u8]) -> Result<(), String> {

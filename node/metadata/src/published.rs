@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-use caxton_consensus::control::StateMachine;
+use caxton_consensus::control::{Encoder, StateMachine};
 use tokio::sync::watch;
 
 use super::{
@@ -243,8 +243,8 @@ impl StateMachine for Published {
         applied.encode()
     }
 
-    fn snapshot(&self) -> Vec<u8> {
-        self.read().applied.encode()
+    fn snapshot(&self) -> Encoder {
+        Box::new(self.read().applied.encoder())
     }
 
     fn restore(&self, snapshot: &[u8]) -> Result<(), String> {
@@ -413,9 +413,9 @@ mod tests {
     #[test]
     fn reopened_group_does_not_revive_old_rows() {
         let published = Published::new(None);
-        let empty = published.snapshot();
+        let empty = published.snapshot()();
         found(&published, "1");
-        let snapshot = published.snapshot();
+        let snapshot = published.snapshot()();
         write(&published, 2, "2");
         for older in [snapshot, empty] {
             published.restore(&older).unwrap();

@@ -280,6 +280,11 @@ impl Rows {
 
     /// The encoded rows. Remembered deletions are not part of it.
     pub(super) fn encode(&self) -> Vec<u8> {
+        self.encoder()()
+    }
+
+    /// Encodes the present rows later. It shares their contents, so creating it is quick.
+    pub(super) fn encoder(&self) -> impl FnOnce() -> Vec<u8> + use<> {
         let rows = self.list("");
         let encoded = Encoded {
             group: self.group,
@@ -290,7 +295,7 @@ impl Rows {
                 .collect(),
         };
         // Values without maps and floats always have an encoding.
-        postcard::to_allocvec(&(VERSION, encoded)).unwrap_or_default()
+        move || postcard::to_allocvec(&(VERSION, encoded)).unwrap_or_default()
     }
 
     /// As [`Self::encode`], for rows that were copied.

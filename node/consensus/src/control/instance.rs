@@ -100,7 +100,7 @@ impl Parts {
 
     fn create_snapshot(&self) -> Result<Saved, OpenGroupError> {
         let voter = self.settings.id;
-        let state = self.machine.snapshot();
+        let state = self.machine.snapshot()();
         let contents = state::join(&BTreeSet::new(), &state).map_err(engine_error)?;
         let meta = SnapshotMeta::default();
         snapshot::write(&self.settings.folder, voter, &meta, &contents)?;

@@ -33,14 +33,17 @@ const ENTRY_OVERHEAD_BYTES: usize = 64;
 /// A snapshot travels in parts of this size, so that it delays other requests by milliseconds only.
 const PART_BYTES_MAX: usize = 1 << 20;
 
+/// Encodes the state as it was when this was created. Blocks.
+pub type Encoder = Box<dyn FnOnce() -> Vec<u8>>;
+
 /// The replicated state. The same entries in the same order MUST give the same state and results on every node: the
 /// proposer decides times, limits and random numbers, and writes them into the entry.
 pub trait StateMachine: Send + Sync + 'static {
     /// Applies a committed entry and returns its result. After a restart, entries since the last snapshot are applied
     /// again to the state of that snapshot.
     fn apply(&self, index: u64, entry: &[u8]) -> Vec<u8>;
-    /// The encoded state after the last applied entry.
-    fn snapshot(&self) -> Vec<u8>;
+    /// Captures the state after the last applied entry. No entry is applied meanwhile, so slow work belongs in the encoder.
+    fn snapshot(&self) -> Encoder;
     /// Replaces the state.
     ///
     /// # Errors
@@ -110,14 +113,16 @@ impl ReplicatedState {
         })
     }
 
-    /// Encodes the state between two entries, and writes the file beside the next ones. Blocks.
+    /// Captures the state between two entries, and encodes and writes it beside the next ones. Blocks.
     pub(crate) fn take_snapshot(&self) -> io::Result<()> {
         let mut position = self.open_position()?;
-        let state = self.machine.snapshot();
-        let contents = join(&position.removed, &state).map_err(io::Error::other)?;
-        (position.entries_bytes, position.snapshot_bytes) = (0, state.len());
-        let meta = position.applied.clone();
-        drop((position, state));
+        let encode = self.machine.snapshot();
+        let (meta, removed) = (position.applied.clone(), position.removed.clone());
+        position.entries_bytes = 0;
+        // Tasks wait for this lock on the threads that also send heartbeats, and a large state takes a second to encode.
+        drop(position);
+        let contents = join(&removed, &encode()).map_err(io::Error::other)?;
+        lock(&self.position).snapshot_bytes = contents.len();
         self.save(meta, &contents)
     }
 

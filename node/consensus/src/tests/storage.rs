@@ -1,6 +1,12 @@
 //! The engine's own tests of a log and a state.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{Arc, Mutex, mpsc},
+    thread,
+    time::Duration,
+};
 
 use caxton_store::log::{GroupId, Log};
 use futures_util::Stream;
@@ -16,7 +22,7 @@ use super::Counter;
 use crate::{
     VoterId,
     control::{
-        Saved, StateMachine as _,
+        Encoder, Saved, StateMachine,
         state::{ReplicatedState, join},
     },
     engine::{Engine, LogId, Membership, Proposal, SnapshotMeta},
@@ -78,7 +84,7 @@ impl StoreBuilder<Engine, Entries, Owned, (TempDir, TaskTracker)> for Builder {
         let saved = Saved {
             voter,
             meta: SnapshotMeta::default(),
-            contents: join(&BTreeSet::new(), &machine.snapshot()).unwrap(),
+            contents: join(&BTreeSet::new(), &machine.snapshot()()).unwrap(),
         };
         let state = ReplicatedState::restore(folder.path().join("group"), machine, &saved);
         let state = Arc::new(state.unwrap());
@@ -105,6 +111,57 @@ async fn ended_instance_saves_no_snapshot() {
     assert!(state.take_snapshot().is_err());
     // The engine would purge entries that no snapshot contains.
     assert_eq!(state.saved_index(), 0);
+}
+
+/// Runs a function while its snapshot is encoded.
+#[derive(Default)]
+struct WhileEncoding(Mutex<Option<Box<dyn FnOnce() + Send>>>);
+
+impl StateMachine for WhileEncoding {
+    fn apply(&self, _index: u64, _entry: &[u8]) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn snapshot(&self) -> Encoder {
+        let (run, (done, ended)) = (self.0.lock().unwrap().take().unwrap(), mpsc::channel());
+        Box::new(move || {
+            thread::spawn(move || {
+                run();
+                done.send(()).unwrap();
+            });
+            ended.recv_timeout(Duration::from_secs(30)).unwrap();
+            Vec::new()
+        })
+    }
+
+    fn restore(&self, _snapshot: &[u8]) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+#[test]
+fn entries_are_applied_while_a_snapshot_is_encoded() {
+    let (folder, machine) = (
+        tempfile::tempdir().unwrap(),
+        Arc::new(WhileEncoding::default()),
+    );
+    let saved = Saved {
+        voter: VoterId(1),
+        meta: SnapshotMeta::default(),
+        contents: join(&BTreeSet::new(), &[]).unwrap(),
+    };
+    let state = ReplicatedState::restore(
+        folder.path().join("group"),
+        Arc::<WhileEncoding>::clone(&machine),
+        &saved,
+    );
+    let state = Arc::new(state.unwrap());
+    let same = Arc::clone(&state);
+    *machine.0.lock().unwrap() = Some(Box::new(move || apply_blank(&same, 2)));
+    apply_blank(&state, 1);
+    state.take_snapshot().unwrap();
+    assert_eq!(state.saved_index(), 1);
+    assert_eq!(state.position().last_log_id.unwrap().index(), 2);
 }
 
 #[tokio::test]
