@@ -14,11 +14,14 @@ use caxton_cluster::checks::{
     judge,
 };
 use caxton_environment::disk::space;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, MissedTickBehavior},
+};
 
 use crate::app::App;
 
-/// How often the checks run: some look-ups in memory and one on disk.
+/// How often the checks run.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// How often a check that does not pass is logged again.
 const REPEAT_EVERY: Duration = Duration::from_secs(3_600);
@@ -116,12 +119,11 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
 
 /// Runs and logs the checks until the node stops.
 pub(crate) async fn report(app: Arc<App>, context: Arc<crate::permit::HandlerContext>) {
-    let logins = context.credentials.logins();
-    let mut reported = Reported::default();
-    let check = || {
+    let (mut reported, stop) = (Reported::default(), app.stop.clone());
+    let check = move || {
         context.history.note(&app);
         context.console.expire();
-        let facts = observe(&app, logins.as_deref());
+        let facts = context.facts();
         let checks = judge(&facts);
         if let Some(cluster) = &app.cluster {
             cluster.failing_checks.update(&checks, &facts);
@@ -134,10 +136,13 @@ pub(crate) async fn report(app: Arc<App>, context: Arc<crate::permit::HandlerCon
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = app.stop.cancelled() => return,
+            () = stop.cancelled() => return,
             _ = tick.tick() => {}
         }
-        let (checks, now) = check();
+        // Beside the tasks, because it reads the rows of all API keys and secrets.
+        let Ok((checks, now)) = spawn_blocking(check.clone()).await else {
+            continue;
+        };
         for Check {
             name,
             outcome,

@@ -113,9 +113,14 @@ impl External {
             all: access.secrets.len(),
             ..SecretCounts::default()
         };
+        // Once for each key-encryption key: a development node looks on disk for one that it lacks.
+        let mut usable = HashMap::new();
         for (name, row) in access.secrets.iter() {
             counts.due += usize::from(self.is_value_due(row));
-            match (&row.sealed, self.values.check(row).is_ok()) {
+            let is_usable = usable
+                .entry(row.sealed.as_ref().map(|sealed| &sealed.kek))
+                .or_insert_with(|| self.values.check(row).is_ok());
+            match (&row.sealed, *is_usable) {
                 (Some(sealed), true) => {
                     counts.of_previous_key +=
                         usize::from(Some(&*sealed.kek) != self.values.keys.current_id())
