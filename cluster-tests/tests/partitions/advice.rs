@@ -51,7 +51,7 @@ fn backlog_cut_link_and_lost_majority_are_named() -> Result<()> {
         );
         let refused = site.try_run(0, &["cluster", "delete", "node-2", "--yes"])?;
         ensure!(
-            refused.code != 0 && refused.stderr.contains("--partial"),
+            refused.code != 0 && refused.stderr.contains("cluster recover --data"),
             "{}",
             refused.stderr
         );
