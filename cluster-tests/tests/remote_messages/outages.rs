@@ -173,19 +173,51 @@ async fn freeze_applies_on_a_node_that_cannot_save_it() -> Result<()> {
         second: _second,
         ..
     } = cluster().await?;
-    // A file cannot replace a folder, and the bundle is the first file of a state.
-    let bundle = home.path().join(SECOND_DATA).join("pki/trust-bundle.pem");
-    fs::remove_file(&bundle)?;
-    fs::create_dir(&bundle)?;
+    let control = home.path().join(SECOND_DATA).join("control");
+    let [changes, kept, link, marker] =
+        ["copy.changes", "kept", "link", "unsaved"].map(|name| control.join(name));
+    until("the copy is written", async || {
+        Ok(changes.is_file().then_some(()))
+    })
+    .await?;
+    // A link to a folder cannot be written, and replaces the file in one step.
+    fs::hard_link(&changes, &kept)?;
+    std::os::unix::fs::symlink(".", &link)?;
+    fs::rename(&link, &changes)?;
     ensure!(through(&home, "dev", "agent freeze --all --yes")?.is_some());
     until("the second node is frozen", async || {
         let text = through(&home, "node-2", "agent freeze")?;
         Ok(text.filter(|text| text.contains("are stopped")))
     })
     .await?;
+    until("the copy is marked", async || {
+        Ok(marker.exists().then_some(()))
+    })
+    .await?;
+    fs::rename(&kept, &changes)?;
+    until("the copy is saved", async || {
+        Ok((!marker.exists()).then_some(()))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signed_state_is_saved_once_its_files_can_be_written() -> Result<()> {
+    let cluster = cluster().await?;
+    let home = &cluster.home;
+    // A file cannot replace a folder, and the bundle is the first file of a state.
+    let bundle = home.path().join(SECOND_DATA).join("pki/trust-bundle.pem");
+    fs::remove_file(&bundle)?;
+    fs::create_dir(&bundle)?;
+    ensure!(through(home, "dev", "security rotate-intermediate")?.is_some());
+    let marker = home.path().join(SECOND_DATA).join("state-unsaved");
+    until("the state is marked", async || {
+        Ok(marker.exists().then_some(()))
+    })
+    .await?;
     fs::remove_dir(&bundle)?;
     until("the state is saved", async || {
-        Ok(bundle.is_file().then_some(()))
+        Ok((bundle.is_file() && !marker.exists()).then_some(()))
     })
     .await
 }
