@@ -23,6 +23,7 @@ use super::{
     members::StepError,
     messages::{COMPARE, LastChanges},
     role::{Leading, Role},
+    rows::LAST_CHANGES,
     take_part::ANSWER_TIMEOUT,
 };
 
@@ -50,7 +51,7 @@ impl ControlState {
     pub(super) async fn report_changes(self: Arc<Self>) {
         let mut role = self.role();
         loop {
-            let last = self.own_changes().await;
+            let mut last = self.own_changes().await;
             loop {
                 let known = role.wait_for(|role| *role != Role::Follower { leader: None });
                 let Ok(known) = known.await.map(|role| role.clone()) else {
@@ -59,7 +60,17 @@ impl ControlState {
                 match known {
                     Role::Follower {
                         leader: Some(leader),
-                    } if !self.report(&leader, &last).await => sleep(RETRY).await,
+                    } if !self.report(&leader, &last).await => {
+                        sleep(RETRY).await;
+                        // That leader may have committed changes and be gone already: the next one must hear of them too.
+                        for change in self.own_changes().await.changes {
+                            if last.changes.len() < 2 * LAST_CHANGES
+                                && !last.changes.contains(&change)
+                            {
+                                last.changes.push(change);
+                            }
+                        }
+                    }
                     _ => break,
                 }
             }

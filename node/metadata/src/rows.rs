@@ -27,7 +27,7 @@ pub(super) const OTHER_BYTES_MAX: usize = 64 << 20;
 const DELETIONS_MAX: usize = 10_000;
 /// Changes by which a restored disk is recognized: more than the rows that a node writes when it starts. 16 KiB with the longest
 /// names.
-const LAST_CHANGES: usize = 32;
+pub(super) const LAST_CHANGES: usize = 32;
 /// The format of an encoded state.
 const VERSION: u8 = 1;
 

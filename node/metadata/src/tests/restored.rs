@@ -338,6 +338,8 @@ async fn all_nodes_agree_after_most_voters_were_restored() {
     let mut nodes = restart(&["a", "b"]).await;
     let leader = until_leader(&nodes.iter().collect::<Vec<_>>()).await;
     leader.commit(write("access", b"restored")).await.unwrap();
+    // `c` lacks this row. It has a later revision of `access`, which counts as having that change.
+    leader.commit(write("issuers/b", b"new")).await.unwrap();
     nodes.extend(restart(&["c", "d"]).await);
     // The intact voter can win an election, too. Then the two others are replaced.
     eventually("all nodes have the same rows, in a new history", || {
