@@ -2,8 +2,10 @@
 
 use caxton_store::log::Log;
 
-use super::{Cluster, state, text, three, until_leader, until_text, until_voters, write};
-use crate::{Survivor, SurvivorError, change::is_same_group};
+use super::{
+    Cluster, eventually, state, text, three, until_leader, until_text, until_voters, write,
+};
+use crate::{CommitError, Survivor, SurvivorError, change::is_same_group};
 
 fn survivor(cluster: &Cluster, name: &str) -> Result<Survivor, SurvivorError> {
     let folder = cluster.folder(name);
@@ -17,18 +19,22 @@ fn survivor(cluster: &Cluster, name: &str) -> Result<Survivor, SurvivorError> {
 async fn survivor_keeps_all_rows_and_former_voters_begin_again() {
     let cluster = Cluster::new(3);
     let [a, b, c] = three(&cluster).await;
-    let leader = until_leader(&[&a, &b, &c]).await;
+    // Unoptimized on a busy machine, rows of this size can delay heartbeats and cause an election.
+    let commit = async |name: &str, bytes: &[u8]| {
+        eventually("the row is committed", || async {
+            let leader = until_leader(&[&a, &b, &c]).await;
+            match leader.commit(write(name, bytes)).await {
+                Err(CommitError::Unavailable | CommitError::Unknown) => false,
+                other => other.map(|_| true).unwrap(),
+            }
+        })
+        .await;
+    };
     // More than one entry of the recovery has, and enough for a snapshot.
     for number in 0..6 {
-        leader
-            .commit(write(&format!("access/{number}"), &vec![b'x'; 4 << 20]))
-            .await
-            .unwrap();
+        commit(&format!("access/{number}"), &vec![b'x'; 4 << 20]).await;
     }
-    leader
-        .commit(write("authority/file/0/ca.json", b"keys"))
-        .await
-        .unwrap();
+    commit("authority/file/0/ca.json", b"keys").await;
     until_text(&c, "authority/file/0/ca.json", "keys").await;
     let (group, former) = (c.group(), b.voter_file().unwrap().id);
     for node in [c, a, b] {
