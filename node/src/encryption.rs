@@ -94,7 +94,7 @@ pub fn unlock(
     Ok(Some(vault?))
 }
 
-/// The key-encryption key in a file, or the one that a provider's key has wrapped for this folder.
+/// Reads the key-encryption key from a key file, or unwraps it with a provider's key.
 fn kek(
     file: &Option<PathBuf>,
     key: &Option<KeyReference>,

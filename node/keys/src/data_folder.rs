@@ -34,7 +34,7 @@ fn path(key: &KeyReference, data: &Path) -> PathBuf {
     data.join(format!("kek-{}", hex(&id_of(&key.to_string()))))
 }
 
-/// The key that `key` has wrapped for this folder; `None` if there is none. Blocks.
+/// Reads the folder's key-encryption key and unwraps it with `key`. Returns `None` if its file is missing. Blocks.
 pub fn read(
     providers: &Providers,
     key: &KeyReference,
@@ -54,7 +54,7 @@ pub fn read(
     Ok(Some(Kek::new(bytes)))
 }
 
-/// Creates it, unless there is one. Blocks.
+/// Creates and stores a wrapped key-encryption key, unless its file exists. Blocks.
 pub fn create(
     providers: &Providers,
     key: &KeyReference,
