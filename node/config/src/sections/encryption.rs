@@ -1,0 +1,115 @@
+//! The settings of encryption, secrets and the providers of keys.
+
+use std::{path::PathBuf, time::Duration};
+
+use super::{hours, secs};
+use crate::{
+    external::label,
+    keys::{self, KeyReference},
+    values::{duration, path, word},
+};
+
+section! {
+    /// Encryption of the data folder.
+    pub struct Encryption in "encryption." {
+        /// The file with the key-encryption key; without it nothing is encrypted.
+        key_file: Option<PathBuf> = "", path;
+        /// The file with the key that `key_file` replaces.
+        previous_key_file: Option<PathBuf> = "", path;
+        /// Instead of `key_file`: a key in a provider.
+        key: Option<KeyReference> = "", keys::reference;
+        /// Instead of `previous_key_file`.
+        previous_key: Option<KeyReference> = "", keys::reference;
+        /// The age at which the data key is rotated.
+        rotate_after: Duration = "90d", duration(secs(1), hours(24 * 365));
+    }
+}
+
+section! {
+    /// The keys and files of tenants' secrets.
+    pub struct SecretSettings in "secrets." {
+        /// The file with the key-encryption key.
+        key_file: Option<PathBuf> = "", path;
+        /// The file with a key that only opens.
+        previous_key_file: Option<PathBuf> = "", path;
+        /// Instead of `key_file`: a key in a provider.
+        key: Option<KeyReference> = "", keys::reference;
+        /// A key in a provider that only opens.
+        previous_key: Option<KeyReference> = "", keys::reference;
+        /// The age at which data keys are rotated, and values are due.
+        rotate_after: Duration = "90d", duration(secs(1), hours(24 * 365));
+        /// The files of secrets that the cluster does not store.
+        directory: Option<PathBuf> = "", path;
+    }
+}
+
+section! {
+    /// The earlier names of `keys.pkcs11`, `secrets.key` and `secrets.previous_key`.
+    pub(crate) struct FormerToken in "secrets.pkcs11." {
+        module: Option<PathBuf> = "", path;
+        token: String = "", label;
+        pin_file: Option<PathBuf> = "", path;
+        key: String = "", label;
+        previous_key: String = "", label;
+    }
+}
+
+words! {
+    /// Who keeps a key outside the node.
+    enum KeyProvider {
+        /// A token, such as a hardware security module.
+        Pkcs11 = "pkcs11",
+        /// AWS Key Management Service.
+        AwsKms = "aws-kms",
+        /// Google Cloud Key Management Service.
+        GoogleKms = "google-kms",
+    }
+}
+
+section! {
+    /// A PKCS#11 token.
+    pub struct Pkcs11Settings in "keys.pkcs11." {
+        /// Its library.
+        module: Option<PathBuf> = "", path;
+        /// Its label.
+        token: String = "", label;
+        /// The file with the user's PIN.
+        pin_file: Option<PathBuf> = "", path;
+    }
+}
+
+section! {
+    /// AWS KMS.
+    pub struct AwsKmsSettings in "keys.aws_kms." {
+        /// The region of the keys.
+        region: String = "", keys::region;
+        /// The file with the credentials.
+        credentials_file: Option<PathBuf> = "", path;
+        /// Instead of the region's public endpoint.
+        endpoint: Option<String> = "", keys::endpoint;
+    }
+}
+
+words! {
+    /// Where Google Cloud KMS creates keys.
+    enum ProtectionLevel {
+        /// In hardware security modules.
+        Hsm = "hsm",
+        /// In software.
+        Software = "software",
+    }
+}
+
+section! {
+    /// Google Cloud KMS.
+    pub struct GoogleKmsSettings in "keys.google_kms." {
+        /// The resource name of the key ring.
+        key_ring: String = "", keys::key_ring;
+        /// The file with the credentials.
+        credentials_file: Option<PathBuf> = "", path;
+        /// Of new keys.
+        protection_level: ProtectionLevel = "hsm", word;
+        /// Instead of the public endpoint.
+        endpoint: Option<String> = "", keys::endpoint;
+    }
+}
