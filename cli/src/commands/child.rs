@@ -32,6 +32,12 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of log lines shown in an error.
 const LOG_LINES: usize = 8;
+/// The highest limits of a compilation. The default ones are for tenants' programs and an optimized binary: on a slow machine, a
+/// quick build exceeds them with the demo in Python.
+const COMPILE_LIMITS: [(&str, &str); 2] = [
+    ("CAXTON_COMPILE_CPU_MAX", "10m"),
+    ("CAXTON_COMPILE_WALL_MAX", "1h"),
+];
 
 /// A running node with its temporary files.
 #[derive(Debug)]
@@ -123,6 +129,7 @@ impl Node {
             .env("XDG_DATA_HOME", home.path().join("data"))
             .env("TMPDIR", home.path())
             .env_remove("CAXTON_CONFIG")
+            .envs(COMPILE_LIMITS)
             .envs(variables.iter().cloned())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -99,7 +99,8 @@ fn demo_counts_the_same_words_in_workers() -> Result<()> {
         home.path().join("text"),
         "one two two three three three\n".repeat(500),
     )?;
-    let demo = "CAXTON_ISOLATION=process CAXTON_COMPILE_CPU_MAX=3m CAXTON_COMPILE_WALL_MAX=5m caxton demo text";
+    // The demo's own programs are not subject to this limit.
+    let demo = "CAXTON_ISOLATION=process CAXTON_COMPILE_CPU_MAX=1s caxton demo text";
     assert_eq!(
         succeed(&home, demo)?,
         "    500 one\n   1500 three\n   1000 two"
