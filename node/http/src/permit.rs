@@ -34,6 +34,7 @@ use tokio::{
 };
 
 use super::{
+    access::summary::LastSummary,
     console::ConsoleService,
     credentials::Credentials,
     error_codes,
@@ -80,6 +81,7 @@ pub(super) struct HandlerState {
     pub(super) console: ConsoleService,
     /// The figures of the last hours.
     pub(super) history: History,
+    pub(super) access_summary: LastSummary,
     pub(super) alerts: Arc<Alerts>,
     /// The export by OTLP, once it has started.
     pub(super) export: OnceLock<Export>,
@@ -143,6 +145,7 @@ impl HandlerContext {
             signatures: Signatures::default(),
             console: ConsoleService::new(&app),
             history: History::default(),
+            access_summary: LastSummary::default(),
             alerts: crate::telemetry::start_alerts(&app),
             export: OnceLock::new(),
             space: SpaceCheck::default(),

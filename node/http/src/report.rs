@@ -10,7 +10,7 @@ use std::{
 use caxton_access::jwt::{KeysHeld, Logins};
 use caxton_cluster::checks::{
     Check, CheckStatus, Facts, Fill, Kind, PartitionCounts, Validity,
-    facts::{control_group, of_expiry, of_keys, of_state, other_members, protections},
+    facts::{control_group, of_expiry, of_state, other_members, protections},
     judge,
 };
 use caxton_environment::disk::space;
@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use crate::app::App;
+use crate::{access::summary::AccessSummary, app::App};
 
 /// How often the checks run.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ const REPEAT_EVERY: Duration = Duration::from_secs(3_600);
 const LOGGED_ELSEWHERE: [&str; 4] = ["lifecycle", "revocation-lists", "contact", "policies"];
 
 /// Collects the facts for the checks; `logins` are the issuers of JSON Web Tokens.
-pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
+pub(crate) fn observe(app: &App, access: &AccessSummary, logins: Option<&Logins>) -> Facts {
     let now = app.environment.now();
     let mut validities = app.identity.validities();
     if let Some(cluster) = &app.cluster {
@@ -45,7 +45,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
         let warn_before = lists.map(|list| list.warn_before).min().unwrap_or_default();
         validities.push(Validity::new(Kind::Policies, until).warn_before(warn_before));
     }
-    validities.extend(of_keys(&app.access.in_force().access));
+    validities.extend(access.keys.iter().cloned());
     validities.extend(app.about.ca_files.iter().cloned());
     let jwt_keys = logins.map(Logins::keys_held);
     if let Some(KeysHeld::Until { until, life }) = jwt_keys {
@@ -110,7 +110,7 @@ pub(crate) fn observe(app: &App, logins: Option<&Logins>) -> Facts {
             .map(|found| found.members()),
         is_frozen_locally: app.access.frozen_here().is_some(),
         key_providers: app.providers.health(),
-        secrets: app.external.secret_counts(),
+        secrets: access.secrets,
         changed_tools: app.external.changed_tool_count(),
         encryption: app.vault.as_ref().map(|vault| vault.status()),
         is_without_jwt_keys: jwt_keys == Some(KeysHeld::Missing),
@@ -123,6 +123,7 @@ pub(crate) async fn report(app: Arc<App>, context: Arc<crate::permit::HandlerCon
     let check = move || {
         context.history.note(&app);
         context.console.expire();
+        context.access_summary.replace(AccessSummary::read(&app));
         let facts = context.facts();
         let checks = judge(&facts);
         if let Some(cluster) = &app.cluster {
@@ -162,7 +163,7 @@ pub(crate) async fn report(app: Arc<App>, context: Arc<crate::permit::HandlerCon
 
 /// The failed checks with their remedies, for an operator who started the node.
 pub fn failures(app: &App) -> Vec<String> {
-    let checks = judge(&observe(app, None)).into_iter();
+    let checks = judge(&observe(app, &AccessSummary::read(app), None)).into_iter();
     let failed = checks.filter(|check| check.outcome == CheckStatus::Fail);
     failed
         .map(|check| format!("{}; {}", check.text, check.remedy.unwrap_or_default()))
@@ -171,7 +172,7 @@ pub fn failures(app: &App) -> Vec<String> {
 
 /// Logs the result of every check, when an operator requests it by a signal.
 pub fn log_all(app: &App) {
-    for check in judge(&observe(app, None)) {
+    for check in judge(&observe(app, &AccessSummary::read(app), None)) {
         let Check {
             name,
             outcome,

@@ -10,6 +10,7 @@ pub(super) mod passwords;
 pub(super) mod policies;
 pub(super) mod questions;
 pub(super) mod revocations;
+pub(crate) mod summary;
 pub(super) mod tenants;
 pub(super) mod tokens;
 

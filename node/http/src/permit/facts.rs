@@ -63,7 +63,8 @@ impl HandlerContext {
 
     /// The facts that the checks are based on.
     pub(crate) fn facts(&self) -> Facts {
-        observe(&self.app, self.credentials.logins().as_deref())
+        let access = self.access_summary.get(&self.app);
+        observe(&self.app, &access, self.credentials.logins().as_deref())
     }
 
     /// The rate limits as configured now. After a change of the configuration all counters start at zero.
