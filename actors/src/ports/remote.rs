@@ -19,6 +19,35 @@ use uuid::{Builder, Variant};
 use super::{AgentRecord, PartitionId, has_idempotency_key};
 use crate::envelope::Envelope;
 
+/// What agents use of their tenant's quota.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TenantUsage {
+    /// Their number.
+    pub agents: u64,
+    /// The sum of their memory limits. It is wide enough for any limits that other nodes report.
+    pub memory_bytes: u128,
+}
+
+impl TenantUsage {
+    /// With one more agent, which has this memory limit.
+    #[must_use]
+    pub fn with(self, memory_bytes: u64) -> Self {
+        Self {
+            agents: self.agents + 1,
+            memory_bytes: self.memory_bytes + u128::from(memory_bytes),
+        }
+    }
+
+    /// Without an agent that was counted.
+    #[must_use]
+    pub fn without(self, memory_bytes: u64) -> Self {
+        Self {
+            agents: self.agents.saturating_sub(1),
+            memory_bytes: self.memory_bytes.saturating_sub(memory_bytes.into()),
+        }
+    }
+}
+
 /// Finds the agents of the whole cluster. Reads are local, and take no lock that all threads share.
 pub trait RemoteAgents: Send + Sync + 'static {
     /// The other node to which `agent` is pinned, if there is one.
@@ -90,9 +119,9 @@ pub trait AgentDirectory: Send + Sync + 'static {
     /// Removes the entry of an agent that was removed. An entry of another node stays.
     fn leave(&self, agent: &AgentRecord) -> BoxFuture<'static, Result<(), DirectoryError>>;
 
-    /// Each agent of `tenant` in the whole cluster with its memory limit in bytes, if quotas count them all.
-    fn memory_limits(&self, _tenant: &TenantId) -> Vec<(Address, u64)> {
-        Vec::new()
+    /// What the other agents of this agent's tenant use in the whole cluster, if quotas count them all.
+    fn usage_besides(&self, _agent: &Address) -> TenantUsage {
+        TenantUsage::default()
     }
 
     /// The agents that were removed from this node, as far as the cluster has recorded it. A restored disk can contain them.

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fmt, future::Future, sync::Arc};
 
-use caxton_capabilities::Address;
+use caxton_capabilities::{Address, Name};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::{
     sync::oneshot,
@@ -25,7 +25,7 @@ use super::{
 use crate::{
     gateway::Home,
     outage::outage,
-    ports::{AgentRecord, Desired, PartitionId, unix_ms},
+    ports::{AgentRecord, Desired, PartitionId, remote::TenantUsage, unix_ms},
     supervision::{Admitted, BoundedRef},
     ticker::Ticker,
 };
@@ -310,17 +310,18 @@ impl RegistryState {
         };
         let is_other =
             |address: &&Address| address.tenant == *tenant && **address != wanted.address;
-        let mut agents: BTreeMap<&Address, u64> = (self.records.iter())
+        let coming: BTreeMap<&Address, u64> = (self.under_way.iter())
             .filter(|(address, _)| is_other(address))
-            .map(|(address, record)| (address, of(record)))
+            .filter_map(|(address, coming)| Some((address, coming.memory?)))
             .collect();
-        for (address, coming) in &self.under_way {
-            if let Some(memory) = coming.memory.filter(|_| is_other(&address)) {
-                agents.insert(address, memory);
-            }
-        }
-        agents.insert(&wanted.address, of(wanted));
-        Ok(room(tenant, quota, agents.into_values())?)
+        let first = Address::new(tenant.clone(), Name::first());
+        let stored = (self.records.range(first..))
+            .take_while(|(address, _)| address.tenant == *tenant)
+            .filter(|(address, _)| is_other(address) && !coming.contains_key(address))
+            .map(|(_, record)| of(record));
+        let all = stored.chain(coming.values().copied()).chain([of(wanted)]);
+        let usage = all.fold(TenantUsage::default(), TenantUsage::with);
+        Ok(room(tenant, quota, usage)?)
     }
 
     /// Starts a planned deployment or rollback.

@@ -107,11 +107,9 @@ impl Runner {
         else {
             return Ok(());
         };
-        let mut limits = directory.memory_limits(tenant);
-        limits.retain(|(agent, _)| *agent != wanted.address);
         let own = wanted.current_version();
         let own = own.map_or(0, |version| self.programs.memory_limit(version));
-        let all = limits.into_iter().map(|(_, bytes)| bytes).chain([own]);
+        let all = directory.usage_besides(&wanted.address).with(own);
         Ok(room(tenant, quota, all)?)
     }
 

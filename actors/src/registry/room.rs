@@ -2,6 +2,8 @@
 
 use caxton_capabilities::{Quota, TenantId};
 
+use crate::ports::remote::TenantUsage;
+
 /// A quota of the tenant is reached.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
@@ -18,17 +20,11 @@ pub struct OverQuota {
     pub flag: &'static str,
 }
 
-/// Checks that `agents`, given by their memory limits in bytes, are within the quota.
-pub(super) fn room(
-    tenant: &TenantId,
-    quota: Quota,
-    agents: impl Iterator<Item = u64>,
-) -> Result<(), OverQuota> {
-    let (count, bytes) = agents.fold((0_u64, 0_u64), |(count, bytes), memory| {
-        (count + 1, bytes.saturating_add(memory))
-    });
+/// Checks that the usage is within the quota.
+pub(super) fn room(tenant: &TenantId, quota: Quota, usage: TenantUsage) -> Result<(), OverQuota> {
+    let bytes = u64::try_from(usage.memory_bytes).unwrap_or(u64::MAX);
     let of = [
-        (quota.agents, count, "agents", "--agents N"),
+        (quota.agents, usage.agents, "agents", "--agents N"),
         (
             quota.memory_bytes,
             bytes,
@@ -54,7 +50,8 @@ mod tests {
     use super::*;
 
     fn check(quota: Quota, agents: &[u64], over: Option<&str>) {
-        let found = room(&"acme".parse().unwrap(), quota, agents.iter().copied());
+        let usage = (agents.iter().copied()).fold(TenantUsage::default(), TenantUsage::with);
+        let found = room(&"acme".parse().unwrap(), quota, usage);
         assert_eq!(found.err().map(|over| over.what), over, "{agents:?}");
     }
 

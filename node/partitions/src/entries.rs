@@ -3,24 +3,32 @@
 //!
 //! An imported agent is the exception: its entry is written last, and makes it an agent of the partition.
 
+mod index;
+mod schedule;
+
 use std::{
-    collections::{BTreeMap, HashSet},
-    sync::{Arc, Mutex},
+    collections::HashSet,
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use caxton_actors::ports::{
     AgentRecord, Ledger as _, PartitionId, TokenAuthority, Version,
-    remote::{AgentDirectory, DirectoryError},
+    remote::{AgentDirectory, DirectoryError, TenantUsage},
 };
 use caxton_capabilities::{Address, AgentId, TenantId};
-use caxton_metadata::{AGENTS, AgentRow, Change, CommitError, Cursor, InPartition};
+use caxton_metadata::{AGENTS, AgentRow, Change, CommitError, InPartition};
 use futures_util::future::BoxFuture;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
 };
 
+pub(crate) use self::index::EntryIndex;
+use self::{
+    index::Listed,
+    schedule::{Due, LastComparison},
+};
 use crate::{
     agents::LedAgents, calls::PartitionError, locked, moves::Source, partitions::Partitions,
 };
@@ -33,17 +41,6 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// The shortest time between two comparisons, unless one is requested.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
-
-/// What each agent adds to that time, and the longest: a comparison reads all of them.
-const COMPARE_PER_AGENT: Duration = Duration::from_millis(20);
-const COMPARE_AT_LEAST_EVERY: Duration = Duration::from_secs(30);
-
-/// The entries of one partition, each with its revision.
-type Listed = BTreeMap<Address, (AgentRow, u64)>;
-
-/// The entries of all partitions. Each is decoded when it changes.
-#[derive(Default)]
-pub(crate) struct EntryIndex(Mutex<(Cursor, BTreeMap<PartitionId, Arc<Listed>>)>);
 
 pub(crate) fn row_name(agent: &Address) -> String {
     AgentRow::name(agent.tenant.as_str(), agent.agent.as_str())
@@ -95,28 +92,15 @@ impl Partitions {
         crate::transfer::entry(self.service.cluster(), agent)
     }
 
+    fn current_index(&self) -> MutexGuard<'_, EntryIndex> {
+        let mut index = locked(&self.index);
+        let changes = self.parts.cluster.control.changes(AGENTS, index.cursor);
+        index.apply(changes);
+        index
+    }
+
     pub(crate) fn listed(&self, partition: PartitionId) -> Arc<Listed> {
-        let mut index = locked(&self.index.0);
-        let changes = self.parts.cluster.control.changes(AGENTS, index.0);
-        index.0 = changes.cursor;
-        if changes.is_complete {
-            index.1.clear();
-        }
-        for (name, revision, bytes) in changes.rows {
-            let Some(Ok(agent)) = name.strip_prefix(AGENTS).map(str::parse::<Address>) else {
-                continue;
-            };
-            let mut earlier = index.1.values_mut().filter(|_| !changes.is_complete);
-            if let Some(listed) = earlier.find(|listed| listed.contains_key(&agent)) {
-                Arc::make_mut(listed).remove(&agent);
-            }
-            if let Some(row) = bytes.and_then(|bytes| AgentRow::decode(&bytes).ok())
-                && let Some(own) = row.partition
-            {
-                Arc::make_mut(index.1.entry(own.id).or_default()).insert(agent, (row, revision));
-            }
-        }
-        index.1.get(&partition).cloned().unwrap_or_default()
+        self.current_index().listed(partition)
     }
 
     /// Refuses the name of an agent that exists outside `partition`. That of a removed node's pinned agent is free.
@@ -142,12 +126,7 @@ impl Partitions {
     }
 
     pub(crate) fn memory_limit(&self, version: &Version) -> u64 {
-        self.parts
-            .wasm
-            .effective_limits(&version.limits)
-            .get("memory_bytes")
-            .copied()
-            .unwrap_or(0)
+        self.parts.wasm.memory_bytes(&version.limits)
     }
 }
 
@@ -264,29 +243,16 @@ impl AgentDirectory for Entries {
         Box::pin(async move { entries.write(&address, id, None).await })
     }
 
-    fn memory_limits(&self, tenant: &TenantId) -> Vec<(Address, u64)> {
+    fn usage_besides(&self, agent: &Address) -> TenantUsage {
         let partitions = &self.0.partitions;
         let members = partitions.service.cluster().members();
-        let entries = partitions.entries(&format!("{tenant}/"));
-        let existing = entries.filter(|(_, row, _)| {
-            row.partition.is_some() || members.keys().any(|member| member.as_str() == row.node)
-        });
-        // The directory does not have the limits of pinned agents.
-        let pinned = |agent: &Address| {
-            partitions
-                .parts
-                .gateway
-                .routes()
-                .get(agent)
-                .map_or(0, |port| partitions.memory_limit(&port.version()))
-        };
-        let limit = |(agent, row, _): (Address, AgentRow, u64)| {
-            let bytes = row
-                .partition
-                .map_or_else(|| pinned(&agent), |partition| partition.memory_bytes);
-            (agent, bytes)
-        };
-        existing.map(limit).collect()
+        partitions
+            .current_index()
+            .usage_besides(agent, |pinned, node| {
+                let port = partitions.parts.gateway.routes().get(pinned);
+                let bytes = port.map_or(0, |port| partitions.memory_limit(&port.version()));
+                members.contains_key(node).then_some(bytes)
+            })
     }
 }
 
@@ -299,8 +265,9 @@ enum Compared {
 impl LedAgents {
     /// Keeps entries and tokens valid. Never returns.
     pub(crate) async fn keep_entries(&self, source: &Source, entries: &Entries) {
-        let (service, mut compared, mut issuers) = (&self.partitions.service, None, None);
-        let (mut revision, mut due) = (service.cluster().revision(), Instant::now());
+        let (service, mut issuers) = (&self.partitions.service, None);
+        let mut compared: Option<LastComparison<Arc<Listed>>> = None;
+        let mut revision = service.cluster().revision();
         loop {
             revision.mark_unchanged();
             let copies = service.layout().revisions.get(&self.partition).copied();
@@ -313,22 +280,18 @@ impl LedAgents {
                 issuers = now;
             }
             let listed = self.partitions.listed(self.partition);
-            let has_changed = compared.as_ref() != Some(&listed);
-            let is_postponed = has_changed
-                && compared.is_some()
-                && Instant::now() < due
-                && self.ledger.staged().is_ok_and(|staged| staged.is_empty());
-            if has_changed && !is_postponed {
-                let agents = u32::try_from(listed.len()).unwrap_or(u32::MAX);
-                due = Instant::now()
-                    + COMPARE_PER_AGENT
-                        .saturating_mul(agents)
-                        .min(COMPARE_AT_LEAST_EVERY);
+            let has_staged = || !self.ledger.staged().is_ok_and(|staged| staged.is_empty());
+            let due = (compared.as_ref()).map_or(Due::Now, |last| {
+                last.due(&listed, Instant::now(), has_staged)
+            });
+            if due == Due::Now {
+                let agents = listed.len();
+                let last = LastComparison::new(listed, agents, Instant::now());
                 let done = self.compare(source, entries).await;
                 if let Err(error) = &done {
                     tracing::debug!(partition = self.partition.0, %error, "the directory is not compared with a partition yet");
                 }
-                compared = matches!(done, Ok(Compared::All)).then_some(listed);
+                compared = matches!(done, Ok(Compared::All)).then_some(last);
             }
             let is_done = compared.is_some();
             let changed = async {
@@ -338,7 +301,7 @@ impl LedAgents {
                     return sleep(COMPARE_EVERY / 200).await;
                 }
                 sleep(COMPARE_EVERY).await;
-                if !is_postponed && revision.changed().await.is_err() {
+                if due != Due::Later && revision.changed().await.is_err() {
                     std::future::pending::<()>().await;
                 }
             };

@@ -66,7 +66,7 @@ pub struct PartitionsParts {
 pub struct Partitions {
     pub(crate) parts: PartitionsParts,
     pub service: Arc<CopyService>,
-    pub(crate) index: EntryIndex,
+    pub(crate) index: Mutex<EntryIndex>,
     pub(crate) distributed: Distributed,
     /// The agents of the partitions that this node leads.
     pub(crate) led: Mutex<HashMap<PartitionId, Weak<LedAgents>>>,
@@ -105,7 +105,7 @@ impl Partitions {
         let partitions = Arc::new(Self {
             parts,
             service,
-            index: EntryIndex::default(),
+            index: Mutex::default(),
             distributed: Distributed::default(),
             led: Mutex::default(),
             leaving: Mutex::default(),

@@ -19,11 +19,7 @@ use crate::{
 
 impl Programs for ProgramHost {
     fn memory_limit(&self, version: &Version) -> u64 {
-        let limits = self.wasm.check_limits(&version.limits);
-        limits
-            .unwrap_or_default()
-            .get("memory_bytes")
-            .unwrap_or_default()
+        self.wasm.memory_bytes(&version.limits)
     }
 
     fn start(

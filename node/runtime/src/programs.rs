@@ -294,6 +294,15 @@ impl Wasm {
             .unwrap_or_else(|| Limits::default().message_bytes)
     }
 
+    /// The same for `memory_bytes`.
+    pub fn memory_bytes(&self, own: &BTreeMap<String, u64>) -> u64 {
+        let name = "memory_bytes";
+        (own.get(name).copied())
+            .or_else(|| self.defaults.load().get(name).copied())
+            .or_else(|| Limits::default().get(name))
+            .unwrap_or_default()
+    }
+
     /// [`Self::check_limits`] as a map of names and values; the defaults if a limit is invalid.
     pub fn effective_limits(&self, own: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {
         let limits = self.check_limits(own).unwrap_or_default();
