@@ -4,7 +4,10 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use caxton_actors::ports::Digest;
-use tokio::sync::Notify;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::programs::Wasm;
@@ -22,10 +25,13 @@ pub async fn collect(
 ) {
     let collecting = async {
         loop {
+            let begun = Instant::now();
             if let Some(used) = in_partitions() {
                 wasm.collect(used).await;
             }
-            let _either = tokio::time::timeout(COLLECT_EVERY, freed.notified()).await;
+            // A run reads all agents. While many are updated or removed, that takes at most a twentieth of a core.
+            sleep((20 * begun.elapsed()).min(COLLECT_EVERY)).await;
+            let _either = timeout(COLLECT_EVERY, freed.notified()).await;
         }
     };
     stop.run_until_cancelled(collecting).await;
