@@ -56,10 +56,11 @@ async fn delete(app: &App, client: &Client, name: &str, yes: bool) -> Result<(),
     .send(app, client, request)
     .await?;
     let spinner = app.terminal.spinner("erasing its data");
+    let mut waiting_for = None;
     for _ in 0..LOOKS_MAX {
         tokio::time::sleep(LOOK_EVERY).await;
         match look(client, name).await {
-            Ok(tenant) if tenant.state == "deleting" => {}
+            Ok(tenant) if tenant.state == "deleting" => waiting_for = tenant.waiting_for,
             Err(error) if error.exit != Exit::NotFound => return Err(error),
             Ok(_) | Err(_) => {
                 drop(spinner);
@@ -71,9 +72,15 @@ async fn delete(app: &App, client: &Client, name: &str, yes: bool) -> Result<(),
         }
     }
     let what = format!("tenant {name} is not erased yet, and its deletion continues");
-    Err(CliError::new(&crate::explain::NO_ANSWER, Exit::TimedOut, what)
-        .why("every member must erase its data: one that is down delays this until it returns or is deleted")
-        .command("caxton cluster members"))
+    let why = waiting_for.map_or_else(
+        || "the log of the node that leads has the cause".to_owned(),
+        |cause| format!("the deletion waits for {cause}"),
+    );
+    Err(
+        CliError::new(&crate::explain::NO_ANSWER, Exit::TimedOut, what)
+            .why(why)
+            .command(format!("caxton tenant show {name}")),
+    )
 }
 
 async fn put(client: &Client, name: &str, quota: BTreeMap<String, u64>) -> Result<Value, CliError> {

@@ -66,6 +66,10 @@ fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> 
         succeed(&home, "caxton tenant show acme --jq .state")?,
         "deleting"
     );
+    let names_the_node = "caxton tenant show acme | grep 'node-3`, which is down'";
+    if !polls().any(|()| succeed(&home, names_the_node).is_ok()) {
+        bail!("{}", succeed(&home, "caxton tenant show acme")?);
+    }
     let _third = home.start_node(&["--name", "node-3", "--join", &first.mesh_address()?])?;
     succeed(
         &home,

@@ -49,28 +49,28 @@ pub(super) fn mark(query: Option<&str>) -> &'static str {
 /// The number of selected agents in the whole cluster, in words. `is_selected` also receives the node to which the agent
 /// is pinned.
 pub(super) fn agents(node: &App, is_selected: impl Fn(&Address, Option<&Name>) -> bool) -> String {
-    counted(agent_count(node, is_selected), "agent")
+    let all = all_agents(node);
+    let selected = all
+        .iter()
+        .filter(|(agent, pin)| is_selected(agent, pin.as_ref()));
+    counted(selected.count(), "agent")
 }
 
-/// The same as a number.
-pub(super) fn agent_count(
-    node: &App,
-    is_selected: impl Fn(&Address, Option<&Name>) -> bool,
-) -> usize {
+/// The agents of the whole cluster, each with the node to which it is pinned.
+pub(super) fn all_agents(node: &App) -> Vec<(Address, Option<Name>)> {
     let own = &node.about.name;
     let mut pinned = (node.cluster.as_ref()).map_or_else(Vec::new, |cluster| {
         directory::placements(&cluster.control, &cluster.state().borrow())
     });
     pinned.retain(|(_, member)| member != own);
     let ports = node.tree.gateway.routes().all();
-    let here = ports
-        .iter()
-        .filter(|port| port.home.partition().is_none() && is_selected(&port.address, Some(own)));
-    let elsewhere = pinned
-        .iter()
-        .filter(|(agent, member)| is_selected(agent, Some(member)));
+    let here = ports.iter().filter(|port| port.home.partition().is_none());
+    pinned.extend(here.map(|port| (port.address.clone(), own.clone())));
+    let pinned = pinned
+        .into_iter()
+        .map(|(agent, member)| (agent, Some(member)));
     let placed = node.partitions.iter().flat_map(|all| all.agents_of(None));
-    here.count() + elsewhere.count() + placed.filter(|agent| is_selected(agent, None)).count()
+    pinned.chain(placed.map(|agent| (agent, None))).collect()
 }
 
 #[cfg(test)]

@@ -179,6 +179,9 @@ pub struct Tenant {
     pub name: String,
     /// `active`, `blocked` or `deleting`.
     pub state: String,
+    /// What its deletion waits for, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
     /// Quotas, for what is limited: `agents`, `memory_bytes`, `in_flight_bytes`, `storage_bytes`, `messages_per_s`,
     /// `cpu_ms_per_s`, `secret_bytes`.
     pub quota: BTreeMap<String, u64>,

@@ -3,61 +3,63 @@
 //! Each node erases them in the ledgers that it writes, and reports those in its row `erased/NODE`. The leader frees the name when
 //! every member has reported, and every partition is in some report. So a deletion outlasts restarts and elections.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+mod progress;
+
+use std::{collections::BTreeMap, error::Error, sync::Arc, time::Duration};
 
 use caxton_access::service::Author;
-use caxton_actors::{ports::PartitionId, registry::PageOf};
+use caxton_actors::registry::PageOf;
 use caxton_audit::{Ending, EventType};
 use caxton_capabilities::TenantId;
 use caxton_cluster::directory;
+use caxton_mesh::membership::State;
 use caxton_metadata::{Change, ERASED};
 use caxton_store::{DeadLetterFilter, StoredLedger};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::sleep;
 
+use self::progress::{Ledgers, MemberReport, NodeReport, Pending, Progress};
 use crate::{agents::remove, app::App};
 
-/// The pause between two rounds. A ledger counts as erased if two in a row find nothing: the last answers have arrived by then.
+/// The pause between two rounds.
 const ROUND: Duration = Duration::from_millis(500);
-/// Agents that are removed at the same time, and dead letters in one commit.
-const AGENTS_AT_ONCE: usize = 16;
+/// Agents that are removed at the same time, and those whose records are read at once.
+const AGENTS_AT_ONCE: usize = 32;
+const RECORDS_AT_ONCE: usize = 512;
+/// Dead letters in one commit.
 const LETTERS_AT_ONCE: usize = 1_000;
 
 /// A tenant, and when its deletion began.
 type Deletion = (TenantId, u64);
-/// Partitions; `None` stands for the ledger of the node itself.
-type Ledgers = BTreeSet<Option<PartitionId>>;
-type Report = Vec<(Deletion, Ledgers)>;
+type Report = Vec<(Deletion, NodeReport)>;
+/// It is only logged, and the next round tries again.
+type RoundError = Box<dyn Error + Send + Sync>;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(app: Arc<App>) {
     let mut changes = app.access.changes();
-    // The ledgers that had nothing in the last round, and those that are erased.
-    let mut progress: BTreeMap<Deletion, (Ledgers, Ledgers)> = BTreeMap::new();
+    let mut all: BTreeMap<Deletion, Progress> = BTreeMap::new();
     loop {
         let deletions = changes.borrow_and_update().access.deletions();
-        progress.retain(|deletion, _| deletions.contains(deletion));
-        for deletion in &deletions {
-            let (before, erased) = progress.entry(deletion.clone()).or_default();
-            let empty = erase(&app, &deletion.0).await;
-            erased.extend(empty.intersection(before));
-            *before = empty;
-        }
-        let report: Report = progress
-            .iter()
-            .map(|(deletion, (_, erased))| (deletion.clone(), erased.clone()))
+        all.retain(|deletion, _| deletions.contains(deletion));
+        let report: Report = (all.iter())
+            .map(|(deletion, progress)| (deletion.clone(), progress.report.clone()))
             .collect();
-        let is_reported = publish(&app, &report).await;
-        for (deletion, erased) in &report {
-            if erased.contains(&None) && is_complete(&app, deletion) {
-                finish(&app, deletion).await;
+        let unpublished = publish(&app, &report)
+            .await
+            .err()
+            .map(|error| error.to_string());
+        for deletion in &deletions {
+            let progress = all.entry(deletion.clone()).or_default();
+            let error = round(&app, deletion, progress).await.err();
+            let error = error
+                .map(|error| error.to_string())
+                .or_else(|| unpublished.clone());
+            if progress.count(error.is_some()) {
+                tracing::warn!(tenant = %deletion.0, error, "a deleted tenant cannot be erased; the node keeps trying");
             }
         }
-        if !deletions.is_empty() || !is_reported {
+        if !deletions.is_empty() || unpublished.is_some() {
             sleep(ROUND).await;
         } else if changes.changed().await.is_err() {
             return;
@@ -65,39 +67,62 @@ pub(crate) async fn run(app: Arc<App>) {
     }
 }
 
-/// One round. Returns the ledgers that had nothing of a tenant without agents.
-async fn erase(app: &App, tenant: &TenantId) -> Ledgers {
+async fn round(app: &App, deletion: &Deletion, progress: &mut Progress) -> Result<(), RoundError> {
+    let mut empty = Ledgers::new();
+    let erased = erase(app, &deletion.0, &mut empty).await;
+    progress.found_empty(empty);
+    let leads = (app.cluster.as_ref())
+        .is_none_or(|cluster| cluster.leader().as_deref() == Some(app.about.name.as_str()));
+    if leads && progress.report.erased.contains(&None) && pending(app, deletion).is_none() {
+        finish(app, deletion).await?;
+    }
+    erased
+}
+
+/// Adds the ledgers to `empty` that had nothing of a tenant without agents.
+async fn erase(app: &App, tenant: &TenantId, empty: &mut Ledgers) -> Result<(), RoundError> {
     let is_listed = app.cluster.as_ref().is_some_and(|cluster| {
         directory::has_agents(&cluster.control, &cluster.state().borrow(), tenant)
     });
-    let page = PageOf {
-        tenant: Some(tenant.clone()),
-        after: None,
-        limit: usize::MAX,
-    };
-    let Ok(agents) = app.tree.registry.page(page).await else {
-        return Ledgers::new();
-    };
-    if is_listed || !agents.is_empty() {
-        let removals = stream::iter(agents).for_each_concurrent(AGENTS_AT_ONCE, async |agent| {
-            if let Err(error) = remove(app, agent.address.clone()).await {
-                tracing::debug!(agent = %agent.address, %error, "an agent of a deleted tenant is not removed yet");
-            }
-        });
-        removals.await;
-        return Ledgers::new();
+    if remove_agents(app, tenant).await? || is_listed {
+        return Ok(());
     }
-    let mut empty = Ledgers::new();
+    let mut result = Ok(());
     for ledger in app.ledgers() {
-        if purge(&ledger, tenant).await == Some(0) {
-            empty.insert(ledger.partition());
+        match purge(&ledger, tenant).await {
+            Ok(purged) => empty.extend((purged == 0).then(|| ledger.partition())),
+            Err(error) => result = Err(error),
         }
     }
-    empty
+    result
 }
 
-/// Deletes the tenant's dead letters, and returns how many there were; `None` after an error.
-async fn purge(ledger: &StoredLedger, tenant: &TenantId) -> Option<usize> {
+/// Removes the tenant's agents on this node, also after one has failed. Returns whether there were any.
+async fn remove_agents(app: &App, tenant: &TenantId) -> Result<bool, RoundError> {
+    let (mut after, mut result) = (None, Ok(()));
+    loop {
+        let page = PageOf {
+            tenant: Some(tenant.clone()),
+            after: after.clone(),
+            limit: RECORDS_AT_ONCE,
+        };
+        let agents = app.tree.registry.page(page).await?;
+        let Some(last) = agents.last() else {
+            return result.map(|()| after.is_some());
+        };
+        after = Some(last.address.clone());
+        let removals = stream::iter(agents).map(|agent| remove(app, agent.address));
+        let mut removals = removals.buffer_unordered(AGENTS_AT_ONCE);
+        while let Some(removed) = removals.next().await {
+            if let Err(error) = removed {
+                result = Err(error.into());
+            }
+        }
+    }
+}
+
+/// Deletes the tenant's dead letters, and returns how many there were.
+async fn purge(ledger: &StoredLedger, tenant: &TenantId) -> Result<usize, RoundError> {
     let (mut after, mut purged) = (None, 0);
     loop {
         let filter = DeadLetterFilter {
@@ -108,78 +133,67 @@ async fn purge(ledger: &StoredLedger, tenant: &TenantId) -> Option<usize> {
         let scan = tokio::task::spawn_blocking(move || {
             reader.scan_dead_letters(&filter, after, LETTERS_AT_ONCE)
         });
-        let scan = scan.await.ok()?.ok()?;
+        let scan = scan.await??;
         let messages: Vec<_> = scan.found.iter().map(|letter| letter.message).collect();
         if !messages.is_empty() {
-            ledger.purge_dead_letters(&messages).await.ok()?;
+            ledger.purge_dead_letters(&messages).await?;
         }
         (after, purged) = (scan.next, purged + messages.len());
         if after.is_none() {
             // A deposed leader has old rows.
-            return ledger.flush().await.ok().map(|_| purged);
+            ledger.flush().await?;
+            return Ok(purged);
         }
     }
 }
 
-/// Returns whether this node's row has the report.
-async fn publish(app: &App, report: &Report) -> bool {
+/// Writes the report into this node's row.
+async fn publish(app: &App, report: &Report) -> Result<(), RoundError> {
     let Some(cluster) = &app.cluster else {
-        return true;
+        return Ok(());
     };
     let name = format!("{ERASED}{}", app.about.name);
     let wanted = serde_json::to_vec(report)
         .ok()
         .filter(|_| !report.is_empty());
     if cluster.control.get(&name).map(|row| row.bytes.to_vec()) == wanted {
-        return true;
+        return Ok(());
     }
     let change = Change {
         conditions: Vec::new(),
         writes: vec![(name, wanted)],
     };
-    cluster.control.commit(change).await.is_ok()
+    cluster.control.commit(change).await?;
+    Ok(())
 }
 
-/// Whether this node leads, and all ledgers of the cluster are erased.
-fn is_complete(app: &App, deletion: &Deletion) -> bool {
-    let Some(cluster) = &app.cluster else {
-        return true;
-    };
-    if cluster.leader().as_deref() != Some(app.about.name.as_str()) {
-        return false;
+/// What a deletion waits for in the cluster; `None` if all its ledgers are erased.
+pub(super) fn pending(app: &App, deletion: &Deletion) -> Option<Pending> {
+    let cluster = app.cluster.as_ref()?;
+    let view = cluster.mesh.view().borrow().clone();
+    let mut members = Vec::new();
+    for name in cluster.control.members() {
+        let row = cluster.control.get(&format!("{ERASED}{name}"));
+        let all: Option<Report> = row.and_then(|row| serde_json::from_slice(&row.bytes).ok());
+        let own = all.into_iter().flatten().find(|(of, _)| of == deletion);
+        members.push(MemberReport {
+            is_running: (view.member(&name))
+                .is_some_and(|one| matches!(one.state, State::Alive | State::Suspect)),
+            name,
+            report: own.map(|(_, report)| report).unwrap_or_default(),
+        });
     }
-    let mut all = Ledgers::new();
-    for member in cluster.control.members() {
-        let row = cluster.control.get(&format!("{ERASED}{member}"));
-        let report: Report = row
-            .and_then(|row| serde_json::from_slice(&row.bytes).ok())
-            .unwrap_or_default();
-        match report
-            .into_iter()
-            .find(|(reported, _)| reported == deletion)
-        {
-            Some((_, erased)) if erased.contains(&None) => all.extend(erased),
-            Some(_) | None => return false,
-        }
-    }
-    app.partitions.as_ref().is_none_or(|partitions| {
-        let layout = partitions.service.layout();
-        layout
-            .partitions
-            .keys()
-            .all(|partition| all.contains(&Some(*partition)))
-    })
+    let layout = app.partitions.as_ref().map(|all| all.service.layout());
+    let partitions = layout.iter().flat_map(|layout| layout.partitions.keys());
+    Pending::of(&members, &Vec::from_iter(partitions.copied()))
 }
 
-/// Revokes the tenant's enrolment tokens, and frees its name. After a failure the next round tries again.
-async fn finish(app: &App, (tenant, begun_ms): &Deletion) {
+/// Revokes the tenant's enrolment tokens, and frees its name.
+async fn finish(app: &App, (tenant, begun_ms): &Deletion) -> Result<(), RoundError> {
     if let Some(devices) = &app.devices {
         for (id, token) in devices.tokens() {
-            if token.terms.tenant == *tenant
-                && !token.is_revoked
-                && devices.revoke_token(&id).await.is_err()
-            {
-                return;
+            if token.terms.tenant == *tenant && !token.is_revoked {
+                devices.revoke_token(&id).await?;
             }
         }
     }
@@ -191,7 +205,7 @@ async fn finish(app: &App, (tenant, begun_ms): &Deletion) {
         access.end_deletion(tenant, *begun_ms);
         Ok(())
     });
-    if changed.await.is_ok_and(|changed| changed.epoch.is_some()) {
+    if changed.await?.epoch.is_some() {
         let event = app.audit.event(
             EventType::ResourceDeleted,
             "erase",
@@ -203,4 +217,5 @@ async fn finish(app: &App, (tenant, begun_ms): &Deletion) {
         ));
         tracing::info!(%tenant, "tenant deleted");
     }
+    Ok(())
 }

@@ -1,10 +1,14 @@
 //! Tenants: quotas, blocks and deletion.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering},
+};
 
 use axum::{Json, http::StatusCode};
 use caxton_access::state::{TenantRow, of_tenant};
 use caxton_actors::{
+    gateway::AgentPort,
     ports::{AgentRecord, Ledger as _, unix_ms},
     registry::PageOf,
 };
@@ -16,12 +20,12 @@ use caxton_api::{
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
 use caxton_cluster::directory;
 
-use super::{change_record, missing};
+use super::{change_record, erasure, missing};
 use crate::{
     access::saved,
     app::App,
     call::Call,
-    convert::{count, rfc3339_ms},
+    convert::rfc3339_ms,
     dry_run,
     page::{limit, page},
     permit::{Permitted, RequestedAction},
@@ -37,8 +41,8 @@ pub(crate) async fn list_tenants(call: &Call) -> Answer<Json<Page<Tenant>>> {
     let node = call.node()?;
     let in_force = node.access.in_force();
     let mut names: BTreeSet<TenantId> = in_force.access.tenants.keys().cloned().collect();
-    let begun = begun(node);
-    names.extend(begun.keys().cloned());
+    let agents = AgentsByTenant::read(node);
+    names.extend(agents.begun.keys().cloned());
     let may = |tenant: &TenantId| {
         let requested =
             RequestedAction::new(PolicyAction::Read, ResourceId::Tenant(tenant.clone()));
@@ -50,7 +54,7 @@ pub(crate) async fn list_tenants(call: &Call) -> Answer<Json<Page<Tenant>>> {
     let tenants: Vec<Tenant> = names
         .filter(may)
         .take(limit + 1)
-        .map(|name| shape(&name, in_force.access.tenants.get(&name), &begun, node))
+        .map(|name| shape(&name, in_force.access.tenants.get(&name), &agents, node))
         .collect();
     Ok(Json(page(tenants, limit, |tenant| tenant.name.clone())))
 }
@@ -62,11 +66,11 @@ pub(crate) async fn get_tenant(call: &Call) -> Answer<Json<Tenant>> {
 pub(crate) fn find_tenant(node: &Permitted, tenant: &TenantId) -> Answer<Tenant> {
     let in_force = node.access.in_force();
     let row = in_force.access.tenants.get(tenant);
-    let begun = begun(node);
-    if row.is_none() && !begun.contains_key(tenant) {
+    let agents = AgentsByTenant::read(node);
+    if row.is_none() && !agents.begun.contains_key(tenant) {
         return Err(missing("tenant", tenant.as_str()));
     }
-    Ok(shape(tenant, row, &begun, node))
+    Ok(shape(tenant, row, &agents, node))
 }
 
 pub(crate) async fn set_tenant(call: &Call) -> Answer<Plan<'_>> {
@@ -112,14 +116,19 @@ pub(crate) async fn delete_tenant(call: &Call) -> Answer<Plan<'_>> {
         let row = node.access.in_force().access.tenants.get(&tenant).cloned();
         Ok((
             StatusCode::ACCEPTED,
-            Json(shape(&tenant, row.as_ref(), &BTreeMap::new(), node)),
+            Json(shape(
+                &tenant,
+                row.as_ref(),
+                &AgentsByTenant::read(node),
+                node,
+            )),
         ))
     }))
 }
 
 /// Checks that something may be created in a tenant. Returns whether that tenant does not exist yet.
 pub(crate) async fn admit(node: &App, tenant: &TenantId) -> Answer<bool> {
-    let access = std::sync::Arc::clone(&node.access.in_force().access);
+    let access = Arc::clone(&node.access.in_force().access);
     (access.refuse_deleting(tenant))
         .map_err(|error| Failure::new(codes::CONFLICT, error.to_string()))?;
     let is_listed = || {
@@ -196,47 +205,67 @@ fn first_agents(agents: Vec<AgentRecord>) -> BTreeMap<TenantId, u64> {
 fn shape(
     tenant: &TenantId,
     row: Option<&TenantRow>,
-    begun: &BTreeMap<TenantId, u64>,
+    agents: &AgentsByTenant,
     node: &App,
 ) -> Tenant {
     let made = row.map(|row| row.made.at_ms);
     // Without a row and agents, the last agent was removed just now.
-    let made = made.or_else(|| begun.get(tenant).copied());
+    let made = made.or_else(|| agents.begun.get(tenant).copied());
     let made = made.unwrap_or_else(|| unix_ms(node.environment.now()));
     let state = match row {
         Some(row) if row.deleting.is_some() => "deleting",
         Some(row) if row.blocked.is_some() => "blocked",
         Some(_) | None => "active",
     };
+    let deletion = row.and_then(|row| Some((tenant.clone(), row.deleting.as_ref()?.at_ms)));
     Tenant {
         name: tenant.to_string(),
         state: state.to_owned(),
+        waiting_for: deletion
+            .and_then(|deletion| Some(erasure::pending(node, &deletion)?.to_string())),
         quota: row.map(|row| row.quota.clone()).unwrap_or_default(),
-        usage: usage(tenant, node),
+        usage: agents.usage(tenant, node),
         created_at: rfc3339_ms(made),
         created_by: row.map_or_else(|| "node".to_owned(), |row| row.made.by.clone()),
     }
 }
 
-/// The agents of the tenant in the whole cluster, and their use of this node.
-fn usage(tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
-    let ports = node.tree.gateway.routes().all();
-    let own = || ports.iter().filter(|port| port.address.tenant == *tenant);
-    let memory = own().map(|port| {
-        let bytes = &port.status.memory_bytes;
-        bytes.load(std::sync::atomic::Ordering::Relaxed)
-    });
-    let kept = own().map(|port| node.stored_bytes(port).unwrap_or(0)).sum();
-    BTreeMap::from([
-        (
-            "agents".to_owned(),
-            count(dry_run::agent_count(node, |agent, _| {
-                agent.tenant == *tenant
-            })),
-        ),
-        ("memory_bytes".to_owned(), memory.sum()),
-        ("storage_bytes".to_owned(), kept),
-    ])
+/// The agents of all tenants. A list reads them once, not for each of its tenants.
+struct AgentsByTenant {
+    begun: BTreeMap<TenantId, u64>,
+    in_cluster: BTreeMap<TenantId, u64>,
+    on_node: BTreeMap<TenantId, Vec<Arc<AgentPort>>>,
+}
+
+impl AgentsByTenant {
+    fn read(node: &App) -> Self {
+        let mut all = Self {
+            begun: begun(node),
+            in_cluster: BTreeMap::new(),
+            on_node: BTreeMap::new(),
+        };
+        for (agent, _) in dry_run::all_agents(node) {
+            *all.in_cluster.entry(agent.tenant).or_default() += 1;
+        }
+        for port in node.tree.gateway.routes().all() {
+            let tenant = port.address.tenant.clone();
+            all.on_node.entry(tenant).or_default().push(port);
+        }
+        all
+    }
+
+    /// The agents of the tenant in the whole cluster, and their use of this node.
+    fn usage(&self, tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
+        let own = || self.on_node.get(tenant).into_iter().flatten();
+        let agents = self.in_cluster.get(tenant).copied().unwrap_or(0);
+        let memory = own().map(|port| port.status.memory_bytes.load(Ordering::Relaxed));
+        let stored = own().map(|port| node.stored_bytes(port).unwrap_or(0));
+        BTreeMap::from([
+            ("agents".to_owned(), agents),
+            ("memory_bytes".to_owned(), memory.sum()),
+            ("storage_bytes".to_owned(), stored.sum()),
+        ])
+    }
 }
 
 #[cfg(test)]
