@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     maintenance::STATE_FACT,
-    roster::{Names, Roster},
+    roster::{Departure, Names, Roster},
     state::{self, Offered, SignedState, StateError, has_control_group, is_provisional},
 };
 
@@ -120,11 +120,24 @@ impl Ca {
         let committed = self.rows.read(STATE);
         if is_first || committed.is_none_or(|committed| *committed != *published.bytes) {
             let lists = own.bundle.clone();
-            self.work(move |folder, now| Ok(folder.adopt(&lists, now)?))
+            let revoked = self
+                .work(move |folder, now| Ok(folder.adopt(&lists, now)?))
                 .await?;
+            // SECURITY: only this first merge of the lists names these members. Left in the roster as they are, they would get
+            // new certificates for their keys.
+            let mut roster = self.roster.lock().await;
+            let mut next = roster.clone();
+            for name in &revoked {
+                next.lock_out(name);
+                if own.state.removed.contains(name) {
+                    next.remove(self.now_ms(), name, Departure::Removed);
+                }
+            }
+            self.replace_roster(&mut roster, next).await?;
+            drop(roster);
             let roster = self.roster();
             let mut names = own.state.members.iter().chain(&own.state.removed);
-            if names.any(|name| !roster.names.contains_key(name)) {
+            if !revoked.is_empty() || names.any(|name| !roster.names.contains_key(name)) {
                 self.adopt(&own).await?;
             }
         }

@@ -2,7 +2,7 @@ use std::{fs, path::Path, time::Duration};
 
 use caxton_ca::{Protection, Terms};
 use caxton_environment::Environment;
-use caxton_pki::{CertificateRequest, P384Key};
+use caxton_pki::{CertificateRequest, MlDsa87Key, P384Key};
 
 use super::*;
 use crate::{
@@ -128,4 +128,35 @@ async fn restored_ca_retires_the_root_that_members_have_retired() {
     let next = members.next(&restored.published().bytes, now);
     let next = next.unwrap().expect("it is newer");
     assert_eq!(next.bundle.mesh_roots(), members.bundle.mesh_roots());
+}
+
+#[tokio::test]
+async fn restored_ca_trusts_no_member_that_was_revoked_or_removed_since() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let now = Environment::new().now();
+    let founder = Founder::new(data.path(), "acme.example", "node-1");
+    found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
+    let ca = open(data.path(), Vec::new()).await;
+    let mut grown = Offered::from(&*ca.published());
+    let names = ["kept", "removed", "revoked"];
+    for name in names {
+        let id = ca.id(name).unwrap();
+        let mesh = CertificateRequest::of_own(&MlDsa87Key::generate().unwrap());
+        let web = CertificateRequest::of_own(&P384Key::generate().unwrap());
+        ca.work(move |folder, now| Ok(folder.issue_member(&mesh, &web, &id, &[], DAY, now)?))
+            .await
+            .unwrap();
+        grown.state.members.push(name.to_owned());
+    }
+    ca.merge(&grown).await.unwrap();
+    copy(data.path(), backup.path());
+    ca.remove("removed", Departure::Removed).await.unwrap();
+    let revoked = RevokedCertificates::Node("revoked".to_owned());
+    ca.revoke(revoked, "key-compromise").await.unwrap();
+    let restored = open(backup.path(), vec![ca.published().bytes.clone()]).await;
+    assert_eq!(
+        names.map(|name| restored.roster().is_trusted(name)),
+        [true, false, false]
+    );
+    assert_eq!(restored.published().state.removed, ["removed"]);
 }
