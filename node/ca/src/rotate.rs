@@ -51,7 +51,7 @@ impl CaFolder {
                 if emergency {
                     authority.make_room(now)?;
                 }
-                state.emergency = emergency;
+                state.emergency |= emergency;
                 authority.next_intermediate(key, LIFETIMES.intermediate, now)
             },
         )
@@ -162,6 +162,10 @@ impl CaFolder {
         retire: impl FnOnce(&mut OpenAuthorities),
         now: SystemTime,
     ) -> Result<CaReport, CaError> {
+        // SECURITY: a retired intermediate is forgotten, so the emergency could not revoke it afterwards.
+        if self.is_emergency() {
+            self.disown_former(now)?;
+        }
         let what = ("older authorities retired".to_owned(), "");
         self.change(Some(what), now, |authority, _| {
             retire(authority);

@@ -409,3 +409,22 @@ fn restored_ca_replaces_its_lost_intermediate_after_an_error() {
     restored.adopt(&later, at).unwrap();
     assert!(!restored.authority.is_superseded(&later));
 }
+
+#[test]
+fn other_steps_do_not_cancel_an_emergency() {
+    let root = TempDir::new().unwrap();
+    let folder = made(&root);
+    let mut ca = open(&folder);
+    let before = ca.bundle().unwrap();
+    let leaked = caxton_pki::Serial::of(&before.intermediates()[0]).unwrap();
+    ca.begin_emergency("a key is lost", now()).unwrap();
+    ca.rotate_intermediate(now()).unwrap();
+    assert!(ca.is_emergency());
+    ca.retire_all(now()).unwrap();
+    assert!(!ca.is_emergency());
+    assert!(
+        CaView::read(&folder)
+            .unwrap()
+            .is_revoked(&leaked.to_string())
+    );
+}
