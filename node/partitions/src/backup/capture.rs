@@ -24,7 +24,7 @@ use tokio::{
 
 use super::format::{
     ACCESS_ROWS, DEVICE_ROWS, Gap, Header, Item, Origin, access_item, authority_item, devices_item,
-    group_id,
+    group_id, history,
 };
 use crate::{
     calls::{BACKUP_ROWS, HostCall, LEADER_WITHIN, PartitionError},
@@ -350,6 +350,7 @@ impl Partitions {
         let header = Header {
             access_revision,
             group: group_id(control.group()),
+            history: history(control.group()),
             taken_ms: unix_ms(self.parts.environment.now()),
             gaps: missing
                 .map(|node| Gap {

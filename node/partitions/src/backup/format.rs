@@ -24,11 +24,17 @@ pub(super) const ACCESS_ROWS: &str = "access";
 /// The largest item: a program.
 pub(super) const ITEM_BYTES_MAX: usize = 1 << 30;
 
+/// A history of the control group, and a revision in it.
+pub(super) type Position = ([u8; 8], u64);
+
 /// The origin of a backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Header {
     /// The id of the cluster's control group.
     pub group: [u8; 8],
+    /// The history of that group: revisions begin again after a recovery. It follows the other fields; version 1 has none.
+    #[serde(skip)]
+    pub(super) history: [u8; 8],
     /// In milliseconds since the Unix epoch.
     pub taken_ms: u64,
     /// The revision of the control group that last changed the access state.
@@ -95,7 +101,12 @@ impl Item {
 
 impl Header {
     pub(super) fn item(&self) -> Vec<u8> {
-        Item::Begin(VERSION).with(&encode(self, &[]))
+        Item::Begin(VERSION).with(&encode(self, &self.history))
+    }
+
+    /// Orders the backups of one cluster by their access states.
+    pub(super) const fn position(&self) -> Position {
+        (self.history, self.access_revision)
     }
 }
 
@@ -140,4 +151,9 @@ pub(super) fn authority_item(rows: &[(String, Row)]) -> Result<Vec<u8>, String> 
 /// The part of a control group's key that its history does not change.
 pub(super) fn group_id(key: [u8; 16]) -> [u8; 8] {
     key.first_chunk().copied().unwrap_or_default()
+}
+
+/// The other part, which only grows.
+pub(super) fn history(key: [u8; 16]) -> [u8; 8] {
+    key.last_chunk().copied().unwrap_or_default()
 }

@@ -10,7 +10,9 @@ use caxton_store::{Options, RowParts, Store, StoredLedger, copies::Copies, log::
 
 use super::{
     archive::ArchiveError,
-    format::{Gap, Header, Item, Origin, access_item, authority_item, devices_item, group_id},
+    format::{
+        Gap, Header, Item, Origin, access_item, authority_item, devices_item, group_id, history,
+    },
 };
 use crate::{
     folder::{Folder, describe},
@@ -142,6 +144,7 @@ pub fn of_folder(data: &Path, with_ca: bool, out: &mut dyn Write) -> Result<(), 
     out.write_all(
         &Header {
             group: group_id(group),
+            history: history(group),
             taken_ms: unix_ms(environment.now()),
             access_revision,
             gaps,

@@ -18,7 +18,7 @@ use caxton_store::{
 
 use super::{
     archive::{Archive, ArchiveError, ArchivedLedger},
-    format::{DeviceRows, Gap, Header, ITEM_BYTES_MAX, Item, Origin, VERSION},
+    format::{DeviceRows, Gap, Header, ITEM_BYTES_MAX, Item, Origin, Position, VERSION},
 };
 use crate::service::wire::decode;
 
@@ -62,8 +62,10 @@ struct ReadLedger {
 pub struct ArchiveReader {
     /// With the newest access state.
     header: Option<(Header, Vec<u8>)>,
-    /// The newest of each, with its revision.
-    devices: (u64, DeviceRows),
+    /// SECURITY: those that belong to the newest access state. Their own revision only breaks a tie, because it does not grow
+    /// when the key of a reinstated agent is deleted.
+    devices: ((Position, u64), DeviceRows),
+    /// The newest, with its revision.
     authority: (u64, AuthorityFiles),
     ledgers: Vec<ReadLedger>,
     programs: DataFile,
@@ -92,7 +94,10 @@ impl ArchiveReader {
     pub fn add(&mut self, backup: &mut dyn Read) -> Result<(), ArchiveError> {
         let header: Header = match decode(&next_item(backup)?).map_err(|_malformed| unexpected())? {
             (Item::Begin(1..=VERSION), header) => {
-                decode(header).map_err(|_malformed| unexpected())?.0
+                let (mut header, rest) =
+                    decode::<Header>(header).map_err(|_malformed| unexpected())?;
+                header.history = rest.first_chunk().copied().unwrap_or_default();
+                header
             }
             (Item::Begin(version), _) => return Err(ArchiveError::Format(version)),
             _ => return Err(unexpected()),
@@ -119,8 +124,13 @@ impl ArchiveReader {
                         .insert(digest, (self.program_bytes, program.len()));
                     self.program_bytes += program.len() as u64;
                 }
-                (Item::Devices(revision), rows) if revision >= self.devices.0 => {
-                    self.devices = (revision, decode(rows).map_err(|_malformed| unexpected())?.0);
+                (Item::Devices(revision), rows)
+                    if (header.position(), revision) >= self.devices.0 =>
+                {
+                    self.devices = (
+                        (header.position(), revision),
+                        decode(rows).map_err(|_malformed| unexpected())?.0,
+                    );
                 }
                 (Item::Authority(revision), files) if revision >= self.authority.0 => {
                     self.authority = (
@@ -155,7 +165,8 @@ impl ArchiveReader {
             let reason = "it is from another cluster than the first backup: restore it separately";
             return Err(ArchiveError::Source(reason.to_owned()));
         }
-        if header.access_revision > known.access_revision {
+        if header.position() > known.position() {
+            known.history = header.history;
             (known.access_revision, *newest) = (header.access_revision, access);
         }
         known.taken_ms = known.taken_ms.max(header.taken_ms);
@@ -232,5 +243,48 @@ impl ArchiveReader {
             programs: (self.programs, self.places),
             _database: self.database,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::wire::encode;
+
+    fn backup(history: u8, access_revision: u64, has_key: bool) -> Vec<u8> {
+        let header = Header {
+            group: [1; 8],
+            history: [history; 8],
+            taken_ms: 0,
+            access_revision,
+            gaps: Vec::new(),
+        };
+        let keys: DeviceRows = Vec::from_iter(has_key.then(|| ("acme/laptop".to_owned(), vec![1])));
+        [
+            header.item(),
+            Item::Access.with(&[u8::from(has_key)]),
+            Item::Devices(u64::from(has_key)).with(&encode(&keys, &[])),
+            Item::End.with(&[]),
+        ]
+        .concat()
+    }
+
+    #[test]
+    fn older_backup_brings_back_no_access_and_no_deleted_key() {
+        let older = backup(1, 50, true);
+        // The second is from after a recovery.
+        for newer in [backup(1, 60, false), backup(2, 5, false)] {
+            for files in [[&older, &newer], [&newer, &older]] {
+                let (rows, programs) =
+                    (tempfile::tempfile().unwrap(), tempfile::tempfile().unwrap());
+                let mut reader = ArchiveReader::new(rows, programs).unwrap();
+                for file in files {
+                    reader.add(&mut file.as_slice()).unwrap();
+                }
+                let archive = reader.finish().unwrap();
+                assert_eq!(archive.access, [0_u8]);
+                assert!(archive.devices.is_empty());
+            }
+        }
     }
 }
