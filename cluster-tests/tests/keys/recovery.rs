@@ -121,5 +121,9 @@ async fn backup_with_the_ca_brings_devices_into_a_new_cluster() -> Result<()> {
         )
     };
     assert_ne!(address("laptop")?, address("later")?);
+
+    site.on(2, "caxton revoke agent laptop --yes; caxton agent reinstate laptop; caxton restore with --passphrase-file file.key")?;
+    let lacks_key = "caxton agent show laptop --jq '.remote.key_fingerprint == null'";
+    assert_eq!(site.on(2, lacks_key)?, "true");
     Ok(())
 }

@@ -237,8 +237,14 @@ impl Archive {
         })?;
         flush(&mut imports)?;
         send(Piece::Step(encode(&Step::Finish, &entries.concat())))?;
-        // Also for agents that were skipped, so that a repeated restore completes this step.
-        for some in self.devices.chunks(DEVICES_AT_ONCE) {
+        // SECURITY: an agent that exists already may lack a key because its device was stolen.
+        let mut devices = self.devices.clone();
+        devices.retain(|(agent, _)| {
+            agent
+                .parse::<Address>()
+                .is_ok_and(|agent| wanted.contains(&agent))
+        });
+        for some in devices.chunks(DEVICES_AT_ONCE) {
             send(Piece::Step(encode(
                 &Step::Devices(self.header.group, some.to_vec()),
                 &[],
