@@ -127,3 +127,16 @@ async fn backup_with_the_ca_brings_devices_into_a_new_cluster() -> Result<()> {
     assert_eq!(site.on(2, lacks_key)?, "true");
     Ok(())
 }
+
+#[test]
+fn backup_contains_no_unencrypted_key_of_the_ca() -> Result<()> {
+    let mut site = Site::new()?;
+    site.sh("echo 'node: {mode: development}' >node.yaml")?;
+    site.start(1, &[])?;
+    site.stop(1)?;
+    site.sh(
+        "caxton backup plain --with-ca --data node-1 --passphrase-file file.key 2>refusal || true
+        grep encrypted refusal; test ! -e plain",
+    )?;
+    Ok(())
+}
