@@ -144,7 +144,7 @@ def google():
         match request.method, rest:
             case _ if key is None:
                 return error(404, "NOT_FOUND")
-            case "POST", ":encrypt":
+            case "POST", ":encrypt" | "/cryptoKeyVersions/1:encrypt":
                 nonce = os.urandom(12)
                 sealed = nonce + key.encrypt(nonce, base64.b64decode(body["plaintext"]), context)
                 return answer({"name": f"{name}/cryptoKeyVersions/1", "ciphertext": text(sealed)})

@@ -176,3 +176,19 @@ fn cluster_moves_from_files_into_a_provider() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn key_that_only_encrypts_is_refused_for_secrets() -> Result<()> {
+    needs!(Moto);
+    let mut site = Site::with(Provider::Service("google"))?;
+    // Google accepts the name of a version only for encryption.
+    let version =
+        "projects/acme/locations/europe-west3/keyRings/caxton/cryptoKeys/kek/cryptoKeyVersions/1";
+    site.configure(&format!(
+        "security: {{ca_provider: google-kms}}\nsecrets: {{key: 'google-kms:{version}'}}"
+    ))?;
+    let refused = format!("{:#}", site.found(1, "").unwrap_err());
+    let refused = Vec::from_iter(refused.split_whitespace()).join(" ");
+    assert!(refused.contains("does not decrypt"), "{refused}");
+    Ok(())
+}

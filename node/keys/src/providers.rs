@@ -29,7 +29,7 @@ use crate::{
     backend::{Backend, Call, Cause, Failure, ProviderError},
     google::GoogleKms,
     pkcs11::Pkcs11,
-    secrets::forbid_core_dumps,
+    secrets::{ID_TEXT, forbid_core_dumps},
     signing::StoredKey,
 };
 
@@ -403,13 +403,21 @@ impl Providers {
         })
     }
 
+    /// Also checks that the key decrypts: a rotation to one that only encrypts would replace all secrets with unreadable ones.
     pub(crate) fn identify(
         &self,
         key: &KeyReference,
         subject: &str,
     ) -> Result<[u8; 8], ProviderError> {
         self.call(("identify", key, subject), |backend, name| async move {
-            backend.identify(&name).await
+            let id = backend.identify(&name).await?;
+            let wrapped = backend.wrap(&name, ID_TEXT, ID_TEXT).await?;
+            match backend.unwrap(&name, ID_TEXT, &wrapped).await {
+                Ok(_) => Ok(id),
+                Err(failure) if failure.cause == Cause::Unavailable => Err(failure),
+                Err(Failure { reason, .. }) => Err(Cause::Refused
+                    .because(format!("the key encrypts, but does not decrypt: {reason}"))),
+            }
         })
     }
 
