@@ -85,6 +85,10 @@ def aws():
         assert not report.has_errors(), report.generate_report()
         for name, value in body.items():
             assert value in (getattr(shape.members[name], "enum", None) or [value]), (name, value)
+        # Eventual consistency: the first request for a new key does not find it.
+        if body.get("KeyId", kek) not in propagated:
+            propagated.add(body["KeyId"])
+            return answer({"__type": "NotFoundException", "message": "No such key yet."}, 400)
         message, key = base64.b64decode(body.get("Message", "")), KEYS.get(body.get("KeyId"))
         assert len(message) <= 4096
         if KIND == "aws-ml-dsa" and body.get("KeySpec") == "ML_DSA_87":
@@ -99,7 +103,9 @@ def aws():
         forwarded = forward(action, body)
         return Response(forwarded.data, forwarded.status_code)
 
-    return serve, json.loads(forward("CreateKey", {}).data)["KeyMetadata"]["Arn"]
+    kek = json.loads(forward("CreateKey", {}).data)["KeyMetadata"]["Arn"]
+    propagated = {kek}
+    return serve, kek
 
 
 def google():

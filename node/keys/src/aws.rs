@@ -4,6 +4,7 @@ use std::{
     collections::HashMap,
     path::PathBuf,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use caxton_egress::Client;
@@ -11,6 +12,7 @@ use caxton_environment::{Environment, outbound::read_secret};
 use caxton_pki::{KeyAlgorithm, PublicKey};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -28,6 +30,10 @@ use signature::{Credentials, Scope};
 /// The longest message that `Sign` takes. A longer one is sent as its digest.
 const MESSAGE_BYTES_MAX: usize = 4_096;
 const DENIED: &str = "AccessDeniedException";
+/// The service is eventually consistent: for some minutes at worst, a request for a new key can fail with these errors.
+const NOT_PROPAGATED: [&str; 2] = ["NotFoundException", "InvalidStateException"];
+const PROPAGATION_MAX: Duration = Duration::from_secs(300);
+const PROPAGATION_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct AwsKms {
     client: Client,
@@ -36,6 +42,8 @@ pub(crate) struct AwsKms {
     credentials_file: PathBuf,
     /// The ARN of each name that was identified: an alias can be given to another key.
     arns: Mutex<HashMap<String, String>>,
+    /// The ARNs of the keys that this process has created, and when.
+    created: Mutex<Vec<(String, Instant)>>,
 }
 
 impl AwsKms {
@@ -57,6 +65,7 @@ impl AwsKms {
                 .map_or_else(|| format!("https://kms.{region}.{domain}/"), str::to_owned),
             credentials_file,
             arns: Mutex::default(),
+            created: Mutex::default(),
         }
     }
 
@@ -86,15 +95,33 @@ impl AwsKms {
         }
     }
 
+    /// Waits for a new key until the caller's deadline.
     async fn call(&self, action: &str, request: Value) -> Result<Value, Failure> {
-        repeated(|| self.send(action, &request)).await
+        let key = text(&request, "/KeyId").unwrap_or_default();
+        let is_new = self.new_keys().iter().any(|(arn, _)| arn == key);
+        loop {
+            match repeated(|| self.send(action, &request)).await {
+                Err(Failure { reason, .. })
+                    if is_new && NOT_PROPAGATED.iter().any(|kind| reason.contains(*kind)) => {}
+                answer => return answer,
+            }
+            sleep(PROPAGATION_PAUSE).await;
+        }
+    }
+
+    fn new_keys(&self) -> MutexGuard<'_, Vec<(String, Instant)>> {
+        let mut created = self.created.lock().unwrap_or_else(PoisonError::into_inner);
+        created.retain(|(_, at)| at.elapsed() < PROPAGATION_MAX);
+        created
     }
 
     /// Not repeated: each attempt could create a key.
     async fn create(&self, label: &str, spec: &str, usage: &str) -> Result<String, Failure> {
         let request = json!({ "Description": label, "KeySpec": spec, "KeyUsage": usage });
         let created = self.send("CreateKey", &request).await?;
-        Ok(text(&created, "/KeyMetadata/Arn")?.to_owned())
+        let arn = text(&created, "/KeyMetadata/Arn")?;
+        self.new_keys().push((arn.to_owned(), Instant::now()));
+        Ok(arn.to_owned())
     }
 
     fn arns(&self) -> MutexGuard<'_, HashMap<String, String>> {
