@@ -5,7 +5,7 @@ exists it answers 503.
 
 aws          moto, which has no ML-DSA. botocore checks the signature and the parameters of each request.
 aws-ml-dsa   the same, with ML-DSA keys as the API reference of AWS KMS describes them.
-google       Cloud KMS, as its REST reference describes it: Google has no emulator.
+google       Cloud KMS, as its REST reference describes it: Google has no emulator. Only software keys have ML-DSA.
 """
 
 import base64
@@ -140,7 +140,10 @@ def google():
         if path == ring:
             return error(403, "PERMISSION_DENIED")
         if path == f"{ring}/cryptoKeys":
-            assert re.fullmatch(r"[\w-]{1,63}", request.args["cryptoKeyId"]) and body["versionTemplate"]["protectionLevel"] == "HSM"
+            assert re.fullmatch(r"[\w-]{1,63}", request.args["cryptoKeyId"])
+            is_in_hsm = {"HSM": True, "SOFTWARE": False}[body["versionTemplate"]["protectionLevel"]]
+            if is_in_hsm and body["versionTemplate"]["algorithm"].startswith("PQ_"):
+                return error(400, "INVALID_ARGUMENT")
             name = f"{path}/{request.args['cryptoKeyId']}"
             KEYS[name] = generate[body["purpose"], body["versionTemplate"]["algorithm"]]()
             pending.add(name)

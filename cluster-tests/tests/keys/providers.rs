@@ -18,6 +18,8 @@ fn check_life(provider: Provider, has_ml_dsa: bool) -> Result<()> {
     site.configure(&format!(
         "security: {{ca_provider: {word}}}\nencryption: {{key: '{kek}'}}\nsecrets: {{key: '{kek}'}}"
     ))?;
+    // Google's mock has ML-DSA only at this level.
+    site.sh("sed -i 's/key_ring:/protection_level: software, &/' node.yaml")?;
     site.found(1, "")?;
     site.grow()?;
     site.on(
@@ -191,4 +193,17 @@ fn key_that_only_encrypts_is_refused_for_secrets() -> Result<()> {
     let refused = Vec::from_iter(refused.split_whitespace()).join(" ");
     assert!(refused.contains("does not decrypt"), "{refused}");
     Ok(())
+}
+
+#[test]
+fn google_hsm_without_ml_dsa_wraps_the_mesh_keys() -> Result<()> {
+    needs!(Moto);
+    let mut site = Site::with(Provider::Service("google"))?;
+    site.configure("security: {ca_provider: google-kms}")?;
+    site.found(1, "")?;
+    site.on(
+        1,
+        &format!("{CUSTODY} | grep 'mesh-root: wrapped by google-kms'"),
+    )
+    .map(drop)
 }
