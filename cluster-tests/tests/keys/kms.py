@@ -1,7 +1,7 @@
 """A key management service on loopback: kms.py KIND FOLDER
 
 Writes FOLDER/credentials, prints its URL and the name of a symmetric key, and ends with its standard input. While FOLDER/down
-exists it answers 503.
+exists it answers 503. Google creates FOLDER/sought when the state of a key is read, which FOLDER/destroyed changes.
 
 aws          moto, which has no ML-DSA. botocore checks the signature and the parameters of each request.
 aws-ml-dsa   the same, with ML-DSA keys as the API reference of AWS KMS describes them.
@@ -166,6 +166,9 @@ def google():
             case "GET", "/cryptoKeyVersions/1":
                 state = "PENDING_GENERATION" if name in pending else "ENABLED"
                 pending.discard(name)
+                if (FOLDER / "destroyed").exists():
+                    state = "DESTROY_SCHEDULED"
+                (FOLDER / "sought").touch()
                 return answer({"state": state})
             case _ if name in pending:
                 return error(400, "FAILED_PRECONDITION")

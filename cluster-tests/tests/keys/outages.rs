@@ -120,3 +120,15 @@ fn control_node_with_another_token_reports_the_missing_keys() -> Result<()> {
     site.on(1, "caxton api GET /health/ready | grep 'the node reaches'")
         .map(drop)
 }
+
+#[test]
+fn key_of_the_ca_that_is_scheduled_for_destruction_is_reported() -> Result<()> {
+    needs!(Moto);
+    let mut site = Site::with(Provider::Service("google"))?;
+    site.configure("security: {ca_provider: google-kms}")?;
+    site.found(1, "")?;
+    site.sh("rm sought")?;
+    site.until(1, "mv sought destroyed")?;
+    site.until(1, &format!("{NAMED} | grep DESTROY_SCHEDULED"))
+        .map(drop)
+}

@@ -179,7 +179,11 @@ impl Backend for GoogleKms {
     fn find<'a>(&'a self, name: &'a str, is_wrapping: bool) -> Call<'a, ()> {
         Box::pin(async move {
             if !is_wrapping {
-                self.call(&self.resource(name)?, None).await?;
+                let version = self.call(&self.resource(name)?, None).await?;
+                let state = text(&version, "/state")?;
+                if state != "ENABLED" {
+                    return Err(Cause::Refused.because(format!("`{name}` is {state}")));
+                }
             }
             Ok(())
         })

@@ -130,12 +130,13 @@ async fn probe(
 ) -> Result<Option<Failure>, Failure> {
     within(CALL_TIMEOUT, backend.probe()).await?;
     for (name, is_wrapping) in keys {
-        if let Err(Failure { cause, reason }) =
-            within(CALL_TIMEOUT, backend.find(&name, is_wrapping)).await
-        {
-            return Ok(Some(cause.because(format!(
-                "a key of the CA is missing on this node: {reason}"
-            ))));
+        match within(CALL_TIMEOUT, backend.find(&name, is_wrapping)).await {
+            Err(Failure { cause, reason }) if cause != Cause::Unavailable => {
+                return Ok(Some(cause.because(format!(
+                    "a key of the CA is missing on this node: {reason}"
+                ))));
+            }
+            found => found?,
         }
     }
     Ok(None)
@@ -299,28 +300,22 @@ impl Providers {
     pub async fn watch(&self) {
         let Some(running) = &self.0 else { return };
         let watch = async |provider: &Provider| {
-            let (mut probed, mut found): (Option<Instant>, _) = (None, Some(Vec::new()));
+            let (mut probed, mut sought): (Option<Instant>, Vec<(String, bool)>) =
+                (None, Vec::new());
             loop {
                 let (is_down, required) = {
                     let health = lock(&provider.health);
                     (health.down.is_some(), health.required.clone())
                 };
                 let is_due = probed.is_none_or(|at| at.elapsed() >= PROBE_EVERY);
-                let is_sought = found.as_ref() != Some(&required)
-                    && (is_due || lock(&provider.health).missing.is_none());
-                if is_down || is_due || is_sought {
-                    let sought = if is_sought {
-                        required.clone()
-                    } else {
-                        Vec::new()
-                    };
+                if is_down || is_due || sought != required {
+                    sought.clone_from(&required);
                     let probe = running
                         .runtime
-                        .spawn(probe(Arc::clone(&provider.backend), sought));
+                        .spawn(probe(Arc::clone(&provider.backend), required));
                     let Ok(result) = probe.await else { return };
                     provider.note(None, result.as_ref().err());
-                    if let (Ok(missing), true) = (result, is_sought) {
-                        found = missing.is_none().then_some(required);
+                    if let Ok(missing) = result {
                         lock(&provider.health).missing = missing;
                     }
                     probed = Some(Instant::now());
