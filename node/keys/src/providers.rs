@@ -142,42 +142,48 @@ async fn probe(
     Ok(None)
 }
 
-impl Provider {
+impl Health {
     /// Notes the result of a probe, or of the use of a key.
-    fn note(&self, key: Option<&str>, failure: Option<&Failure>) {
-        let mut health = lock(&self.health);
-        let down = failure.filter(|failure| key.is_none() || failure.cause == Cause::Unavailable);
-        match (&health.down, down) {
+    fn note(&mut self, kind: KeyProvider, key: Option<&str>, failure: Option<&Failure>) {
+        let down = failure.filter(|failure| {
+            key.is_none() || self.down.is_some() || failure.cause == Cause::Unavailable
+        });
+        match (&self.down, down) {
             (None, Some(Failure { reason, .. })) => {
-                tracing::warn!(provider = %self.kind, reason, "the key provider does not work")
+                tracing::warn!(provider = %kind, reason, "the key provider does not work")
             }
             (Some(_), None) => {
-                tracing::info!(provider = %self.kind, "the key provider works again")
+                tracing::info!(provider = %kind, "the key provider works again")
             }
             _ => {}
         }
-        health.down = down.cloned();
+        self.down = down.cloned();
         match (key, failure) {
-            (Some(key), Some(failure)) if failure.cause == Cause::Refused => {
-                health.refused = Some((key.to_owned(), failure.clone(), Instant::now()));
+            (_, Some(failure)) if failure.cause == Cause::Refused => {
+                // Rejected credentials are no fault of a key, and the probes notice their renewal.
+                let key = key.filter(|_| down.is_none());
+                self.refused = key.map(|key| (key.to_owned(), failure.clone(), Instant::now()));
             }
-            (Some(key), None) => drop(health.refused.take_if(|(refused, ..)| refused == key)),
+            (Some(key), None) => drop(self.refused.take_if(|(refused, ..)| refused == key)),
             _ => {}
         }
     }
 
-    fn trouble(&self) -> Option<ProviderError> {
-        let health = lock(&self.health);
-        let refused = health
+    /// Why the provider does not work, for the keys whose names are `is_relevant`.
+    fn trouble(&self, is_relevant: impl Fn(&str) -> bool) -> Option<&Failure> {
+        let refused = self
             .refused
             .as_ref()
-            .filter(|(.., at)| at.elapsed() < REFUSAL_KEPT);
-        let failure = health
-            .down
+            .filter(|(key, _, at)| is_relevant(key) && at.elapsed() < REFUSAL_KEPT);
+        self.down
             .as_ref()
-            .or(health.missing.as_ref())
-            .or(refused.map(|(_, failure, _)| failure));
-        failure.map(|failure| failure.clone().of(self.kind))
+            .or(self.missing.as_ref())
+            .or(refused.map(|(_, failure, _)| failure))
+    }
+
+    fn has_required(&self) -> bool {
+        let is_required = |key: &str| self.required.iter().any(|(name, _)| name == key);
+        self.required.is_empty() || self.trouble(is_required).is_none()
     }
 }
 
@@ -269,7 +275,9 @@ impl Providers {
         let of = |one: &Provider| {
             (
                 one.kind.to_string(),
-                one.trouble().map(|error| error.reason),
+                lock(&one.health)
+                    .trouble(|_| true)
+                    .map(|failure| failure.reason.clone()),
             )
         };
         self.all().iter().map(of).collect()
@@ -290,10 +298,9 @@ impl Providers {
     /// Whether the providers of those keys work, and have them.
     #[must_use]
     pub fn have_required(&self) -> bool {
-        let is_unneeded = |provider: &Provider| lock(&provider.health).required.is_empty();
         self.all()
             .iter()
-            .all(|provider| is_unneeded(provider) || provider.trouble().is_none())
+            .all(|provider| lock(&provider.health).has_required())
     }
 
     /// Probes the providers until it is dropped.
@@ -314,7 +321,7 @@ impl Providers {
                         .runtime
                         .spawn(probe(Arc::clone(&provider.backend), required));
                     let Ok(result) = probe.await else { return };
-                    provider.note(None, result.as_ref().err());
+                    lock(&provider.health).note(provider.kind, None, result.as_ref().err());
                     if let Ok(missing) = result {
                         lock(&provider.health).missing = missing;
                     }
@@ -346,7 +353,7 @@ impl Providers {
         let result = answer
             .recv()
             .unwrap_or_else(|_dropped| Err(Cause::Unavailable.because("the call was aborted")));
-        provider.note(Some(&key.name), result.as_ref().err());
+        lock(&provider.health).note(provider.kind, Some(&key.name), result.as_ref().err());
         let used = KeyUse {
             action,
             key: key.clone(),
@@ -441,5 +448,38 @@ impl Providers {
         self.call(("unwrap", key, subject), |backend, name| async move {
             backend.unwrap(&name, &context, &wrapped).await
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refuse(health: &mut Health, key: Option<&str>) {
+        let failure = Cause::Refused.because("denied");
+        health.note(KeyProvider::AwsKms, key, Some(&failure));
+    }
+
+    #[test]
+    fn refusals_end_when_credentials_are_renewed() {
+        let mut health = Health::default();
+        for key in [Some("root"), None, Some("root")] {
+            refuse(&mut health, key);
+        }
+        assert!(health.down.is_some());
+        health.note(KeyProvider::AwsKms, None, None);
+        assert_eq!(health.trouble(|_| true), None);
+    }
+
+    #[test]
+    fn refusal_of_another_key_does_not_affect_the_ca() {
+        let mut health = Health {
+            required: vec![("root".to_owned(), false)],
+            ..Health::default()
+        };
+        refuse(&mut health, Some("secrets"));
+        assert!(health.has_required() && health.trouble(|_| true).is_some());
+        refuse(&mut health, Some("root"));
+        assert!(!health.has_required());
     }
 }
