@@ -69,6 +69,11 @@ pub enum TokenError {
     /// Too many wrong PINs: only the token's security officer can unlock it.
     #[error("the token is locked after too many wrong PINs")]
     Locked,
+    /// The PIN was not tried.
+    #[error(
+        "one more wrong PIN would lock the token: correct the PIN files, then log in once with the token's own tool"
+    )]
+    FinalTry,
     /// No key in the token has this label.
     #[error("the token has no key `{label}`")]
     NoKey {
@@ -155,6 +160,10 @@ impl Token {
             Err(error) => return Err(error.into()),
         }
         let slot = find_slot(&module, &config.place)?;
+        // A service that is restarted after each rejection would lock the token for all nodes.
+        if module.get_token_info(slot)?.user_pin_final_try() {
+            return Err(TokenError::FinalTry);
+        }
         // Sessions that only read cannot make keys; the PIN guards both kinds alike.
         let session = module.open_rw_session(slot)?;
         let pin = RawAuthPin::new(Box::new(config.pin.to_vec()));

@@ -93,3 +93,21 @@ fn debug_output_hides_the_pin() {
         "TokenConfig { module: \"module.so\", place: Slot(3), .. }"
     );
 }
+
+#[test]
+fn repeated_starts_with_a_wrong_pin_do_not_lock_the_token() {
+    let name = "opening::repeated_starts_with_a_wrong_pin_do_not_lock_the_token";
+    with_token(Library::Kryoptic, name, |config| {
+        let _loaded = raw(&config.module);
+        let wrong = TokenConfig {
+            pin: Zeroizing::new(b"wrong-pin".to_vec()),
+            ..config.clone()
+        };
+        // Kryoptic locks after ten.
+        let errors = Vec::from_iter((0..12).map(|_| refused(&wrong)));
+        assert!(
+            matches!(errors.last(), Some(TokenError::FinalTry)),
+            "{errors:?}"
+        );
+    });
+}
