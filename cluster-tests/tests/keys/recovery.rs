@@ -84,7 +84,7 @@ async fn backup_with_the_ca_brings_devices_into_a_new_cluster() -> Result<()> {
     let (mut laptop, mut stolen) = (enroll(&site, 1, "laptop")?, enroll(&site, 1, "stolen")?);
     site.on(
         1,
-        "caxton revoke agent stolen --yes; cp node-1/pki/trust.pem first.pem",
+        "caxton revoke agent stolen --yes; caxton operator set bob --role viewer; cp node-1/pki/trust.pem first.pem",
     )?;
     site.on(1, "caxton backup without --passphrase-file file.key; caxton backup with --with-ca --passphrase-file file.key")?;
     site.stop(1)?;
@@ -122,9 +122,11 @@ async fn backup_with_the_ca_brings_devices_into_a_new_cluster() -> Result<()> {
     };
     assert_ne!(address("laptop")?, address("later")?);
 
+    site.on(2, "caxton operator delete bob --yes")?;
     site.on(2, "caxton revoke agent laptop --yes; caxton agent reinstate laptop; caxton restore with --passphrase-file file.key")?;
     let lacks_key = "caxton agent show laptop --jq '.remote.key_fingerprint == null'";
     assert_eq!(site.on(2, lacks_key)?, "true");
+    assert!(!site.on(2, "caxton operator list -o name")?.contains("bob"));
     Ok(())
 }
 

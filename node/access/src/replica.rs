@@ -126,6 +126,15 @@ impl AccessReplica {
         self.current.subscribe()
     }
 
+    pub(crate) async fn omit_deleted_operators(&self, export: &mut Access) {
+        let held = self.held.lock().await;
+        let names = export.operators.keys();
+        let deleted = names.filter(|name| held.rows.is_deleted(&format!("operators/{name}")));
+        for name in Vec::from_iter(deleted.cloned()) {
+            export.operators.remove(&name);
+        }
+    }
+
     /// Notes that this node decides by these changes.
     pub(crate) fn set_in_force(&self, timeline: Timeline) {
         self.in_force.send_replace(timeline);

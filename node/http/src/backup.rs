@@ -43,7 +43,11 @@ pub(crate) async fn restore(call: &Call) -> Answer<Plan<'_>> {
         match Box::pin(partitions.restore(&step)).await? {
             // What such a step imports is used only after the last one.
             Restored::Answer(bytes) => answer = bytes,
-            Restored::Access(export) => {
+            Restored::Access(mut export) => {
+                call.node()?
+                    .access
+                    .omit_deleted_operators(&mut export)
+                    .await;
                 let edit = Edit::new(RESTORED_ACCESS, |access| {
                     access.adopt(&export);
                     Ok(())

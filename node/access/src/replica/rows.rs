@@ -49,6 +49,11 @@ impl Rows {
         Stored::decode(self.stored.get(name)?)
     }
 
+    /// Whether the deletion of this row is still recorded.
+    pub(super) fn is_deleted(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|row| row.json.is_none())
+    }
+
     /// Adopts changes of the replicated state. Returns whether they concern these rows; `None` if that state has no access
     /// rows yet.
     ///

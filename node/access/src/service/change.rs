@@ -103,6 +103,13 @@ impl AccessService {
         Ok(is_changed)
     }
 
+    /// Removes the operators that this cluster has deleted from another one's export.
+    ///
+    /// SECURITY: a repeated restore would give them their roles again.
+    pub async fn omit_deleted_operators(&self, export: &mut Access) {
+        self.parts.replica.omit_deleted_operators(export).await;
+    }
+
     /// Commits a change and puts it in force on this node. Returns the epoch that it begins.
     async fn change_here<T>(
         &self,
