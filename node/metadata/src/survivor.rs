@@ -56,6 +56,10 @@ fn former_voters(rows: &Rows) -> Vec<VoterId> {
 impl Survivor {
     /// Reads the folder of the replicated state, and the node's log. Blocks.
     pub fn read(folder: &Path, log: &Log) -> Result<Self, SurvivorError> {
+        // After a crash during the first start, the log has only a part of these rows.
+        if let Ok(Some(rows)) = recovered(folder) {
+            return Ok(Self { rows, saved: None });
+        }
         let replayed = Published::new(None);
         control::replay(log, &folder.join(GROUP_FOLDER), &replayed)
             .map_err(SurvivorError::Damaged)?;

@@ -89,3 +89,40 @@ async fn node_outside_the_group_cannot_continue_it() {
         Err(SurvivorError::NotAControlNode)
     ));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn interrupted_recovery_keeps_all_rows_also_if_the_command_is_repeated() {
+    let cluster = Cluster::new(1);
+    let (a, folder) = (
+        cluster.start("a").await,
+        cluster.folder("a").join("control"),
+    );
+    a.commit(write("authority/file/0/ca.json", b"keys"))
+        .await
+        .unwrap();
+    cluster.stop(a).await;
+    let recover = || {
+        survivor(&cluster, "a")
+            .unwrap()
+            .continue_alone(&folder)
+            .unwrap()
+    };
+    recover();
+    let file = folder.join("copy.recovered");
+    let all = std::fs::read(&file).unwrap();
+    let mut a = cluster.start("a").await;
+    for is_repeated in [false, true] {
+        // What a crash leaves: the file, and a group without the last rows.
+        let mut without = write("roster", b"");
+        without.writes[0].1 = None;
+        a.commit(without).await.unwrap();
+        cluster.stop(a).await;
+        std::fs::write(&file, &all).unwrap();
+        if is_repeated {
+            recover();
+        }
+        a = cluster.start("a").await;
+        assert_eq!(text(&a, "roster").as_deref(), Some("secret"));
+    }
+    a.stop().await;
+}
