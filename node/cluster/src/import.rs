@@ -27,12 +27,11 @@ use super::{
         rows::{AGREED, ROSTER, STATE, changed, files, imported},
     },
     files::{Membership, is_member, read_state},
-    roster::Roster,
     socket::MeshSocket,
     start::StartClusterError,
     state::{self, SignedState, has_control_group},
     state_transfer::ask_all,
-    upgrade::store_rows::{FORMER_ACCESS, FORMER_AGREED, FORMER_ROSTER, clear_former_rows},
+    upgrade::store_rows::{self, clear_former_rows},
 };
 
 /// File in the folder of the replicated state on a node that has founded its control group. The node's data folder is not imported again.
@@ -140,8 +139,7 @@ async fn rows(
     socket: Option<&MeshSocket>,
 ) -> Result<Option<Vec<(String, Vec<u8>)>>, CaServiceError> {
     let now = environment.now();
-    let access = store.meta_get(FORMER_ACCESS)?.unwrap_or_default();
-    let access = (FIRST_ROW.to_owned(), access);
+    let access = (FIRST_ROW.to_owned(), store_rows::access(store)?);
     let Some(membership) = Membership::read(data, now)? else {
         return Ok(Some(vec![access]));
     };
@@ -166,7 +164,7 @@ async fn rows(
     }
     let mut rows = authority(&view, &membership, store, unix_ms(now))?;
     rows.push(access);
-    if let Some(agreed) = store.meta_get(FORMER_AGREED)?.filter(|row| !row.is_empty()) {
+    if let Some(agreed) = store_rows::agreed(store)? {
         rows.push((AGREED.to_owned(), agreed));
     }
     Ok(Some(rows))
@@ -179,12 +177,7 @@ fn authority(
     store: &Store,
     now_ms: u64,
 ) -> Result<Vec<(String, Vec<u8>)>, CaServiceError> {
-    let mut roster: Roster = match store.meta_get(FORMER_ROSTER)? {
-        Some(bytes) if !bytes.is_empty() => {
-            serde_json::from_slice(&bytes).map_err(CaServiceError::Damaged)?
-        }
-        Some(_) | None => Roster::default(),
-    };
+    let mut roster = store_rows::roster(store)?;
     let leaf = founder.mesh_chain.first();
     let leaf = leaf.and_then(|leaf| CertificateSummary::parse(leaf).ok());
     if let Some((leaf, name)) = leaf.zip(founder.name()) {
