@@ -154,7 +154,8 @@ impl Values {
             let sealed_before = row.previous.map(|previous| previous.sealed);
             let previous = sealed_before
                 .as_ref()
-                .and_then(|sealed| keys.unseal(&name.to_string(), &context, sealed).ok());
+                .map(|sealed| keys.unseal(&name.to_string(), &context, sealed));
+            let previous = optional(previous)?;
             Ok(Cached {
                 source: (row.classification, row.sealed, sealed_before),
                 read_at: Instant::now(),
@@ -164,6 +165,14 @@ impl Values {
             })
         })
         .await
+    }
+}
+
+/// A previous value that cannot be opened is left out, but not for an outage: the cache would lack it afterwards too.
+fn optional<T>(previous: Option<Result<T, SealError>>) -> Result<Option<T>, SealError> {
+    match previous.transpose() {
+        Err(outage @ SealError::Unavailable(_)) => Err(outage),
+        other => Ok(other.ok().flatten()),
     }
 }
 
@@ -371,5 +380,17 @@ impl External {
             Ok(row)
         })
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outage_is_not_taken_for_a_missing_previous_value() {
+        let failed = |error| optional::<()>(Some(Err(error)));
+        assert!(matches!(failed(SealError::Damaged), Ok(None)));
+        assert!(failed(SealError::Unavailable("no answer".into())).is_err());
     }
 }
