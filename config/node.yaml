@@ -67,8 +67,8 @@ api:
   # report a client's address (Forwarded, X-Forwarded-For).
   #trusted_proxies:
 
-  # Whether operators may authenticate with P-384 certificates (caxton operator certificate --classical). No rotation
-  # replaces their root: set `false` on all nodes if the CA's keys may have leaked.
+  # Whether operators may authenticate with P-384 certificates (caxton operator certificate --classical). If the key
+  # of the web root may have leaked, set `false` on all nodes until that root is retired.
   #classical_certificates: true
 
   # Rate limits; docs/reference/limits.md explains what is counted. `none` is unlimited. `auto` is the number in
