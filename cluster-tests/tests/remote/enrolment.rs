@@ -27,6 +27,14 @@ fn certificate(device: &Device) -> Result<Value> {
         .json()
 }
 
+async fn until_expired(device: &Device) -> Result<()> {
+    until("the expiry", async || {
+        let checks = device.home.run(["agent", "diagnostics"])?.text();
+        Ok(checks.contains("expired at").then_some(()))
+    })
+    .await
+}
+
 #[tokio::test]
 async fn invalid_tokens_and_taken_names_are_refused_with_the_reason() -> Result<()> {
     let node = Single::start(&[])?;
@@ -170,38 +178,29 @@ async fn new_key_replaces_the_old_one_and_keeps_mailbox_and_settings() -> Result
 }
 
 #[tokio::test]
-async fn certificate_is_renewed_in_time_and_after_it_has_expired_but_not_for_ever() -> Result<()> {
-    let node = Single::start(&[("certificate_lifetime", "10s"), ("absence_max", "20s")])?;
-    let (lost, connected) = (
-        node.enrolled("lost", "")?,
-        node.connected("connected").await?,
-    );
+async fn certificate_is_renewed_in_time_and_after_it_has_expired() -> Result<()> {
+    let node = Single::start(&[("certificate_lifetime", "10s")])?;
+    let mut away = node.enrolled("away", "")?;
+    let connected = node.connected("connected").await?;
     let before = connected.status().await?;
     connected.until_logged("certificate renewed").await?;
     assert_eq!(
         connected.reconnected(&before).await?["session"],
         before["session"]
     );
-
-    // Enrolled only now, so that nothing else counts against its `absence_max`.
-    let mut away = node.enrolled("away", "")?;
-    let has_expired = async || {
-        Ok(away
-            .home
-            .run(["agent", "diagnostics"])?
-            .text()
-            .contains("expired at")
-            .then_some(()))
-    };
-    until("the expiry", has_expired).await?;
+    until_expired(&away).await?;
     away.connect(&[]).await?;
     assert!(away.log().contains("certificate renewed"), "{}", away.log());
-    // Each renewal of the other device is six seconds later.
-    connected
-        .until("five renewals", |status| {
-            status["connections"].as_u64() > Some(6)
-        })
-        .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn certificate_that_expired_too_long_ago_is_not_renewed() -> Result<()> {
+    let node = Single::start(&[("certificate_lifetime", "10s"), ("absence_max", "1s")])?;
+    let lost = node.enrolled("lost", "")?;
+    until_expired(&lost).await?;
+    // Longer than `absence_max`. A slow machine only adds to it.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     refused(
         lost.home.run(["agent", "connect"])?,
         4,
