@@ -111,13 +111,8 @@ pub(crate) fn ca_provider(
     // Without a provider the command needs no configuration, and the start of the node reports an invalid one.
     let config = match config::load_from_system(&flags_of(data)) {
         Ok(loaded) => loaded.config,
-        Err(error)
-            if ["`keys", "ca_prov"]
-                .iter()
-                .any(|name| error.to_string().contains(name)) =>
-        {
-            return Err(refused(&error));
-        }
+        // SECURITY: a mistake in another setting must not put the keys into files.
+        Err(error) if config::names_ca_provider(&flags_of(data)) => return Err(refused(&error)),
         Err(_other) => {
             app.terminal
                 .hint("! the configuration is not valid, and is not used: caxton config validate");

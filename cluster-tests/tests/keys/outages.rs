@@ -132,3 +132,15 @@ fn key_of_the_ca_that_is_scheduled_for_destruction_is_reported() -> Result<()> {
     site.until(1, &format!("{NAMED} | grep DESTROY_SCHEDULED"))
         .map(drop)
 }
+
+#[test]
+fn mistake_in_another_setting_does_not_put_the_keys_into_files() -> Result<()> {
+    let site = Site::new()?;
+    site.sh(
+        "printf 'security:\n  ca_provider: pkcs11\n\n\nlog: [\n' >node.yaml
+        init='caxton cluster init --trust-domain acme.example --data data --node node-1 --passphrase-file passphrase'
+        if $init; then exit 1; fi; test ! -e data/pki
+        sed -i 's/ca_provider/#&/' node.yaml; $init",
+    )?;
+    Ok(())
+}

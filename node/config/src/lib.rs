@@ -77,7 +77,7 @@ pub use identities::{Identities, ParseIdentitiesError};
 pub use keys::{KeyProviders, KeyReference, ParseKeyError};
 pub use lists::{Labels, ParseLabelsError, ParseSeedsError, Seeds};
 pub use live::{Changes, Settings};
-pub use load::{ConfigError, Flags, Loaded, load, load_from_system, validate};
+pub use load::{ConfigError, Flags, Loaded, load, load_from_system, names_ca_provider, validate};
 pub use network::Network;
 pub use problem::{Position, Problem};
 pub use remote::RemoteListen;

@@ -127,6 +127,16 @@ pub fn load_from_system(flags: &Flags) -> Result<Loaded, ConfigError> {
     load(flags, &system_environment)
 }
 
+/// Whether a configuration, which may be invalid, has `security.ca_provider` or a misspelling of its end.
+#[must_use]
+pub fn names_ca_provider(flags: &Flags) -> bool {
+    let files = read_files(flags, &system_environment, Path::new(SYSTEM_FILE));
+    let lines = files.iter().flatten().flat_map(|(_, text)| text.lines());
+    let mut settings = lines.filter_map(|line| line.split('#').next());
+    settings.any(|text| text.contains("ca_prov"))
+        || system_environment("CAXTON_SECURITY_CA_PROVIDER").is_some_and(|name| !name.is_empty())
+}
+
 /// The configuration that a node would have with only this file.
 ///
 /// # Errors
