@@ -17,11 +17,14 @@ use crate::{
     error::CliError,
     exit::Exit,
     render::{document, shapes},
+    values::sanitize,
 };
 
 /// How often, and how long, the command looks whether a tenant is gone.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOKS_MAX: usize = 120;
+/// After this many, it says what the deletion waits for.
+const LOOKS_SILENT: usize = 5;
 
 pub(super) async fn run(app: &App, command: TenantCommand) -> Result<Exit, CliError> {
     let client = app.client()?;
@@ -55,12 +58,22 @@ async fn delete(app: &App, client: &Client, name: &str, yes: bool) -> Result<(),
     }
     .send(app, client, request)
     .await?;
-    let spinner = app.terminal.spinner("erasing its data");
+    let mut spinner = Some(app.terminal.spinner("erasing its data"));
     let mut waiting_for = None;
-    for _ in 0..LOOKS_MAX {
+    for looks in 0..LOOKS_MAX {
         tokio::time::sleep(LOOK_EVERY).await;
         match look(client, name).await {
-            Ok(tenant) if tenant.state == "deleting" => waiting_for = tenant.waiting_for,
+            Ok(tenant) if tenant.state == "deleting" => {
+                if looks >= LOOKS_SILENT
+                    && tenant.waiting_for != waiting_for
+                    && let Some(cause) = tenant.waiting_for
+                {
+                    drop(spinner.take());
+                    app.terminal
+                        .hint(&format!("  waiting for {}", sanitize(&cause, false)));
+                    waiting_for = Some(cause);
+                }
+            }
             Err(error) if error.exit != Exit::NotFound => return Err(error),
             Ok(_) | Err(_) => {
                 drop(spinner);
@@ -98,6 +111,8 @@ async fn create(
 ) -> Result<(), CliError> {
     let wanted = merged(BTreeMap::new(), quota, false);
     match look(client, name).await {
+        // The node refuses that, with the reason.
+        Ok(there) if there.state == "deleting" => {}
         Ok(there) if there.quota == wanted => {
             if app.global.is_dry_run {
                 return app.terminal.dry_run(&DryRun::unchanged(&format!(

@@ -47,6 +47,7 @@ fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> 
     succeed(&home, "caxton api DELETE /api/v1/tenants/acme")?;
     for (refused, why) in [
         ("--tenant acme agent deploy demo:echo", "is blocked"),
+        ("tenant create acme", "is being deleted"),
         ("tenant block acme --undo", "is being deleted"),
     ] {
         let said = run(&home, &format!("caxton {refused}"))?.stderr;
