@@ -168,7 +168,7 @@ pub(super) fn show(app: &App, report: &CaReport) -> Result<Exit, CliError> {
             text
         })?;
     app.terminal.hint(&format!(
-        "  {} in {}\n  members trust  {}  SHA-256 {}",
+        "  {} in {}\n  members trust  {}  fingerprint {}",
         report.trust_domain, report.folder, report.trust_file, report.bundle
     ));
     if !report.waiting_for.is_empty() {
