@@ -8,7 +8,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -37,10 +37,16 @@ type Members = BTreeMap<PeerName, (GroupKey, Option<VoterId>)>;
 #[derive(Debug, Default)]
 pub(super) struct Diverged {
     members: Mutex<Members>,
+    /// The same while it is the only voter, each with its history. That voter decides in `renewal`.
+    of_only_voter: Mutex<BTreeMap<PeerName, GroupKey>>,
     pub(super) reported: Notify,
 }
 
 impl Diverged {
+    pub(super) fn of_only_voter(&self) -> MutexGuard<'_, BTreeMap<PeerName, GroupKey>> {
+        (self.of_only_voter.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn with<T>(&self, change: impl FnOnce(&mut Members) -> T) -> T {
         change(&mut self.members.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -107,19 +113,24 @@ impl ControlState {
         let Some(Leading { part, status }) = self.leadership() else {
             return false;
         };
-        if status.voters.len() == 1 || !self.lacks(last) {
+        if !self.lacks(last) {
             return true;
         }
         // A follower can apply an entry before its leader does.
         if part.group.confirm().await.is_err() {
             return false;
         }
-        if self.lacks(last) {
+        if !self.lacks(last) {
+            return true;
+        }
+        if status.voters.len() == 1 {
+            (self.diverged.of_only_voter()).insert(Arc::clone(member), last.group);
+        } else {
             // SECURITY: a member can only cause its own removal.
             let voter = (last.voter).filter(|id| self.name_of(*id).as_ref() == Some(member));
             (self.diverged).with(|members| members.insert(Arc::clone(member), (last.group, voter)));
-            self.diverged.reported.notify_one();
         }
+        self.diverged.reported.notify_one();
         true
     }
 

@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    candidates::Remembered,
+    candidates::{Remembered, describe},
     change::{Change, CommitError, Entry, is_same_group},
     control_state::{ControlState, Part},
     follow::{ASKED_AT_ONCE, reachable},
@@ -277,7 +277,9 @@ impl ControlState {
         name: &PeerName,
         is_voter: bool,
     ) -> Result<(), StepError> {
-        let has_lost_entries = self.has_lost_entries(sender, part, name).await;
+        let silent = || StepError::Invite(Arc::clone(name), "its state is unknown".to_owned());
+        let earlier = describe(sender, name).await.ok_or_else(silent)?.id;
+        let unknown = earlier.filter(|id| !part.group.status().borrow().has_member(*id));
         let mut void = None;
         loop {
             let described = invite(sender, name, void).await;
@@ -287,7 +289,8 @@ impl ControlState {
                 let reason = "the answer has no id".to_owned();
                 return Err(StepError::Invite(Arc::clone(name), reason));
             };
-            if has_lost_entries && void.is_none() {
+            let has_lost_entries = self.has_lost_entries(sender, part, name, unknown == Some(id));
+            if void.is_none() && has_lost_entries.await.ok_or_else(silent)? {
                 void = Some(id);
                 continue;
             }

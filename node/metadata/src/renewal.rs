@@ -29,13 +29,17 @@ impl ControlState {
 
     /// Whether another member has a change of this group, or a later history, that this only voter lacks.
     pub(super) fn has_lost_changes(&self, answers: &[(PeerName, GroupView)]) -> bool {
+        let reported = self.diverged.of_only_voter().clone();
         self.rows.with(|rows| {
-            let is_lost = |(_, group_view): &(PeerName, GroupView)| {
+            let is_lost = |(member, group_view): &(PeerName, GroupView)| {
                 let mut changes = group_view.last_changes.iter();
-                let is_later = group_view.group > rows.group();
+                // Since its report, the member may have added so many of this voter's changes that its last ones are all known.
+                let is_certain =
+                    group_view.group > rows.group() || reported.get(member) == Some(&rows.group());
                 is_same_group(&group_view.group, &rows.group())
                     && group_view.group >= rows.group()
-                    && changes.any(|(revision, name)| is_later || !rows.has_change(*revision, name))
+                    && changes
+                        .any(|(revision, name)| is_certain || !rows.has_change(*revision, name))
             };
             answers.iter().any(is_lost)
         })
@@ -53,7 +57,10 @@ impl ControlState {
         Ok(())
     }
 
-    /// Whether a member may have entries from before this group was renewed. Then it needs a new id.
+    /// Whether an invited member may have entries that this group has lost. Then it needs a new id.
+    ///
+    /// Its rows do not tell: it may have copied those of this leader already. So `has_unknown_id` counts too: it had its id before
+    /// the invitation, and the group does not know it.
     ///
     /// SECURITY: the entries of a group with other voters are valid.
     pub(super) async fn has_lost_entries(
@@ -61,13 +68,11 @@ impl ControlState {
         sender: &Sender,
         part: &Part,
         member: &PeerName,
-    ) -> bool {
-        let Some(group_view) = ask_one(sender, member, part.id).await else {
-            return false;
-        };
-        let group = self.group();
-        let has_other_history =
-            group_view.group != group && is_same_group(&group_view.group, &group);
-        has_other_history && !group_view.has_other_voters && group_view.leadership.is_none()
+        has_unknown_id: bool,
+    ) -> Option<bool> {
+        let (group_view, group) = (ask_one(sender, member, part.id).await?, self.group());
+        let is_suspect = has_unknown_id || group_view.group != group;
+        let is_learner = !group_view.has_other_voters && group_view.leadership.is_none();
+        Some(is_suspect && is_learner && is_same_group(&group_view.group, &group))
     }
 }

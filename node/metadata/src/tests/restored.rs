@@ -397,3 +397,62 @@ async fn voter_that_is_removed_before_it_has_a_leader_begins_again() {
         node.stop().await;
     }
 }
+
+/// The learner `b` is down while `a` is restored and writes `alone` rows, under the revisions and the term of lost ones.
+async fn check_returning_learner(is_in_backup: bool, alone: usize) {
+    let (cluster, [mut a, b]) = saved_only_voter(3).await;
+    until_text(&b, "roster", "secret").await;
+    if is_in_backup {
+        a = save(&cluster, a).await;
+    }
+    for number in ["1", "2", "3", "4"] {
+        a.commit(write("lost", number.as_bytes())).await.unwrap();
+    }
+    a.commit(write("roster", b"lost")).await.unwrap();
+    until_text(&b, "roster", "lost").await;
+    cluster.stop(b).await;
+    let a = restore_only_voter(&cluster, a).await;
+    for number in 0..alone {
+        a.commit(write(&format!("alone/{number}"), b""))
+            .await
+            .unwrap();
+    }
+    a.commit(write("roster", b"later")).await.unwrap();
+    let b = cluster.start("b").await;
+    // It reaches the leader before gossip shows it there.
+    b.connect(Arc::new(super::Link {
+        own: "b".into(),
+        switch: Arc::clone(&cluster.switch),
+    }));
+    until_text(&b, &format!("alone/{}", alone - 1), "").await;
+    cluster.refresh();
+    eventually(
+        "the learner has applied the leader's entries, and no others",
+        || {
+            // Only entries bring the roster.
+            let rows = (text(&b, "roster"), b.get("lost"), b.list("alone/").len());
+            std::future::ready(rows == (Some("later".to_owned()), None, alone))
+        },
+    )
+    .await;
+    for node in [a, b] {
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returning_learner_that_the_backup_lacks_does_not_continue_its_log() {
+    check_returning_learner(false, 16).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returning_learner_that_the_backup_has_does_not_continue_its_log() {
+    check_returning_learner(true, 16).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returning_learner_reveals_a_restore_also_after_many_changes() {
+    for is_in_backup in [false, true] {
+        check_returning_learner(is_in_backup, 3 * crate::rows::LAST_CHANGES).await;
+    }
+}
