@@ -69,7 +69,8 @@ fn refusal(home: &Home, context: &str, key: &str) -> Result<String> {
 
 #[track_caller]
 fn check_keys(home: &Home, context: &str, valid: &str, revoked: &str) -> Result<()> {
-    assert_eq!(refusal(home, context, valid)?, "", "{context}: {valid}");
+    let (refused, log) = (refusal(home, context, valid)?, home.log()?);
+    assert_eq!(refused, "", "{context}: {valid}\n{log}");
     let refused = refusal(home, context, revoked)?;
     assert!(
         refused.contains("was revoked"),
@@ -84,6 +85,8 @@ fn restored_only_voter(home: &Home) -> Result<NodeProcess> {
     let second = home.start_node(&["--join", &first.mesh_address()?])?;
     create_key(home, "dev", "stolen")?;
     ensure!(first.stop()?.success());
+    let seeds = fs::read_to_string(data(home, "node-1").join("seeds"))?;
+    assert_eq!(seeds.trim(), second.mesh_address()?);
     save(home, "node-1")?;
     let first = start(home, "node-1")?;
     run(home, "dev", "revoke key stolen --yes")?;
@@ -112,6 +115,7 @@ fn member_that_returns_after_a_restore_brings_its_revocations() -> Result<()> {
     let home = Home::new(BINARY)?;
     restored_only_voter(&home)?.kill()?;
     let _first = start(&home, "node-1")?;
+    ensure!(home.log()?.contains("no member has answered"));
     // More changes than the member has seen, so that its revision looks like an earlier one.
     for number in 0..12 {
         create_key(&home, "dev", &format!("alone-{number}"))?;

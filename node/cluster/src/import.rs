@@ -37,7 +37,7 @@ use super::{
 /// File in the folder of the replicated state on a node that has founded its control group. The node's data folder is not imported again.
 const FOUNDED: &str = "founded";
 /// How long a starting node waits for members, which may have a later state than its own.
-const MEMBERS_TIMEOUT: Duration = Duration::from_millis(1_500);
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Opens the replicated state. At the first start of a node that founds its control group, this is with the rows of its
 /// data folder.

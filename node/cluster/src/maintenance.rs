@@ -49,20 +49,22 @@ pub(super) const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 /// Runs these tasks until the node stops.
 pub async fn run(context: MemberContext) {
     let authority = context.cluster.authority.maintain();
+    let mut saved = SavedMembers::default();
     tokio::join!(
         context.stop.run_until_cancelled(authority),
-        keep_member(&context)
+        keep_member(&context, &mut saved)
     );
+    // The next start must also find a member that has just joined.
+    save_members(&context.cluster, &mut saved);
 }
 
-async fn keep_member(context: &MemberContext) {
+async fn keep_member(context: &MemberContext, saved: &mut SavedMembers) {
     let cluster = &*context.cluster;
     let mut publish = tokio::time::interval(PUBLISH_EVERY);
     publish.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let rotation = context.settings.key_rotation_interval;
     let mut rekeyed = Instant::now();
     let mut search = Search::new(Instant::now());
-    let mut kept = (Vec::new(), Vec::new());
     let mut edition = context.identity.edition();
     let (mut held, mut view) = (cluster.state.clone(), cluster.mesh.view());
     let mut applied = Applied::default();
@@ -124,7 +126,7 @@ async fn keep_member(context: &MemberContext) {
         if let Err(error) = cluster.mesh.tell(facts(context)) {
             tracing::error!(%error, "this node's facts could not be published");
         }
-        keep(cluster, &mut kept);
+        save_members(cluster, saved);
         let now = context.identity.edition();
         if now != edition {
             edition = now;
@@ -369,8 +371,10 @@ fn facts(context: &MemberContext) -> Facts {
     facts
 }
 
+type SavedMembers = (Vec<SocketAddr>, Vec<PeerName>);
+
 /// Saves the members' addresses for the next start, if they have changed.
-fn keep(cluster: &Cluster, kept: &mut (Vec<SocketAddr>, Vec<PeerName>)) {
+fn save_members(cluster: &Cluster, saved: &mut SavedMembers) {
     let view = cluster.mesh.view().borrow().clone();
     let there = view
         .members
@@ -382,12 +386,12 @@ fn keep(cluster: &Cluster, kept: &mut (Vec<SocketAddr>, Vec<PeerName>)) {
         .unzip();
     let now = (addresses, names);
     // An empty list does not mean that the cluster has no other members.
-    if now == *kept || now.0.is_empty() {
+    if now == *saved || now.0.is_empty() {
         return;
     }
     let addresses = addresses::to_remember(&now.0, is_any_missing, &cluster.data);
     match files::keep_members(&cluster.data, &addresses, &now.1) {
-        Ok(()) => *kept = now,
+        Ok(()) => *saved = now,
         Err(error) => {
             tracing::warn!(%error, "the addresses of members could not be saved for the next start")
         }

@@ -359,6 +359,10 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     cluster.await_rows().await;
     if running > 0 {
         access.catch_up(running).await;
+    } else if leads && first.state.members.len() > 1 {
+        tracing::warn!(
+            "no member has answered: if this node was restored from a backup, it lacks later keys and revocations until one returns"
+        );
     }
     Ok(Some(cluster))
 }

@@ -23,13 +23,26 @@ const LAST_CHANGE: Call<(), Option<Stamp>> = Call::new(CallKind::LastAccess);
 const AWAIT_TIMEOUT: Duration = Duration::from_millis(900);
 /// A control node that lacks a change after this time fetches it: it applies no entry while its disk is full or slow.
 const FETCH_AFTER: Duration = Duration::from_millis(300);
-/// How long a starting node waits for connections to members that run.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a starting node waits for the first member that runs. That member probes its connection to the previous process
+/// first, and a failed dial is repeated only after seconds.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it waits for the others. There may be none: one member can have several addresses.
+const ALL_ANSWERS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it waits for their changes: an election, and a recovery after a restore.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 const ASK_EVERY: Duration = Duration::from_millis(25);
 /// Members that a starting node asks.
 const ASKED_MAX: usize = 16;
+
+/// Whether a starting node waits for no further member.
+fn has_asked(answered: usize, running: usize, waited: Duration) -> bool {
+    let limit = if answered == 0 {
+        FIRST_ANSWER_TIMEOUT
+    } else {
+        ALL_ANSWERS_TIMEOUT
+    };
+    answered >= running.min(ASKED_MAX) || waited >= limit
+}
 
 impl AccessReplica {
     fn others(&self, is_wanted: impl Fn(&Member) -> bool) -> Option<Vec<PeerName>> {
@@ -81,9 +94,12 @@ impl AccessReplica {
             let now = self.current.borrow().clone();
             let is_reached =
                 |stamps: &Vec<Stamp>| stamps.iter().any(|stamp| now.timeline.includes(*stamp));
-            let has_asked =
-                goals.len() >= running.min(ASKED_MAX) || begun.elapsed() >= CONNECT_TIMEOUT;
-            if has_asked && goals.values().all(is_reached) {
+            if has_asked(goals.len(), running, begun.elapsed()) && goals.values().all(is_reached) {
+                if goals.is_empty() {
+                    tracing::warn!(
+                        "members run, but none is connected: this node may lack later keys and revocations"
+                    );
+                }
                 return;
             }
             if begun.elapsed() >= CATCH_UP_TIMEOUT {
@@ -133,5 +149,25 @@ impl AccessReplica {
         // After a crash, a node that could not save it refuses all requests.
         let _marked_otherwise = self.control.save_copy().await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_running_member_gets_more_time_than_the_others() {
+        for (answered, running, seconds, expected) in [
+            (0, 1, 9, false),
+            (0, 1, 10, true),
+            (1, 1, 0, true),
+            (1, 2, 2, false),
+            (1, 2, 3, true),
+            (ASKED_MAX, 100, 0, true),
+        ] {
+            let found = has_asked(answered, running, Duration::from_secs(seconds));
+            assert_eq!(found, expected, "{answered} of {running} in {seconds} s");
+        }
     }
 }
