@@ -2,7 +2,8 @@
 //! 0.2 has opened is closed to 0.1. So a rolling upgrade must stop at its first node, before that node changes anything.
 //!
 //! The migrations of the cluster's state are here: `store_rows` and `access` turn the data of 0.1 into the first rows, which are
-//! then committed like those of a new cluster. A decoder that only accepts an earlier version of its format stays with that format.
+//! then committed like those of a new cluster. Those of ledgers need the partition's leader, and are in the store's `upgrade`.
+//! A decoder that only accepts an earlier version of its format stays with that format.
 
 use std::{fs, net::SocketAddr, path::Path, time::SystemTime};
 

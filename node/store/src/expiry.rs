@@ -10,7 +10,7 @@
 //! The order of `messages` cannot serve for this, because many ids are hashes. A queue is a run of numbered rows in `meta`,
 //! with the ids of one group in each. So under load it costs a few tree operations for each group, and none for a message.
 
-use std::{mem, ops::Bound};
+use std::mem;
 
 use caxton_actors::ports::{LedgerError, has_client_key};
 use caxton_capabilities::MessageId;
@@ -35,8 +35,6 @@ pub(super) const AHEAD_MS: u64 = 60_000;
 
 pub(super) const KEYS: &str = "keys";
 const SETTLED: &str = "settled";
-/// The row of `meta` with the [`Migration`].
-const MIGRATION: &str = "queued";
 
 /// The row of `meta` with the name of a queue.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -56,13 +54,6 @@ struct Batch {
     /// A row with this or a later sequence is of a later message with the same id.
     before_sequence: u64,
     ids: Vec<IdKey>,
-}
-
-/// Stores of format 5 have settled messages that are in no queue. They are appended once, a part with each group.
-#[derive(Serialize, Deserialize)]
-enum Migration {
-    After { id: IdKey, before_sequence: u64 },
-    Done,
 }
 
 pub(super) fn is_client_key(id: &IdKey) -> bool {
@@ -138,7 +129,7 @@ impl Group<'_> {
             return Ok(());
         }
         let added = self.settled_now.len();
-        self.migrate()?;
+        self.queue_former_settled()?;
         let (keys, others) = mem::take(self.settled_now)
             .into_iter()
             .partition(is_client_key);
@@ -230,43 +221,10 @@ impl Group<'_> {
         }
         Ok(())
     }
-
-    /// Takes some settled messages of format 5 for settled now.
-    fn migrate(&mut self) -> Applied<()> {
-        let (start, before_sequence) = match self.meta_row(MIGRATION)? {
-            Some(Migration::Done) => return Ok(()),
-            Some(Migration::After {
-                id,
-                before_sequence,
-            }) => (Bound::Excluded(id), before_sequence),
-            // A new ledger writes nothing until it is used.
-            None if !self.changed && self.messages.len() == 0 => return Ok(()),
-            None => (Bound::Unbounded, self.first_sequence),
-        };
-        let (mut ids, mut last, mut seen) = (Vec::new(), None, 0);
-        for row in self
-            .messages
-            .range((start, Bound::Unbounded))?
-            .take(BATCH_ROWS)
-        {
-            let (id, row) = row?;
-            if is_settled_before(row.value(), before_sequence) {
-                ids.push(id);
-            }
-            (last, seen) = (Some(id), seen + 1);
-        }
-        self.settled_now.extend(ids);
-        let next = last.filter(|_| seen == BATCH_ROWS);
-        let state = next.map_or(Migration::Done, |id| Migration::After {
-            id,
-            before_sequence,
-        });
-        self.put_meta(MIGRATION, &encode(&state)?)
-    }
 }
 
 /// Unreadable rows are kept, so that `check` can report them.
-fn is_settled_before(row: &[u8], before_sequence: u64) -> bool {
+pub(super) fn is_settled_before(row: &[u8], before_sequence: u64) -> bool {
     matches!(
         decode("messages", row),
         Ok(MessageRow::Done { sequence, .. } | MessageRow::Dropped { sequence, .. }) if sequence < before_sequence

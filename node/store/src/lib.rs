@@ -12,7 +12,8 @@
 //!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
 //! - `requests`: requests with an idempotency key and their replies; `outboxes`: messages for other ledgers; `arrivals`: the last
 //!   messages from those.
-//! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has two versions.
+//! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has three versions.
+//! - `upgrade`: the migrations of a ledger.
 //! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
 //! - `read`, `read_letters`: read them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
 //!   `backend`: a database in a file that may be encrypted;
@@ -84,6 +85,7 @@ mod store;
 mod tables;
 mod transaction;
 mod uncommitted;
+mod upgrade;
 mod writer;
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use std::{collections::HashMap, ops::Bound};
 
 use caxton_actors::{
-    envelope::{Envelope, Performative},
+    envelope::Performative,
     ports::{
         LedgerError,
         remote::{OutboxId, is_former_outbox},
@@ -15,21 +15,14 @@ use redb::StorageError;
 
 use super::{
     handle::StoredLedger,
-    queue::WAITING_MAX,
     read::{ReadError, Reader, excerpt},
     recent::Order,
     tables::{
-        IdKey, MessageRow, PairKey, after_agent, agent_key, agent_of, decode, encode,
-        is_outbox_key, message_key, pending_key, raw, split_pending_key,
+        IdKey, PairKey, after_agent, agent_key, agent_of, is_outbox_key, pending_key, raw,
+        split_pending_key,
     },
-    transaction::{Applied, Group},
+    transaction::Group,
 };
-
-/// Bytes of messages that one transaction moves into another outbox.
-const PART_BYTES: usize = 4 << 20;
-
-/// What a message counts besides its size, which limits their number to 4,096.
-const ROW_BYTES: usize = 1_024;
 
 /// The first fields of an envelope.
 type Head = (
@@ -74,55 +67,11 @@ impl Group<'_> {
         }
         Ok(())
     }
-
-    /// Moves some messages from an outbox of Caxton 0.1 into those of their receivers. Returns whether none are left that can be read.
-    fn upgrade_part(&mut self, former: &IdKey) -> Applied<bool> {
-        self.refuse_on_full_disk()?;
-        let (mut moving, mut bytes) = (Vec::new(), 0);
-        for row in (self.pending).range(pending_key(former, 0)..=pending_key(former, u64::MAX))? {
-            let (key, row) = row?;
-            let envelope = decode::<Envelope>("pending", row.value()).ok();
-            let Some((outbox, id)) = envelope
-                .and_then(|envelope| Some((OutboxId::for_message(&envelope)?, envelope.id)))
-            else {
-                continue;
-            };
-            let (id, (_, sequence)) = (message_key(id), split_pending_key(&key));
-            let attempts = match self.message(&id) {
-                Ok(Some(MessageRow::Pending { attempts, .. })) => attempts,
-                _ => 0,
-            };
-            let agent = agent_key(outbox.id);
-            let state = encode(&MessageRow::Pending {
-                agent,
-                sequence,
-                attempts,
-            })?;
-            bytes += ROW_BYTES + row.value().len();
-            moving.push((
-                key,
-                pending_key(&agent, sequence),
-                row.value().to_vec(),
-                id,
-                state,
-            ));
-            if bytes >= PART_BYTES {
-                break;
-            }
-        }
-        for (from, to, row, id, state) in moving {
-            self.remove_pending(&from)?;
-            self.put_pending(&to, &row)?;
-            self.messages.insert(&id, &state)?;
-            self.changed = true;
-        }
-        Ok(bytes < PART_BYTES)
-    }
 }
 
 impl Reader<'_> {
     /// The id of each outbox with messages, and the receiver of its first one unless that is damaged.
-    fn each_outbox(&self) -> Result<Vec<(AgentId, Option<Principal>)>, ReadError> {
+    pub(super) fn each_outbox(&self) -> Result<Vec<(AgentId, Option<Principal>)>, ReadError> {
         let (mut found, mut next) = (Vec::new(), Some(IdKey::default()));
         while let Some(from) = next {
             let keys = (Bound::Included(pending_key(&from, 0)), Bound::Unbounded);
@@ -191,16 +140,5 @@ impl StoredLedger {
             )?;
         }
         Ok(senders)
-    }
-
-    pub(super) async fn upgrade_former_outboxes(self) -> Result<(), LedgerError> {
-        for (id, _) in self.read(|reader| reader.each_outbox())? {
-            let (former, mut is_done) = (agent_key(id), !is_former_outbox(id));
-            while !is_done {
-                let part = move |group: &mut Group<'_>| group.upgrade_part(&former);
-                is_done = self.submit(PART_BYTES, WAITING_MAX, part).await?;
-            }
-        }
-        Ok(())
     }
 }

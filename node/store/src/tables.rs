@@ -22,7 +22,7 @@ use super::file::DATABASE_FILE;
 
 /// Version of the store. Increased when an earlier version of Caxton could not read it, or would lose data.
 pub(super) const FORMAT: u32 = 6;
-/// The format of Caxton 0.1, whose settled messages are in no queue (`expiry`). It has the same tables.
+/// The format of Caxton 0.1, whose settled messages are in no queue (`upgrade`). It has the same tables.
 pub(super) const FORMAT_WITHOUT_QUEUES: u32 = 5;
 /// The format of a store without a log: one of an earlier version, or a new one. It gets its log when it is opened.
 pub(super) const FORMAT_WITHOUT_LOG: u32 = 4;
