@@ -59,8 +59,8 @@ impl ControlState {
 
     /// Whether an invited member may have entries that this group has lost. Then it needs a new id.
     ///
-    /// Its rows do not tell: it may have copied those of this leader already. So `has_unknown_id` counts too: it had its id before
-    /// the invitation, and the group does not know it.
+    /// Its rows may be a copy of this leader's already. So an id that it had before the invitation, and that the group does not
+    /// know (`has_unknown_id`), is evidence too.
     ///
     /// SECURITY: the entries of a group with other voters are valid.
     pub(super) async fn has_lost_entries(

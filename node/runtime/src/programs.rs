@@ -284,23 +284,22 @@ impl Wasm {
         Limits::checked(all.iter().map(|(name, value)| (name.as_str(), *value)))
     }
 
-    /// The limit `message_bytes` of a program with these limits of its own.
-    pub fn message_bytes(&self, own: &BTreeMap<String, u64>) -> usize {
-        let defaults = self.defaults.load();
-        let set = own
-            .get("message_bytes")
-            .or_else(|| defaults.get("message_bytes"));
-        set.and_then(|bytes| usize::try_from(*bytes).ok())
-            .unwrap_or_else(|| Limits::default().message_bytes)
-    }
-
-    /// The same for `memory_bytes`.
-    pub fn memory_bytes(&self, own: &BTreeMap<String, u64>) -> u64 {
-        let name = "memory_bytes";
+    /// One limit of a program with these limits of its own.
+    fn limit(&self, own: &BTreeMap<String, u64>, name: &str) -> u64 {
         (own.get(name).copied())
             .or_else(|| self.defaults.load().get(name).copied())
             .or_else(|| Limits::default().get(name))
             .unwrap_or_default()
+    }
+
+    /// The limit `message_bytes` of a program with these limits of its own.
+    pub fn message_bytes(&self, own: &BTreeMap<String, u64>) -> usize {
+        usize::try_from(self.limit(own, "message_bytes")).unwrap_or_default()
+    }
+
+    /// The same for `memory_bytes`.
+    pub fn memory_bytes(&self, own: &BTreeMap<String, u64>) -> u64 {
+        self.limit(own, "memory_bytes")
     }
 
     /// [`Self::check_limits`] as a map of names and values; the defaults if a limit is invalid.
