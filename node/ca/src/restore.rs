@@ -70,6 +70,27 @@ impl CaFolder {
         continued().inspect_err(|_| drop(fs::remove_dir_all(&draft)))
     }
 
+    /// The members with an unexpired certificate that [`Self::adopt`] would add to one of the present lists.
+    #[must_use]
+    pub fn members_revoked_by(&self, later: &TrustBundle, now: SystemTime) -> BTreeSet<String> {
+        if !self.authority.is_behind(later) {
+            return BTreeSet::new();
+        }
+        let (own, known) = (self.authority.revocations(), self.revoked());
+        let lists = later.revocations().lists();
+        let added: BTreeSet<String> = lists
+            .filter(|list| own.list(list.issuer()).is_some())
+            .flat_map(RevocationList::revocations)
+            .map(|entry| entry.serial.to_string())
+            .filter(|serial| !known.contains(serial))
+            .collect();
+        let issued = self.state.issued.iter();
+        issued
+            .filter(|noted| noted.not_after_s >= seconds(now) && added.contains(&noted.serial))
+            .filter_map(|noted| self.owner_of(&noted.serial))
+            .collect()
+    }
+
     /// Merges the revocations in a bundle that this authority signed after the backup. Returns the members whose
     /// certificates are revoked by it.
     ///

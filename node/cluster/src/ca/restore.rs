@@ -6,6 +6,7 @@
 //! changes of both sides can be told apart.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, PoisonError},
     time::SystemTime,
 };
@@ -119,21 +120,10 @@ impl Ca {
         let own = Offered::from(&*published);
         let committed = self.rows.read(STATE);
         if is_first || committed.is_none_or(|committed| *committed != *published.bytes) {
-            let lists = own.bundle.clone();
-            let revoked = self
-                .work(move |folder, now| Ok(folder.adopt(&lists, now)?))
-                .await?;
-            // SECURITY: only this first merge of the lists names these members. Left in the roster as they are, they would get
-            // new certificates for their keys.
             let mut roster = self.roster.lock().await;
-            let mut next = roster.clone();
-            for name in &revoked {
-                next.lock_out(name);
-                if own.state.removed.contains(name) {
-                    next.remove(self.now_ms(), name, Departure::Removed);
-                }
-            }
-            self.replace_roster(&mut roster, next).await?;
+            let revoked = self
+                .adopt_lists(&mut roster, &own, &own.state.removed)
+                .await?;
             drop(roster);
             let roster = self.roster();
             let mut names = own.state.members.iter().chain(&own.state.removed);
@@ -150,13 +140,58 @@ impl Ca {
         self.publish_state(&self.roster.lock().await).await
     }
 
-    /// Merges members, removals and revocations that this node has lost.
-    async fn adopt(&self, offered: &Offered) -> Result<(), CaServiceError> {
-        let mut roster = self.roster.lock().await;
+    /// Merges the revocation lists. Locks out and returns the members that they revoke, and removes those of them that are in
+    /// `removed`.
+    ///
+    /// SECURITY: the roster is committed first. Once the lists are merged, a repetition no longer finds these members, and they
+    /// would get new certificates for their keys. One commit for both is not enough: the folder is written before the commit,
+    /// and a single voter keeps the changes in its folder when it starts.
+    async fn adopt_lists(
+        &self,
+        roster: &mut MutexGuard<'_, Roster>,
+        offered: &Offered,
+        removed: &[String],
+    ) -> Result<BTreeSet<String>, CaServiceError> {
+        let lists = offered.bundle.clone();
+        let expected = self
+            .work(move |folder, now| Ok(folder.members_revoked_by(&lists, now)))
+            .await?;
+        self.lock_out_revoked(roster, &expected, removed).await?;
         let lists = offered.bundle.clone();
         let revoked = self
             .work(move |folder, now| Ok(folder.adopt(&lists, now)?))
             .await?;
+        // The merge may also have added the lists of other issuers.
+        self.lock_out_revoked(roster, &revoked, removed).await?;
+        Ok(revoked)
+    }
+
+    /// Locks out these members, and revokes older join tokens, with which they could return.
+    async fn lock_out_revoked(
+        &self,
+        roster: &mut MutexGuard<'_, Roster>,
+        revoked: &BTreeSet<String>,
+        removed: &[String],
+    ) -> Result<(), CaServiceError> {
+        if revoked.is_empty() {
+            return Ok(());
+        }
+        let mut next = Roster::clone(roster);
+        for name in revoked {
+            next.lock_out(name);
+            if removed.contains(name) {
+                next.remove(self.now_ms(), name, Departure::Removed);
+            }
+        }
+        next.tokens
+            .retain(|_, token| token.created_ms >= self.started_ms);
+        self.replace_roster(roster, next).await
+    }
+
+    /// Merges members, removals and revocations that this node has lost.
+    async fn adopt(&self, offered: &Offered) -> Result<(), CaServiceError> {
+        let mut roster = self.roster.lock().await;
+        let revoked = self.adopt_lists(&mut roster, offered, &[]).await?;
         let agreed = self.agreed().unwrap_or_else(|| self.published());
         let now = self.now_ms();
         let lifetime = u64::try_from(self.placement.lifetime.as_millis()).unwrap_or(u64::MAX);

@@ -130,16 +130,16 @@ async fn restored_ca_retires_the_root_that_members_have_retired() {
     assert_eq!(next.bundle.mesh_roots(), members.bundle.mesh_roots());
 }
 
-#[tokio::test]
-async fn restored_ca_trusts_no_member_that_was_revoked_or_removed_since() {
-    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+const MEMBERS: [&str; 3] = ["kept", "removed", "revoked"];
+
+/// The state of a cluster that has removed one member and revoked another since the backup.
+async fn state_with_revoked_members(data: &Path, backup: &Path) -> Vec<u8> {
     let now = Environment::new().now();
-    let founder = Founder::new(data.path(), "acme.example", "node-1");
+    let founder = Founder::new(data, "acme.example", "node-1");
     found_with(founder, &[], Protection::Plain, Terms::default(), DAY, now).unwrap();
-    let ca = open(data.path(), Vec::new()).await;
+    let ca = open(data, Vec::new()).await;
     let mut grown = Offered::from(&*ca.published());
-    let names = ["kept", "removed", "revoked"];
-    for name in names {
+    for name in MEMBERS {
         let id = ca.id(name).unwrap();
         let mesh = CertificateRequest::of_own(&MlDsa87Key::generate().unwrap());
         let web = CertificateRequest::of_own(&P384Key::generate().unwrap());
@@ -149,14 +149,46 @@ async fn restored_ca_trusts_no_member_that_was_revoked_or_removed_since() {
         grown.state.members.push(name.to_owned());
     }
     ca.merge(&grown).await.unwrap();
-    copy(data.path(), backup.path());
+    copy(data, backup);
     ca.remove("removed", Departure::Removed).await.unwrap();
     let revoked = RevokedCertificates::Node("revoked".to_owned());
     ca.revoke(revoked, "key-compromise").await.unwrap();
-    let restored = open(backup.path(), vec![ca.published().bytes.clone()]).await;
+    ca.published().bytes.clone()
+}
+
+#[tokio::test]
+async fn restored_ca_trusts_no_member_that_was_revoked_or_removed_since() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let later = state_with_revoked_members(data.path(), backup.path()).await;
+    let restored = open(backup.path(), vec![later]).await;
     assert_eq!(
-        names.map(|name| restored.roster().is_trusted(name)),
+        MEMBERS.map(|name| restored.roster().is_trusted(name)),
         [true, false, false]
     );
     assert_eq!(restored.published().state.removed, ["removed"]);
+}
+
+#[tokio::test]
+async fn interrupted_merge_keeps_revoked_members_locked_out() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let later = state_with_revoked_members(data.path(), backup.path()).await;
+    let ca = open(backup.path(), Vec::new()).await;
+    assert_eq!(MEMBERS.map(|name| ca.roster().is_trusted(name)), [true; 3]);
+    let now = Environment::new().now();
+    let offered = ca.published().verified(&later, now).unwrap();
+    // The merge fails after it has written the lists to `ca.json`.
+    let obstacle = backup.path().join("pki/ca/trust.pem");
+    fs::remove_file(&obstacle).unwrap();
+    fs::create_dir(&obstacle).unwrap();
+    ca.merge(&offered).await.unwrap_err();
+    ca.close().await;
+    fs::remove_dir(&obstacle).unwrap();
+
+    let reopened = Ca::open(ca.placement.clone(), true).await.unwrap();
+    reopened.merge(&offered).await.unwrap();
+    assert_eq!(
+        MEMBERS.map(|name| reopened.roster().is_trusted(name)),
+        [true, false, false]
+    );
+    assert_eq!(reopened.published().state.removed, ["removed"]);
 }
