@@ -4,12 +4,13 @@ use std::{collections::BTreeSet, fs, path::Path, time::SystemTime};
 
 use caxton_files::durable::at;
 use caxton_pki::{
-    CertificateDer, CertificateSummary, RevocationList, RevocationReason, TrustBundle, issued_by,
+    CertificateDer, CertificateSummary, RevocationList, RevocationReason, TrustBundle, fingerprint,
+    issued_by,
 };
 
 use super::{
     error::CaError,
-    folder::{CaFolder, CaView, refuse_full},
+    folder::{CaFolder, CaView, STATE, refuse_full},
     keys::KeyAccess,
     passphrase::Passphrase,
     replicated::{Files, write_original},
@@ -22,8 +23,10 @@ impl CaFolder {
     /// SECURITY: what was issued and revoked after the backup is unknown. So only the roots and their revocations stay: all
     /// intermediates are revoked, and all recorded certificates of the web root.
     ///
+    /// If an interrupted command has created the folder from the same files, and no node has used it, it is opened unchanged.
+    ///
     /// # Errors
-    /// The folder is not empty, the authority has another trust domain, or its keys cannot be used.
+    /// The folder has other contents, the authority has another trust domain, or its keys cannot be used.
     pub fn continue_from(
         folder: &Path,
         trust_domain: &str,
@@ -31,6 +34,25 @@ impl CaFolder {
         access: &KeyAccess,
         now: SystemTime,
     ) -> Result<Self, CaError> {
+        let saved = files.get(STATE).map(Vec::as_slice).unwrap_or_default();
+        let reason = format!("continued from a backup: {}", fingerprint(saved));
+        // Opening names what is missing.
+        let providers = || KeyAccess {
+            passphrase: access.passphrase.as_ref().map(Passphrase::share),
+            providers: access.providers.clone(),
+        };
+        // The folder gets its name only when all revocations are in it.
+        if let Ok(view) = CaView::read(folder)
+            && !view.is_replicated()
+            && view.state.trust_domain == trust_domain
+            && view
+                .state
+                .steps
+                .last()
+                .is_some_and(|step| step.reason == reason)
+        {
+            return Self::open(folder, view.opened_by(access).unwrap_or_else(providers));
+        }
         refuse_full(folder)?;
         let draft = folder.with_extension("restored");
         let continued = || {
@@ -42,13 +64,8 @@ impl CaFolder {
                     view.state.trust_domain
                 )));
             }
-            // Opening names what is missing.
-            let providers = || KeyAccess {
-                passphrase: access.passphrase.as_ref().map(Passphrase::share),
-                providers: access.providers.clone(),
-            };
             let mut ca = Self::open(&draft, view.opened_by(access).unwrap_or_else(providers))?;
-            ca.emergency("continued from a backup", now)?;
+            ca.emergency(&reason, now)?;
             ca.change(None, now, |authority, state| {
                 let roots: Vec<_> = authority
                     .web_roots()

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, time::UNIX_EPOCH};
 
-use caxton_ca::{Issue, Renew, Responsible};
+use caxton_ca::{CaView, Issue, Renew, Responsible};
 use caxton_config::{self, Flags, Tls};
 use caxton_pki::{Purpose, SealCost};
 use tempfile::TempDir;
@@ -93,6 +93,35 @@ fn founding_a_cluster_creates_its_ca_and_first_member() {
     let second = found("node-1", "test.example").unwrap();
     let roots = |one: &Founded| one.authority.authorities[0].fingerprint.clone();
     assert_eq!(roots(&founded), roots(&second));
+}
+
+#[test]
+fn interrupted_founding_is_repeated_only_from_the_same_backup() {
+    let root = TempDir::new().unwrap();
+    let (source, data) = (root.path().join("ca"), root.path().join("data"));
+    let terms = Terms::default();
+    let mut ca =
+        CaFolder::create(&source, "test.example", Protection::Plain, terms, now()).unwrap();
+    let files_of = |folder: &Path| CaView::read(folder).unwrap().files().unwrap();
+    let backup = files_of(&source);
+    ca.set_list_lifetime(3 * DAY, now()).unwrap();
+    let founder = Founder::new(&data, "test.example", "node-1");
+    let init = |saved: &Files| found_from(founder, &[], saved, &KeyAccess::default(), now());
+    let (folder, marker) = (authority_folder(&data), data.join("pki/member"));
+    init(&backup).unwrap();
+    fs::remove_file(&marker).unwrap();
+
+    let before = files_of(&folder);
+    assert!(matches!(init(&files_of(&source)), Err(CaError::Exists(_))));
+    assert_eq!(files_of(&folder), before);
+    init(&backup).unwrap();
+    assert!(files_of(&folder).keys().eq(before.keys()));
+    assert!(matches!(init(&backup), Err(CaError::Taken(_))));
+
+    // A node has used the authority.
+    fs::remove_file(&marker).unwrap();
+    CaView::read(&folder).unwrap().mark_replicated().unwrap();
+    assert!(matches!(init(&backup), Err(CaError::Exists(_))));
 }
 
 fn wanted<'a>(node: &'a str, out: &'a Path) -> Issue<'a> {
