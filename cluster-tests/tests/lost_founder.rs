@@ -232,17 +232,28 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
         .expect(0)?;
     let read = ["whoami", "--api-key-file", key];
     eventually(&home, "node-3", &read, |_| true)?;
-    // No file can take the place of a folder, so the state is not saved.
-    let bundle = home.path().join(THIRD).join("control/copy.changes");
-    let kept = fs::read(&bundle)?;
-    fs::remove_file(&bundle)?;
-    fs::create_dir(&bundle)?;
-    home.run(["revoke", "key", "stolen", "--yes"])?.expect(0)?;
+    let control = home.path().join(THIRD).join("control");
+    let [copy, changes, kept, link, marker] =
+        ["copy", "copy.changes", "kept", "link", "unsaved"].map(|name| control.join(name));
+    // A key is in force before it is saved.
+    let is_saved = || {
+        let mut files = [&copy, &changes].into_iter().flat_map(fs::read);
+        files.any(|bytes| String::from_utf8_lossy(&bytes).contains("stolen"))
+    };
+    ensure!(polls().any(|()| is_saved()), "the key is not saved");
+    // A link to a folder cannot be written, and replaces the file in one step.
+    fs::hard_link(&changes, &kept)?;
+    std::os::unix::fs::symlink(".", &link)?;
+    fs::rename(&link, &changes)?;
+    let revoke = ["revoke", "key", "stolen", "--yes", "--jq", ".awaited"];
+    // A node that has confirmed the revocation gets no more time.
+    if home.run(revoke)?.expect(0)?.text().contains("node-3") {
+        ensure!(polls().any(|()| marker.exists()), "the copy is not marked");
+    }
     for node in [third, first, second] {
         node.kill()?;
     }
-    fs::remove_dir(&bundle)?;
-    fs::write(&bundle, kept)?;
+    fs::rename(&kept, &changes)?;
 
     let third = home.start_node(&["--name", "node-3"])?;
     ensure!(ask(&home, "node-3", &read)?.is_none());

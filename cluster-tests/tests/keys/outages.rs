@@ -70,6 +70,7 @@ fn leader_without_its_provider_hands_over_and_failed_revocations_can_be_repeated
     site.sh("cp others.yaml node.yaml")?;
     site.grow()?;
     site.sh("echo expired-access-token >first")?;
+    site.until(1, NAMED)?;
     site.until(
         2,
         "leader=$(caxton cluster status --jq .leader); test $leader = node-2 -o $leader = node-3",
@@ -79,6 +80,7 @@ fn leader_without_its_provider_hands_over_and_failed_revocations_can_be_repeated
         &format!("{NAMED} | grep UNAUTHENTICATED | grep -v expired-access-token"),
     )?;
     site.join(4, 2)?;
+    site.until_healthy(2)?;
 
     site.sh("touch down")?;
     site.refuses(
@@ -89,6 +91,7 @@ fn leader_without_its_provider_hands_over_and_failed_revocations_can_be_repeated
     site.until(2, "caxton tenant create acme")?;
     site.sh("rm down")?;
     site.until(2, "caxton cluster delete node-4 --yes")?;
+    site.until_healthy(2)?;
     assert_eq!(
         site.on(2, "caxton security show --jq '[.lists[].revoked] | add'")?,
         "2"

@@ -39,12 +39,12 @@ fn check_life(provider: Provider, has_ml_dsa: bool) -> Result<()> {
         }
     }
     site.on(1, "caxton security emergency-rotate --reason drill --yes")?;
-    site.until_healthy(2)?;
+    site.until_redundant(2)?;
 
     site.kill(1)?;
     site.until(2, "caxton cluster delete node-1 --yes")?;
     site.join(4, 3)?;
-    site.until_healthy(4)?;
+    site.until_redundant(4)?;
     site.on(
         4,
         "caxton security rotate-intermediate; caxton message send --to echo --content hello --wait",
@@ -131,11 +131,14 @@ fn cluster_moves_from_files_into_a_provider() -> Result<()> {
         "caxton security move-keys --to aws-kms --dry-run 2>&1 | grep aws-kms",
     )?;
     site.on(1, "caxton security move-keys --to aws-kms --yes --wait")?;
+    site.until_healthy(3)?;
     site.on(3, &format!("{CURL} old.pem; caxton security retire --yes"))?;
-    site.until(
-        3,
-        &format!("{CURL} node-3/pki/trust.pem; if {CURL} old.pem; then false; fi"),
-    )?;
+    for node in 1..=3 {
+        site.until(
+            node,
+            &format!("{CURL} node-{node}/pki/trust.pem; if {CURL} old.pem; then false; fi"),
+        )?;
+    }
     site.until(1, "if ls node-*/pki/ca/keys/*.pem; then false; fi")?;
 
     let kek = site.kek.clone();

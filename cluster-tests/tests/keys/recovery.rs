@@ -26,6 +26,7 @@ async fn last_control_node_continues_with_its_ca_keys_and_devices() -> Result<()
     site.grow()?;
     let mut device = enroll(&site, 1, "laptop")?;
     site.on(1, "cp node-1/pki/trust.pem first.pem; caxton apikey create stolen --out stolen.key; caxton agent deploy demo:echo")?;
+    site.until_redundant(1)?;
     // Without the second node, the third has all that is acknowledged.
     site.kill(2)?;
     site.until(
@@ -67,7 +68,7 @@ async fn last_control_node_continues_with_its_ca_keys_and_devices() -> Result<()
         .await?;
     site.join(4, 3)?;
     site.join(5, 3)?;
-    site.until_healthy(4)?;
+    site.until_redundant(4)?;
     site.kill(3)?;
     site.until(
         4,

@@ -269,6 +269,13 @@ impl Site {
             .map(drop)
     }
 
+    /// Waits until one node can be lost. A partition is healthy also before its further copies are planned.
+    pub(super) fn until_redundant(&self, node: usize) -> Result<()> {
+        self.until_healthy(node)?;
+        self.until(node, "test $(caxton cluster status --jq .survives) = 1")?;
+        self.until_healthy(node)
+    }
+
     pub(super) fn stop(&mut self, node: usize) -> Result<()> {
         ensure!(
             self.nodes

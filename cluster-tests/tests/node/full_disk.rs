@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
     Home, NodeProcess,
     operator::{Operator, message, until},
+    polls,
 };
 use caxton_testing::needs;
 
@@ -54,10 +55,10 @@ fn key_is_revoked_on_all_nodes_although_the_leader_cannot_write() -> Result<()> 
     let others = [home.start_node(&join)?, home.start_node(&join)?];
     let until = |line: &str| {
         let mut last = String::new();
-        for () in caxton_cluster_tests::polls() {
+        for () in polls() {
             let ran = shell::run(&home, line)?;
             if ran.code == 0 {
-                return Ok(());
+                return Ok(ran.text());
             }
             last = ran.stderr;
         }
@@ -80,7 +81,17 @@ fn key_is_revoked_on_all_nodes_although_the_leader_cannot_write() -> Result<()> 
         };
         [&leader].into_iter().chain(&others).map(ask).collect()
     };
-    assert_eq!(exit_codes()?, [0; 3]);
+    let until_code = |index: usize, is_wanted: fn(i32) -> bool| -> Result<()> {
+        for () in polls() {
+            if exit_codes()?.get(index).copied().is_some_and(is_wanted) {
+                return Ok(());
+            }
+        }
+        anyhow::bail!("the exit codes are still {:?}", exit_codes()?)
+    };
+    for index in 0..3 {
+        until_code(index, |code| code == 0)?;
+    }
 
     let filler = seen.join("filler");
     let filled = io::copy(
@@ -88,13 +99,21 @@ fn key_is_revoked_on_all_nodes_although_the_leader_cannot_write() -> Result<()> 
         &mut fs::File::create(&filler)?,
     );
     ensure!(filled.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull));
-    until("caxton --context node-2 revoke key stolen --yes")?;
+    let awaited = until("caxton --context node-2 revoke key stolen --yes --jq .awaited")?;
+    // A node that has confirmed the revocation gets no more time.
+    for (index, name) in ["node-1", "node-2", "node-3"].into_iter().enumerate() {
+        if awaited.contains(name) {
+            until_code(index, |code| code != 0)?;
+        }
+    }
     let codes = exit_codes()?;
     // The full node may refuse the request because it cannot audit it.
     assert!(codes[0] != 0 && codes[1..] == [4, 4], "{codes:?}");
 
     fs::remove_file(&filler)?;
     shell::succeed(&home, healthy)?;
+    // The status can predate the full disk, so wait until the node decides again, either way.
+    until_code(0, |code| matches!(code, 0 | 4))?;
     assert_eq!(exit_codes()?, [4; 3]);
     Ok(())
 }

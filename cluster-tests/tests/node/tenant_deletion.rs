@@ -8,11 +8,15 @@ use crate::node::{
     shell::{run, succeed, three_nodes},
 };
 
+/// Waits until all nodes have the last change, and all copies of partitions are current.
+const HEALTHY: &str = "command caxton cluster status --wait healthy --timeout 60s";
+
 /// Gives a tenant agents in partitions and on the third node, a waiting message, a dead letter, a secret and a role.
 fn fill(tenant: &str) -> String {
     format!(
         "set -e; caxton() {{ command caxton --tenant {tenant} \"$@\"; }}
-        for name in one two three gone; do caxton agent deploy demo:echo --name $name; done
+        caxton agent deploy demo:echo --name one; {HEALTHY}
+        for name in two three gone; do caxton agent deploy demo:echo --name $name; done
         caxton agent deploy demo:echo --name pinned --node node-3
         caxton agent kv set one total 7; echo first-value | caxton secret set key --stdin
         for name in two gone pinned; do caxton agent stop $name; caxton message send --to $name --content hello --delivery at-least-once; done
@@ -36,6 +40,12 @@ fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> 
         let said = succeed(&home, &format!("({}) 2>&1", fill(tenant)))?;
         assert_eq!(said.matches("created the tenant").count(), 1, "{said}");
     }
+    // The plan counts the directory's entries, which follow the partitions.
+    let is_listed = "test $(caxton tenant show acme --jq .usage.agents) = 4";
+    if !polls().any(|()| succeed(&home, is_listed).is_ok()) {
+        bail!("{}", succeed(&home, "caxton tenant show acme")?);
+    }
+    succeed(&home, HEALTHY)?;
     let plan = succeed(&home, "caxton tenant delete acme --dry-run 2>&1")?;
     assert!(
         plan.contains("4 agents") && plan.contains("1 secret"),
@@ -76,7 +86,7 @@ fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> 
         &home,
         "caxton context select dev; caxton tenant delete acme --yes || ! caxton tenant show acme",
     )?;
-    succeed(&home, "caxton cluster status --wait healthy --timeout 60s")?;
+    succeed(&home, HEALTHY)?;
     assert_eq!(contents(&home, "acme")?, "0 0 0 0");
     assert_eq!(contents(&home, "acme-two")?, "4 1 1 1");
     succeed(

@@ -173,6 +173,15 @@ async fn freeze_applies_on_a_node_that_cannot_save_it() -> Result<()> {
         second: _second,
         ..
     } = cluster().await?;
+    // The second node has become a member of the control group, and has its rows.
+    ensure!(
+        through(
+            &home,
+            "node-2",
+            "cluster status --wait healthy --timeout 60s"
+        )?
+        .is_some()
+    );
     let control = home.path().join(SECOND_DATA).join("control");
     let [changes, kept, link, marker] =
         ["copy.changes", "kept", "link", "unsaved"].map(|name| control.join(name));
