@@ -90,7 +90,7 @@ impl CaFolder {
     /// The members with an unexpired certificate that [`Self::adopt`] would add to one of the present lists.
     #[must_use]
     pub fn members_revoked_by(&self, later: &TrustBundle, now: SystemTime) -> BTreeSet<String> {
-        if !self.authority.is_behind(later) {
+        if !self.authority.is_behind(later, now) {
             return BTreeSet::new();
         }
         let (own, known) = (self.authority.revocations(), self.revoked());
@@ -130,7 +130,7 @@ impl CaFolder {
             })?;
         }
         self.retire_web_roots_as(later, now)?;
-        if !self.authority.is_behind(later) {
+        if !self.authority.is_behind(later, now) {
             return Ok(BTreeSet::new());
         }
         // Before the merge, so that a retry after an error still detects that this folder is behind.

@@ -410,15 +410,18 @@ fn state_without_a_known_revocation_is_rejected() {
         ListTerms::default(),
     )
     .unwrap();
-    assert!(restored.is_behind(&held.bundle));
+    assert!(restored.is_behind(&held.bundle, now()));
     let later = now() + DAY / 2;
     restored.renew_lists(later).unwrap();
+    assert!(restored.is_behind(&held.bundle, later));
+    let forgotten = later + ListTerms::default().remember;
+    assert!(!restored.is_behind(&held.bundle, forgotten));
     let unaware = state_bytes_without(&restored, 11, &revoked);
     assert_eq!(held.next(&unaware, later), Err(StateError::Forgets));
     restored.adopt(&held.bundle, later).unwrap();
     let merged = state_bytes_without(&restored, 12, &revoked);
     assert!(matches!(held.next(&merged, later), Ok(Some(_))));
-    assert!(!restored.is_behind(&held.bundle));
+    assert!(!restored.is_behind(&held.bundle, later));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! An authority that was restored from a backup learns from members what it signed since then.
 
-use super::listing::sign;
+use super::listing::{is_kept, sign};
 use super::{
     CertificateAuthority, CertificateDer, ClusterAuthority, ClusterError, IssuerId, Signer,
     SystemTime, TrustBundle, issued_by,
@@ -9,16 +9,26 @@ use crate::revocation::{Revocation, RevocationList, Revocations};
 use crate::summary::CertificateSummary;
 
 impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
-    /// Whether a bundle that this authority signed has a revocation list or an intermediate that is unknown
-    /// here.
+    /// Whether a bundle that this authority signed has a revocation list, a revocation or an intermediate that is unknown here.
+    ///
+    /// SECURITY: the numbers of the lists do not suffice. A restored authority that has renewed its lists has the higher ones.
     #[must_use]
-    pub fn is_behind(&self, later: &TrustBundle) -> bool {
+    pub fn is_behind(&self, later: &TrustBundle, now: SystemTime) -> bool {
+        let lacks_entry = |own: &RevocationList| {
+            let theirs = later.revocations().list(own.issuer()).into_iter();
+            let mut entries = theirs.flat_map(RevocationList::revocations);
+            entries.any(|entry| {
+                is_kept(&entry, &self.terms, now) && own.entry(&entry.serial).is_none()
+            })
+        };
         let is_newer = |list: &RevocationList| {
             let held = self.revocations.list(list.issuer());
             self.is_known(list.issuer()) && held.is_none_or(|held| held.number() < list.number())
         };
         let mut lists = later.revocations().lists();
-        lists.any(is_newer) || self.unknown(later).next().is_some()
+        lists.any(is_newer)
+            || self.own_lists().flatten().any(lacks_entry)
+            || self.unknown(later).next().is_some()
     }
 
     /// Merges the revocations of such a bundle: every certificate that it revokes stays revoked. Intermediates whose keys

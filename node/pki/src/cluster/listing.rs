@@ -68,7 +68,7 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
     }
 
     /// The lists that can be renewed here; `None` for one that is missing.
-    fn own_lists(&self) -> impl Iterator<Item = Option<&RevocationList>> {
+    pub(super) fn own_lists(&self) -> impl Iterator<Item = Option<&RevocationList>> {
         let roots = self.roots.iter().map(CertificateAuthority::issuer_id);
         let issuing = self.generations().map(|g| g.authority.issuer_id());
         let web = self.web_roots.iter().map(CertificateAuthority::issuer_id);
@@ -125,8 +125,12 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
     }
 }
 
-/// The next list of an authority that signs leaves. Entries are dropped when nothing of that age
-/// can be alive.
+/// Whether the leaf of this entry may not have expired yet.
+pub(super) fn is_kept(entry: &Revocation, terms: &ListTerms, now: SystemTime) -> bool {
+    now.duration_since(entry.at).unwrap_or(Duration::ZERO) <= terms.remember
+}
+
+/// The next list of an authority that signs leaves, without the entries of expired ones.
 pub(super) fn issuing_list<T: Signer>(
     authority: &CertificateAuthority<T>,
     held: &Revocations,
@@ -134,13 +138,12 @@ pub(super) fn issuing_list<T: Signer>(
     more: Option<Revocation>,
     now: SystemTime,
 ) -> Result<RevocationList, ClusterError> {
-    let matters = |entry: &Revocation| {
-        let age = now.duration_since(entry.at).unwrap_or(Duration::ZERO);
-        age <= terms.remember
-    };
     let list = held.list(authority.issuer_id());
     let entries = list.into_iter().flat_map(RevocationList::revocations);
-    let entries: Vec<Revocation> = entries.filter(matters).chain(more).collect();
+    let entries: Vec<Revocation> = entries
+        .filter(|entry| is_kept(entry, terms, now))
+        .chain(more)
+        .collect();
     sign(authority, list, &entries, terms.issuing, now)
 }
 

@@ -192,3 +192,19 @@ async fn interrupted_merge_keeps_revoked_members_locked_out() {
     );
     assert_eq!(reopened.published().state.removed, ["removed"]);
 }
+
+#[tokio::test]
+async fn restored_ca_merges_revocations_also_after_it_has_signed_later_lists() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let later = state_with_revoked_members(data.path(), backup.path()).await;
+    let ca = open(backup.path(), Vec::new()).await;
+    // The number of a list is its time, which members accept a little early.
+    let ahead = Duration::from_secs(20);
+    ca.work(move |folder, now| Ok(folder.set_list_lifetime(2 * DAY, now + ahead)?))
+        .await
+        .unwrap();
+    let offered = ca.published().verified(&later, Environment::new().now());
+    ca.merge(&offered.unwrap()).await.unwrap();
+    assert!(!ca.roster().is_trusted("revoked"));
+    assert!(ca.published().covers(&later, Environment::new().now()));
+}
