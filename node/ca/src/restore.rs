@@ -87,6 +87,21 @@ impl CaFolder {
         continued().inspect_err(|_| drop(fs::remove_dir_all(&draft)))
     }
 
+    /// The members whose recorded certificates are all revoked.
+    #[must_use]
+    pub fn revoked_members(&self) -> BTreeSet<String> {
+        let serials = self.revoked();
+        let (revoked, valid): (Vec<_>, Vec<_>) =
+            (self.state.issued.iter()).partition(|noted| serials.contains(&noted.serial));
+        let valid: BTreeSet<&String> = valid.into_iter().map(|noted| &noted.id).collect();
+        let revoked = revoked
+            .into_iter()
+            .filter(|noted| !valid.contains(&noted.id));
+        revoked
+            .filter_map(|noted| self.owner_of(&noted.serial))
+            .collect()
+    }
+
     /// The members with an unexpired certificate that [`Self::adopt`] would add to one of the present lists.
     #[must_use]
     pub fn members_revoked_by(&self, later: &TrustBundle, now: SystemTime) -> BTreeSet<String> {

@@ -131,7 +131,15 @@ impl Ca {
                 self.adopt(&own).await?;
             }
         }
-        Ok(())
+        self.apply_offline_revocations().await
+    }
+
+    /// Locks out the members that were revoked in the folder while no CA ran: by `security revoke --dir`, or by `own_lists`.
+    async fn apply_offline_revocations(&self) -> Result<(), CaServiceError> {
+        let mut roster = self.roster.lock().await;
+        let mut revoked = self.work(|folder, _| Ok(folder.revoked_members())).await?;
+        revoked.retain(|name| *name != self.placement.node && roster.is_trusted(name));
+        self.lock_out_revoked(&mut roster, &revoked, &[]).await
     }
 
     /// Merges the later state of the members, and publishes the result.

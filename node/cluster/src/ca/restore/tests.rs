@@ -208,3 +208,19 @@ async fn restored_ca_merges_revocations_also_after_it_has_signed_later_lists() {
     assert!(!ca.roster().is_trusted("revoked"));
     assert!(ca.published().covers(&later, Environment::new().now()));
 }
+
+#[tokio::test]
+async fn member_that_was_revoked_only_in_the_folder_is_locked_out() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    state_with_revoked_members(data.path(), backup.path()).await;
+    let ca = open(backup.path(), Vec::new()).await;
+    ca.work(|folder, now| Ok(folder.revoke_member("revoked", now)?))
+        .await
+        .unwrap();
+    ca.close().await;
+    let reopened = Ca::open(ca.placement.clone(), true).await.unwrap();
+    assert_eq!(
+        MEMBERS.map(|name| reopened.roster().is_trusted(name)),
+        [true, true, false]
+    );
+}
