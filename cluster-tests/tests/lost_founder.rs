@@ -83,6 +83,17 @@ fn join(home: &Home, leader: &str, name: &str, address: &str) -> Result<NodeProc
     home.start_node(&["--name", name, "--join", address, "--token-file", file])
 }
 
+/// Waits until a data folder has an API key, which is in force before it is saved.
+pub(crate) fn until_key_is_saved(data: &std::path::Path, key: &str) -> Result<()> {
+    let paths = ["control/copy", "control/copy.changes"].map(|name| data.join(name));
+    let is_saved = || {
+        let mut files = paths.iter().flat_map(fs::read);
+        files.any(|bytes| String::from_utf8_lossy(&bytes).contains(&format!("/{key}")))
+    };
+    ensure!(polls().any(|()| is_saved()), "`{key}` is not saved");
+    Ok(())
+}
+
 #[test]
 fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Result<()> {
     let home = Home::new(BINARY)?;
@@ -233,14 +244,9 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     let read = ["whoami", "--api-key-file", key];
     eventually(&home, "node-3", &read, |_| true)?;
     let control = home.path().join(THIRD).join("control");
-    let [copy, changes, kept, link, marker] =
-        ["copy", "copy.changes", "kept", "link", "unsaved"].map(|name| control.join(name));
-    // A key is in force before it is saved.
-    let is_saved = || {
-        let mut files = [&copy, &changes].into_iter().flat_map(fs::read);
-        files.any(|bytes| String::from_utf8_lossy(&bytes).contains("stolen"))
-    };
-    ensure!(polls().any(|()| is_saved()), "the key is not saved");
+    let [changes, kept, link, marker] =
+        ["copy.changes", "kept", "link", "unsaved"].map(|name| control.join(name));
+    until_key_is_saved(&home.path().join(THIRD), "stolen")?;
     // A link to a folder cannot be written, and replaces the file in one step.
     fs::hard_link(&changes, &kept)?;
     std::os::unix::fs::symlink(".", &link)?;

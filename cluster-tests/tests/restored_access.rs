@@ -7,7 +7,7 @@ use caxton_cluster_tests::{Home, NodeProcess};
 
 use crate::{
     BINARY,
-    lost_founder::{ask, cluster, eventually, leader, until_healthy},
+    lost_founder::{ask, cluster, eventually, leader, until_healthy, until_key_is_saved},
 };
 
 fn data(home: &Home, node: &str) -> PathBuf {
@@ -94,6 +94,7 @@ fn restored_only_voter(home: &Home) -> Result<NodeProcess> {
     // The first node may not have met the second again, and then does not wait for it.
     let whoami = ["whoami", "--api-key-file", &key_file(home, "later")?];
     eventually(home, "node-2", &whoami, |_| true)?;
+    until_key_is_saved(&data(home, "node-2"), "later")?;
     first.kill()?;
     restore(home, "node-1")?;
     Ok(second)
@@ -157,6 +158,7 @@ fn intact_voter_and_two_restored_ones_keep_the_revocations_of_both_sides() -> Re
     }
     run(&home, "node-3", "revoke key stolen --yes")?;
     create_key(&home, "node-3", "later")?;
+    until_key_is_saved(&data(&home, "node-3"), "later")?;
     third.kill()?;
     for (name, node) in saved {
         node.kill()?;

@@ -88,7 +88,10 @@ fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> 
     )?;
     succeed(&home, HEALTHY)?;
     assert_eq!(contents(&home, "acme")?, "0 0 0 0");
-    assert_eq!(contents(&home, "acme-two")?, "4 1 1 1");
+    // Partitions are handed over to the node that has returned, and lists lack their agents meanwhile.
+    if !polls().any(|()| contents(&home, "acme-two").is_ok_and(|found| found == "4 1 1 1")) {
+        bail!("the other tenant has {}", contents(&home, "acme-two")?);
+    }
     succeed(
         &home,
         "caxton --tenant acme agent deploy demo:echo --name one",
