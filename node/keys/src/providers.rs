@@ -303,6 +303,21 @@ impl Providers {
             .all(|provider| lock(&provider.health).has_required())
     }
 
+    /// Whether a provider fails as a whole, for example because it rejects the credentials. Probes it, and blocks.
+    pub(crate) fn is_down(&self, kind: KeyProvider) -> bool {
+        let Ok((running, provider)) = self.find(kind) else {
+            return false;
+        };
+        let probing = probe(Arc::clone(&provider.backend), Vec::new());
+        let (sender, answer) = mpsc::sync_channel(1);
+        running
+            .runtime
+            .spawn(async move { drop(sender.send(probing.await)) });
+        let failure = answer.recv().ok().and_then(Result::err);
+        lock(&provider.health).note(kind, None, failure.as_ref());
+        failure.is_some()
+    }
+
     /// Probes the providers until it is dropped.
     pub async fn watch(&self) {
         let Some(running) = &self.0 else { return };

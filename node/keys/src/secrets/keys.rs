@@ -111,14 +111,18 @@ impl Key {
         })
     }
 
-    /// A provider that is down is asked again later.
+    /// A provider that is down or rejects the credentials is asked again later. One that works must accept the key.
     fn in_provider(providers: &Providers, key: &KeyReference) -> Result<Self, ProviderError> {
         let key = Self {
             id: OnceLock::new(),
             place: Place::Provider(providers.clone(), key.clone()),
         };
         match key.identify() {
-            Err(error) if error.cause != Cause::Unavailable => Err(error),
+            Err(error)
+                if error.cause != Cause::Unavailable && !providers.is_down(error.provider) =>
+            {
+                Err(error)
+            }
             Ok(_) | Err(_) => Ok(key),
         }
     }
@@ -324,5 +328,38 @@ impl SecretKeys {
             .map_err(|error| SealError::Unavailable(format!("{error}: {}", error.source)))?;
         let key = Key::of(&Kek::new(&bytes))?;
         Ok(self.current.get_or_init(|| key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use caxton_config::{Flags, load};
+
+    use super::*;
+
+    #[test]
+    fn unusable_credentials_do_not_stop_the_start() {
+        let flags = Flags {
+            config: Some("/dev/null".into()),
+            data: Some("/dev/null/data".into()),
+            ..Flags::default()
+        };
+        // The credentials cannot be read, so no request is sent.
+        let environment = |name: &str| {
+            let value = match name {
+                "CAXTON_KEYS_AWS_KMS_REGION" => "eu-central-1",
+                "CAXTON_KEYS_AWS_KMS_CREDENTIALS_FILE" => "/dev/null/credentials",
+                "CAXTON_SECRETS_KEY" => "aws-kms:alias/secrets",
+                _ => return None,
+            };
+            Some(value.to_owned())
+        };
+        let mut config = load(&flags, &environment).unwrap().config;
+        config.keys.aws_kms.endpoint = Some(String::new());
+        let providers = Providers::open(&config).unwrap();
+        let keys = SecretKeys::open(&config, &providers, &config.node.data).unwrap();
+        assert!(!keys.are_identified());
+        let reason = providers.health().remove("aws-kms").flatten().unwrap();
+        assert!(reason.contains("credentials_file"), "{reason}");
     }
 }
