@@ -332,7 +332,11 @@ pub(crate) fn snippet(problem: &config::Problem) -> String {
 
 /// The error of a node that has failed, with the remedy for its cause.
 fn not_run(error: &RunError, flags: &NodeFlags) -> CliError {
-    let failed = failed(error);
+    let mut failed = failed(error);
+    if error.is_refused_by_token() {
+        // The systemd unit does not restart the node after this exit code.
+        failed.exit = Exit::Denied;
+    }
     if error.is_disk_full() {
         return failed
             .fix("free space on the disk with the data folder, then start the node again");

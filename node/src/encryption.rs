@@ -13,7 +13,7 @@ use caxton_config::{Config, Encryption, KeyReference, Problem};
 use caxton_files::encryption::{Kek, KekError, Maintained, UnlockError, Vault, is_encrypted};
 use caxton_http::app::App;
 use caxton_keys::{
-    KeyUse, OpenProvidersError, Providers,
+    Cause, KeyProvider, KeyUse, OpenProvidersError, Providers,
     data_folder::{self, WrappedKekError},
 };
 use caxton_runtime::external::refuse_exposure;
@@ -50,6 +50,16 @@ pub enum EncryptionError {
     /// The keys of the folder cannot be read or created.
     #[error(transparent)]
     Unlock(#[from] UnlockError),
+}
+
+impl EncryptionError {
+    /// Whether a PKCS#11 token has refused the PIN or the key.
+    pub(crate) fn is_refused_by_token(&self) -> bool {
+        let Self::Wrapped(WrappedKekError::Provider(error)) = self else {
+            return false;
+        };
+        error.provider == KeyProvider::Pkcs11 && error.cause == Cause::Refused
+    }
 }
 
 /// Unlocks a data folder for this process, for as long as the result is kept. `None` if it is not encrypted. Nothing is written.
@@ -298,4 +308,26 @@ fn report(app: &App, vault: &Vault, done: Maintained) {
 fn record(app: &App, action: &str, words: &str) {
     let event = app.audit.event(EventType::KeyUsed, action, "data-key");
     app.audit.append(event.ended(Ending::Success, words));
+}
+
+#[cfg(test)]
+mod tests {
+    use caxton_keys::ProviderError;
+
+    use super::*;
+
+    #[test]
+    fn only_the_refusal_of_a_token_prevents_restarts() {
+        let is_final = |provider, cause| {
+            let error = ProviderError {
+                provider,
+                cause,
+                reason: String::new(),
+            };
+            EncryptionError::Wrapped(error.into()).is_refused_by_token()
+        };
+        assert!(is_final(KeyProvider::Pkcs11, Cause::Refused));
+        assert!(!is_final(KeyProvider::Pkcs11, Cause::Unavailable));
+        assert!(!is_final(KeyProvider::AwsKms, Cause::Refused));
+    }
 }

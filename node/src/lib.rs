@@ -131,6 +131,12 @@ impl RunError {
         matches!(self, Self::Start(StartNodeError::NoRoom(_)))
             || caxton_files::full_disk::is_caused_by_full(self)
     }
+
+    /// Whether a PKCS#11 token has refused to unlock the data folder, so that repeated starts could lock the token.
+    #[must_use]
+    pub fn is_refused_by_token(&self) -> bool {
+        matches!(self, Self::Start(StartNodeError::Encryption(error)) if error.is_refused_by_token())
+    }
 }
 
 /// How a node ended.

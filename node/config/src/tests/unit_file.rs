@@ -48,6 +48,12 @@ fn stop_timeout_of_the_unit_exceeds_the_shutdown_grace() {
 }
 
 #[test]
+fn unit_repeats_the_start_during_an_outage() {
+    check("StartLimitIntervalSec", "0");
+    check("RestartPreventExitStatus", "2 4");
+}
+
+#[test]
 fn unit_is_hardened() {
     for (name, value) in [
         ("DynamicUser", "yes"),
