@@ -36,7 +36,7 @@ impl Credentials {
                 return Some(json.get(in_json)?.as_str()?.to_owned());
             }
             let own = lines()
-                .skip_while(|line| has_several && *line != "[default]")
+                .skip_while(|line| has_several && !line.starts_with("[default]"))
                 .skip(usize::from(has_several));
             let own = own.take_while(|line| !has_several || !is_profile(line));
             let mut fields = own.filter_map(|line| line.split_once('='));
@@ -134,5 +134,15 @@ mod tests {
                 .unwrap_err()
                 .contains("hidden")
         );
+    }
+
+    #[test]
+    fn profile_header_may_have_a_comment() {
+        for header in ["[default] # comment", "[default];comment"] {
+            let text = format!(
+                "[default-2] # not [default]\naws_access_key_id=B\n{header}\naws_access_key_id=A\naws_secret_access_key=s\n"
+            );
+            assert_eq!(Credentials::parse(&text).unwrap().id, "A");
+        }
     }
 }
