@@ -172,8 +172,11 @@ impl Invocation {
 
     /// SECURITY: a command with a tenant's data is repeated only on the terminal where it was typed.
     fn repeated(&self, words: Vec<String>) -> Option<String> {
-        let is_data =
-            |word: &String| DATA_FLAGS.contains(&word.split('=').next().unwrap_or_default());
+        let is_data = |word: &String| {
+            let flag = word.split('=').next().unwrap_or_default();
+            let is_folder = flag == "--data" && self.path == "cluster recover";
+            DATA_FLAGS.contains(&flag) && !is_folder
+        };
         let has_data = self.path == "agent kv set" || words.iter().any(is_data);
         let has_controls = words.iter().any(|word| word.contains(char::is_control));
         if (has_data && !self.is_on_terminal) || has_controls {
@@ -276,6 +279,7 @@ mod tests {
             "message send --to ecko --content hunter2",
             "agent deploy ecko --env=A=hunter2",
             "agent kv set ecko k hunter2",
+            "api POST ecko --data hunter2",
         ] {
             let error = error().corrected("ecko", "echo");
             assert!(
@@ -300,5 +304,11 @@ mod tests {
         let fixes =
             failed("apikey delete adm -y").fixes(&error().corrected("apikey delete", "revoke key"));
         assert_eq!(fixes.commands, ["caxton revoke key adm"]);
+    }
+
+    #[test]
+    fn recovery_is_repeated_with_its_data_folder() {
+        let fixes = failed("cluster recover --data node").fixes(&error().repeat_with("--yes"));
+        assert_eq!(fixes.commands, ["caxton cluster recover --data node --yes"]);
     }
 }

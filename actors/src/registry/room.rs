@@ -7,13 +7,15 @@ use crate::ports::remote::TenantUsage;
 /// A quota of the tenant is reached.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "quota of tenant `{tenant}` reached: {most} {what}; raise it with caxton tenant quota {tenant} {flag}"
+    "quota of tenant `{tenant}` reached: {most} {what}; raise it with caxton tenant quota {tenant} {flag} {needed}"
 )]
 pub struct OverQuota {
     /// The tenant.
     pub tenant: TenantId,
     /// The limit.
     pub most: u64,
+    /// The lowest limit that admits the deployment.
+    pub needed: u64,
     /// What is limited.
     pub what: &'static str,
     /// The flag that raises the limit.
@@ -24,12 +26,12 @@ pub struct OverQuota {
 pub(super) fn room(tenant: &TenantId, quota: Quota, usage: TenantUsage) -> Result<(), OverQuota> {
     let bytes = u64::try_from(usage.memory_bytes).unwrap_or(u64::MAX);
     let of = [
-        (quota.agents, usage.agents, "agents", "--agents N"),
+        (quota.agents, usage.agents, "agents", "--agents"),
         (
             quota.memory_bytes,
             bytes,
             "bytes of memory limits",
-            "--memory BYTES",
+            "--memory",
         ),
     ];
     let over = |(most, has, what, flag): (Option<u64>, u64, _, _)| {
@@ -38,6 +40,7 @@ pub(super) fn room(tenant: &TenantId, quota: Quota, usage: TenantUsage) -> Resul
         Some(OverQuota {
             tenant,
             most,
+            needed: has,
             what,
             flag,
         })

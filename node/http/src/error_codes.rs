@@ -11,6 +11,7 @@ use caxton_actors::{
 use caxton_api::codes;
 use caxton_capabilities::{
     Denied, ParseIdError, ParseNameError, PolicyResource, Reason, Refusal as WhyDenied, ResourceId,
+    TenantId,
 };
 use caxton_files::full_disk::NO_SPACE;
 use caxton_metadata::CommitError;
@@ -63,6 +64,14 @@ pub(super) fn forbidden(detail: String, refusal: &WhyDenied) -> Failure {
     Failure::new(codes::FORBIDDEN, detail)
         .remedy(remedy)
         .reason(refusal.reason())
+}
+
+/// The error for a denial in a tenant that is being deleted. Its block cannot be undone.
+pub(super) fn tenant_deleting(detail: String, tenant: &TenantId) -> Failure {
+    Failure::new(codes::FORBIDDEN, detail)
+        .remedy("the tenant is being deleted: use another one, or wait until its name is free")
+        .reason(Reason::TenantBlocked)
+        .command(format!("caxton tenant show {tenant}"))
 }
 
 impl From<ParseNameError> for Failure {
@@ -203,7 +212,10 @@ impl From<RegistryError> for Failure {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
             RegistryError::Stopped(reason) => forbidden(text, &WhyDenied::Restricted(reason)),
-            RegistryError::OverQuota(over) => Self::quota(text, &over.tenant),
+            RegistryError::OverQuota(over) => Self::quota(text, &over.tenant).command(format!(
+                "caxton tenant quota {} {} {}",
+                over.tenant, over.flag, over.needed
+            )),
             RegistryError::NotIssued(_) => Self::invalid(text),
             RegistryError::Trial(fault) => {
                 let exception = fault.exception.unwrap_or_default();

@@ -307,6 +307,18 @@ impl HandlerContext {
                 "; on the node's machine, its user and root can still diagnose and freeze the node: caxton --local DATA doctor",
             );
         }
+        if refusal.reason() == Reason::TenantBlocked
+            && let Some(tenant) = requested.resource.tenant()
+            && self
+                .app
+                .access
+                .in_force()
+                .access
+                .refuse_deleting(tenant)
+                .is_err()
+        {
+            return error_codes::tenant_deleting(detail, tenant);
+        }
         let failure = error_codes::forbidden(detail, refusal);
         let command = error_codes::command_for(refusal, &requested.resource);
         command.into_iter().fold(failure, Failure::command)

@@ -151,3 +151,30 @@ fn only_similar_names_are_suggested() {
     );
     assert_eq!(nearest("colour", known.into_iter()), None);
 }
+
+fn suggested_command(failure: &Failure) -> String {
+    let trace = caxton_capabilities::TraceId::from_u128(7).unwrap();
+    failure.problem(trace).command.unwrap()
+}
+
+#[test]
+fn exceeded_quota_names_the_command_that_raises_it() {
+    let error = RegistryError::OverQuota(caxton_actors::registry::OverQuota {
+        tenant: "acme".parse().unwrap(),
+        most: 2,
+        needed: 5,
+        what: "agents",
+        flag: "--agents",
+    });
+    assert_eq!(
+        suggested_command(&Failure::from(error)),
+        "caxton tenant quota acme --agents 5"
+    );
+}
+
+#[test]
+fn denial_during_a_deletion_does_not_suggest_unblocking() {
+    let tenant: TenantId = "acme".parse().unwrap();
+    let failure = tenant_deleting(String::new(), &tenant);
+    assert_eq!(suggested_command(&failure), "caxton tenant show acme");
+}
