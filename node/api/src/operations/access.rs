@@ -89,7 +89,7 @@ fn access() -> Vec<Operation> {
             .status(409, READ_ONLY)
             .status(422, OUT_OF_BOUNDS),
         delete("delete_operator", OPERATOR)
-            .doc("Deletes an operator with their API keys, and revokes their certificates.\n\n\
+            .doc("Deletes an operator with their API keys; their certificates are revoked.\n\n\
                  Their tenants stay, without an owner. Their agents keep running.")
             .needs(OperatorAdmin, Target::Operator)
             .changes(&[ResourceDeleted])
