@@ -16,6 +16,7 @@ use super::{
     resolve::{GivenFlag, Resolver, Setting},
     sections,
     units::show_bytes,
+    yaml::{self, Entry, Node},
 };
 
 /// The system-wide config file.
@@ -23,6 +24,9 @@ const SYSTEM_FILE: &str = "/etc/caxton/node.yaml";
 
 /// Largest config file: a hundred times the example file, and parsed in a few milliseconds.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The start of `ca_provider`, and of its likely misspellings.
+const CA_PROVIDER_STEM: &str = "ca_prov";
 
 /// Settings from the command line. They are checked like those of files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -131,10 +135,39 @@ pub fn load_from_system(flags: &Flags) -> Result<Loaded, ConfigError> {
 #[must_use]
 pub fn names_ca_provider(flags: &Flags) -> bool {
     let files = read_files(flags, &system_environment, Path::new(SYSTEM_FILE));
-    let lines = files.iter().flatten().flat_map(|(_, text)| text.lines());
-    let mut settings = lines.filter_map(|line| line.split('#').next());
-    settings.any(|text| text.contains("ca_prov"))
+    files
+        .iter()
+        .flatten()
+        .any(|(_, text)| file_names_ca_provider(text))
         || system_environment("CAXTON_SECURITY_CA_PROVIDER").is_some_and(|name| !name.is_empty())
+}
+
+fn file_names_ca_provider(text: &str) -> bool {
+    let tree = yaml::read(text);
+    if tree.faults.is_empty() {
+        return has_ca_provider(&tree.entries);
+    }
+    // SECURITY: the tree is incomplete, and a `#` within a line may be quoted. So only whole lines are comments here.
+    text.split(['\n', '\r'])
+        .any(|line| !line.trim_start().starts_with('#') && line.contains(CA_PROVIDER_STEM))
+}
+
+/// Searches all sections, because the setting may be misplaced. Depth is bounded by the YAML module.
+fn has_ca_provider(entries: &[Entry]) -> bool {
+    // YAML reads `ca_provider:pkcs11` and `ca_provider = pkcs11` as values.
+    let is_mistyped = |text: &str| {
+        text.split_whitespace()
+            .any(|word| word.starts_with(CA_PROVIDER_STEM))
+    };
+    entries.iter().any(|entry| {
+        entry.key.contains(CA_PROVIDER_STEM)
+            || match &entry.node {
+                Node::Map(inner) => has_ca_provider(inner),
+                Node::Scalar { text, .. } => is_mistyped(text),
+                Node::List { items, .. } => items.iter().map(String::as_str).any(is_mistyped),
+                Node::Null | Node::Refused => false,
+            }
+    })
 }
 
 /// The configuration that a node would have with only this file.
@@ -280,5 +313,25 @@ impl Flags {
             })
         })
         .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::file_names_ca_provider;
+
+    #[test]
+    fn ca_provider_is_found_in_settings_and_not_in_comments() {
+        for (text, expected) in [
+            ("security: {ca_provder: pkcs11}\n", true),
+            ("security: {other: 'a #b', ca_provider: pkcs11}\n", true),
+            ("security:\n  ca_provider:pkcs11\n", true),
+            ("security:\n  # ca_provider: pkcs11\n", false),
+            ("node:\n  data: /srv/ca_provider # ca_provider\n", false),
+            ("log: ]\nsecurity:\n  ca_provider: pkcs11\n", true),
+            ("security:\n  #ca_provider: pkcs11\nlog: [\n", false),
+        ] {
+            assert_eq!(file_names_ca_provider(text), expected, "{text}");
+        }
     }
 }
