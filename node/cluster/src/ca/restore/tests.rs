@@ -176,11 +176,14 @@ async fn interrupted_merge_keeps_revoked_members_locked_out() {
     assert_eq!(MEMBERS.map(|name| ca.roster().is_trusted(name)), [true; 3]);
     let now = Environment::new().now();
     let offered = ca.published().verified(&later, now).unwrap();
+    // As if the members had confirmed the state of the backup.
+    ca.set_agreed(Some(ca.published())).await.unwrap();
     // The merge fails after it has written the lists to `ca.json`.
     let obstacle = backup.path().join("pki/ca/trust.pem");
     fs::remove_file(&obstacle).unwrap();
     fs::create_dir(&obstacle).unwrap();
     ca.merge(&offered).await.unwrap_err();
+    assert!(!ca.roster().is_trusted("revoked"));
     ca.close().await;
     fs::remove_dir(&obstacle).unwrap();
 
