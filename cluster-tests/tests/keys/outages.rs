@@ -90,12 +90,12 @@ fn leader_without_its_provider_hands_over_and_failed_revocations_can_be_repeated
     )?;
     site.until(2, "caxton tenant create acme")?;
     site.sh("rm down")?;
-    site.until(2, "caxton cluster delete node-4 --yes")?;
+    site.delete(4, 2)?;
+    site.until(
+        2,
+        "test $(caxton security show --jq '[.lists[].revoked] | add') = 2",
+    )?;
     site.until_healthy(2)?;
-    assert_eq!(
-        site.on(2, "caxton security show --jq '[.lists[].revoked] | add'")?,
-        "2"
-    );
     Ok(())
 }
 

@@ -42,7 +42,7 @@ fn check_life(provider: Provider, has_ml_dsa: bool) -> Result<()> {
     site.until_redundant(2)?;
 
     site.kill(1)?;
-    site.until(2, "caxton cluster delete node-1 --yes")?;
+    site.delete(1, 2)?;
     site.join(4, 3)?;
     site.until_redundant(4)?;
     site.on(

@@ -206,6 +206,14 @@ impl Site {
         bail!("`{line}` does not succeed: {last}")
     }
 
+    /// Deletes a member while the leader may change. An attempt that fails then can have taken effect.
+    pub(super) fn delete(&self, member: usize, through: usize) -> Result<()> {
+        let line = format!(
+            "said=$(caxton cluster delete node-{member} --yes 2>&1) || {{ echo \"$said\"; echo \"$said\" | grep 'unknown member'; }}"
+        );
+        self.until(through, &line).map(drop)
+    }
+
     /// Checks that a line fails with this text.
     pub(super) fn refuses(&self, node: usize, line: &str, text: &str) -> Result<()> {
         let ran = self.run(node, line)?;
