@@ -75,6 +75,11 @@ async fn messages_of_agents_arrive_while_many_nodes_join() -> Result<()> {
         operator.run(&agent(place), "demo:script").await?;
     }
 
+    let _joined = join(size - 3).collect::<Result<Vec<_>>>()?;
+    // The starts block this runtime, and a node closes a connection that has answered no ping for 30 s.
+    let operator = Operator {
+        client: home.client_of(Some("dev"))?,
+    };
     let enough = AtomicBool::new(false);
     let clients = (0..CLIENTS).map(|own| client(&operator, (own, agents), &enough));
     let is_spread = async || {
@@ -84,7 +89,6 @@ async fn messages_of_agents_arrive_while_many_nodes_join() -> Result<()> {
         }
         Ok((partitions.len() == size).then_some(()))
     };
-    let _joined = join(size - 3).collect::<Result<Vec<_>>>()?;
     let moves = async {
         until("agents in each partition", is_spread).await?;
         enough.store(true, Ordering::Release);

@@ -109,12 +109,14 @@ async fn connections_of_an_address_and_sessions_of_a_node_are_limited() -> Resul
     let (_first, mut second) = (node.connected("first").await?, node.enrolled("second", "")?);
     second.start(&[]).await?;
     second.until_logged("remote.sessions_max").await?;
+    // At once, and more than the burst of 5: commands in a row can be slower than the limit.
     let is_limited = async || {
-        Ok(second
-            .home
-            .run(["agent", "diagnostics"])?
-            .text()
-            .contains("remote.connections_per_s")
+        let command = || second.home.command(["agent", "diagnostics"]);
+        let started = (0..12).map(|_| tokio::process::Command::from(command()).output());
+        let ended = futures_util::future::try_join_all(started).await?;
+        let mut texts = ended.iter().map(|one| String::from_utf8_lossy(&one.stdout));
+        Ok(texts
+            .any(|text| text.contains("remote.connections_per_s"))
             .then_some(()))
     };
     caxton_cluster_tests::operator::until("a refused handshake", is_limited).await?;
