@@ -211,6 +211,7 @@ impl Audit {
             erasing: Schedule::new(),
             upkeep,
             compressed_before: 0,
+            resume_at: None,
             checkpoint,
             pending,
             messages: BackgroundMessages::new(messages),

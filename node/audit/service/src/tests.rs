@@ -229,6 +229,24 @@ async fn number_of_missing_events_is_written_after_earlier_message_events() {
     audit.close().await;
 }
 
+#[tokio::test]
+async fn failed_log_becomes_writable_without_a_request() {
+    let (data, environment) = (tempfile::tempdir().unwrap(), Arc::new(Environment::new()));
+    let audit = Audit::start(data.path(), &OWNER, &environment)
+        .await
+        .unwrap();
+    let mut checkpoints = audit.checkpoint.clone();
+    audit.pending.set_failed(true);
+    let written = checkpoints.wait_for(|newest| newest.checkpoint().size == 2);
+    let written = tokio::time::timeout(Duration::from_secs(60), written).await;
+    assert!(written.is_ok_and(|newest| newest.is_ok()));
+    audit.close().await;
+    assert!(!audit.pending.has_failed());
+    assert_eq!(text(&audit).matches("audit.resume").count(), 1);
+    let report = verify(audit.folder(), &Terms::new(audit.verifier())).unwrap();
+    assert_eq!(report.findings.len(), 0);
+}
+
 /// The gaps that the log reports.
 fn gaps(audit: &Audit) -> usize {
     text(audit).matches("administration.audit_gap").count()

@@ -54,6 +54,8 @@ pub(super) struct Writer {
     pub(super) upkeep: UpkeepThread,
     /// The upkeep was asked to compress the segments before this line.
     pub(super) compressed_before: u64,
+    /// When a log that has failed is tried again.
+    pub(super) resume_at: Option<Instant>,
     pub(super) checkpoint: watch::Sender<Arc<SignedCheckpoint>>,
     pub(super) pending: Arc<PendingEvents>,
     pub(super) messages: BackgroundMessages,
@@ -245,6 +247,7 @@ impl Writer {
             if is_open {
                 self.messages.update_marker(Environment::instant(), moment);
                 if is_complete {
+                    self.resume(moment);
                     self.serve_upkeep(moment);
                 }
             }
@@ -345,6 +348,20 @@ impl Writer {
         self.pending.set_failed(written.is_err());
         if written.is_err() {
             self.pending.add_missing(events);
+        }
+    }
+
+    /// Tries a log that has failed with an event of its own. Without requests the node would stay degraded otherwise.
+    fn resume(&mut self, moment: Timestamp) {
+        let now = Environment::instant();
+        if !self.pending.has_failed() {
+            self.resume_at = None;
+        } else if now >= *self.resume_at.get_or_insert(now + RETRY) {
+            self.resume_at = None;
+            let kind = EventType::AuditRepaired;
+            let event = Event::new(moment, kind, &self.node, "audit.resume", "audit");
+            let event = event.ended(Ending::Success, "the log can be written again");
+            let _reported = self.write(moment, vec![event]);
         }
     }
 
