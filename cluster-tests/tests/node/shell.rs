@@ -11,8 +11,8 @@ use caxton_cluster_tests::{CommandOutput, Home, NodeProcess};
 
 use crate::node::BINARY;
 
-/// Seconds after which a line is ended, so that no test waits for ever.
-const TIMEOUT_S: &str = "120";
+/// Seconds after which a line is ended, so that no test waits for ever. Beside other tests the demo compiles for two minutes.
+const TIMEOUT_S: &str = "400";
 /// The control sequence that clears the line of the cursor.
 const ERASE_LINE: &str = "\u{1b}[2K";
 
