@@ -1,6 +1,11 @@
 //! An authority from a backup: continued in a new cluster, or merged with what its members know.
 
-use std::{collections::BTreeSet, fs, path::Path, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+    time::SystemTime,
+};
 
 use caxton_files::durable::at;
 use caxton_pki::{
@@ -87,18 +92,21 @@ impl CaFolder {
         continued().inspect_err(|_| drop(fs::remove_dir_all(&draft)))
     }
 
-    /// The members whose recorded certificates are all revoked.
+    /// The members of which a current certificate is revoked. A member that has joined again has newer ones.
     #[must_use]
     pub fn revoked_members(&self) -> BTreeSet<String> {
+        /// One for the mesh and one for the web, which are recorded together.
+        const CURRENT: usize = 2;
         let serials = self.revoked();
-        let (revoked, valid): (Vec<_>, Vec<_>) =
-            (self.state.issued.iter()).partition(|noted| serials.contains(&noted.serial));
-        let valid: BTreeSet<&String> = valid.into_iter().map(|noted| &noted.id).collect();
-        let revoked = revoked
-            .into_iter()
-            .filter(|noted| !valid.contains(&noted.id));
-        revoked
-            .filter_map(|noted| self.owner_of(&noted.serial))
+        let mut by_owner = BTreeMap::<_, Vec<_>>::new();
+        for noted in &self.state.issued {
+            by_owner.entry(&noted.id).or_default().push(&noted.serial);
+        }
+        by_owner
+            .into_values()
+            .flat_map(|issued| issued.into_iter().rev().take(CURRENT))
+            .filter(|serial| serials.contains(*serial))
+            .filter_map(|serial| self.owner_of(serial))
             .collect()
     }
 

@@ -1,6 +1,6 @@
 use std::{fs, path::Path, time::Duration};
 
-use caxton_ca::{Protection, Terms};
+use caxton_ca::{Protection, Terms, Which};
 use caxton_environment::Environment;
 use caxton_pki::{CertificateRequest, MlDsa87Key, P384Key};
 
@@ -132,6 +132,17 @@ async fn restored_ca_retires_the_root_that_members_have_retired() {
 
 const MEMBERS: [&str; 3] = ["kept", "removed", "revoked"];
 
+/// Issues a member's certificates. Returns the serial number of the one for the mesh.
+async fn issue(ca: &Ca, name: &str) -> String {
+    let id = ca.id(name).unwrap();
+    let mesh = CertificateRequest::of_own(&MlDsa87Key::generate().unwrap());
+    let web = CertificateRequest::of_own(&P384Key::generate().unwrap());
+    let chains =
+        ca.work(move |folder, now| Ok(folder.issue_member(&mesh, &web, &id, &[], DAY, now)?));
+    let serial = caxton_pki::Serial::of(&chains.await.unwrap().mesh[0]);
+    serial.unwrap().to_string()
+}
+
 /// The state of a cluster that has removed one member and revoked another since the backup.
 async fn state_with_revoked_members(data: &Path, backup: &Path) -> Vec<u8> {
     let now = Environment::new().now();
@@ -140,12 +151,7 @@ async fn state_with_revoked_members(data: &Path, backup: &Path) -> Vec<u8> {
     let ca = open(data, Vec::new()).await;
     let mut grown = Offered::from(&*ca.published());
     for name in MEMBERS {
-        let id = ca.id(name).unwrap();
-        let mesh = CertificateRequest::of_own(&MlDsa87Key::generate().unwrap());
-        let web = CertificateRequest::of_own(&P384Key::generate().unwrap());
-        ca.work(move |folder, now| Ok(folder.issue_member(&mesh, &web, &id, &[], DAY, now)?))
-            .await
-            .unwrap();
+        issue(&ca, name).await;
         grown.state.members.push(name.to_owned());
     }
     ca.merge(&grown).await.unwrap();
@@ -226,4 +232,28 @@ async fn member_that_was_revoked_only_in_the_folder_is_locked_out() {
         MEMBERS.map(|name| reopened.roster().is_trusted(name)),
         [true, true, false]
     );
+}
+
+#[tokio::test]
+async fn serial_that_was_revoked_in_the_folder_locks_out_a_member_without_newer_certificates() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    state_with_revoked_members(data.path(), backup.path()).await;
+    let ca = open(backup.path(), Vec::new()).await;
+    ca.token_create(DAY, 1, "admin", Vec::new()).await.unwrap();
+    for name in ["kept", "revoked"] {
+        let serial = issue(&ca, name).await;
+        ca.work(move |folder, now| {
+            Ok(folder.revoke(Which::Serial(&serial), "key-compromise", now)?)
+        })
+        .await
+        .unwrap();
+    }
+    issue(&ca, "kept").await;
+    ca.close().await;
+    let reopened = Ca::open(ca.placement.clone(), true).await.unwrap();
+    assert_eq!(
+        MEMBERS.map(|name| reopened.roster().is_trusted(name)),
+        [true, true, false]
+    );
+    assert!(reopened.roster().tokens.is_empty());
 }
