@@ -171,7 +171,7 @@ kinds! {
     MemberReturned = "administration.member_returned" in Administration, "A node that was down is reachable again.";
     AuditDoubted = "administration.audit_doubted" in Administration, "Another node's audit log contradicts what was seen of it before.";
     AuditRetention = "administration.audit_retention" in Administration, "Text past its retention period was erased from this log.";
-    AuditRepaired = "administration.audit_repaired" in Administration, "A batch that was never acknowledged was removed.";
+    AuditRepaired = "administration.audit_repaired" in Administration, "A batch that was never acknowledged was removed, or the log can be written again.";
     AuditSuppressed = "administration.audit_suppressed" in Administration, "Repeated events of one type were counted, not written.";
     AlertRaised = "administration.alert_raised" in Administration, "A security rule has matched events of this log.";
     PasswordChanged = "administration.password_changed" in Administration, "An operator's password was set, deleted or unlocked.";
