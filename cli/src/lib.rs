@@ -34,6 +34,7 @@ pub mod fixes;
 pub mod fuzz;
 mod login;
 pub mod node;
+mod output_file;
 pub mod panic;
 pub mod render;
 mod signals;

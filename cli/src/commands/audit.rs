@@ -22,7 +22,7 @@ use crate::{
     client::Request,
     error::CliError,
     exit::Exit,
-    explain,
+    explain, output_file,
     render::shapes,
     values::sanitize,
 };
@@ -160,10 +160,7 @@ async fn export(app: &App, file: Option<&Path>) -> Result<Exit, CliError> {
     let client = app.client()?;
     let head: AuditHead = client.call(Request::get(paths::AUDIT_HEAD)).await?;
     if let Some(file) = file {
-        fs::write(file, &head.note).map_err(|error| {
-            let what = format!("`{}` cannot be written", file.display());
-            CliError::new(&explain::OUTPUT, Exit::Failed, what).because(&error)
-        })?;
+        output_file::write(file, head.note.as_bytes())?;
     }
     // Page by page, because a log can be larger than the memory.
     let mut after = None;

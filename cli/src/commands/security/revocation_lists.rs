@@ -1,14 +1,14 @@
 //! `caxton security crl`: renews the revocation lists of a certificate authority in a folder, and writes them to files.
 
-use std::{fs, io, path::Path, time::SystemTime};
+use std::{fs, path::Path, time::SystemTime};
 
 use super::{App, passphrase, passphrase_file, refused};
 use crate::{
     args::{Crl, ListFormat},
     error::CliError,
     exit::Exit,
-    explain,
     node::security::{CaError, CaFolder, CaView, KeyAccess, Lists},
+    output_file,
     render::shapes,
 };
 
@@ -44,7 +44,7 @@ pub(super) fn write(app: &App, args: &Crl, now: SystemTime) -> Result<Exit, CliE
         app.terminal.hint(&format!("  due for renewal: the revocation list of {issuer}; this needs the key of the issuer and the passphrase"));
     }
     match (&args.out, args.format) {
-        (Some(out), ListFormat::Pem) => save(out, lists.pem.as_bytes())?,
+        (Some(out), ListFormat::Pem) => output_file::write(out, lists.pem.as_bytes())?,
         (Some(out), ListFormat::Der) => save_each(out, &lists)?,
         (None, _) if app.terminal.format.is_human() => {
             app.terminal.write(&lists.pem)?;
@@ -57,19 +57,9 @@ pub(super) fn write(app: &App, args: &Crl, now: SystemTime) -> Result<Exit, CliE
 }
 
 fn save_each(folder: &Path, lists: &Lists) -> Result<(), CliError> {
-    fs::create_dir_all(folder).map_err(|error| unwritten(folder, &error))?;
+    fs::create_dir_all(folder).map_err(|error| output_file::unwritten(folder, &error))?;
     for (name, der) in &lists.der {
-        save(&folder.join(name), der)?;
+        output_file::write(&folder.join(name), der)?;
     }
     Ok(())
-}
-
-/// Writes a list without flushing: lists are public and can be written again.
-fn save(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
-    fs::write(path, bytes).map_err(|error| unwritten(path, &error))
-}
-
-fn unwritten(path: &Path, error: &io::Error) -> CliError {
-    let what = format!("{} cannot be written", path.display());
-    CliError::new(&explain::OUTPUT, Exit::Failed, what).because(error)
 }
