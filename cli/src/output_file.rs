@@ -12,10 +12,11 @@ use tempfile::NamedTempFile;
 use crate::{error::CliError, exit::Exit, explain};
 
 /// Writes a file. An existing one is replaced atomically and keeps its owner and mode, so that a full disk does not destroy it.
-/// Links, devices, mounted files and files that the user may write but not replace are written in place.
+/// Links, devices, mounted files, files with an ACL or label, and files that the user cannot replace are written in place.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     let existing = fs::symlink_metadata(path).ok();
-    let existing = existing.filter(|file| file.is_file() && file.nlink() == 1);
+    let has_attributes = rustix::fs::listxattr_query(path).is_ok_and(|bytes| bytes > 0);
+    let existing = existing.filter(|file| file.is_file() && file.nlink() == 1 && !has_attributes);
     let written = match existing.map(|file| replace(path, &file, bytes)) {
         Some(Err(error)) if forbids_replacing(&error) => fs::write(path, bytes),
         Some(replaced) => replaced,
@@ -43,7 +44,11 @@ fn replace(path: &Path, existing: &fs::Metadata, bytes: &[u8]) -> io::Result<()>
 fn forbids_replacing(error: &io::Error) -> bool {
     matches!(
         error.kind(),
-        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::ResourceBusy
+        ErrorKind::PermissionDenied
+            | ErrorKind::ReadOnlyFilesystem
+            | ErrorKind::ResourceBusy
+            | ErrorKind::InvalidInput
+            | ErrorKind::Unsupported
     )
 }
 
