@@ -147,3 +147,19 @@ fn mistake_in_another_setting_does_not_put_the_keys_into_files() -> Result<()> {
     )?;
     Ok(())
 }
+
+#[test]
+fn start_with_a_refused_pin_ends_with_exit_code_4() -> Result<()> {
+    needs!(SoftHsm, Pkcs11Tool);
+    let mut site = Site::with(Provider::SoftHsm)?;
+    site.configure("security: {ca_provider: pkcs11}\nencryption: {key: 'pkcs11:kek'}")?;
+    site.found(1, "")?;
+    site.stop(1)?;
+    site.sh("echo 000000 >pin")?;
+    let refused = site.start(1, &[]).unwrap_err().to_string();
+    assert!(
+        refused.contains("exit status: 4:") && refused.contains("PIN"),
+        "{refused}"
+    );
+    Ok(())
+}

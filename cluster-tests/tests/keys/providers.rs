@@ -41,8 +41,11 @@ fn check_life(provider: Provider, has_ml_dsa: bool) -> Result<()> {
     site.on(1, "caxton security emergency-rotate --reason drill --yes")?;
     site.until_redundant(2)?;
 
+    let revoked = "caxton security show --jq '[.lists[].revoked] | add'";
+    let before = site.on(2, revoked)?;
     site.kill(1)?;
     site.delete(1, 2)?;
+    site.until(2, &format!("test $({revoked}) -gt {before}"))?;
     site.join(4, 3)?;
     site.until_redundant(4)?;
     site.on(
@@ -179,6 +182,37 @@ fn cluster_moves_from_files_into_a_provider() -> Result<()> {
             .lines()
             .all(|line| line.contains("aws-kms"))
     );
+    Ok(())
+}
+
+#[test]
+fn keys_move_into_a_token_and_back() -> Result<()> {
+    needs!(SoftHsm, Pkcs11Tool, Curl);
+    let mut site = Site::with(Provider::SoftHsm)?;
+    site.configure("security: {ca_passphrase_file: passphrase}")?;
+    site.found(1, "--passphrase-file passphrase")?;
+    for (rotation, in_token) in [
+        ("rotate-web-root", 0),
+        ("move-keys --to pkcs11", 3),
+        ("move-keys --to file", 0),
+    ] {
+        site.sh("cp node-1/pki/trust.pem old.pem")?;
+        site.on(
+            1,
+            &format!("caxton security {rotation} --yes --wait; caxton security retire --yes"),
+        )?;
+        site.until(
+            1,
+            &format!("{CURL} node-1/pki/trust.pem; if {CURL} old.pem; then false; fi"),
+        )?;
+        let custody = site.on(1, CUSTODY)?;
+        assert_eq!(custody.matches("pkcs11").count(), in_token, "{custody}");
+    }
+    let lists = site.sh(
+        "echo old >lists.pem
+        caxton security crl --dir node-1/pki/ca --passphrase-file passphrase --out lists.pem >&2; cat lists.pem",
+    )?;
+    assert!(lists.contains("BEGIN X509 CRL"), "{lists}");
     Ok(())
 }
 

@@ -57,6 +57,10 @@ fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> 
     succeed(&home, "caxton api DELETE /api/v1/tenants/acme")?;
     for (refused, why) in [
         ("--tenant acme agent deploy demo:echo", "is blocked"),
+        (
+            "--tenant acme agent deploy demo:echo",
+            "caxton tenant show acme",
+        ),
         ("tenant create acme", "is being deleted"),
         ("tenant block acme --undo", "is being deleted"),
     ] {

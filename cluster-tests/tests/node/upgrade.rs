@@ -147,6 +147,7 @@ fn expect_released_agents(home: &Home) -> Result<()> {
         ),
         ("operator list -o json", "night-shift"),
         ("policy list", "messages"),
+        ("secret show crm -o json --jq .state", "current"),
         // Five messages wait for it.
         ("agent start waiting -o json", "waiting"),
         ("agent kv get waiting tally/apples", "6"),
