@@ -119,6 +119,10 @@ struct Disk {
     segments: BTreeMap<u64, Content>,
     /// Whether only the reserve is free.
     is_full: bool,
+    /// The disk space of the database; with 0 no page is free.
+    database_bytes: u64,
+    /// Whether the database has no space for the groups in the log.
+    refuses_saves: bool,
 }
 
 impl Disk {
@@ -133,6 +137,8 @@ impl Disk {
                 .map(|(number, bytes)| (number, Content::new(bytes)))
                 .collect(),
             is_full: false,
+            database_bytes: 0,
+            refuses_saves: false,
         }
     }
 
@@ -312,12 +318,14 @@ impl Medium for FaultyMedium {
         self.disk.0.lock().unwrap().is_full
     }
 
-    /// As if no page was free.
     fn database_bytes(&self) -> u64 {
-        0
+        self.disk.0.lock().unwrap().database_bytes
     }
 
     fn save(&self, database: &Database) -> Result<(), StorageError> {
+        if self.disk.0.lock().unwrap().refuses_saves {
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
+        }
         if self.bare {
             // Without the second flush of a commit, which also protects against the loss of a first one.
             let txn = database.begin_write().map_err(storage)?;

@@ -75,3 +75,23 @@ fn agents_can_be_stopped_on_a_full_disk_and_not_deployed() {
     let deployed = runtime.block_on(store.save_agent(record));
     assert!(matches!(deployed, Err(LedgerError::DiskFull)));
 }
+
+#[test]
+fn free_pages_are_used_once_a_failed_save_has_been_repeated() {
+    let folder = tempfile::tempdir().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    let (store, disk) = open(fresh(), SOUND, folder.path()).unwrap();
+    let accept = |number| runtime.block_on(store.accept(agent(0), Arc::new(message(number))));
+    disk.0.lock().unwrap().refuses_saves = true;
+    accept(0).unwrap();
+    disk.0.lock().unwrap().is_full = true;
+    assert!(matches!(accept(1), Err(LedgerError::DiskFull)));
+    {
+        let mut disk = disk.0.lock().unwrap();
+        disk.database_bytes = 64 << 20;
+        disk.refuses_saves = false;
+    }
+    assert!((0..1_000_000).any(|_| accept(1).is_ok()));
+}

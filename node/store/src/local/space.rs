@@ -66,38 +66,34 @@ impl Local {
     /// Whether the next groups fit into free pages of the database. They are counted again after an operator has changed
     /// something, and when groups may have filled them.
     fn has_free_pages(&mut self) -> bool {
+        // The pages of a removed agent are free only once the removal is saved.
+        if self.unsaved.has_failed() {
+            return false;
+        }
         let size = self.medium.database_bytes();
         let size_before = *self.free_pages.database_bytes.get_or_insert(size);
         if size > size_before.saturating_add(GROWTH_MAX) || size > COUNTED_BYTES_MAX {
             return false;
         }
         let started = Instant::now();
-        let must_wait = self
+        let may_count = self
             .free_pages
             .next_count
-            .is_some_and(|next| started < next);
-        if self.free_pages.bytes.is_none() && must_wait {
-            return false;
+            .is_none_or(|next| started >= next);
+        if self.free_pages.bytes.is_none() && may_count {
+            // A failure is found again, and reported, by the next group. It is no result: the pages are counted again.
+            let counted = catch_unwind(AssertUnwindSafe(|| self.count_free_pages()));
+            self.free_pages.bytes = counted.ok().and_then(Result::ok);
+            let ended = Instant::now();
+            self.free_pages.next_count = Some(ended + (ended - started) * COUNTING_SHARE);
         }
-        let free = match self.free_pages.bytes {
-            Some(free) => free,
-            // A failure is found again, and reported, by the next group.
-            None => {
-                let counted = catch_unwind(AssertUnwindSafe(|| self.count_free_pages()));
-                let ended = Instant::now();
-                self.free_pages.next_count = Some(ended + (ended - started) * COUNTING_SHARE);
-                counted.map_or(0, Result::unwrap_or_default)
-            }
-        };
-        self.free_pages.bytes = Some(free);
-        free >= FREE_PAGES_MIN
+        self.free_pages
+            .bytes
+            .is_some_and(|free| free >= FREE_PAGES_MIN)
     }
 
     fn count_free_pages(&self) -> Result<u64, StorageError> {
         self.shared.with_open(|open| {
-            if open.tables.recent_count() > 0 {
-                return Ok(0); // They could not be saved.
-            }
             let used = file::used_bytes(&open.database)?;
             Ok(self.medium.database_bytes().saturating_sub(used))
         })
