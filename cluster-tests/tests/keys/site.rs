@@ -137,7 +137,8 @@ impl Site {
 
     /// The settings of the nodes that start from now on, beside the provider's.
     pub(super) fn configure(&self, settings: &str) -> Result<()> {
-        let limits = "api: {limits: {operator_per_minute: none, emergency_per_minute: none, unknown_per_minute: none}}";
+        // A move of the keys into files runs Argon2 six times, while other tests share the cores.
+        let limits = "api: {request_timeout: 2m, limits: {operator_per_minute: none, emergency_per_minute: none, unknown_per_minute: none}}";
         let all = format!(
             "node: {{mode: production}}\n{limits}\nremote: {{listen: '127.0.0.1:0'}}\n{}\n{settings}\n",
             self.keys
