@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use caxton_actors::{
     gateway::Accepted,
-    ports::{Digest, Leaders, LedgerError, PartitionId, Submission, remote::NotDelivered},
+    ports::{
+        Digest, Leaders, LedgerError, PartitionId, Submission, remote::NotDelivered, time_for,
+    },
     registry::RegistryError,
 };
 use caxton_capabilities::{Address, Name};
@@ -118,14 +120,22 @@ impl Partitions {
         limit: Duration,
         call: &HostCall,
     ) -> Result<Vec<u8>, CallError> {
-        let request = encode(call, &[]);
+        self.call_encoded(to, limit, &encode(call, &[])).await
+    }
+
+    async fn call_encoded(
+        self: &Arc<Self>,
+        to: &Name,
+        limit: Duration,
+        request: &[u8],
+    ) -> Result<Vec<u8>, CallError> {
         if to == self.service.own() {
-            return crate::ports::Host::serve(Arc::clone(self), to, &request)
+            return crate::ports::Host::serve(Arc::clone(self), to, request)
                 .await
                 .map_err(CallError::Refused);
         }
         self.service
-            .call_host(to, Urgency::Slow(limit), &request)
+            .call_host(to, Urgency::Slow(limit), request)
             .await
     }
 
@@ -135,20 +145,13 @@ impl Partitions {
         partition: PartitionId,
         call: &HostCall,
     ) -> Result<Vec<u8>, PartitionError> {
-        let deadline = Instant::now() + 2 * LEADER_WITHIN;
-        while Instant::now() < deadline {
-            if let Some(leader) = self.service.leader_of(partition) {
-                match self.call(&leader, LEADER_WITHIN, call).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(CallError::Refused(Refusal::Other(reason))) => {
-                        return Err(PartitionError::Conflict(reason));
-                    }
-                    Err(_) => {}
-                }
-            }
-            sleep(Duration::from_millis(10)).await;
-        }
-        Err(PartitionError::no_leader(partition))
+        let request = &encode(call, &[]);
+        let attempt = || async move {
+            let leader = self.service.leader_of(partition);
+            let leader = leader.ok_or(CallError::Refused(Refusal::NotLeader))?;
+            self.call_encoded(&leader, LEADER_WITHIN, request).await
+        };
+        repeat(partition, request.len(), attempt).await
     }
 
     pub(crate) async fn answer(
@@ -180,6 +183,29 @@ impl Partitions {
     }
 }
 
+/// Repeats a request of this size until a leader answers it. There is time for two attempts that both reach their timeout.
+async fn repeat<F: Future<Output = Result<Vec<u8>, CallError>>>(
+    partition: PartitionId,
+    bytes: usize,
+    mut attempt: impl FnMut() -> F,
+) -> Result<Vec<u8>, PartitionError> {
+    let deadline = Instant::now() + 2 * (LEADER_WITHIN + time_for(bytes));
+    loop {
+        match attempt().await {
+            Ok(answer) => return Ok(answer),
+            Err(CallError::Refused(Refusal::Other(reason))) => {
+                return Err(PartitionError::Conflict(reason));
+            }
+            Err(error) if Instant::now() >= deadline => {
+                tracing::warn!(%partition, bytes, %error, "no leader of the partition has answered a request");
+                return Err(PartitionError::no_leader(partition));
+            }
+            Err(_) => {}
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
 impl CallHandler for Partitions {
     fn call<'a>(
         &'a self,
@@ -206,5 +232,26 @@ impl CallHandler for Partitions {
                 _ => Err(NOT_SERVED.to_owned()),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn request_of_any_size_has_two_attempts() {
+        for bytes in [0, 16 << 20, 64 << 20] {
+            let mut attempts = 0;
+            let attempt = || {
+                attempts += 1;
+                async move {
+                    sleep(LEADER_WITHIN + time_for(bytes)).await;
+                    Err(CallError::Refused(Refusal::NotLeader))
+                }
+            };
+            repeat(PartitionId(1), bytes, attempt).await.unwrap_err();
+            assert_eq!(attempts, 2, "{bytes} bytes");
+        }
     }
 }
