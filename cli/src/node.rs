@@ -37,7 +37,7 @@ pub use caxton_node::{
     secret_file, security, text,
 };
 pub(crate) use caxton_node::{
-    config, damaged_files, data_file, demo_digest, demo_imports, demo_names, is_encrypted,
+    config, damaged_files, data_file, demo_digest, demo_imports, demo_names, durable, is_encrypted,
     recovery, released_demo_digest, store,
 };
 

@@ -51,7 +51,7 @@ mod tests;
 use std::{io, pin::pin, time::Duration};
 
 pub use caxton_files::{
-    data_file,
+    data_file, durable,
     encryption::{Vault, is_encrypted},
     secret_file, text,
 };

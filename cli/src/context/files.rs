@@ -1,14 +1,19 @@
 //! The context files of a user, and which context is current.
 
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
     os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
 use super::{Context, Environment};
-use crate::{error::CliError, exit::Exit, explain, node::text};
+use crate::{
+    error::CliError,
+    exit::Exit,
+    explain,
+    node::{durable, text},
+    output_file,
+};
 
 /// Permission bits that a context file must not have: those of group and others.
 const OTHERS: u32 = 0o077;
@@ -128,7 +133,7 @@ impl Contexts {
     /// Writes a context atomically, readable only by its owner.
     ///
     /// # Errors
-    /// The file cannot be written; the previous one is unchanged.
+    /// The file cannot be written; the previous one is unchanged, unless only flushing its folder failed.
     pub fn save(&self, name: &str, context: &Context) -> Result<PathBuf, CliError> {
         let path = self.file(name)?;
         let text = serde_saphyr::to_string(context).map_err(|error| {
@@ -223,16 +228,11 @@ impl Contexts {
                 .recursive(true)
                 .mode(0o700)
                 .create(folder)?;
-            // A temporary file is made 0600.
-            let mut file = tempfile::NamedTempFile::new_in(folder)?;
-            file.write_all(text.as_bytes())?;
-            file.as_file().sync_all()?;
-            file.persist(path).map_err(|error| error.error)?;
-            Ok(())
+            // Commands that run at the same time would share one draft. A file system without locks is still usable.
+            let lock = fs::File::open(folder)?;
+            let _unsupported = lock.lock();
+            durable::write(path, text.as_bytes(), 0o600).map_err(|error| error.source)
         };
-        written().map_err(|error| {
-            let what = format!("{} cannot be written", path.display());
-            CliError::new(&explain::OUTPUT, Exit::Failed, what).because(&error)
-        })
+        written().map_err(|error| output_file::unwritten(path, &error))
     }
 }

@@ -54,6 +54,22 @@ fn contexts_survive_a_round_trip() {
 }
 
 #[test]
+fn concurrent_saves_of_one_context_all_succeed() {
+    let (_home, contexts) = contexts();
+    let context = example("https://127.0.0.1:8443");
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                for _ in 0..10 {
+                    contexts.save("dev", &context).unwrap();
+                    assert_eq!(contexts.load("dev").unwrap(), context);
+                }
+            });
+        }
+    });
+}
+
+#[test]
 fn errors_of_damaged_contexts_do_not_show_the_key() {
     let (_home, contexts) = contexts();
     let path = contexts.save("dev", &example("x")).unwrap();
