@@ -77,7 +77,7 @@ own! {
         "`caxton agent deploy` and `caxton agent dev` run the build command of a project before they deploy its program. It failed, so nothing was deployed and the current version keeps running.");
     /// A backup cannot be written or read.
     BACKUP = ("CX1022", "the backup cannot be used", "the reason names the cause; caxton restore FILE --verify checks a backup without a cluster",
-        "A backup could not be written, its passphrase is wrong, or the file is damaged. A backup that failed leaves no file. A restore that failed has started no agent, and can be repeated.");
+        "A backup could not be written, its passphrase is wrong, or the file is damaged. A backup that failed leaves no file. A restore that failed can be repeated, and skips the agents that exist. It adds the keys of devices last, after it has started the agents: if that step failed, delete the remote agents that it created and restore them again.");
     /// The folder, key or interface of a remote agent's device cannot be used.
     DEVICE = ("CX1023", "the device cannot be used", "check the device: caxton agent diagnostics",
         "The device of a remote agent is not enrolled or not connected, or its folder, its key, its socket or its network interface cannot be used. Its folder is --dir, $CAXTON_DEVICE_DIR or ~/.local/state/caxton/device.");
@@ -170,5 +170,10 @@ status.
         }
         assert_eq!(find("CX1006"), Some(&NO_NODE));
         assert_eq!(find("CX9999"), None);
+    }
+
+    #[test]
+    fn failed_restore_has_a_remedy_for_the_keys_of_devices() {
+        assert!(BACKUP.more.contains("delete the remote agents"));
     }
 }
