@@ -125,11 +125,9 @@ impl Settings {
         let own = |name: &str| variables.get(&format!("OTEL_EXPORTER_OTLP_{upper}_{name}"));
         let common = |name: &str| variables.get(&format!("OTEL_EXPORTER_OTLP_{name}"));
         let either = |name: &str| own(name).or_else(|| common(name));
-        let exporters = variables.get(&format!("OTEL_{upper}_EXPORTER"));
-        let is_chosen = exporters.map(|all| {
-            all.split(',')
-                .any(|one| one.trim().eq_ignore_ascii_case("otlp"))
-        });
+        let variable = format!("OTEL_{upper}_EXPORTER");
+        let exporters = variables.get(&variable);
+        let is_chosen = exporters.map(|all| self.has_otlp(&variable, all));
         if !is_chosen.unwrap_or_else(|| either("ENDPOINT").is_some()) {
             return Ok(None);
         }
@@ -171,6 +169,28 @@ impl Settings {
             timeout: self.duration("OTEL_EXPORTER_OTLP_TIMEOUT", either("TIMEOUT"), 10_000),
             interval: self.duration(interval, variables.get(interval), interval_ms),
         }))
+    }
+
+    /// Whether a list of exporters contains `otlp`. An unknown exporter is named in a warning, unless it may be a misplaced
+    /// endpoint or header.
+    fn has_otlp(&mut self, variable: &str, exporters: &str) -> bool {
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_/".contains(letter);
+        let mut has_otlp = false;
+        for exporter in exporters.split(',').map(str::trim) {
+            if exporter.eq_ignore_ascii_case("otlp") {
+                has_otlp = true;
+            } else if !exporter.is_empty() && !exporter.eq_ignore_ascii_case("none") {
+                let shown = if exporter.chars().all(is_plain) {
+                    exporter
+                } else {
+                    "…"
+                };
+                self.warnings.push(format!(
+                    "{variable}: unknown exporter `{shown}` exports nothing; expected otlp or none"
+                ));
+            }
+        }
+        has_otlp
     }
 
     fn duration(&mut self, name: &str, text: Option<&str>, default_ms: u64) -> Duration {
@@ -312,5 +332,23 @@ mod tests {
             (1, 1)
         );
         assert!(!format!("{settings:?}").contains("hunter2"));
+    }
+
+    #[test]
+    fn unknown_exporter_is_named_in_a_warning() {
+        for (value, signals, shown) in [
+            ("None", 2, None),
+            ("OTLP,", 3, None),
+            ("zipkin", 2, Some("zipkin")),
+            ("otlp, console", 3, Some("console")),
+            ("https://me:hunter2@collector.example", 2, Some("…")),
+        ] {
+            let settings = read(&[ENDPOINT, ("OTEL_TRACES_EXPORTER", value)]);
+            let warning = shown.map(|shown| {
+                format!("OTEL_TRACES_EXPORTER: unknown exporter `{shown}` exports nothing; expected otlp or none")
+            });
+            assert_eq!(settings.targets.len(), signals, "{value}");
+            assert_eq!(settings.warnings, Vec::from_iter(warning), "{value}");
+        }
     }
 }
