@@ -78,15 +78,18 @@ impl PostureSource {
         Ok(posture)
     }
 
-    /// SECURITY: a file that cannot be read may have said that the device is not compliant.
-    pub(super) fn or_weakest(&self) -> (Posture, Option<String>) {
+    /// The posture now, or a noncompliant one with the texts of `last` and the reason why the file is invalid.
+    ///
+    /// SECURITY: a file that cannot be read may have said that the device is not compliant. Detected texts could satisfy a
+    /// `permit` that the file's did not, and empty ones could evade a `forbid`.
+    pub(super) fn or_weakest(&self, last: &Posture) -> (Posture, Option<String>) {
         match self.read() {
             Ok(posture) => (posture, None),
             Err(error) => (
                 Posture {
                     disk_encrypted: false,
                     screen_lock: false,
-                    ..self.found.clone()
+                    ..last.clone()
                 },
                 Some(DeviceError::chain(&error)),
             ),
@@ -243,11 +246,12 @@ mod tests {
             found,
             file: Some(file.path().to_owned()),
         };
+        let last = source.found.clone();
         fs::write(file.path(), "\u{feff}{\"screen_lock\": true}\r\n").unwrap();
         assert_eq!(
             (
-                &*source.or_weakest().0.device().posture,
-                &*source.or_weakest().0.version
+                &*source.or_weakest(&last).0.device().posture,
+                &*source.or_weakest(&last).0.version
             ),
             ("compliant", "debian 12")
         );
@@ -259,6 +263,26 @@ mod tests {
                 .to_string()
                 .contains("screenlock")
         );
-        assert!(!source.or_weakest().0.disk_encrypted);
+        assert!(!source.or_weakest(&last).0.disk_encrypted);
+    }
+
+    #[test]
+    fn invalid_file_keeps_the_last_reported_os_and_version() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let source = PostureSource {
+            found: Posture {
+                os: "Linux".to_owned(),
+                version: "debian 12".to_owned(),
+                ..Posture::default()
+            },
+            file: Some(file.path().to_owned()),
+        };
+        let text = r#"{"os": "Windows", "version": "10", "screen_lock": true}"#;
+        fs::write(file.path(), text).unwrap();
+        let last = source.read().unwrap();
+        fs::write(file.path(), "{").unwrap();
+        let (posture, problem) = source.or_weakest(&last);
+        assert_eq!((&*posture.os, &*posture.version), ("Windows", "10"));
+        assert!(!posture.screen_lock && problem.is_some());
     }
 }

@@ -239,7 +239,9 @@ impl Service<'_> {
     }
 
     fn current_posture(&self) -> Posture {
-        let ((posture, problem), mut status) = (locked(&self.posture).or_weakest(), self.status());
+        let last = self.status().posture.clone();
+        let (posture, problem) = locked(&self.posture).or_weakest(&last);
+        let mut status = self.status();
         if let Some(problem) = problem
             .as_ref()
             .filter(|_| problem != status.posture_problem)
