@@ -38,6 +38,8 @@ pub struct Operation {
     pub access: Access,
     /// Whether it changes something.
     pub effect: Effect,
+    /// The audit events that the handler of a read records.
+    pub read_events: &'static [EventType],
     /// The node that answers.
     pub responder: Responder,
     /// The rate limit that it counts for.
@@ -238,11 +240,12 @@ impl Operation {
         }
     }
 
-    /// The types of the audit events that a change records.
+    /// The types of the audit events that the operation records, in addition to that of the decision.
     #[must_use]
     pub const fn events(&self) -> &'static [EventType] {
         match self.effect {
-            Effect::Read | Effect::Message => &[],
+            Effect::Read => self.read_events,
+            Effect::Message => &[],
             Effect::Change(events) => events,
         }
     }

@@ -106,6 +106,7 @@ fn cluster() -> Vec<Operation> {
                  The response is not encrypted. If it ends early, the backup has failed.",
             )
             .needs(ClusterAdmin, Target::Cluster)
+            .records(&[ResourceCreated])
             .at(Responder::Leader)
             .query::<crate::queries::BackupQuery>()
             .raw(Content::Bytes("application/octet-stream"), "The backup")

@@ -53,6 +53,7 @@ fn row(id: &'static str, method: Method, path: &'static str) -> Operation {
         // SECURITY: an operation without an action denies every caller.
         access: Access::OneOf(&[]),
         effect: Effect::Read,
+        read_events: &[],
         responder: Responder::Here,
         limit: LimitClass::Ordinary,
         timeout: Timeout::Usual,
@@ -84,6 +85,12 @@ impl Operation {
 
     pub(super) fn changes(mut self, events: &'static [EventType]) -> Self {
         self.effect = Effect::Change(events);
+        self
+    }
+
+    /// Declares the audit events of a read. Its handler must record them.
+    pub(super) fn records(mut self, events: &'static [EventType]) -> Self {
+        self.read_events = events;
         self
     }
 

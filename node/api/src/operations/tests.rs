@@ -52,6 +52,13 @@ fn paths_have_the_parameters_of_their_target_and_responder() {
 }
 
 #[test]
+fn backup_is_a_read_with_an_audit_event() {
+    let backup = find("GET", paths::BACKUP).unwrap();
+    assert_eq!(backup.effect, Effect::Read);
+    assert_eq!(backup.events(), [EventType::ResourceCreated]);
+}
+
+#[test]
 fn head_is_found_as_get() {
     assert_eq!(find("HEAD", paths::AGENT_LOGS).unwrap().id, "list_log");
     assert!(find("PATCH", paths::AGENT).is_none());
