@@ -173,6 +173,19 @@ pub async fn deliver(wasm: &[u8], limits: Limits) -> (Delivered, Arc<TestHost>) 
     (instance.deliver(message(b"hello")).await, host)
 }
 
+/// As [`deliver`], for a program that floods its log. That has the lines of one second, and those of the time that the
+/// reaction took, each of which follows a report of dropped lines.
+pub async fn deliver_flood(wasm: &[u8], limits: Limits) -> (Delivered, Arc<TestHost>) {
+    let per_s = u128::from(limits.log_lines_per_s);
+    let (instance, host) = start(wasm, limits).await.unwrap();
+    let begun = tokio::time::Instant::now();
+    let delivered = instance.deliver(message(b"hello")).await;
+    let later = (per_s * begun.elapsed().as_micros()).div_ceil(1_000_000);
+    let lines = host.texts().len() as u128;
+    assert!((per_s..=per_s + 2 * later).contains(&lines), "{lines}");
+    (delivered, host)
+}
+
 pub fn message(content: &[u8]) -> Message {
     Message {
         id: "msg_1".to_owned(),
