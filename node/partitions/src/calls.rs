@@ -43,6 +43,8 @@ const _: () = assert!(REQUEST_BYTES_MAX + 1_024 <= CallKind::Partitions.request_
 
 /// How long an operation waits for the leader of a partition: several elections.
 pub(crate) const LEADER_WITHIN: Duration = Duration::from_secs(8);
+/// The pause between two attempts to reach it.
+const REPEAT_AFTER: Duration = Duration::from_millis(10);
 
 /// An operation on partitions has failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -184,25 +186,28 @@ impl Partitions {
 }
 
 /// Repeats a request of this size until a leader answers it. There is time for two attempts that both reach their timeout.
+/// Without a leader, the size adds no time.
 async fn repeat<F: Future<Output = Result<Vec<u8>, CallError>>>(
     partition: PartitionId,
     bytes: usize,
     mut attempt: impl FnMut() -> F,
 ) -> Result<Vec<u8>, PartitionError> {
     let deadline = Instant::now() + 2 * (LEADER_WITHIN + time_for(bytes));
+    let mut paused = Duration::ZERO;
     loop {
         match attempt().await {
             Ok(answer) => return Ok(answer),
             Err(CallError::Refused(Refusal::Other(reason))) => {
                 return Err(PartitionError::Conflict(reason));
             }
-            Err(error) if Instant::now() >= deadline => {
+            Err(error) if Instant::now() >= deadline || paused >= 2 * LEADER_WITHIN => {
                 tracing::warn!(%partition, bytes, %error, "no leader of the partition has answered a request");
                 return Err(PartitionError::no_leader(partition));
             }
             Err(_) => {}
         }
-        sleep(Duration::from_millis(10)).await;
+        sleep(REPEAT_AFTER).await;
+        paused += REPEAT_AFTER;
     }
 }
 
@@ -252,6 +257,16 @@ mod tests {
             };
             repeat(PartitionId(1), bytes, attempt).await.unwrap_err();
             assert_eq!(attempts, 2, "{bytes} bytes");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_of_any_size_waits_16_s_for_a_leader() {
+        for bytes in [0, 64 << 20] {
+            let begun = Instant::now();
+            let attempt = || async { Err(CallError::Refused(Refusal::NotLeader)) };
+            repeat(PartitionId(1), bytes, attempt).await.unwrap_err();
+            assert_eq!(begun.elapsed().as_secs(), 16, "{bytes} bytes");
         }
     }
 }
