@@ -1,11 +1,6 @@
 //! An authority from a backup: continued in a new cluster, or merged with what its members know.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    path::Path,
-    time::SystemTime,
-};
+use std::{collections::BTreeSet, fs, path::Path, time::SystemTime};
 
 use caxton_files::durable::at;
 use caxton_pki::{
@@ -92,43 +87,35 @@ impl CaFolder {
         continued().inspect_err(|_| drop(fs::remove_dir_all(&draft)))
     }
 
-    /// The members of which a current certificate is revoked. A member that has joined again has newer ones.
+    /// The members with a certificate that is revoked here and not in `earlier`.
     #[must_use]
-    pub fn revoked_members(&self) -> BTreeSet<String> {
-        /// One for the mesh and one for the web, which are recorded together.
-        const CURRENT: usize = 2;
-        let serials = self.revoked();
-        let mut by_owner = BTreeMap::<_, Vec<_>>::new();
-        for noted in &self.state.issued {
-            by_owner.entry(&noted.id).or_default().push(&noted.serial);
-        }
-        by_owner
-            .into_values()
-            .flat_map(|issued| issued.into_iter().rev().take(CURRENT))
-            .filter(|serial| serials.contains(*serial))
-            .filter_map(|serial| self.owner_of(serial))
-            .collect()
+    pub fn members_revoked_since(&self, earlier: &TrustBundle) -> BTreeSet<String> {
+        self.members_to_lock_out(&serials(earlier.revocations().lists()), &self.revoked())
     }
 
-    /// The members with an unexpired certificate that [`Self::adopt`] would add to one of the present lists.
+    /// The members with a certificate that [`Self::adopt`] would add to one of the present lists.
     #[must_use]
     pub fn members_revoked_by(&self, later: &TrustBundle, now: SystemTime) -> BTreeSet<String> {
         if !self.authority.is_behind(later, now) {
             return BTreeSet::new();
         }
-        let (own, known) = (self.authority.revocations(), self.revoked());
+        let own = self.authority.revocations();
         let lists = later.revocations().lists();
-        let added: BTreeSet<String> = lists
-            .filter(|list| own.list(list.issuer()).is_some())
-            .flat_map(RevocationList::revocations)
-            .map(|entry| entry.serial.to_string())
-            .filter(|serial| !known.contains(serial))
-            .collect();
-        let issued = self.state.issued.iter();
-        issued
-            .filter(|noted| noted.not_after_s >= seconds(now) && added.contains(&noted.serial))
-            .filter_map(|noted| self.owner_of(&noted.serial))
-            .collect()
+        let lists = lists.filter(|list| own.list(list.issuer()).is_some());
+        self.members_to_lock_out(&self.revoked(), &serials(lists))
+    }
+
+    /// The owners of the recorded certificates whose serial numbers are in `after` and not in `before`. Only a new revocation
+    /// locks a member out, because a node that has joined again still has revoked certificates under its name.
+    ///
+    /// SECURITY: newer certificates of the member do not matter. A thief may have obtained them with the revoked one.
+    fn members_to_lock_out(
+        &self,
+        before: &BTreeSet<String>,
+        after: &BTreeSet<String>,
+    ) -> BTreeSet<String> {
+        let added = after.difference(before);
+        added.filter_map(|serial| self.owner_of(serial)).collect()
     }
 
     /// Merges the revocations in a bundle that this authority signed after the backup. Returns the members whose
@@ -165,9 +152,7 @@ impl CaFolder {
         self.change(Some((what, "")), now, |authority, _| {
             Ok(authority.adopt(later, now)?)
         })?;
-        let found = self.revoked();
-        let found = found.difference(&before);
-        Ok(found.filter_map(|serial| self.owner_of(serial)).collect())
+        Ok(self.members_to_lock_out(&before, &self.revoked()))
     }
 
     /// Whether older authorities were retired after the backup: the bundle lacks a root that is trusted here, and has
@@ -209,9 +194,7 @@ impl CaFolder {
     }
 
     fn revoked(&self) -> BTreeSet<String> {
-        let lists = self.authority.revocations().lists();
-        let entries = lists.flat_map(RevocationList::revocations);
-        entries.map(|entry| entry.serial.to_string()).collect()
+        serials(self.authority.revocations().lists())
     }
 
     /// Records a certificate that a member presents and a restored folder does not know, so that it can be revoked.
@@ -240,4 +223,9 @@ impl CaFolder {
             Ok(())
         })
     }
+}
+
+fn serials<'a>(lists: impl Iterator<Item = &'a RevocationList>) -> BTreeSet<String> {
+    let entries = lists.flat_map(RevocationList::revocations);
+    entries.map(|entry| entry.serial.to_string()).collect()
 }

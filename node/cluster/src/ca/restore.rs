@@ -135,9 +135,19 @@ impl Ca {
     }
 
     /// Locks out the members that were revoked in the folder while no CA ran: by `security revoke --dir`, or by `own_lists`.
+    ///
+    /// INVARIANT: a lock-out is committed before the state with its revocation, so the roster has those of the committed state.
+    /// The published state does not show that: `own_lists` signs one without the roster.
     async fn apply_offline_revocations(&self) -> Result<(), CaServiceError> {
         let mut roster = self.roster.lock().await;
-        let mut revoked = self.work(|folder, _| Ok(folder.revoked_members())).await?;
+        let Some(bytes) = self.rows.read(STATE) else {
+            return Ok(());
+        };
+        let now = self.placement.environment.now();
+        let committed = state::own(&bytes, now).map_err(|_damaged| CaServiceError::State)?;
+        let mut revoked = self
+            .work(move |folder, _| Ok(folder.members_revoked_since(&committed.bundle)))
+            .await?;
         revoked.retain(|name| *name != self.placement.node && roster.is_trusted(name));
         self.lock_out_revoked(&mut roster, &revoked, &[]).await
     }

@@ -235,20 +235,17 @@ async fn member_that_was_revoked_only_in_the_folder_is_locked_out() {
 }
 
 #[tokio::test]
-async fn serial_that_was_revoked_in_the_folder_locks_out_a_member_without_newer_certificates() {
+async fn older_serial_that_was_revoked_in_the_folder_locks_out_its_member_and_revokes_join_tokens()
+{
     let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     state_with_revoked_members(data.path(), backup.path()).await;
     let ca = open(backup.path(), Vec::new()).await;
     ca.token_create(DAY, 1, "admin", Vec::new()).await.unwrap();
-    for name in ["kept", "revoked"] {
-        let serial = issue(&ca, name).await;
-        ca.work(move |folder, now| {
-            Ok(folder.revoke(Which::Serial(&serial), "key-compromise", now)?)
-        })
+    let serial = issue(&ca, "revoked").await;
+    issue(&ca, "revoked").await;
+    ca.work(move |folder, now| Ok(folder.revoke(Which::Serial(&serial), "key-compromise", now)?))
         .await
         .unwrap();
-    }
-    issue(&ca, "kept").await;
     ca.close().await;
     let reopened = Ca::open(ca.placement.clone(), true).await.unwrap();
     assert_eq!(
@@ -256,4 +253,35 @@ async fn serial_that_was_revoked_in_the_folder_locks_out_a_member_without_newer_
         [true, true, false]
     );
     assert!(reopened.roster().tokens.is_empty());
+}
+
+#[tokio::test]
+async fn removed_member_that_rejoined_after_the_backup_stays_trusted() {
+    let (data, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    state_with_revoked_members(data.path(), backup.path()).await;
+    let ca = open(backup.path(), Vec::new()).await;
+    let rejoined = ["kept", "removed"];
+    for name in rejoined {
+        ca.remove(name, Departure::Removed).await.unwrap();
+    }
+    // As if the members had confirmed the removals.
+    ca.set_agreed(Some(ca.published())).await.unwrap();
+    let mut later = Offered::from(&*ca.published());
+    later.state.removed.clear();
+    later.state.members.extend(rejoined.map(str::to_owned));
+    ca.merge(&later).await.unwrap();
+    // One member has a single record after its revoked ones, and the other has none.
+    let id = ca.id("kept").unwrap();
+    let request = CertificateRequest::of_own(&MlDsa87Key::generate().unwrap());
+    ca.work(move |folder, now| Ok(folder.issue_mesh(&request, &id, &[], DAY, now)?))
+        .await
+        .unwrap();
+    ca.token_create(DAY, 1, "admin", Vec::new()).await.unwrap();
+    ca.close().await;
+    let reopened = Ca::open(ca.placement.clone(), true).await.unwrap();
+    assert_eq!(
+        MEMBERS.map(|name| reopened.roster().is_trusted(name)),
+        [true; 3]
+    );
+    assert_eq!(reopened.roster().tokens.len(), 1);
 }
