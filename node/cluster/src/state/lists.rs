@@ -1,9 +1,6 @@
 //! Compares the revocation lists of cluster states. Pure.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use caxton_pki::TrustBundle;
 
@@ -19,15 +16,8 @@ pub(crate) fn has_valid_lists(bundle: &TrustBundle, now: SystemTime) -> bool {
 /// Whether the revocation lists of `later` lack a recent revocation of `earlier`.
 pub(super) fn lacks(later: &TrustBundle, earlier: &TrustBundle, now: SystemTime) -> bool {
     earlier.revocations().lists().any(|list| {
-        let Some(later) = later.revocations().list(list.issuer()) else {
-            return false;
-        };
-        if later.der() == list.der() {
-            return false;
-        }
-        let kept: BTreeSet<_> = later.revocations().map(|entry| entry.serial).collect();
-        list.revocations()
-            .any(|entry| !kept.contains(&entry.serial) && entry.at + REVOCATION_KEPT > now)
+        let later = later.revocations().list(list.issuer());
+        later.is_some_and(|later| later.lacks(list, |entry| entry.at + REVOCATION_KEPT > now))
     })
 }
 

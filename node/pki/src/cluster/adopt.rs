@@ -15,11 +15,8 @@ impl<S: Signer, W: Signer> ClusterAuthority<S, W> {
     #[must_use]
     pub fn is_behind(&self, later: &TrustBundle, now: SystemTime) -> bool {
         let lacks_entry = |own: &RevocationList| {
-            let theirs = later.revocations().list(own.issuer()).into_iter();
-            let mut entries = theirs.flat_map(RevocationList::revocations);
-            entries.any(|entry| {
-                is_kept(&entry, &self.terms, now) && own.entry(&entry.serial).is_none()
-            })
+            let theirs = later.revocations().list(own.issuer());
+            theirs.is_some_and(|theirs| own.lacks(theirs, |entry| is_kept(entry, &self.terms, now)))
         };
         let is_newer = |list: &RevocationList| {
             let held = self.revocations.list(list.issuer());

@@ -182,6 +182,14 @@ impl RevocationList {
             })
     }
 
+    /// Whether `other` has a revocation that this list lacks, among those that `is_required` selects.
+    #[must_use]
+    pub fn lacks(&self, other: &Self, is_required: impl Fn(&Revocation) -> bool) -> bool {
+        let is_missing = |entry: &Revocation| !self.entries.contains_key(&entry.serial);
+        let mut entries = other.revocations();
+        self.der != other.der && entries.any(|entry| is_missing(&entry) && is_required(&entry))
+    }
+
     pub(crate) fn entry(&self, serial: &Serial) -> Option<(RevocationReason, SystemTime)> {
         self.entries.get(serial).copied()
     }
