@@ -1,9 +1,25 @@
 //! The first start of this version on a data folder. Nodes of 0.1 and 0.2 do not work in one cluster, and a folder that
 //! 0.2 has opened is closed to 0.1. So a rolling upgrade must stop at its first node, before that node changes anything.
 //!
-//! The migrations of the cluster's state are here: `store_rows` and `access` turn the data of 0.1 into the first rows, which are
-//! then committed like those of a new cluster. Those of ledgers need the partition's leader, and are in the store's `upgrade`.
-//! A decoder that only accepts an earlier version of its format stays with that format.
+//! # Migrations
+//!
+//! This is the list of all steps that convert data of 0.1. Those outside this module write through private types of a crate that
+//! this one depends on, or are part of a step that every start takes.
+//!
+//! | data of 0.1 | converted by | when |
+//! |---|---|---|
+//! | roster, access state and confirmed state in the store | `store_rows`, for `import` | the control group is founded |
+//! | the CA's folder and the signed cluster state | `import`, as for a new cluster | the control group is founded |
+//! | access state in the signed cluster state; the key that tags its rows | `access` | the node starts |
+//! | access state in one row | `migrate` in `caxton_access`, `replica::edit` | the control group has its first leader |
+//! | a member without a record of its join token | `files::keep_joined` | the node starts |
+//! | the default lifetime of revocation lists | `note_list_lifetime` in `caxton_ca`, `state` | the CA renews its lists |
+//! | a store without a log, or of an earlier format | `open` in `caxton_store`, `replay` | the store is opened |
+//! | settled messages in no queue; outboxes for several receivers | `caxton_store`, `upgrade` | in transactions of a ledger's leader |
+//!
+//! A decoder that only accepts an earlier version of its format stays with that format. The store has such decoders for entries,
+//! arrivals, moves and history, the audit log for its retention events, the CA for passphrase files, the cluster state for its
+//! format 1, and backups for their one access row.
 
 use std::{fs, net::SocketAddr, path::Path, time::SystemTime};
 

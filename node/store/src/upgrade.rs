@@ -1,5 +1,5 @@
 //! The migrations of a ledger of Caxton 0.1. They are transactions, so that each replica gets them from its leader, and a crash
-//! loses at most the current part.
+//! loses at most the current part. The module `upgrade` of `caxton_cluster` lists all migrations.
 
 use std::ops::Bound;
 
