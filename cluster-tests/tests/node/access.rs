@@ -254,7 +254,7 @@ async fn frozen_agent_pauses_and_later_handles_each_message_once() -> Result<()>
 }
 
 /// The access state as the commands list it.
-fn access_document(home: &Home) -> Result<Vec<Value>> {
+fn listed_access(home: &Home) -> Result<Vec<Value>> {
     let lists = [
         "operator list",
         "apikey list",
@@ -289,11 +289,11 @@ async fn access_state_survives_a_kill_and_a_restart() -> Result<()> {
         .expect(0)?;
     home.run(["revoke", "key", "bob", "--yes"])?.expect(0)?;
     home.run(["agent", "freeze", "--all", "--yes"])?.expect(0)?;
-    let before = access_document(&home)?;
+    let before = listed_access(&home)?;
     killed.kill()?;
 
     let _node = home.start_node(&[])?;
-    assert_eq!(access_document(&home)?, before);
+    assert_eq!(listed_access(&home)?, before);
     assert_eq!(before[4]["frozen"], true, "{}", before[4]);
     let acme = run_json(&home, "tenant show acme")?;
     assert_eq!(acme["state"], "blocked", "{acme}");
