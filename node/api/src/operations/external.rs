@@ -2,7 +2,7 @@
 
 #![expect(missing_docs, reason = "the rows describe the paths")]
 
-use caxton_audit::EventType::{ResourceCreated, ResourceDeleted, ResourceUpdated};
+use caxton_audit::EventType::{ResourceCreated, ResourceDeleted, ResourceRead, ResourceUpdated};
 use caxton_capabilities::{
     ExternalKind,
     PolicyAction::{Configure, Read, Register},
@@ -157,6 +157,7 @@ fn tools() -> Vec<Operation> {
                  it makes the node ask it.",
             )
             .needs(Read, Target::External(ExternalKind::Tool))
+            .records(&[ResourceRead])
             .timeout(Timeout::Work)
             .json::<ToolServer>(200, "The server"),
         put("set_tool", TOOL)
