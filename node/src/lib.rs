@@ -28,7 +28,7 @@ pub mod config {
 /// The certificate authority and the founding of a cluster, for the command line.
 pub mod security {
     pub use caxton_ca::*;
-    pub use caxton_cluster::founding::*;
+    pub use caxton_cluster::{ca::discards_changes, founding::*};
 }
 mod drafts;
 pub mod encryption;

@@ -41,6 +41,7 @@ use super::{
 
 mod issue;
 mod join_tokens;
+mod offline;
 mod presented;
 mod publication;
 mod restore;
@@ -53,6 +54,7 @@ pub use caxton_ca::{Files as AuthorityFiles, are_plain};
 pub(crate) use issue::RenewRequest;
 pub use join_tokens::TokenMade;
 pub(super) use join_tokens::last_neighbour_token;
+pub use offline::discards_changes;
 pub use revocation::RevokedCertificates;
 use rotate::RotationProgress;
 use rows::{CaRows, ROSTER};
@@ -180,7 +182,7 @@ impl Ca {
             placement.state.take(committed)?;
         }
         let committed = rows.files();
-        let keeps_changes = is_first && placement.control.list(VOTERS).len() <= 1;
+        let keeps_changes = is_first && placement.control.is_only_voter();
         let (folder, files) = open_folder(&placement, committed.clone(), keeps_changes).await?;
         if files != committed {
             rows.commit(rows::changed(&committed, &files)).await?;

@@ -43,7 +43,7 @@ pub(super) fn reachable<'a>(view: &'a View, own: &str) -> Vec<&'a PeerName> {
 
 impl ControlState {
     /// Whether this node is the only voter, so that its log has all rows.
-    pub(super) fn is_only_voter(&self) -> bool {
+    pub fn is_only_voter(&self) -> bool {
         let part = self.part.borrow();
         let status = part.as_ref().map(|part| (part.id, part.group.status()));
         status.is_some_and(|(own, status)| status.borrow().voters.iter().eq([&own]))

@@ -83,5 +83,5 @@ pub use propagation::Propagation;
 pub use published::{Changes, Cursor};
 pub use role::Role;
 pub use survivor::{Survivor, SurvivorError};
-pub use take_part::verify_files;
+pub use take_part::{is_folder_of_only_voter, verify_files};
 pub use voter_file::VoterFileError;

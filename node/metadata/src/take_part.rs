@@ -92,6 +92,12 @@ pub fn verify_files(folder: &Path) -> Vec<String> {
     voter.into_iter().chain(snapshot).collect()
 }
 
+/// As [`ControlState::is_only_voter`], for a stopped node with its files in `folder`.
+#[must_use]
+pub fn is_folder_of_only_voter(folder: &Path) -> bool {
+    VoterFile::read(folder).is_ok_and(|file| file.is_some_and(|file| !file.has_others))
+}
+
 impl ControlState {
     pub(super) fn new_voter(&self, has_others: bool) -> VoterFile {
         VoterFile {

@@ -99,6 +99,7 @@ pub(super) fn revoke(
         (None, Some(file), _) => Which::Certificate(file),
         (None, None, name) => Which::Node(name.as_deref().unwrap_or_default()),
     };
+    super::offline::refuse_copy(dir)?;
     let mut ca = open(app, dir, &args.ca.passphrase)?;
     if app.global.is_dry_run {
         return show_plan(app, ca.plan_revocation(which, now));

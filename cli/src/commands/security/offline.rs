@@ -77,6 +77,17 @@ pub(super) fn open(app: &App, dir: &Path, from: &PassphraseFrom) -> Result<CaFol
     open_with(app, dir, from, providers_of(dir)?)
 }
 
+/// Refuses a revocation, rotation or setting that would be reported as done and never reach the cluster.
+pub(super) fn refuse_copy(dir: &Path) -> Result<(), CliError> {
+    if !security::discards_changes(dir) {
+        return Ok(());
+    }
+    let what = "the folder is a copy of the cluster's certificate authority";
+    Err(CliError::new(&explain::AUTHORITY, Exit::Conflict, what)
+        .why("other nodes vote in its control group, so this node would discard the change")
+        .fix("repeat the command without --dir and the passphrase, while the cluster runs"))
+}
+
 /// The configuration is read only for an authority with keys in a provider.
 pub(super) fn providers_of(dir: &Path) -> Result<Providers, CliError> {
     let is_needed = CaView::read(dir).is_ok_and(|view| view.has_provider());
@@ -132,6 +143,7 @@ pub(super) fn set_list_lifetime(
     dir: &Path,
     now: SystemTime,
 ) -> Result<Exit, CliError> {
+    refuse_copy(dir)?;
     let mut ca = open(app, dir, &args.ca.passphrase)?;
     if app.global.is_dry_run {
         return show_plan(app, ca.plan_list_lifetime(args.lifetime));
@@ -150,6 +162,7 @@ pub(super) fn rotate(
     (dir, from): (&Path, &PassphraseFrom),
     now: SystemTime,
 ) -> Result<Exit, CliError> {
+    refuse_copy(dir)?;
     let view = CaView::read(dir).map_err(|error| refused(&error))?;
     let domain = view.report().trust_domain;
     Question {
