@@ -106,6 +106,16 @@ pub struct CaView {
 }
 
 impl CaView {
+    /// Whether `path` leads to the state, the trust bundle or a key of this authority.
+    #[must_use]
+    pub fn owns(&self, path: &Path) -> bool {
+        let Ok(path) = path.canonicalize() else {
+            return false;
+        };
+        let own = [STATE, TRUST, KEYS].map(|name| self.folder.join(name).canonicalize());
+        own.iter().flatten().any(|own| path.starts_with(own))
+    }
+
     /// Reads the authority in a folder.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ use crate::{
     args::{Crl, ListFormat},
     error::CliError,
     exit::Exit,
+    explain,
     node::security::{CaError, CaFolder, CaView, KeyAccess, Lists},
     output_file,
     render::shapes,
@@ -15,6 +16,11 @@ use crate::{
 pub(super) fn write(app: &App, args: &Crl, now: SystemTime) -> Result<Exit, CliError> {
     let dir = &args.ca.folder.dir;
     let view = CaView::read(dir).map_err(|error| refused(&error))?;
+    if let Some(out) = args.out.as_ref().filter(|out| view.owns(out)) {
+        let what = format!("{} belongs to the certificate authority", out.display());
+        return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
+            .fix("name another file with --out; trust.pem contains the lists already"));
+    }
     let phrase = match passphrase::read(&args.ca.passphrase)? {
         None if view.is_sealed() => passphrase_file::read(dir)?,
         given => given,
