@@ -341,6 +341,10 @@ fn not_run(error: &RunError, flags: &NodeFlags) -> CliError {
         return failed
             .fix("free space on the disk with the data folder, then start the node again");
     }
+    if let Some(data) = error.damaged_folder() {
+        let data = crate::values::shell_word(&data.display().to_string());
+        return failed.command(format!("caxton store check --data {data}"));
+    }
     let has_no_port =
         flags.listen.is_none() && flags.remote_listen.is_none() && flags.mesh_listen.is_none();
     for cause in std::iter::successors(error.source(), |cause| (*cause).source()) {
@@ -418,6 +422,11 @@ mod tests {
             exposed,
             crate::error::Remedy::Command("chmod 600 'a b'".to_owned())
         );
+        let damaged = fix(StartNodeError::Store(store::OpenStoreError::Damaged {
+            path: "a b/node.redb".into(),
+            reason: String::new(),
+        }));
+        assert_eq!(damaged.to_string(), "caxton store check --data 'a b'");
         let taken = fix(StartNodeError::Listen {
             address: ([127, 0, 0, 1], 1).into(),
             source: ErrorKind::AddrInUse.into(),

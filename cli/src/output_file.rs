@@ -14,12 +14,23 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
 /// The error for a file or folder that cannot be written.
 pub(crate) fn unwritten(path: &Path, error: &io::Error) -> CliError {
     let what = format!("{} cannot be written", path.display());
-    CliError::new(&explain::OUTPUT, Exit::Failed, what).because(error)
+    let failed = CliError::new(&explain::OUTPUT, Exit::Failed, what).because(error);
+    if error.kind() == io::ErrorKind::NotFound {
+        return failed.fix("create its folder, or write to another place");
+    }
+    failed
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_folder_is_not_taken_for_a_full_disk() {
+        let folder = tempfile::tempdir().unwrap();
+        let error = write(&folder.path().join("missing/lists.pem"), b"").unwrap_err();
+        assert!(error.fix[0].to_string().starts_with("create its folder"));
+    }
 
     /// An open file refers to the inode, as a bind mount does.
     #[test]

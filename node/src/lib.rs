@@ -48,7 +48,7 @@ mod signals;
 #[cfg(test)]
 mod tests;
 
-use std::{io, pin::pin, time::Duration};
+use std::{io, path::Path, pin::pin, time::Duration};
 
 pub use caxton_files::{
     data_file, durable,
@@ -130,6 +130,17 @@ impl RunError {
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::Start(StartNodeError::NoRoom(_)))
             || caxton_files::full_disk::is_caused_by_full(self)
+    }
+
+    /// The data folder, if its store is damaged.
+    #[must_use]
+    pub fn damaged_folder(&self) -> Option<&Path> {
+        match self {
+            Self::Start(StartNodeError::Store(OpenStoreError::Damaged { path, .. })) => {
+                path.parent()
+            }
+            _ => None,
+        }
     }
 
     /// Whether a PKCS#11 token has refused to unlock the data folder, so that repeated starts could lock the token.

@@ -18,7 +18,17 @@ fn node_serves_messages_and_revokes_keys_while_its_token_is_unplugged() -> Resul
         "caxton agent deploy demo:echo; echo first-value | caxton secret set key --stdin",
     )?;
     let state = site.on(1, "caxton secret show key --jq .state")?;
+    site.on(
+        1,
+        "caxton operator set carl --role viewer; caxton operator certificate carl --out carl",
+    )?;
     site.sh("mv tokens away; mkdir tokens")?;
+    site.refuses(
+        1,
+        "caxton operator delete carl --yes",
+        "revoke operator carl",
+    )?;
+    site.on(1, "caxton revoke operator carl --yes")?;
     for key in ["before-restart", "after-restart"] {
         site.on(1, &format!("caxton apikey create {key} --out {key}; KEY={key} caxton whoami; caxton revoke key {key} --yes"))?;
         assert_eq!(site.run(1, &format!("KEY={key} caxton whoami"))?.code, 4);

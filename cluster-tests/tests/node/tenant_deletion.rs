@@ -122,6 +122,7 @@ fn setting_forbids_tenants_that_were_not_created() -> Result<()> {
     for line in lines {
         let said = run(&home, line)?.stderr;
         assert!(said.contains("unknown tenant `acme`"), "{said}");
+        assert!(said.contains("caxton tenant list"), "{said}");
     }
     succeed(
         &home,

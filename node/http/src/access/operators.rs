@@ -141,14 +141,17 @@ pub(crate) async fn delete_operator(call: &Call) -> Answer<Plan<'_>> {
     let effect = format!(
         "deletes operator {name} with {keys}, revokes their certificates, and leaves {tenants} without an owner"
     );
+    // A revocation needs no key of the CA, and ends the operator's access as well.
+    let revoke = format!("caxton revoke operator {name}");
     let ca = match &node.cluster {
-        Some(_) => Some(ca(node).await?),
+        Some(_) => Some(ca(node).await.map_err(|failure| failure.command(&revoke))?),
         None => None,
     };
     Ok(Plan::new(effect.clone(), async move {
         // SECURITY: first, because they would be valid for a later operator of the same name.
         if let Some(ca) = ca {
-            (ca.revoke_operator(name.as_str()).await).map_err(|error| failed(&error))?;
+            let revoked = ca.revoke_operator(name.as_str()).await;
+            revoked.map_err(|error| failed(&error).command(revoke))?;
         }
         call.edit(Edit::new(effect, |access| access.delete_operator(&name)))
             .await?;

@@ -149,7 +149,7 @@ pub(crate) async fn admit(node: &App, tenant: &TenantId) -> Answer<bool> {
         let detail = format!(
             "unknown tenant `{tenant}`, and agents.create_tenants is false: check the name, or run caxton tenant create {tenant}"
         );
-        return Err(Failure::not_found(detail));
+        return Err(Failure::not_found(detail).command("caxton tenant list"));
     }
     Ok(is_new)
 }
