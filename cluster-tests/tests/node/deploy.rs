@@ -11,13 +11,17 @@ use caxton_api::{
     whole,
 };
 use caxton_cluster_tests::{
+    Home,
     guest::{TRAP_ON_HEALTH, guest, journal},
     load::{check_numbers, send_numbers},
     operator::{Operator, message, until},
 };
 use futures_util::future::{join, join_all};
 
-use crate::node::node;
+use crate::node::{
+    BINARY, node,
+    shell::{succeed, three_nodes},
+};
 
 const AGENT: &str = "journal";
 
@@ -186,5 +190,25 @@ async fn dry_run_and_version_mismatch_change_nothing() -> Result<()> {
     ];
     home.run(stale)?.expect(5)?;
     assert_eq!(operator.agent(AGENT).await?.program, first);
+    Ok(())
+}
+
+#[test]
+fn first_deployments_of_a_program_share_its_compilation() -> Result<()> {
+    let mut home = Home::new(BINARY)?;
+    home.set("CAXTON_COMPILE_QUEUE_MAX", "0");
+    home.set("CAXTON_SECURITY_REQUIRE_SIGNED_DEPLOYMENT", "false");
+    let _nodes = three_nodes(&home)?;
+    let uploaded = home.path().join("uploaded.wasm");
+    std::fs::write(&uploaded, guest("", "(i32.const 16)")?)?;
+    // The first agent creates a partition, and the pinned one leaves its program on a single node.
+    succeed(
+        &home,
+        r#"set -e; caxton agent deploy demo:tally; caxton cluster status --wait healthy --timeout 60s
+        caxton agent deploy uploaded.wasm --pinned
+        for program in demo:echo sha256:$(sha256sum <uploaded.wasm | cut -c1-64); do
+            seq 12 | xargs -P 12 -I NUMBER caxton api PUT /api/v1/tenants/default/agents/${program%:*}-NUMBER --data "{\"program\": \"$program\"}"
+        done"#,
+    )?;
     Ok(())
 }

@@ -159,10 +159,14 @@ async fn resolved(caller: &Caller, node: &Permitted, body: &Deployment) -> Answe
     // The program was probably uploaded to the node that has forwarded the request.
     let by = caller.origin.forwarded_by.as_deref();
     let is_first = |node: &Name| by.is_some_and(|by| *by.node == *node.as_str());
-    let Some(program) = partitions.fetch(*digest, is_first).await else {
-        return Ok(found?);
-    };
-    node.wasm.upload(program.into()).await?;
+    let arriving = node.wasm.arrivals.lock(*digest).await;
+    if !node.wasm.is_stored(*digest) {
+        let Some(program) = partitions.fetch(*digest, is_first).await else {
+            return Ok(found?);
+        };
+        node.wasm.upload(program.into()).await?;
+    }
+    drop(arriving);
     Ok(node.wasm.resolve_signed(&body.program, signed).await?)
 }
 

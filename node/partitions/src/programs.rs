@@ -96,6 +96,7 @@ impl Partitions {
         source: Option<&Name>,
     ) -> Result<(), String> {
         let (wasm, layout) = (&self.parts.wasm, self.service.layout());
+        let _arriving = wasm.arrivals.lock(program).await;
         if wasm.is_stored(program) && wasm.program(program).await.is_ok() {
             return Ok(());
         }

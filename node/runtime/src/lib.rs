@@ -3,6 +3,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | [`programs`] | programs: stored by hash, compiled once, loaded when an agent needs them |
+//! | [`arrivals`] | one request at a time obtains a program that the node lacks |
 //! | `compiled`, [`runnable`] | their compiled form; programs and instances in this process or in a worker |
 //! | `instances` | starts instances of programs, and delivers messages to them |
 //! | `imports` | the functions that a program can call on its node: the imports of its contract |
@@ -17,6 +18,7 @@
 #![forbid(unsafe_code)]
 #![expect(missing_docs, reason = "a name that needs no comment has none")]
 
+pub mod arrivals;
 pub mod authority;
 mod calls;
 mod compiled;

@@ -14,9 +14,11 @@ use caxton_sandbox::{
     WorkersConfig,
 };
 use caxton_store::{ProgramError, Store};
+use futures_util::future::OptionFuture;
 use tokio::sync::OnceCell;
 
 use crate::{
+    arrivals::Arrivals,
     compiled::CompiledPrograms,
     demos::{DEMOS, Demo},
     runnable::Runnable,
@@ -98,6 +100,7 @@ pub struct Resolved {
 
 /// Programs of this node.
 pub struct Wasm {
+    pub arrivals: Arrivals,
     engine: Engine,
     compiler: Compiler,
     store: Arc<Store>,
@@ -132,6 +135,7 @@ impl Wasm {
         let workers =
             workers.map(|config| Workers::new(config, engine.clone(), Arc::new(compiled.clone())));
         Self {
+            arrivals: Arrivals::default(),
             compiled,
             workers: workers.map(Arc::new),
             engine,
@@ -187,13 +191,7 @@ impl Wasm {
             let signed = demo.signed_digest(signed);
             let digest = match signed.filter(|digest| self.is_stored(*digest)) {
                 Some(digest) => digest,
-                None => {
-                    let program = tokio::task::spawn_blocking(move || demo.program(signed))
-                        .await
-                        .map_err(|_stopping| UploadError::Stopping)?
-                        .map_err(UploadError::Demo)?;
-                    self.upload(program.into()).await?.digest
-                }
+                None => self.store_demo(demo, signed).await?,
             };
             return Ok(Resolved {
                 digest,
@@ -209,6 +207,22 @@ impl Wasm {
         }
         let demo = Demo::of(digest);
         Ok(Resolved { digest, demo })
+    }
+
+    async fn store_demo(
+        &self,
+        demo: &'static Demo,
+        digest: Option<Digest>,
+    ) -> Result<Digest, UploadError> {
+        let _arriving = OptionFuture::from(digest.map(|digest| self.arrivals.lock(digest))).await;
+        if let Some(digest) = digest.filter(|digest| self.is_stored(*digest)) {
+            return Ok(digest);
+        }
+        let program = tokio::task::spawn_blocking(move || demo.program(digest))
+            .await
+            .map_err(|_stopping| UploadError::Stopping)?
+            .map_err(UploadError::Demo)?;
+        Ok(self.upload(program.into()).await?.digest)
     }
 
     /// The size of a stored program.
