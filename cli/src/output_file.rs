@@ -15,10 +15,11 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
 pub(crate) fn unwritten(path: &Path, error: &io::Error) -> CliError {
     let what = format!("{} cannot be written", path.display());
     let failed = CliError::new(&explain::OUTPUT, Exit::Failed, what).because(error);
-    if error.kind() == io::ErrorKind::NotFound {
-        return failed.fix("create its folder, or write to another place");
+    match error.kind() {
+        io::ErrorKind::NotFound => failed.fix("create its folder, or write to another place"),
+        io::ErrorKind::IsADirectory => failed.fix("name a file, not a folder"),
+        _ => failed,
     }
-    failed
 }
 
 #[cfg(test)]
@@ -26,10 +27,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_folder_is_not_taken_for_a_full_disk() {
+    fn wrong_path_is_not_taken_for_a_full_disk() {
         let folder = tempfile::tempdir().unwrap();
         let error = write(&folder.path().join("missing/lists.pem"), b"").unwrap_err();
         assert!(error.fix[0].to_string().starts_with("create its folder"));
+        let error = write(folder.path(), b"").unwrap_err();
+        assert!(error.fix[0].to_string().starts_with("name a file"));
     }
 
     /// An open file refers to the inode, as a bind mount does.

@@ -66,12 +66,12 @@ fn changes_in_the_folder_of_one_of_three_voters_are_refused() -> Result<()> {
 fn revocation_lists_do_not_overwrite_files_of_their_ca() -> Result<()> {
     let site = Site::new()?;
     site.sh(
-        "caxton security init-ca --dir ca --trust-domain acme.example --no-passphrase; cp -r ca before; ln -s ca/ca.json link
-        for file in ca/ca.json ca/trust.pem ca/keys/* link; do
+        "caxton security init-ca --dir ca --trust-domain acme.example --no-passphrase; cp -r ca before; ln -s ca/ca.json soft; ln ca/ca.json hard
+        for file in ca/ca.json ca/trust.pem ca/keys/* soft hard; do
             if caxton security crl --dir ca --out $file 2>said; then false; fi
             grep 'belongs to the certificate authority' said
-            cmp $file before/$(echo ${file#ca/} | sed s/link/ca.json/)
         done
+        for file in ca/ca.json ca/trust.pem ca/keys/*; do cmp $file before/${file#ca/}; done
         for twice in 1 2; do caxton security crl --dir ca --out ca/lists.pem; done",
     )?;
     Ok(())

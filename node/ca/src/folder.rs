@@ -6,6 +6,7 @@
 
 use std::{
     fmt, fs, io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -109,11 +110,11 @@ impl CaView {
     /// Whether `path` leads to the state, the trust bundle or a key of this authority.
     #[must_use]
     pub fn owns(&self, path: &Path) -> bool {
-        let Ok(path) = path.canonicalize() else {
-            return false;
-        };
-        let own = [STATE, TRUST, KEYS].map(|name| self.folder.join(name).canonicalize());
-        own.iter().flatten().any(|own| path.starts_with(own))
+        let inode = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+        let keys = self.state.keys.iter();
+        let keys = keys.map(|key| self.folder.join(KEYS).join(key.file()));
+        let mut own = keys.chain([STATE, TRUST].map(|name| self.folder.join(name)));
+        inode(path).is_some_and(|file| own.any(|own| inode(&own) == Some(file)))
     }
 
     /// Reads the authority in a folder.
