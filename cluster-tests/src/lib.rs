@@ -17,5 +17,6 @@ pub mod network;
 pub mod operator;
 mod process;
 pub mod scenario;
+pub mod unwritable;
 
 pub use process::{CommandOutput, Home, NodeProcess, polls};

@@ -4,7 +4,9 @@
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use caxton_cluster_tests::{Home, NodeProcess, clock::home_with_clock, polls};
+use caxton_cluster_tests::{
+    Home, NodeProcess, clock::home_with_clock, polls, unwritable::Unwritable,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -244,13 +246,9 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     let read = ["whoami", "--api-key-file", key];
     eventually(&home, "node-3", &read, |_| true)?;
     let control = home.path().join(THIRD).join("control");
-    let [changes, kept, link, marker] =
-        ["copy.changes", "kept", "link", "unsaved"].map(|name| control.join(name));
+    let [changes, marker] = ["copy.changes", "unsaved"].map(|name| control.join(name));
     until_key_is_saved(&home.path().join(THIRD), "stolen")?;
-    // A link to a folder cannot be written, and replaces the file in one step.
-    fs::hard_link(&changes, &kept)?;
-    std::os::unix::fs::symlink(".", &link)?;
-    fs::rename(&link, &changes)?;
+    let unwritable = Unwritable::make(&changes)?;
     let revoke = ["revoke", "key", "stolen", "--yes", "--jq", ".awaited"];
     // A node that has confirmed the revocation gets no more time.
     if home.run(revoke)?.expect(0)?.text().contains("node-3") {
@@ -259,7 +257,7 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     for node in [third, first, second] {
         node.kill()?;
     }
-    fs::rename(&kept, &changes)?;
+    unwritable.restore()?;
 
     let third = home.start_node(&["--name", "node-3"])?;
     ensure!(ask(&home, "node-3", &read)?.is_none());

@@ -12,6 +12,7 @@ use caxton_cluster_tests::{
     Home,
     guest::{NOTHING, TRAP_ON_BANG, guest, scripted::Action},
     operator::{durable, message, until},
+    unwritable::Unwritable,
 };
 use rustix::process::Signal;
 
@@ -183,16 +184,12 @@ async fn freeze_applies_on_a_node_that_cannot_save_it() -> Result<()> {
         .is_some()
     );
     let control = home.path().join(SECOND_DATA).join("control");
-    let [changes, kept, link, marker] =
-        ["copy.changes", "kept", "link", "unsaved"].map(|name| control.join(name));
+    let [changes, marker] = ["copy.changes", "unsaved"].map(|name| control.join(name));
     until("the copy is written", async || {
         Ok(changes.is_file().then_some(()))
     })
     .await?;
-    // A link to a folder cannot be written, and replaces the file in one step.
-    fs::hard_link(&changes, &kept)?;
-    std::os::unix::fs::symlink(".", &link)?;
-    fs::rename(&link, &changes)?;
+    let unwritable = Unwritable::make(&changes)?;
     ensure!(through(&home, "dev", "agent freeze --all --yes")?.is_some());
     until("the second node is frozen", async || {
         let text = through(&home, "node-2", "agent freeze")?;
@@ -203,7 +200,7 @@ async fn freeze_applies_on_a_node_that_cannot_save_it() -> Result<()> {
         Ok(marker.exists().then_some(()))
     })
     .await?;
-    fs::rename(&kept, &changes)?;
+    unwritable.restore()?;
     until("the copy is saved", async || {
         Ok((!marker.exists()).then_some(()))
     })
