@@ -113,6 +113,25 @@ const char *caxton_publish(const char *topic, const char *text) {
   return caxton_send((caxton_outgoing_t){.performative = CAXTON_INFORM, .receiver = receiver, .text = text});
 }
 
+const char *caxton_entity(const char *address) {
+  const char *slash = address ? strchr(address, '/') : NULL;
+  if (slash) slash = strchr(slash + 1, '/');
+  return slash ? slash + 1 : NULL;
+}
+
+const char *caxton_entity_address(const caxton_message_t *message, const char *agent, const char *id) {
+  if (!is_text("agent", agent) || !is_text("id", id)) return NULL;
+  const char *other_id = caxton_entity(agent);
+  if (other_id) return caxton_format("%.*s%s", (int)(other_id - agent), agent, id);
+  if (strchr(agent, '/')) return caxton_format("%s/%s", agent, id);
+  return caxton_format("%.*s/%s/%s", (int)strcspn(message->receiver, "/"), message->receiver, agent, id);
+}
+
+bool caxton_delete_entity(void) {
+  caxton_outgoing_t request = {.receiver = "node", .content_type = CAXTON_DELETE_ENTITY_CONTENT_TYPE};
+  return caxton_send(request) != NULL;
+}
+
 static caxton_outgoing_t reply_to(const caxton_message_t *message, caxton_performative_t performative) {
   return (caxton_outgoing_t){
       .performative = performative,

@@ -20,6 +20,7 @@
 
 #define CAXTON_HEALTH_CONTENT_TYPE "application/vnd.caxton.health+json"
 #define CAXTON_MIGRATE_CONTENT_TYPE "application/vnd.caxton.migrate+json"
+#define CAXTON_DELETE_ENTITY_CONTENT_TYPE "application/vnd.caxton.delete-entity"
 
 // Speech acts after FIPA SC00037J, in the order of the contract.
 typedef enum {
@@ -49,7 +50,7 @@ typedef enum { CAXTON_AS_RECEIVED, CAXTON_AT_MOST_ONCE, CAXTON_AT_LEAST_ONCE } c
 typedef struct {
   const char *id;
   caxton_performative_t performative;
-  const char *sender; // `tenant/agent`, `operator:name`, or `node` for an answer of the node itself.
+  const char *sender; // `tenant/agent[/ID]`, `operator:name`, or `node` for an answer of the node itself.
   const char *receiver;
   const char *conversation;
   const char *protocol;
@@ -68,7 +69,7 @@ typedef struct {
 // A message to send. Omitted fields are zero and have the default in the comment.
 typedef struct {
   caxton_performative_t performative; // A request.
-  const char *receiver;               // Required: `agent`, `tenant/agent`, a sender, or `topic:NAME`.
+  const char *receiver;               // Required: `agent`, `tenant/agent[/ID]`, a sender, or `topic:NAME`.
   const char *conversation;           // The conversation of the message being handled.
   const char *protocol;               // Inherited in the same conversation with the same agent; "none" for no protocol.
   const char *reply_with;             // None. An answer repeats it in `in_reply_to`.
@@ -118,6 +119,16 @@ const char *caxton_publish(const char *topic, const char *text);
 const char *const *caxton_find(const char *service);
 // The id of a conversation that belongs to another one. The same arguments always give the same id, as in all SDKs.
 const char *caxton_sub_conversation(const char *conversation, const char *part);
+
+// The id in the address of an entity: `alice` for `acme/chat/alice`. NULL for any other address. A program's own id is
+// that of `message->receiver`. Entities of different agents and tenants can have the same id.
+const char *caxton_entity(const char *address);
+// The address `tenant/agent/ID`. `agent` is a name in the tenant of the message's receiver, `tenant/agent`, or the
+// address of another entity of that agent. The node checks the id when a message is sent.
+const char *caxton_entity_address(const caxton_message_t *message, const char *agent, const char *id);
+// Deletes this entity with its keys, timers and conversations when the reaction succeeds. The reaction's messages are
+// sent, and a later message creates the entity again. CAXTON_INVALID if the program does not run as an entity.
+bool caxton_delete_entity(void);
 
 // The agent's own durable keys. Reads see the writes of the same reaction. NULL: the key does not exist.
 const char *caxton_kv_get(const char *key);

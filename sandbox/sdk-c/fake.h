@@ -38,6 +38,12 @@ const char *fake_value(const char *key);
 // The agent's log, one line for each entry: `info: text`.
 const char *fake_log(void);
 
+// The ids of the existing entities, sorted. A NULL follows the last one. A message with the receiver `acme/agent/ID`
+// creates one. Unlike on a node, entities share the program's static variables.
+const char *const *fake_entities(void);
+// Selects the entity of `fake_keys`, `fake_value`, `fake_set_value` and `fake_timers`. NULL is the agent itself.
+void fake_select_entity(const char *id);
+
 // Adds an agent that offers a service.
 void fake_offer(const char *service, const char *agent);
 // Sets an environment variable of the agent.
@@ -58,7 +64,7 @@ typedef struct {
 fake_response_t fake_reply(caxton_performative_t performative, const char *text);
 fake_response_t fake_call_error(const char *kind, const char *reason);
 // Scripts the replies of a receiver, in place of earlier ones. A call of any other agent fails with `unknown-receiver`.
-// An `agree` is no reply, so the call fails with `no-reply`.
+// An `agree` is no reply, so the call fails with `no-reply`. An agent covers its entities; the latest match applies.
 void fake_on_ask(const char *receiver, fake_response_t (*responder)(const caxton_message_t *request));
 // The requests of all reactions, failed ones included. A request with a stored reply is not sent again.
 size_t fake_asked_len(void);

@@ -524,6 +524,66 @@ static void another_agent_cannot_start_a_migration(void) {
   assert(fake_deliver(forged) && fake_sent(0)->performative == CAXTON_NOT_UNDERSTOOD);
 }
 
+static bool deliver_to(const char *id, const char *content) {
+  char receiver[300];
+  snprintf(receiver, sizeof receiver, "acme/agent/%s", id);
+  caxton_message_t message = request(content);
+  message.receiver = receiver;
+  return fake_deliver(message);
+}
+
+static void informs_entity(const caxton_message_t *message) {
+  const char *receiver = caxton_entity_address(message, "agent", message->content);
+  assert(is(caxton_entity(receiver), message->content) && !caxton_entity(message->sender));
+  assert(is(caxton_entity_address(message, message->receiver, message->content), receiver));
+  caxton_send((caxton_outgoing_t){.performative = CAXTON_INFORM, .receiver = receiver});
+}
+
+static void entity_ids_are_checked_as_on_a_node(void) {
+  program = informs_entity;
+  char too_long[258] = {0};
+  memset(too_long, 'a', 257);
+  const char *good[] = {"a", "a b/c:@\"ü", "**", too_long + 1, NULL};
+  const char *bad[] = {"", "*", " a", "a\u00a0", "a\nb", "a\u2028b", too_long, NULL};
+  for (const char **id = good; *id; id++) assert(deliver_to(*id, *id));
+  for (const char **id = bad; *id; id++) assert(!deliver_to(*id, "a") && !fake_deliver(request(*id)));
+}
+
+static void counts_or_deletes(const caxton_message_t *message) {
+  if (message->content_bytes > 0) caxton_delete_entity();
+  caxton_after(10, "tick", "");
+  counts(message);
+}
+
+static void entity_has_its_own_keys_and_timers_until_it_deletes_itself(void) {
+  program = counts_or_deletes;
+  assert(deliver_to("a", "") && deliver_to("b", "") && !deliver_to("a", "fail"));
+  assert(!fake_deliver(request("delete")) && is(fake_error(), "only an entity can delete itself"));
+  assert(deliver_to("b", "delete") && fake_sent_len() == 1 && is(fake_sent(0)->text, "II"));
+  assert(fake_advance(10) && is(fake_entities()[0], "a") && !fake_entities()[1]);
+  assert(!fake_keys()[0] && !fake_timers()[0].name);
+  fake_select_entity("a");
+  assert(is(fake_value("asked"), "II") && is(fake_timers()[0].name, "tick"));
+  assert(deliver_to("b", "") && is(fake_sent(0)->text, "I"));
+}
+
+static fake_response_t names_entity(const caxton_message_t *asked) {
+  return fake_reply(CAXTON_INFORM, caxton_entity(asked->receiver));
+}
+
+static void calls_entity(const caxton_message_t *message) {
+  assert(is(caxton_ask("acme/agent/urn:7", "")->content, "urn:7"));
+  assert(!caxton_ask(message->receiver, "") && is(caxton_take_call_error()->kind, "cycle"));
+  assert(!caxton_subscribe("news") && strstr(caxton_take_error(), "an entity cannot subscribe"));
+}
+
+static void entity_has_calls_and_conversations_but_no_subscriptions(void) {
+  program = calls_entity;
+  fake_declare("request");
+  fake_on_ask("agent", names_entity);
+  assert(deliver_to("a", "") && deliver_to("b", "") && !deliver_to("a", ""));
+}
+
 int main(void) {
   void (*tests[])(void) = {
       failed_reaction_is_rolled_back,
@@ -555,6 +615,9 @@ int main(void) {
       health_answer_has_a_declared_format,
       migration_runs_all_steps_or_changes_nothing,
       another_agent_cannot_start_a_migration,
+      entity_ids_are_checked_as_on_a_node,
+      entity_has_its_own_keys_and_timers_until_it_deletes_itself,
+      entity_has_calls_and_conversations_but_no_subscriptions,
   };
   for (size_t at = 0; at < sizeof tests / sizeof *tests; at++) {
     fake_reset();

@@ -26,7 +26,7 @@ export type Content = string | Uint8Array;
 export interface Received {
   id: string;
   performative: Performative;
-  /** `tenant/agent`, `operator:name`, or `node` for an answer of the node itself. */
+  /** `tenant/agent`, `tenant/agent/ID`, `operator:name`, or `node` for an answer of the node itself. */
   sender: string;
   receiver: string;
   conversationId: string;
@@ -69,7 +69,7 @@ export interface OutgoingOptions extends ReplyOptions {
 
 /** A message to send. The node fills in what is `undefined`. */
 export class Outgoing {
-  /** `receiver` is `agent` (same tenant), `tenant/agent`, `topic:NAME`, or the sender of a received message. */
+  /** `receiver` is `agent` (same tenant), `tenant/agent[/ID]`, `topic:NAME`, or the sender of a received message. */
   constructor(performative: Performative, receiver: string, content?: Content, options?: OutgoingOptions);
   performative: Performative;
   receiver: string;
@@ -101,6 +101,15 @@ export class Message {
   readonly schedule: string | undefined;
   /** The topic of a publication. The sender is the publisher. */
   readonly topic: string | undefined;
+  /** The id of the entity that receives this message: `alice` for `acme/chat/alice`. */
+  readonly entity: string | undefined;
+  /** The id of the sender, if it is an entity. Entities of different agents and tenants can have the same id. */
+  readonly senderEntity: string | undefined;
+  /**
+   * The address `tenant/agent/ID`. `agent` is a name in the receiver's tenant, `tenant/agent`, or the address of another
+   * entity of that agent. The node checks the id when a message is sent.
+   */
+  entityAddress(agent: string, id: string): string;
   /** One part of the reply. Parts leave with their reaction, in order; an ordinary `reply` ends them. */
   part(content: Content, options?: ContentOptions): Outgoing;
   /** An answer to the sender in the same conversation. */
@@ -155,6 +164,12 @@ export function send(message: Outgoing): string;
 export function ask(receiver: string, content?: Content, options?: OutgoingOptions): Message;
 /** The same with any performative. */
 export function ask(request: Outgoing): Message;
+
+/**
+ * Deletes this entity with its keys, timers and conversations when the reaction succeeds. The reaction's messages are
+ * sent, and a later message creates the entity again. Throws `Invalid` if the program does not run as an entity.
+ */
+export function deleteEntity(): void;
 
 /** A timer that is set. */
 export interface Timer {

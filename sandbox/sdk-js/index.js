@@ -18,7 +18,7 @@
 // - build.js: the command `caxton-build`, which compiles an agent.
 
 export { CallError, Denied, Failed, FetchError, Invalid, ModelError, NotFound, Quota } from './src/errors.js';
-export { ask, authority, env, find, kv, send } from './src/host.js';
+export { ask, authority, deleteEntity, env, find, kv, send } from './src/host.js';
 export { after, at, cancelTimer, timers } from './src/host.js';
 export { publish, subscribe, unsubscribe } from './src/host.js';
 export { secret, secretPlaceholder, sendPart } from './src/host.js';

@@ -61,8 +61,9 @@ static const responder_t *responder_for(const char *receiver) {
   for (size_t at = 0; at < node.responders.len; at++) {
     const entry_t *entry = &node.responders.entries[at];
     const responder_t *responder = entry->data;
-    if (strcmp(full_address(entry->name), receiver) == 0 && (!found || responder->number > found->number))
-      found = responder;
+    const char *address = full_address(entry->name);
+    bool covers = strcmp(address, receiver) == 0 || strcmp(address, without_entity(receiver)) == 0;
+    if (covers && (!found || responder->number > found->number)) found = responder;
   }
   return found;
 }
@@ -140,7 +141,7 @@ static call_t serve(const caxton_agent_types_outgoing_t *from) {
     return refused;
   }
   reaction.asked_len++;
-  if (strcmp(sent.receiver, "node") == 0 || strchr(sent.receiver, ':'))
+  if (strcmp(sent.receiver, "node") == 0 || strchr(without_entity(sent.receiver), ':'))
     return failed_call("invalid", keep_format("`%s` is not an agent", sent.receiver));
   caxton_message_t request = stamp(sent, full_address(sent.receiver), &reaction.message);
   request.reply_with = request.id;

@@ -4,8 +4,8 @@
 #include "node.h"
 
 static conversation_t *open_conversation(const char *id, const char *peer) {
-  for (size_t at = 0; at < node.conversations_len; at++) {
-    conversation_t *open = &node.conversations[at];
+  for (size_t at = 0; at < reaction.actor->conversations_len; at++) {
+    conversation_t *open = &reaction.actor->conversations[at];
     if (open->state != STATE_START && strcmp(open->id, id) == 0 && strcmp(open->peer, peer) == 0) return open;
   }
   return NULL;
@@ -54,8 +54,8 @@ const char *conversation_record(const char *id, const char *peer, protocol_t nam
     *open = now;
     return NULL;
   }
-  size_t len = node.conversations_len++;
-  node.conversations = keep_with_room(node.conversations, len * sizeof now, sizeof now);
-  node.conversations[len] = now;
+  size_t len = reaction.actor->conversations_len++;
+  reaction.actor->conversations = keep_with_room(reaction.actor->conversations, len * sizeof now, sizeof now);
+  reaction.actor->conversations[len] = now;
   return NULL;
 }

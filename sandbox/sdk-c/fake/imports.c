@@ -101,8 +101,10 @@ static bool is_protocol(const char *name) {
 }
 
 static const char *invalid_field(const caxton_outgoing_t *message) {
-  if (!is_receiver(message->receiver))
-    return "receiver: expected `agent`, `tenant/agent`, `operator:name`, `topic:name` or `node`";
+  const char *malformed = entity_id_error(caxton_entity(message->receiver));
+  if (malformed) return malformed;
+  if (!is_receiver(without_entity(message->receiver)))
+    return "receiver: expected `agent`, `tenant/agent`, `tenant/agent/ID`, `operator:name`, `topic:name` or `node`";
   if (strcmp(message->receiver, "node") == 0 && is_part(message->performative, message->reply_with))
     return "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these";
   if (message->conversation && !is_conversation(message->conversation))
@@ -153,10 +155,21 @@ bool admit_message(const caxton_agent_types_outgoing_t *from, caxton_outgoing_t 
   return true;
 }
 
+static bool is_deletion(const caxton_outgoing_t *message) {
+  return message->performative == CAXTON_REQUEST && strcmp(message->receiver, "node") == 0 &&
+         strcmp(message->content_type, CAXTON_DELETE_ENTITY_CONTENT_TYPE) == 0;
+}
+
 bool caxton_agent_messaging_send(caxton_agent_messaging_outgoing_t *from, agent_string_t *id, host_error_t *error) {
   caxton_outgoing_t message;
   if (!may_call(error) || !admit_message(from, &message, error)) return false;
-  reaction.sent[reaction.sent_len++] = message;
+  if (is_deletion(&message)) {
+    if (!check_not_migrating(error)) return false;
+    if (!reaction.actor->id) return host_fail(error, CAXTON_INVALID, "only an entity can delete itself");
+    reaction.deletes_entity = true;
+  } else {
+    reaction.sent[reaction.sent_len++] = message;
+  }
   const char *name = new_id();
   *id = owned(name, strlen(name));
   return true;
@@ -176,7 +189,7 @@ void caxton_agent_messaging_find(agent_string_t *service, agent_list_string_t *a
 
 bool caxton_agent_kv_get(agent_string_t *key, agent_option_list_u8_t *value, host_error_t *error) {
   if (!may_call(error) || !is_within("kv_key_bytes", key->len, KEY_BYTES_MAX, error)) return false;
-  entry_t *entry = table_find(&node.keys, keep_string(key));
+  entry_t *entry = table_find(&reaction.actor->keys, keep_string(key));
   value->is_some = entry != NULL;
   if (entry) {
     agent_string_t copy = owned(entry->value, entry->len);
@@ -202,13 +215,14 @@ static bool may_write(const agent_string_t *key, size_t len, host_error_t *error
 
 bool caxton_agent_kv_set(agent_string_t *key, agent_list_u8_t *value, host_error_t *error) {
   if (!may_write(key, value->len, error)) return false;
-  table_put(&node.keys, (entry_t){.name = keep_string(key), .value = keep(value->ptr, value->len), .len = value->len});
+  table_put(&reaction.actor->keys,
+            (entry_t){.name = keep_string(key), .value = keep(value->ptr, value->len), .len = value->len});
   return true;
 }
 
 bool caxton_agent_kv_delete(agent_string_t *key, host_error_t *error) {
   if (!may_write(key, 0, error)) return false;
-  table_drop(&node.keys, keep_string(key));
+  table_drop(&reaction.actor->keys, keep_string(key));
   return true;
 }
 
@@ -216,9 +230,9 @@ bool caxton_agent_kv_list_keys(agent_string_t *prefix, agent_string_t *after, ui
                                host_error_t *error) {
   if (!may_call(error)) return false;
   const char *start = keep_string(prefix), *last = after ? keep_string(after) : "";
-  *keys = (agent_list_string_t){calloc(node.keys.len + 1, sizeof *keys->ptr), 0};
-  for (size_t at = 0; at < node.keys.len && keys->len < limit && keys->len < LIST_MAX; at++) {
-    const char *name = node.keys.entries[at].name;
+  *keys = (agent_list_string_t){calloc(reaction.actor->keys.len + 1, sizeof *keys->ptr), 0};
+  for (size_t at = 0; at < reaction.actor->keys.len && keys->len < limit && keys->len < LIST_MAX; at++) {
+    const char *name = reaction.actor->keys.entries[at].name;
     bool is_listed = strncmp(name, start, strlen(start)) == 0 && strcmp(name, last) > 0;
     if (is_listed) keys->ptr[keys->len++] = owned(name, strlen(name));
   }

@@ -40,13 +40,15 @@ void fake_declare(const char *protocol) {
 void fake_delegate(void) { node.is_delegated = true; }
 
 void fake_set_value(const char *key, const char *value) {
-  table_put(&node.keys, (entry_t){.name = keep_text(key), .value = keep_text(value), .len = strlen(value)});
+  actor_t *actor = actor_of(node.selected_entity);
+  actor->exists = true;
+  table_put(&actor->keys, (entry_t){.name = keep_text(key), .value = keep_text(value), .len = strlen(value)});
 }
 
-const char *const *fake_keys(void) { return table_names(&node.keys); }
+const char *const *fake_keys(void) { return table_names(&actor_of(node.selected_entity)->keys); }
 
 const char *fake_value(const char *key) {
-  entry_t *entry = table_find(&node.keys, key);
+  entry_t *entry = table_find(&actor_of(node.selected_entity)->keys, key);
   return entry ? entry->value : NULL;
 }
 
@@ -198,6 +200,10 @@ static bool react(const caxton_message_t *message) {
 bool run_reaction(caxton_message_t message) {
   reaction = (reaction_t){.message = keep_message(message), .is_delegated = node.is_delegated};
   node.is_delegated = false;
+  reaction.error = entity_id_error(caxton_entity(message.receiver));
+  if (reaction.error) return false;
+  actor_t *actor = reaction.actor = actor_of(caxton_entity(message.receiver));
+  actor->exists = true;
   if (!has_prefix(message.reply_with, "caxton:topic:") && !is_part(message.performative, message.reply_with))
     reaction.error = conversation_record(message.conversation, message.sender, protocol_of(message.protocol),
                                          message.performative, false, false);
@@ -205,7 +211,7 @@ bool run_reaction(caxton_message_t message) {
   if (message.content_bytes > node.received_bytes_max) node.received_bytes_max = message.content_bytes;
   drop_unanswered_calls();
   // Timers are copied at their first change, because there may be many.
-  table_t keys = table_copy(&node.keys), topics = table_copy(&node.topics), timers = node.timers;
+  table_t keys = table_copy(&actor->keys), topics = table_copy(&node.topics), timers = actor->timers;
   bool is_ok = react(&message);
   // A node ends the program for these two errors, so it cannot clear them.
   const char *fatal = calls_error();
@@ -213,12 +219,13 @@ bool run_reaction(caxton_message_t message) {
   if (fatal) reaction.error = fatal;
   if (is_ok && !fatal) {
     send_legal_messages();
+    if (reaction.deletes_entity) *actor = (actor_t){.id = actor->id};
     return true;
   }
   conversation_end(reaction.message.conversation, reaction.message.sender);
-  node.keys = keys;
+  actor->keys = keys;
   node.topics = topics;
-  node.timers = timers;
+  actor->timers = timers;
   return false;
 }
 

@@ -30,9 +30,19 @@ typedef struct {
   size_t len;
 } messages_t;
 
+// The state of the agent itself, or of one entity.
 typedef struct {
-  table_t keys, services, environment;
-  table_t timers;
+  const char *id; // NULL for the agent.
+  bool exists;
+  table_t keys, timers;
+  conversation_t *conversations;
+  size_t conversations_len;
+} actor_t;
+
+typedef struct {
+  records_t actors;
+  const char *selected_entity;
+  table_t services, environment;
   table_t topics, declared_topics;
   table_t responders;   // By receiver, as the test named it.
   table_t stored_calls; // By the id of a durable message whose reaction has not succeeded yet.
@@ -40,8 +50,6 @@ typedef struct {
   records_t servers, fetched, called_tools, prompted;
   messages_t asked;
   messages_t sent; // By the last reaction, or by all reactions of `fake_advance`.
-  conversation_t *conversations;
-  size_t conversations_len;
   char *log;
   size_t log_len;
   size_t received_bytes_max; // Content of the largest received message.
@@ -52,6 +60,8 @@ typedef struct {
 
 typedef struct {
   caxton_message_t message;
+  actor_t *actor; // Its receiver.
+  bool deletes_entity;
   caxton_outgoing_t sent[SENT_MAX];
   size_t sent_len, sent_bytes, write_bytes, calls;
   table_t writes; // The bytes of the last write of each key, as `len`: a node counts no earlier one.
@@ -80,6 +90,12 @@ caxton_message_t keep_message(caxton_message_t message);
 const char *new_id(void);
 // The full address of a receiver that the agent names.
 const char *full_address(const char *name);
+// The state of an entity, which is empty if it does not exist, or with NULL that of the agent.
+actor_t *actor_of(const char *id);
+// An address without the id of an entity.
+const char *without_entity(const char *address);
+// Why a node refuses the id of an entity. NULL if the id is valid or NULL.
+const char *entity_id_error(const char *id);
 // Ends the test with a text.
 _Noreturn void end_test(const char *text);
 // `fake_deliver` that keeps the messages of earlier reactions in `node.sent`.

@@ -24,9 +24,9 @@ static caxton_message_t from_node(const char *label, const char *name, const cha
 
 // The timers for a change. The first one of a reaction copies them, so that the original remains for a rollback.
 static table_t *changed_timers(void) {
-  if (!reaction.has_changed_timers) node.timers = table_copy(&node.timers);
+  if (!reaction.has_changed_timers) reaction.actor->timers = table_copy(&reaction.actor->timers);
   reaction.has_changed_timers = true;
-  return &node.timers;
+  return &reaction.actor->timers;
 }
 
 bool host_set_timer(const char *name, host_due_t due, uint64_t ms, const char *content_type, const void *content,
@@ -40,7 +40,7 @@ bool host_set_timer(const char *name, host_due_t due, uint64_t ms, const char *c
   size_t total = reaction.write_bytes + strlen(name) + strlen(content_type) + len;
   if (!check_content_type(content_type, error) || !is_within("kv_value_bytes", len, VALUE_BYTES_MAX, error) ||
       !is_within("kv_write_bytes", total, WRITE_BYTES_MAX, error) ||
-      !is_within("timers", node.timers.len + !table_find(&node.timers, name), TIMERS_MAX, error))
+      !is_within("timers", reaction.actor->timers.len + !table_find(&reaction.actor->timers, name), TIMERS_MAX, error))
     return false;
   pending_t timer = {due_ms, from_node("timer", name, "")};
   timer.message.receiver = reaction.message.receiver;
@@ -55,7 +55,7 @@ bool host_set_timer(const char *name, host_due_t due, uint64_t ms, const char *c
 
 bool host_cancel_timer(const char *name, bool *existed, host_error_t *error) {
   if (!may_have_effect(error)) return false;
-  *existed = table_find(&node.timers, name) != NULL;
+  *existed = table_find(&reaction.actor->timers, name) != NULL;
   if (*existed) table_drop(changed_timers(), name);
   return true;
 }
@@ -66,8 +66,8 @@ bool host_list_timers(const char *prefix, const char *after, uint32_t limit, hos
                       host_error_t *error) {
   if (!may_call(error)) return false;
   *timers = (host_timers_t){calloc(LIST_MAX, sizeof *timers->ptr), 0};
-  for (size_t at = 0; at < node.timers.len && timers->len < limit && timers->len < LIST_MAX; at++) {
-    const entry_t *entry = &node.timers.entries[at];
+  for (size_t at = 0; at < reaction.actor->timers.len && timers->len < limit && timers->len < LIST_MAX; at++) {
+    const entry_t *entry = &reaction.actor->timers.entries[at];
     if (has_prefix(entry->name, prefix) && (!after || strcmp(entry->name, after) > 0))
       timers->ptr[timers->len++] = (host_timer_t){owned(entry->name, strlen(entry->name)), pending_of(entry)->due_ms};
   }
@@ -76,22 +76,26 @@ bool host_list_timers(const char *prefix, const char *after, uint32_t limit, hos
 }
 
 const caxton_timer_t *fake_timers(void) {
-  caxton_timer_t *timers = keep(NULL, (node.timers.len + 1) * sizeof *timers);
-  for (size_t at = 0; at < node.timers.len; at++)
-    timers[at] = (caxton_timer_t){node.timers.entries[at].name, pending_of(&node.timers.entries[at])->due_ms};
+  const table_t *set = &actor_of(node.selected_entity)->timers;
+  caxton_timer_t *timers = keep(NULL, (set->len + 1) * sizeof *timers);
+  for (size_t at = 0; at < set->len; at++)
+    timers[at] = (caxton_timer_t){set->entries[at].name, pending_of(&set->entries[at])->due_ms};
   return timers;
 }
 
 // Removes the earliest timer, if it is due by this time; of several, the first by name, which is the table's order.
 static const pending_t *take_first(uint64_t end_ms) {
   const entry_t *first = NULL;
-  for (size_t at = 0; at < node.timers.len; at++) {
-    const entry_t *entry = &node.timers.entries[at];
-    if (!first || pending_of(entry)->due_ms < pending_of(first)->due_ms) first = entry;
+  for (size_t index = 0; index < node.actors.len; index++) {
+    const actor_t *actor = node.actors.items[index];
+    for (size_t at = 0; at < actor->timers.len; at++) {
+      const entry_t *entry = &actor->timers.entries[at];
+      if (!first || pending_of(entry)->due_ms < pending_of(first)->due_ms) first = entry;
+    }
   }
   if (!first || pending_of(first)->due_ms > end_ms) return NULL;
   const pending_t *timer = pending_of(first);
-  table_drop(&node.timers, first->name);
+  table_drop(&actor_of(caxton_entity(timer->message.receiver))->timers, first->name);
   return timer;
 }
 

@@ -18,6 +18,8 @@ bool check_topic(const char *name, host_error_t *error) {
 
 bool host_subscribe(const char *topic, host_error_t *error) {
   if (!may_have_effect(error) || !check_topic(topic, error)) return false;
+  if (reaction.actor->id)
+    return host_fail(error, CAXTON_INVALID, "an entity cannot subscribe to topics: subscribe its agent");
   if (table_find(&node.topics, topic) || table_find(&node.declared_topics, topic)) return true;
   if (!is_within("topics", node.topics.len + 1, TOPICS_MAX, error)) return false;
   table_put(&node.topics, (entry_t){.name = keep_text(topic)});
@@ -26,6 +28,7 @@ bool host_subscribe(const char *topic, host_error_t *error) {
 
 bool host_unsubscribe(const char *topic, host_error_t *error) {
   if (!may_have_effect(error) || !check_topic(topic, error)) return false;
+  if (reaction.actor->id) return true; // An entity has no subscriptions.
   if (table_find(&node.declared_topics, topic))
     return host_fail(error, CAXTON_INVALID, keep_format("topic `%s` is a subscription of the deployment", topic));
   table_drop(&node.topics, topic);

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import { CallError, ContractError } from '../src/errors.js';
-import { outgoing } from '../src/messages.js';
+import { outgoing, splitAddress } from '../src/messages.js';
 import { addressOf, copyOf, message, newId } from './messages.js';
 
 /** Waiting agents in one chain of calls, as on a node. */
@@ -90,7 +90,8 @@ export class Calls {
 
   /** @param {Outgoing} request @param {() => void} admit */
   #refusal({ receiver }, admit) {
-    if (receiver === 'node' || receiver.includes(':')) return new CallError('invalid', `\`${receiver}\` is no agent`);
+    const { agent } = splitAddress(receiver);
+    if (agent === 'node' || agent.includes(':')) return new CallError('invalid', `\`${receiver}\` is no agent`);
     const waiting = [...chain, this.cause.receiver];
     const address = addressOf(receiver, this.cause.receiver);
     if (waiting.includes(address)) return new CallError('cycle', [...waiting, address].join(' → '));
@@ -134,7 +135,8 @@ export class Calls {
   /** @param {Message} request @returns {Message | CallError} */
   #respond(request) {
     const { sender, receiver } = request;
-    const [, responder] = [...this.responders].findLast(([name]) => addressOf(name, sender) === receiver) ?? [];
+    const covering = [receiver, splitAddress(receiver).agent];
+    const [, responder] = [...this.responders].findLast(([name]) => covering.includes(addressOf(name, sender))) ?? [];
     if (responder === undefined) return new CallError('unknown-receiver', `unknown agent \`${receiver}\``);
     chain.push(sender);
     try {

@@ -114,11 +114,23 @@ export interface NodeOptions {
   rule?: (call: Call) => void;
 }
 
+/** An entity of the agent. */
+export interface Entity {
+  /** Its keys. A test may set them. */
+  kv: Map<string, Uint8Array>;
+  /** Its timers, sorted by name. */
+  readonly timers: Timer[];
+}
+
 /** A node with one agent in memory. */
 export class Node {
   constructor(options?: NodeOptions);
   /** The agent's keys. A test may set them. */
   kv: Map<string, Uint8Array>;
+  /** The existing entities by id. A message with the receiver `acme/agent/ID` creates one. */
+  readonly entities: ReadonlyMap<string, Entity>;
+  /** An entity, which is created if it does not exist. */
+  entity(id: string): Entity;
   /** All lines of the agent's log: `info: text`. */
   log: string[];
   /** The messages of all reactions. */
@@ -145,7 +157,7 @@ export class Node {
   readonly timers: Timer[];
   /** The clock for timers. Only `advance` moves it, and `Date` does not follow it. */
   readonly now: Date;
-  /** Scripts the replies of a receiver to `ask`. Any other receiver is an `unknown-receiver`. */
+  /** Scripts the replies of a receiver and its entities to `ask`. Any other receiver is an `unknown-receiver`. */
   onAsk(receiver: string, responder: Responder): void;
   /**
    * Scripts the responses to the requests that match a pattern, written as in a right: `GET,POST https://api.example.com/v1/*`.

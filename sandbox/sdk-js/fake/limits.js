@@ -1,7 +1,7 @@
 // A node's default limits, and its checks of keys and messages.
 
 import { Invalid, Quota } from '../src/errors.js';
-import { PART_MARK, TOPIC_RECEIVER } from '../src/messages.js';
+import { DELETE_ENTITY_CONTENT_TYPE, PART_MARK, TOPIC_RECEIVER, splitAddress } from '../src/messages.js';
 import { encode } from '../src/text.js';
 import { PROTOCOLS } from './conversations.js';
 
@@ -14,10 +14,13 @@ export const MESSAGE_BYTES_MAX = 256 << 10;
 export const MESSAGES_MAX = 100;
 export const SENT_BYTES_MAX = 1 << 20;
 const LABEL_BYTES_MAX = 128;
+const ENTITY_BYTES_MAX = 256;
 
 const CONVERSATION = /^cnv_[0-7][0-9a-hjkmnp-tv-z]{25}$/;
 const NAME = '[a-z0-9][a-z0-9-]{1,62}[a-z0-9]';
 const RECEIVER = new RegExp(`^(node|operator:.+|(${NAME}/)?${NAME})$`);
+/** The wildcard, white space at an end, line separators, overrides of the direction, and the byte order mark. */
+const FORBIDDEN_IN_ID = /^\*$|^\s|\s$|[\u2028-\u202e\u2066-\u2069\ufeff]/;
 const TOPIC = /^[a-z0-9][a-z0-9._-]{0,63}$/;
 const CONTENT_TYPE = /^(?=.{1,127}$)[\w!#$%&'*+.^`|~-]+\/[\w!#$%&'*+.^`|~-]+ *(;[ -~]*)?$/;
 
@@ -59,6 +62,19 @@ export function checkTopic(topic) {
   }
 }
 
+/** @param {string} id */
+export function checkEntityId(id) {
+  if (!isLabel(id, ENTITY_BYTES_MAX) || FORBIDDEN_IN_ID.test(id)) {
+    throw new Invalid(
+      'entity id: expected 1 to 256 bytes without control characters or white space at the ends, and not `*`',
+    );
+  }
+}
+
+/** @param {import('../index.js').Outgoing} message */
+export const isDeletion = ({ performative, receiver, contentType }) =>
+  performative === 'request' && receiver === 'node' && contentType === DELETE_ENTITY_CONTENT_TYPE;
+
 /** @param {string} contentType */
 export function checkContentType(contentType) {
   if (!CONTENT_TYPE.test(contentType)) throw new Invalid('content-type: expected `type/subtype` of at most 127 bytes');
@@ -82,9 +98,12 @@ export function checkMessage(message, cause) {
       'a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these',
     );
   }
+  if (isDeletion(message) && cause.entity === undefined) throw new Invalid('only an entity can delete itself');
+  const { agent, id } = splitAddress(receiver);
+  if (id !== undefined) checkEntityId(id);
   if (receiver.startsWith(TOPIC_RECEIVER)) checkTopic(receiver.slice(TOPIC_RECEIVER.length));
-  else if (receiver !== cause.sender && !RECEIVER.test(receiver)) {
-    throw new Invalid(`receiver: \`${receiver}\` is no \`agent\`, \`tenant/agent\` or \`operator:name\``);
+  else if (receiver !== cause.sender && !RECEIVER.test(agent)) {
+    throw new Invalid(`receiver: \`${receiver}\` is no \`agent\`, \`tenant/agent[/ID]\` or \`operator:name\``);
   }
   if (conversationId !== undefined && conversationId !== cause.conversationId && !CONVERSATION.test(conversationId)) {
     throw new Invalid(`conversation-id: \`${conversationId}\` is no id; \`subConversation\` makes one`);

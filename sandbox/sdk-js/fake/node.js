@@ -9,7 +9,7 @@ import { Authority } from './authority.js';
 import { Calls } from './calls.js';
 import { Conversations, Refused } from './conversations.js';
 import { Servers } from './http.js';
-import { isPart, sorted } from './limits.js';
+import { checkEntityId, isDeletion, isPart, sorted } from './limits.js';
 import { addressOf, message } from './messages.js';
 import { Models } from './models.js';
 import { Reaction } from './reaction.js';
@@ -28,9 +28,26 @@ const STEPS_MAX = 10_000;
  * @typedef {import('./calls.js').StoredCall} StoredCall
  */
 
+/** The keys, timers and conversations of the agent itself, or of one entity. */
+class Actor {
+  /** @type {Map<string, Uint8Array>} */
+  kv = new Map();
+  pending = new Timers();
+
+  /** @param {string[]} protocols */
+  constructor(protocols) {
+    this.conversations = new Conversations(protocols);
+  }
+
+  get timers() {
+    return this.pending.list('', undefined, TIMERS_MAX).map(({ name, dueMs }) => ({ name, due: new Date(dueMs) }));
+  }
+}
+
 export class Node {
-  #conversations;
-  #timers = new Timers();
+  /** @type {Map<string, Actor>} */
+  entities = new Map();
+  #agent;
   #topics;
   #nowMs;
   /** @type {import('./external.js').Outside} */
@@ -48,8 +65,6 @@ export class Node {
     this.services = services;
     this.environment = environment;
     this.rule = rule;
-    /** @type {Map<string, Uint8Array>} */
-    this.kv = new Map();
     /** @type {string[]} */
     this.log = [];
     /** @type {Outgoing[]} */
@@ -66,9 +81,17 @@ export class Node {
     this.calledTools = this.#outside.tools.calls;
     this.prompted = this.#outside.models.prompts;
     this.sentParts = this.#outside.parts;
-    this.#conversations = new Conversations(protocols);
+    this.#agent = new Actor(protocols);
     this.#topics = new Topics(topics);
     this.#nowMs = now.getTime();
+  }
+
+  get kv() {
+    return this.#agent.kv;
+  }
+
+  set kv(kv) {
+    this.#agent.kv = kv;
   }
 
   get now() {
@@ -76,7 +99,7 @@ export class Node {
   }
 
   get timers() {
-    return this.#timers.list('', undefined, TIMERS_MAX).map(({ name, dueMs }) => ({ name, due: new Date(dueMs) }));
+    return this.#agent.timers;
   }
 
   get subscriptions() {
@@ -114,13 +137,27 @@ export class Node {
     this.#outside.models.add(model, responders);
   }
 
+  /** @param {string} id */
+  entity(id) {
+    checkEntityId(id);
+    const entity = this.entities.get(id) ?? new Actor(this.#agent.conversations.declared);
+    this.entities.set(id, entity);
+    return entity;
+  }
+
+  /** @param {Message} received */
+  #receiverOf({ entity }) {
+    return entity === undefined ? this.#agent : this.entity(entity);
+  }
+
   keys() {
     return sorted(this.kv.keys());
   }
 
   /** @param {Program} program @param {Message} received @param {{ delegated?: boolean }} [options] */
   deliver(program, received, { delegated = false } = {}) {
-    const conversations = this.#conversations.copy();
+    const actor = this.#receiverOf(received);
+    const conversations = actor.conversations.copy();
     const { conversationId: conversation, sender: peer, protocol, performative: act } = received;
     if (!isPart(received) && received.topic === undefined) {
       conversations.step({ conversation, peer, protocol, act, isSent: false });
@@ -129,7 +166,7 @@ export class Node {
     const earlier = this.#failed.find((failed) => isDeepStrictEqual(failed.received, received));
     this.#failed = this.#failed.filter((failed) => failed !== earlier);
     const stored = earlier?.stored ?? [];
-    const reaction = this.#reaction(received, this.kv, { delegated, stored });
+    const reaction = this.#reaction(received, actor.kv, { delegated, stored });
     try {
       reaction.run(program);
     } catch (exception) {
@@ -138,16 +175,17 @@ export class Node {
       const isRetried = isDurable && !(exception instanceof ContractError);
       if (isRetried || (isDurable && isOneWay(received))) this.#failed.push({ received, delegated, stored });
       if (!isRetried) {
-        this.#conversations.end(conversation, peer);
-        this.#timers = this.#timers.without(received);
+        actor.conversations.end(conversation, peer);
+        actor.pending = actor.pending.without(received);
       }
       throw exception;
     }
-    this.kv = reaction.kv;
-    this.#timers = reaction.timers;
-    this.#topics = reaction.topics;
-    this.#conversations = conversations;
-    const sent = reaction.sent.filter((message) => this.#route(message, received));
+    actor.kv = reaction.kv;
+    actor.pending = reaction.timers;
+    actor.conversations = conversations;
+    const sent = reaction.sent.filter((message) => !isDeletion(message) && this.#route(message, received));
+    if (received.entity === undefined) this.#topics = reaction.topics;
+    else if (reaction.sent.some(isDeletion)) this.entities.delete(received.entity);
     this.sent.push(...sent);
     return sent;
   }
@@ -165,7 +203,7 @@ export class Node {
     /** @type {Outgoing[]} */
     const sent = [];
     let simultaneous = 0;
-    for (let timer; (timer = this.#timers.firstDue(endMs));) {
+    for (let timer; (timer = this.#firstDue(endMs));) {
       simultaneous = timer.dueMs > this.#nowMs ? 1 : simultaneous + 1;
       if (simultaneous > TIMERS_MAX) throw new Error(`timer \`${timer.message.timer}\` is set without delay endlessly`);
       this.#nowMs = Math.max(this.#nowMs, timer.dueMs);
@@ -173,6 +211,12 @@ export class Node {
     }
     this.#nowMs = endMs;
     return sent;
+  }
+
+  /** The earliest due timer of the agent and its entities. @param {number} timeMs */
+  #firstDue(timeMs) {
+    const due = [this.#agent, ...this.entities.values()].flatMap(({ pending }) => pending.firstDue(timeMs) ?? []);
+    return due.sort((left, right) => left.dueMs - right.dueMs).at(0);
   }
 
   /** @param {Program} program @param {number} from */
@@ -183,17 +227,22 @@ export class Node {
       throw new RangeError(`no migration from format ${from} to the program's format ${to}; ${hint}`);
     }
     const formats = JSON.stringify({ from, to });
-    let [kv, content] = [this.kv, formats];
+    const results = [this.#runSteps(program, formats, 'acme/agent', this.#agent)];
+    for (const [id, actor] of this.entities) results.push(this.#runSteps(program, formats, `acme/agent/${id}`, actor));
+    for (const { actor, kv } of results) actor.kv = kv;
+    return results.reduce((sum, { steps }) => sum + steps, 0);
+  }
+
+  /** @param {Program} program @param {string} formats @param {string} receiver @param {Actor} actor */
+  #runSteps(program, formats, receiver, actor) {
+    let [kv, content] = [actor.kv, formats];
     for (let steps = 1; steps <= STEPS_MAX; steps++) {
-      const request = message(content, 'request', { sender: 'node', contentType: MIGRATE_CONTENT_TYPE });
+      const request = message(content, 'request', { sender: 'node', receiver, contentType: MIGRATE_CONTENT_TYPE });
       const reaction = this.#reaction(request, kv, { isMigration: true });
       reaction.run(program);
       const [reply] = reaction.sent;
       kv = reaction.kv;
-      if (reply.performative === 'inform') {
-        this.kv = kv;
-        return steps;
-      }
+      if (reply.performative === 'inform') return { actor, kv, steps };
       content = `${formats}\n${reply.text}`;
     }
     throw new Error(`the migration is unfinished after ${STEPS_MAX} steps`);
@@ -208,7 +257,7 @@ export class Node {
     this.calls = [];
     const draft = {
       kv: new Map(kv),
-      timers: this.#timers.without(received),
+      timers: this.#receiverOf(received).pending.without(received),
       topics: this.#topics.copy(),
       calls: new Calls(this.#responders, this.asked, received, stored),
       authority: new Authority(this.calls, this.rule, delegated),
@@ -231,7 +280,7 @@ export class Node {
     const protocol = message.protocol === 'none' ? undefined : (message.protocol ?? inherited);
     const act = message.performative;
     try {
-      this.#conversations.step({ conversation, peer, protocol, act, isSent: true, isApart });
+      this.#receiverOf(cause).conversations.step({ conversation, peer, protocol, act, isSent: true, isApart });
       return true;
     } catch (refusal) {
       if (!(refusal instanceof Refused)) throw refusal;

@@ -1,6 +1,6 @@
 // What a node offers to a program, and the host behind it: the node in a compiled program, `Node` of fake/ in tests.
 
-import { Message, Outgoing, TOPIC_RECEIVER, checked, milliseconds } from './messages.js';
+import { DELETE_ENTITY_CONTENT_TYPE, Message, Outgoing, TOPIC_RECEIVER, checked, milliseconds } from './messages.js';
 import { nameOf, toBytes, toOptions, toText, withOnly } from './text.js';
 
 /**
@@ -97,6 +97,10 @@ export function reacting(host, run) {
 
 /** @param {Outgoing} message */
 export const send = (message) => current().send(checked(message));
+
+export function deleteEntity() {
+  send(new Outgoing('request', 'node', '', { contentType: DELETE_ENTITY_CONTENT_TYPE }));
+}
 
 /** @param {string} service */
 export const find = (service) => current().find(toText(service, 'service'));

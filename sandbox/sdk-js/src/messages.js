@@ -6,6 +6,7 @@ import { decode, encode, nameOf, toBytes, toOptions, toText } from './text.js';
 
 export const HEALTH_CONTENT_TYPE = 'application/vnd.caxton.health+json';
 export const MIGRATE_CONTENT_TYPE = 'application/vnd.caxton.migrate+json';
+export const DELETE_ENTITY_CONTENT_TYPE = 'application/vnd.caxton.delete-entity';
 
 // The `replyWith` of a part, and the prefixes of those that name a timer, a schedule and a topic.
 export const PART_MARK = 'caxton:part';
@@ -119,6 +120,20 @@ export class Message {
     return this.sender === 'node' ? nameAfter(SCHEDULE_MARK, this.replyWith) : undefined;
   }
 
+  get entity() {
+    return splitAddress(this.receiver).id;
+  }
+
+  get senderEntity() {
+    return splitAddress(this.sender).id;
+  }
+
+  /** @param {string} agent @param {string} id */
+  entityAddress(agent, id) {
+    const full = toText(agent, 'agent').includes('/') ? agent : `${this.receiver.split('/')[0]}/${agent}`;
+    return `${splitAddress(full).agent}/${toText(id, 'id')}`;
+  }
+
   get topic() {
     return nameAfter(TOPIC_MARK, this.replyWith);
   }
@@ -152,6 +167,15 @@ export class Message {
   subConversation(part) {
     return subConversation(this.conversationId, part);
   }
+}
+
+/**
+ * Splits `tenant/agent/ID` into `tenant/agent` and the id, which can contain slashes. Other addresses have no id.
+ * @param {string} address
+ */
+export function splitAddress(address) {
+  const parts = address.split('/');
+  return { agent: parts.slice(0, 2).join('/'), id: parts.length > 2 ? parts.slice(2).join('/') : undefined };
 }
 
 /** @param {string} mark @param {string | undefined} label */

@@ -17,6 +17,7 @@ mod authority;
 #[cfg(feature = "calls")]
 mod calls;
 mod clock;
+mod entities;
 mod external;
 mod http;
 mod imports;
@@ -40,9 +41,12 @@ pub struct Node {
     state: Rc<RefCell<State>>,
 }
 
+type Keys = BTreeMap<String, Vec<u8>>;
+
 #[derive(Debug, Default)]
 struct State {
-    keys: BTreeMap<String, Vec<u8>>,
+    keys: Keys,
+    entities: entities::Entities,
     services: BTreeMap<String, Vec<String>>,
     /// The messages of the running reaction so far, or those of the last one.
     sent: Vec<Outgoing>,
@@ -155,6 +159,9 @@ impl Node {
     /// Runs one reaction and returns all sent messages. If the reaction fails, its writes, timers and subscriptions
     /// are undone and the conversation with the sender ends.
     ///
+    /// With the receiver `acme/agent/ID` the reaction has the keys, timers and conversations of that entity. A node gives
+    /// each entity its own memory, so pass another `agent` for each.
+    ///
     /// A message that violates a declared protocol is not sent: it is missing here, and the log has the reason.
     ///
     /// # Errors
@@ -180,16 +187,18 @@ impl Node {
             state
                 .conversations
                 .end(&handled.conversation, &handled.sender);
-            state.keys = before;
+            *state.own_keys() = before;
             #[cfg(feature = "calls")]
             {
                 state.timers.roll_back();
                 state.topics.roll_back();
             }
             state.sent.clear();
+            state.leave_entity();
             return Err(error);
         }
         state.enforce_protocols(&handled);
+        state.leave_entity();
         Ok(state.sent.clone())
     }
 
@@ -209,12 +218,14 @@ impl Node {
     }
 
     /// Prepares a reaction. Returns the keys for a rollback.
-    fn begin(&self, message: &Message) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+    fn begin(&self, message: &Message) -> Result<Keys, Error> {
         let state = &mut *self.state.borrow_mut();
         state.sent.clear();
         state.outside.begin();
         #[cfg(feature = "authority")]
         state.authority.begin();
+        message.entity().map_or(Ok(()), entities::check_id)?;
+        state.conversations.entity = message.entity().map(str::to_owned);
         let received = Said {
             conversation: &message.conversation_id,
             peer: &message.sender,
@@ -234,7 +245,8 @@ impl Node {
             state.timers.begin(message);
             state.topics.begin();
         }
-        Ok(state.keys.clone())
+        state.entities.current = message.entity().map(str::to_owned);
+        Ok(state.own_keys().clone())
     }
 
     /// Counts a call that cannot return an error. Above the limit, the reaction fails when it returns.
@@ -256,8 +268,12 @@ impl Node {
 
     /// Checks a message and adds it to those of the reaction.
     fn queue(&self, message: Outgoing) -> Result<(), Error> {
-        #[cfg(feature = "authority")]
-        self.record_deed(Deed::Send(message.receiver.clone()))?;
+        if entities::is_deletion(&message) {
+            self.state.borrow().check_deletion()?;
+        } else {
+            #[cfg(feature = "authority")]
+            self.record_deed(Deed::Send(message.receiver.clone()))?;
+        }
         let state = &mut *self.state.borrow_mut();
         if message.receiver != "node" {
             state.check_not_migrating()?;

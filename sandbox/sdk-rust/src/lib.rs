@@ -27,6 +27,7 @@
 
 #[cfg(feature = "authority")]
 pub mod authority;
+mod entities;
 mod error;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod fake;
@@ -39,7 +40,6 @@ mod models;
 mod tools;
 
 /// Code generated from `wit/agent.wit`. It is public only for the macro [`agent!`].
-///
 /// The larger worlds need features: a program imports every function behind [`Host`], called or not.
 #[doc(hidden)]
 pub mod bindings {

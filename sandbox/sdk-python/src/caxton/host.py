@@ -9,7 +9,16 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Literal, Protocol, TypeVar, overload
 
-from .messages import TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds, to_bytes, to_text
+from .messages import (
+    DELETE_ENTITY_CONTENT_TYPE,
+    TOPIC_RECEIVER,
+    Delivery,
+    Message,
+    Outgoing,
+    milliseconds,
+    to_bytes,
+    to_text,
+)
 
 if TYPE_CHECKING:
     from .authority import Narrowing
@@ -135,6 +144,12 @@ def reacting(host: Host) -> Iterator[None]:
 def send(message: Outgoing) -> str:
     """Queues a message and returns its id. Most programs return their messages instead."""
     return current().send(message)
+
+
+def delete_entity() -> None:
+    """Deletes this entity with its keys, timers and conversations when the reaction succeeds. The reaction's messages
+    are sent, and a later message creates the entity again. Raises `Invalid` if the program is not run as an entity."""
+    send(Outgoing("request", "node", content_type=DELETE_ENTITY_CONTENT_TYPE))
 
 
 def find(service: str) -> list[str]:

@@ -12,6 +12,7 @@ HEALTH_CONTENT_TYPE = "application/vnd.caxton.health+json"
 """The content type of health probes. The SDK answers them before the agent is called."""
 
 MIGRATE_CONTENT_TYPE = "application/vnd.caxton.migrate+json"
+DELETE_ENTITY_CONTENT_TYPE = "application/vnd.caxton.delete-entity"
 
 # The `reply_with` of a part, and the prefixes of those that name a timer, a schedule and a topic.
 PART_MARK = "caxton:part"
@@ -89,6 +90,12 @@ def to_json(value: object) -> str:
     return _SURROGATE.sub(lambda found: f"\\u{ord(found[0]):x}", text)
 
 
+def split_address(address: str) -> tuple[str, str | None]:
+    """Splits `tenant/agent/ID` into `tenant/agent` and the id, which can contain slashes. Others have no id."""
+    parts = address.split("/", 2)
+    return "/".join(parts[:2]), parts[2] if len(parts) > 2 else None
+
+
 def well_formed(text: str) -> str:
     """The text with U+FFFD for each surrogate. For logs and errors, where an exception would hide the text."""
     return _SURROGATE.sub("\ufffd", text)
@@ -100,7 +107,7 @@ class Outgoing:
 
     performative: Performative | str
     receiver: str
-    """`agent` (same tenant), `tenant/agent`, `topic:NAME`, or the sender of a received message."""
+    """`agent` (same tenant), `tenant/agent[/ID]`, `topic:NAME`, or the sender of a received message."""
     content: str | bytes = b""
     content_type: str = "text/plain"
     conversation_id: str | None = None
@@ -147,7 +154,7 @@ class Message:
     id: str
     performative: Performative
     sender: str
-    """`tenant/agent`, `operator:name`, or `node` for an answer of the node itself."""
+    """`tenant/agent`, `tenant/agent/ID`, `operator:name`, or `node` for an answer of the node itself."""
     receiver: str
     conversation_id: str
     protocol: str | None
@@ -190,6 +197,23 @@ class Message:
     def topic(self) -> str | None:
         """The topic of a publication. The sender is the publisher."""
         return self._name_after(TOPIC_MARK)
+
+    @property
+    def entity(self) -> str | None:
+        """The id of the entity that receives this message: `alice` for `acme/chat/alice`."""
+        return split_address(self.receiver)[1]
+
+    @property
+    def sender_entity(self) -> str | None:
+        """The id of the sender, if it is an entity. Entities of different agents and tenants can have the same id."""
+        return split_address(self.sender)[1]
+
+    def entity_address(self, agent: str, id: str) -> str:
+        """The address `tenant/agent/ID`. `agent` is a name in the receiver's tenant, `tenant/agent`, or the address of
+        another entity of that agent. The node checks the id when a message is sent."""
+        if "/" not in to_text(agent, "agent"):
+            agent = f"{self.receiver.partition('/')[0]}/{agent}"
+        return f"{split_address(agent)[0]}/{to_text(id, 'id')}"
 
     def _name_after(self, mark: str) -> str | None:
         label = self.reply_with or ""

@@ -8,7 +8,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use super::{Node, State};
-use crate::{CallError, Delivery, Error, Message, Outgoing, Performative, YEAR_MS};
+use crate::{CallError, Delivery, Error, Message, Outgoing, Performative, YEAR_MS, entities};
 
 /// The kinds of refusals and timeouts. A node stores these only with a later durable call, which may depend on them.
 const UNANSWERED: [&str; 13] = [
@@ -64,7 +64,8 @@ impl fmt::Debug for Responder {
 
 impl Node {
     /// Scripts the replies of a receiver, in place of earlier ones. A call of any other agent fails with
-    /// `unknown-receiver`. An `agree` is no reply, so the call fails with `no-reply`.
+    /// `unknown-receiver`. An `agree` is no reply, so the call fails with `no-reply`. An agent covers its entities, and
+    /// the latest match applies.
     ///
     /// ```
     /// use caxton_sdk::{CallError, Performative, fake::Node};
@@ -119,7 +120,7 @@ impl State {
         let id = self.new_id();
         let outside = || CallError::new("invalid", "a call needs a reaction");
         let handled = &self.calls.reaction.as_ref().ok_or_else(outside)?.handled;
-        if request.receiver == "node" || request.receiver.contains(':') {
+        if request.receiver == "node" || entities::split(&request.receiver).0.contains(':') {
             let reason = format!("`{}` is not an agent", request.receiver);
             return Err(CallError::new("invalid", &reason));
         }
@@ -214,7 +215,9 @@ impl Calls {
 
     fn responder_for(&self, request: &Message) -> Result<Responder, CallError> {
         let mut responders = self.responders.iter().rev();
-        let found = responders.find(|(name, _)| address(name, &request.sender) == request.receiver);
+        let covering = [&*request.receiver, entities::split(&request.receiver).0];
+        let found =
+            responders.find(|(name, _)| covering.contains(&&*address(name, &request.sender)));
         let reason = || format!("unknown agent `{}`", request.receiver);
         found
             .map(|(_, responder)| responder.clone())

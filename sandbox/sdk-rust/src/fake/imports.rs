@@ -26,20 +26,20 @@ impl Host for Node {
     }
     fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
         self.admit_call()?;
-        Ok(self.state.borrow().keys.get(key).cloned())
+        Ok(self.state.borrow_mut().own_keys().get(key).cloned())
     }
     fn set(&self, key: &str, value: &[u8]) -> Result<(), Error> {
         self.admit_call()?;
         let state = &mut *self.state.borrow_mut();
         state.limits.write(key, value)?;
-        state.keys.insert(key.to_owned(), value.to_vec());
+        state.own_keys().insert(key.to_owned(), value.to_vec());
         Ok(())
     }
     fn delete(&self, key: &str) -> Result<(), Error> {
         self.admit_call()?;
         let state = &mut *self.state.borrow_mut();
         state.limits.write(key, &[])?;
-        state.keys.remove(key);
+        state.own_keys().remove(key);
         Ok(())
     }
     fn list_keys(
@@ -49,9 +49,9 @@ impl Host for Node {
         limit: u32,
     ) -> Result<Vec<String>, Error> {
         self.admit_call()?;
-        let state = self.state.borrow();
+        let state = &mut *self.state.borrow_mut();
         let matching = state
-            .keys
+            .own_keys()
             .keys()
             .filter(|key| key.starts_with(prefix) && start_after.is_none_or(|s| key.as_str() > s));
         Ok(matching.take(limit as usize).cloned().collect())
@@ -147,11 +147,18 @@ impl Host for Node {
     #[cfg(feature = "calls")]
     fn subscribe(&self, topic: &str) -> Result<(), Error> {
         self.admit_effect()?;
+        if self.state.borrow().entities.current.is_some() {
+            let text = "an entity cannot subscribe to topics: subscribe its agent";
+            return Err(Error::Invalid(text.to_owned()));
+        }
         self.state.borrow_mut().topics.subscribe(topic)
     }
     #[cfg(feature = "calls")]
     fn unsubscribe(&self, topic: &str) -> Result<(), Error> {
         self.admit_effect()?;
+        if self.state.borrow().entities.current.is_some() {
+            return super::limits::check_topic(topic); // An entity has no subscriptions.
+        }
         self.state.borrow_mut().topics.unsubscribe(topic)
     }
 }

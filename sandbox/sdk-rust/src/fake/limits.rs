@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::entities::check_id;
 use super::is_part;
 use super::protocol::PROTOCOLS;
-use crate::{Error, Message, Outgoing, labels};
+use crate::{Error, Message, Outgoing, entities, labels};
 
 /// Longest key: a node's default, as the other limits.
 const KEY_BYTES_MAX: usize = 256;
@@ -148,14 +149,13 @@ impl Limits {
             ));
         }
         let is_new = |text: &&str| !self.received.contains(*text);
+        let (agent, id) = entities::split(&message.receiver);
+        id.map_or(Ok(()), check_id)?;
         if let Some(topic) = message.receiver.strip_prefix(labels::TOPIC_RECEIVER) {
             check_topic(topic)?;
-        } else if Some(&*message.receiver)
-            .filter(is_new)
-            .is_some_and(|to| !is_receiver(to))
-        {
+        } else if is_new(&&*message.receiver) && !is_receiver(agent) {
             return Err(invalid(
-                "receiver: expected `agent`, `tenant/agent`, `operator:name`, `topic:name` or `node`",
+                "receiver: expected `agent`, `tenant/agent`, `tenant/agent/ID`, `operator:name`, `topic:name` or `node`",
             ));
         }
         let conversation = message.conversation_id.as_deref().filter(is_new);

@@ -8,7 +8,7 @@ const STEPS_MAX: usize = 100_000;
 
 impl Node {
     /// Runs all steps of [`Agent::migrate`] for keys of the format `from`, and returns their number. There are none if
-    /// the agent declares that format.
+    /// the agent declares that format. The keys of each entity are migrated after the agent's.
     ///
     /// # Errors
     /// The error of a step, or [`Error::Invalid`] if the agent declares a lower format. The keys are then unchanged. In
@@ -23,23 +23,36 @@ impl Node {
             return Ok(0);
         }
         let before = self.state.borrow().keys.clone();
+        let entities_before = self.state.borrow().entities.keys.clone();
         self.state.borrow_mut().is_migrating = true;
-        let steps = self.run_steps(agent, &format!(r#"{{"from":{from},"to":{to}}}"#));
+        let formats = format!(r#"{{"from":{from},"to":{to}}}"#);
+        let entities = entities_before.keys().map(|id| format!("acme/agent/{id}"));
+        let receivers = std::iter::once("acme/agent".to_owned()).chain(entities);
+        let steps: Result<usize, Error> = receivers
+            .map(|receiver| self.run_steps(agent, &receiver, &formats))
+            .sum();
         let state = &mut *self.state.borrow_mut();
         state.is_migrating = false;
         state.sent.clear();
         if steps.is_err() {
             state.keys = before;
+            state.entities.keys = entities_before;
         }
         steps
     }
 
-    fn run_steps(&self, agent: &mut impl Agent, formats: &str) -> Result<usize, Error> {
+    fn run_steps(
+        &self,
+        agent: &mut impl Agent,
+        receiver: &str,
+        formats: &str,
+    ) -> Result<usize, Error> {
         let mut content = formats.as_bytes().to_vec();
         for steps in 1..=STEPS_MAX {
             let id = self.state.borrow_mut().new_id();
             let step = Message {
                 sender: "node".to_owned(),
+                receiver: receiver.to_owned(),
                 content_type: MIGRATE_CONTENT_TYPE.to_owned(),
                 ..message(&id, Performative::Request, content)
             };

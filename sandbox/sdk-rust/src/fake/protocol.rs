@@ -43,11 +43,13 @@ pub(super) struct Said<'a> {
     pub(super) is_apart: bool,
 }
 
-/// The declared protocols and the open conversations, by id and peer.
+/// The declared protocols and the open conversations, by entity, id and peer.
 #[derive(Debug, Default)]
 pub(super) struct Conversations {
     pub(super) declared: Vec<&'static str>,
-    open: BTreeMap<(String, String), Open>,
+    /// The entity of the running reaction.
+    pub(super) entity: Option<String>,
+    open: BTreeMap<(Option<String>, String, String), Open>,
 }
 
 impl Conversations {
@@ -56,7 +58,11 @@ impl Conversations {
         if said.peer == "node" {
             return Ok(());
         }
-        let key = (said.conversation.to_owned(), said.peer.to_owned());
+        let key = (
+            self.entity.clone(),
+            said.conversation.to_owned(),
+            said.peer.to_owned(),
+        );
         let known = self.open.get(&key).copied();
         let first = || {
             Some(Open {
@@ -90,8 +96,16 @@ impl Conversations {
 
     /// Ends a conversation, as the node's answer for a failed program does.
     pub(super) fn end(&mut self, conversation: &str, peer: &str) {
-        self.open
-            .remove(&(conversation.to_owned(), peer.to_owned()));
+        self.open.remove(&(
+            self.entity.clone(),
+            conversation.to_owned(),
+            peer.to_owned(),
+        ));
+    }
+
+    /// Ends all conversations of the entity.
+    pub(super) fn end_all(&mut self) {
+        self.open.retain(|(entity, ..), _| *entity != self.entity);
     }
 
     /// The declared protocol that covers the first message of a conversation.

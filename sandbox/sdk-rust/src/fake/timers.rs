@@ -16,7 +16,10 @@ const DUE_MS_MAX: u64 = 253_402_207_200_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    by_name: BTreeMap<String, Pending>,
+    /// By entity, with `None` for the agent itself, and by name.
+    by_entity: BTreeMap<Option<String>, BTreeMap<String, Pending>>,
+    /// The entity of the running reaction.
+    entity: Option<String>,
     /// The previous value for each change of the reaction.
     undo: Vec<(String, Option<Pending>)>,
     /// Timers that were ever set.
@@ -36,11 +39,21 @@ impl Node {
     /// The timers that are set, sorted by name.
     #[must_use]
     pub fn timers(&self) -> Vec<Timer> {
-        self.state.borrow().timers.list().collect()
+        self.state.borrow().timers.list(&None).collect()
     }
 
-    /// Moves the clock and delivers each timer at its time, also those that these reactions set. Returns the messages of
-    /// all reactions.
+    /// [`Node::timers`] of an entity.
+    #[must_use]
+    pub fn entity_timers(&self, id: &str) -> Vec<Timer> {
+        self.state
+            .borrow()
+            .timers
+            .list(&Some(id.to_owned()))
+            .collect()
+    }
+
+    /// Moves the clock and delivers each timer at its time, also those of entities and those that these reactions set.
+    /// Returns the messages of all reactions.
     ///
     /// # Errors
     /// The error of the first failed reaction. The clock stops at its timer, which [`Node::redeliver`] repeats.
@@ -79,6 +92,7 @@ impl Node {
 impl Timers {
     pub(super) fn begin(&mut self, message: &Message) {
         self.undo.clear();
+        self.entity = message.entity().map(str::to_owned);
         self.agent.clone_from(&message.receiver);
         self.conversation.clone_from(&message.conversation_id);
     }
@@ -86,8 +100,8 @@ impl Timers {
     pub(super) fn roll_back(&mut self) {
         while let Some((name, previous)) = self.undo.pop() {
             match previous {
-                Some(timer) => self.by_name.insert(name, timer),
-                None => self.by_name.remove(&name),
+                Some(timer) => self.own().insert(name, timer),
+                None => self.own().remove(&name),
             };
         }
     }
@@ -108,8 +122,8 @@ impl Timers {
             return Err(Error::Invalid(text.to_owned()));
         }
         check_content_type(content_type)?;
-        if !self.by_name.contains_key(name) {
-            within("timers", self.by_name.len() + 1, TIMERS_MAX)?;
+        if !self.own().contains_key(name) {
+            within("timers", self.own().len() + 1, TIMERS_MAX)?;
         }
         self.count += 1;
         let id = format!("msg_timer{}", self.count);
@@ -125,27 +139,37 @@ impl Timers {
                 ..message(&id, Performative::Inform, content)
             },
         };
-        let previous = self.by_name.insert(name.to_owned(), timer);
+        let previous = self.own().insert(name.to_owned(), timer);
         self.undo.push((name.to_owned(), previous));
         Ok(())
     }
 
     pub(super) fn cancel(&mut self, name: &str) -> bool {
-        let previous = self.by_name.remove(name);
+        let previous = self.own().remove(name);
         let existed = previous.is_some();
         self.undo.push((name.to_owned(), previous));
         existed
     }
 
     pub(super) fn page(&self, prefix: &str, start_after: Option<&str>, limit: u32) -> Vec<Timer> {
-        let matching = self.list().filter(|Timer { name, .. }| {
+        let matching = self.list(&self.entity).filter(|Timer { name, .. }| {
             name.starts_with(prefix) && start_after.is_none_or(|start| name.as_str() > start)
         });
         matching.take(limit.min(PAGE_MAX) as usize).collect()
     }
 
-    fn list(&self) -> impl Iterator<Item = Timer> {
-        self.by_name.iter().map(|(name, timer)| Timer {
+    pub(super) fn cancel_all(&mut self) {
+        self.by_entity.remove(&self.entity);
+    }
+
+    /// The timers of the running reaction, by name.
+    fn own(&mut self) -> &mut BTreeMap<String, Pending> {
+        self.by_entity.entry(self.entity.clone()).or_default()
+    }
+
+    fn list(&self, entity: &Option<String>) -> impl Iterator<Item = Timer> {
+        let timers = self.by_entity.get(entity).into_iter().flatten();
+        timers.map(|(name, timer)| Timer {
             name: name.clone(),
             due_ms: timer.due_ms,
         })
@@ -153,10 +177,10 @@ impl Timers {
 
     /// Removes the earliest timer, if it is due by this time; of several, the first by name.
     fn take_first(&mut self, end_ms: u64) -> Option<Pending> {
-        let timers = self.by_name.iter();
+        let timers = self.by_entity.values().flatten();
         let due = timers.filter(|(_, timer)| timer.due_ms <= end_ms);
-        let (name, _) = due.min_by_key(|(name, timer)| (timer.due_ms, *name))?;
-        let name = name.clone();
-        self.by_name.remove(&name)
+        let (name, timer) = due.min_by_key(|(name, timer)| (timer.due_ms, *name))?;
+        let (name, entity) = (name.clone(), timer.message.entity().map(str::to_owned));
+        self.by_entity.get_mut(&entity)?.remove(&name)
     }
 }

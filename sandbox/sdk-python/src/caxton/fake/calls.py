@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from weakref import WeakSet
 
 from ..errors import CallError, Denied, Error, Invalid, Quota
-from ..messages import Delivery, Message, Outgoing, outgoing, to_bytes
+from ..messages import Delivery, Message, Outgoing, outgoing, split_address, to_bytes
 from ..program import Returned
 from .messages import address_of, message, new_id
 
@@ -95,7 +95,7 @@ class Calls:
             raise Diverged(f"the reaction made {self._count} of its {len(self._stored)} stored calls")
 
     def _refusal(self, request: Outgoing, admit: Callable[[Outgoing], None]) -> CallError | None:
-        if request.receiver == "node" or ":" in request.receiver:
+        if request.receiver == "node" or ":" in split_address(request.receiver)[0]:
             return CallError("invalid", f"`{request.receiver}` is no agent")
         waiting = [*_chain, self._cause.receiver]
         address = address_of(request.receiver, self._cause.receiver)
@@ -138,10 +138,11 @@ class Calls:
         return result
 
     def _respond(self, request: Message) -> Message | CallError:
-        responders = {address_of(name, request.sender): responder for name, responder in self._responders.items()}
-        responder = responders.get(request.receiver)
-        if responder is None:
+        covering = (request.receiver, split_address(request.receiver)[0])
+        names = [name for name in self._responders if address_of(name, request.sender) in covering]
+        if not names:
             return CallError("unknown-receiver", f"unknown agent `{request.receiver}`")
+        responder = self._responders[names[-1]]
         _chain.append(request.sender)
         try:
             return _reply_in(responder(request) if callable(responder) else responder, request)

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 
 from ..errors import Invalid, Quota
-from ..messages import PART_MARK, TOPIC_RECEIVER, Message, Outgoing, to_bytes
+from ..messages import DELETE_ENTITY_CONTENT_TYPE, PART_MARK, TOPIC_RECEIVER, Message, Outgoing, split_address, to_bytes
 from .conversations import PROTOCOLS
 
 _KEY_BYTES_MAX = 256
@@ -16,12 +16,15 @@ MESSAGE_BYTES_MAX = 256 << 10
 MESSAGES_MAX = 100
 SENT_BYTES_MAX = 1 << 20
 _LABEL_BYTES_MAX = 128
+_ENTITY_BYTES_MAX = 256
 
 _CONVERSATION = re.compile(r"cnv_[0-7][0-9a-hjkmnp-tv-z]{25}")
 _NAME = "[a-z0-9][a-z0-9-]{1,62}[a-z0-9]"
 _RECEIVER = re.compile(rf"node|operator:.+|({_NAME}/)?{_NAME}")
 _TOPIC = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+_FORBIDDEN_IN_ID = re.compile(r"^\*$|^\s|\s$|[\u2028-\u202e\u2066-\u2069\ufeff]")
+"""The wildcard, white space at an end, line separators, overrides of the direction, and the byte order mark."""
 _CONTENT_TYPE = re.compile(r"(?=.{1,127}$)[\w!#$%&'*+.^`|~-]+/[\w!#$%&'*+.^`|~-]+ *(;[ -~]*)?", re.ASCII)
 
 
@@ -38,6 +41,18 @@ def is_label(text: str, bytes_max: int) -> bool:
 
 def is_part(message: Message | Outgoing) -> bool:
     return message.performative == "agree" and message.reply_with == PART_MARK
+
+
+def is_deletion(message: Outgoing) -> bool:
+    is_for_node = message.performative == "request" and message.receiver == "node"
+    return is_for_node and message.content_type == DELETE_ENTITY_CONTENT_TYPE
+
+
+def check_entity_id(id: str) -> None:
+    if not is_label(id, _ENTITY_BYTES_MAX) or _FORBIDDEN_IN_ID.search(id):
+        raise Invalid(
+            "entity id: expected 1 to 256 bytes without control characters or white space at the ends, and not `*`"
+        )
 
 
 def check_limit(limit: str, value: int, allowed: int) -> None:
@@ -70,10 +85,15 @@ def check_message(message: Outgoing, cause: Message) -> None:
         raise Invalid(
             "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these"
         )
+    if is_deletion(message) and cause.entity is None:
+        raise Invalid("only an entity can delete itself")
+    agent, entity = split_address(message.receiver)
+    if entity is not None:
+        check_entity_id(entity)
     if message.receiver.startswith(TOPIC_RECEIVER):
         check_topic(message.receiver.removeprefix(TOPIC_RECEIVER))
-    elif message.receiver != cause.sender and not _RECEIVER.fullmatch(message.receiver):
-        raise Invalid(f"receiver: `{message.receiver}` is no `agent`, `tenant/agent` or `operator:name`")
+    elif message.receiver != cause.sender and not _RECEIVER.fullmatch(agent):
+        raise Invalid(f"receiver: `{message.receiver}` is no `agent`, `tenant/agent[/ID]` or `operator:name`")
     conversation = message.conversation_id
     if conversation not in (None, cause.conversation_id) and not _CONVERSATION.fullmatch(conversation):
         raise Invalid(f"conversation-id: `{conversation}` is no id; `sub_conversation` makes one")

@@ -12,10 +12,10 @@ from .authority import Authority, Call, Rule
 from .calls import Calls, Responder, StoredCall
 from .conversations import Conversations, Refused
 from .external import Outside
-from .limits import is_part
+from .limits import check_entity_id, is_deletion, is_part
 from .messages import address_of, message
 from .reaction import Draft, Reaction
-from .timers import TIMERS_MAX, Timers
+from .timers import TIMERS_MAX, Pending, Timers
 from .topics import Topics
 
 _STEPS_MAX = 10_000
@@ -29,6 +29,21 @@ class _Attempt:
     received: Message
     delegated: bool = False
     stored: list[StoredCall] = field(default_factory=list)
+
+
+class Actor:
+    """The keys, timers and conversations of the agent itself, or of one entity."""
+
+    def __init__(self, protocols: tuple[str, ...]) -> None:
+        self.kv: dict[str, bytes] = {}
+        """Its keys. A test may set them."""
+        self.pending = Timers({})
+        self.conversations = Conversations(protocols)
+
+    @property
+    def timers(self) -> list[Timer]:
+        """Its timers, sorted by name."""
+        return self.pending.page("", None, TIMERS_MAX)
 
 
 class Node(Outside):
@@ -54,8 +69,8 @@ class Node(Outside):
         self.services = {service: sorted(agents) for service, agents in (services or {}).items()}
         self.environment = dict(environment or {})
         self.rule = rule
-        self.kv: dict[str, bytes] = {}
-        """The agent's keys. A test may set them."""
+        self.entities: dict[str, Actor] = {}
+        """The existing entities by id. A message with the receiver `acme/agent/ID` creates one."""
         self.log: list[str] = []
         """All lines of the agent's log: `info: text`."""
         self.sent: list[Outgoing] = []
@@ -66,13 +81,22 @@ class Node(Outside):
         """The calls of the last reaction about authority, including denied ones."""
         self.asked: list[Outgoing] = []
         """The requests of `ask` in all reactions, failed ones included. One with a stored reply is not sent again."""
-        self._conversations = Conversations(tuple(protocols))
-        self._timers = Timers({})
+        self._protocols = tuple(protocols)
+        self._agent = Actor(self._protocols)
         self._topics = Topics(frozenset(topics))
         self._now_ms = epoch_ms_of(now or datetime.now(UTC))
         self._responders: dict[str, Responder] = {}
         self._failed: list[_Attempt] = []
         """The durable messages that a node would retry or keep as dead letters, the latest last."""
+
+    @property
+    def kv(self) -> dict[str, bytes]:
+        """The agent's keys. A test may set them."""
+        return self._agent.kv
+
+    @kv.setter
+    def kv(self, kv: dict[str, bytes]) -> None:
+        self._agent.kv = kv
 
     @property
     def now(self) -> datetime:
@@ -82,7 +106,7 @@ class Node(Outside):
     @property
     def timers(self) -> list[Timer]:
         """The timers that are set, sorted by name."""
-        return self._timers.page("", None, TIMERS_MAX)
+        return self._agent.timers
 
     @property
     def subscriptions(self) -> list[str]:
@@ -94,8 +118,17 @@ class Node(Outside):
         """The messages of `sent` whose receiver is `topic:NAME`."""
         return [message for message in self.sent if _is_publication(message)]
 
+    def entity(self, id: str) -> Actor:
+        """An entity, which is created if it does not exist."""
+        check_entity_id(id)
+        return self.entities.setdefault(id, Actor(self._protocols))
+
+    def _receiver_of(self, received: Message) -> Actor:
+        return self._agent if received.entity is None else self.entity(received.entity)
+
     def on_ask(self, receiver: str, responder: Responder) -> None:
-        """Scripts the replies of a receiver to `ask`, see `Responder`. Any other receiver is an `unknown-receiver`."""
+        """Scripts the replies of a receiver and its entities to `ask`, see `Responder`. Any other receiver is an
+        `unknown-receiver`."""
         # The last entry wins among `agent` and `tenant/agent`.
         self._responders.pop(receiver, None)
         self._responders[receiver] = responder
@@ -107,7 +140,8 @@ class Node(Outside):
         With `delegated` the agent may act for the sender. A class is instantiated for each message: an agent's memory
         may be discarded between two.
         """
-        conversations = self._conversations.copy()
+        actor = self._receiver_of(received)
+        conversations = actor.conversations.copy()
         if not is_part(received) and received.topic is None:
             conversations.step(
                 received.conversation_id, received.sender, received.protocol, received.performative, is_sent=False
@@ -116,7 +150,7 @@ class Node(Outside):
         stored = next((failed.stored for failed in self._failed if failed.received == received), [])
         self._failed = [failed for failed in self._failed if failed.received != received]
         attempt = _Attempt(replace(received), delegated, stored)
-        draft = self._draft(attempt, self.kv)
+        draft = self._draft(attempt, actor.kv)
         reaction = Reaction(self, received, draft)
         try:
             reaction.run(program)
@@ -127,12 +161,15 @@ class Node(Outside):
             if is_retried or (is_durable and _is_one_way(received)):
                 self._failed.append(attempt)
             if not is_retried:
-                self._conversations.end(received.conversation_id, received.sender)
-                self._timers = self._timers.without(received)
+                actor.conversations.end(received.conversation_id, received.sender)
+                actor.pending = actor.pending.without(received)
             raise
-        self.kv, self._timers, self._topics = draft.kv, draft.timers, draft.topics
-        self._conversations = conversations
-        sent = [message for message in reaction.sent if self._route(message, received)]
+        actor.kv, actor.pending, actor.conversations = draft.kv, draft.timers, conversations
+        sent = [message for message in reaction.sent if not is_deletion(message) and self._route(message, received)]
+        if received.entity is None:
+            self._topics = draft.topics
+        elif any(map(is_deletion, reaction.sent)):
+            del self.entities[received.entity]
         self.sent += sent
         return sent
 
@@ -155,7 +192,7 @@ class Node(Outside):
         end_ms = self._now_ms + milliseconds(duration)
         sent: list[Outgoing] = []
         simultaneous = 0
-        while timer := self._timers.first_due(end_ms):
+        while timer := self._first_due(end_ms):
             simultaneous = 1 if timer.due_ms > self._now_ms else simultaneous + 1
             if simultaneous > TIMERS_MAX:
                 raise RuntimeError(f"timer `{timer.message.timer}` is set without delay endlessly")
@@ -164,6 +201,11 @@ class Node(Outside):
         self._now_ms = end_ms
         return sent
 
+    def _first_due(self, time_ms: int) -> Pending | None:
+        """The earliest due timer of the agent and its entities."""
+        due = (actor.pending.first_due(time_ms) for actor in (self._agent, *self.entities.values()))
+        return min((timer for timer in due if timer), key=lambda timer: timer.due_ms, default=None)
+
     def migrate(self, program: Program, from_format: int) -> int:
         """Runs all steps of the migration from a format on a copy of the keys, and returns their number. An exception
         changes nothing."""
@@ -171,16 +213,23 @@ class Node(Outside):
         if not 1 <= from_format < to_format:
             raise ValueError(f"no migration from format {from_format} to the program's format {to_format}")
         formats = f'{{"from":{from_format},"to":{to_format}}}'
-        kv, content = self.kv, formats
+        actors = {"acme/agent": self._agent} | {f"acme/agent/{id}": entity for id, entity in self.entities.items()}
+        results = {actor: self._run_steps(program, formats, receiver, actor) for receiver, actor in actors.items()}
+        for actor, (kv, _) in results.items():
+            actor.kv = kv
+        return sum(steps for _, steps in results.values())
+
+    def _run_steps(self, program: Program, formats: str, receiver: str, actor: Actor) -> tuple[dict[str, bytes], int]:
+        """The migrated keys, and the number of steps."""
+        kv, content = actor.kv, formats
         for steps in range(1, _STEPS_MAX + 1):
-            request = message(content, sender="node", content_type=MIGRATE_CONTENT_TYPE)
+            request = message(content, sender="node", receiver=receiver, content_type=MIGRATE_CONTENT_TYPE)
             reaction = Reaction(self, request, self._draft(_Attempt(request), kv), is_migration=True)
             reaction.run(program)
             [reply] = reaction.sent
             kv = reaction.kv
             if reply.performative == "inform":
-                self.kv = kv
-                return steps
+                return kv, steps
             content = f"{formats}\n{reply.text}"
         raise RuntimeError(f"the migration is unfinished after {_STEPS_MAX} steps")
 
@@ -188,7 +237,7 @@ class Node(Outside):
         self.calls = []
         return Draft(
             kv=dict(kv),
-            timers=self._timers.without(attempt.received),
+            timers=self._receiver_of(attempt.received).pending.without(attempt.received),
             topics=self._topics.copy(),
             calls=Calls(self._responders, self.asked, attempt.received, attempt.stored),
             authority=Authority(self.calls, self.rule, attempt.delegated),
@@ -209,8 +258,9 @@ class Node(Outside):
         if not is_apart and protocol is None and peer == cause.sender:
             protocol = cause.protocol
         act = message.performative
+        conversations = self._receiver_of(cause).conversations
         try:
-            self._conversations.step(conversation, peer, protocol, act, is_sent=True, is_apart=is_apart)
+            conversations.step(conversation, peer, protocol, act, is_sent=True, is_apart=is_apart)
         except Refused as refusal:
             self.refused.append((message, str(refusal)))
             self.log.append(f"node: {act} to {peer} was refused: illegal-act: {refusal}")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from ..authority import Narrowing
-from ..errors import Denied, Quota
+from ..errors import Denied, Invalid, Quota
 from ..host import Due, Timer, epoch_ms_of
 from ..messages import YEAR_MS, Message, Outgoing, to_bytes
 from ..program import Instance, Program, react
@@ -22,6 +22,8 @@ from .limits import (
     check_key,
     check_limit,
     check_message,
+    check_topic,
+    is_deletion,
     page_of,
 )
 from .timers import Timers
@@ -110,7 +112,8 @@ class Reaction:
     def _admit(self, message: Outgoing) -> None:
         """Checks and counts a message or a request."""
         check_message(message, self._received)
-        self._authority.called(Call("send", message.receiver))
+        if not is_deletion(message):
+            self._authority.called(Call("send", message.receiver))
         if self._messages == MESSAGES_MAX:
             raise Quota(f"a reaction sends at most {MESSAGES_MAX} messages")
         total = self._message_bytes + len(to_bytes(message.content))
@@ -149,11 +152,16 @@ class Reaction:
 
     def subscribe(self, topic: str) -> None:
         self._count_effect()
+        if self._received.entity:
+            raise Invalid("an entity cannot subscribe to topics: subscribe its agent")
         self._draft.topics.subscribe(topic)
 
     def unsubscribe(self, topic: str) -> None:
         self._count_effect()
-        self._draft.topics.unsubscribe(topic)
+        if self._received.entity:
+            check_topic(topic)
+        else:
+            self._draft.topics.unsubscribe(topic)
 
     def find(self, service: str) -> list[str]:
         self._count()
