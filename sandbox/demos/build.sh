@@ -26,12 +26,12 @@ COMPONENTIZE_PY=0.25.1
 WASM_TOOLS=1.262
 WIT_BINDGEN=0.63.0
 
-RUST_AGENTS=(echo tally ping pong counter-rust dispatcher relay script assistant)
+RUST_AGENTS=(echo tally ping pong counter-rust dispatcher relay script assistant chat)
 ALL_AGENTS=("${RUST_AGENTS[@]}" counter-c counter-js counter-python)
-# Kept as patches of their programs in wasm/released, because language runtimes are large.
-PATCHED=" counter-js counter-python "
+# Kept as patches of their programs in wasm/released, because they are large and differ little from those.
+PATCHED=" script counter-js counter-python "
 # These have features of the SDK.
-WITH_FEATURES=" relay script assistant "
+WITH_FEATURES=" relay script assistant chat "
 
 die() { printf 'build.sh: %s\n' "$*" >&2; exit 1; }
 need() { command -v "$1" >/dev/null || die "\`$1\` is missing; install it with: $2"; }
@@ -117,7 +117,7 @@ check_imports() {
     relay) allowed+='|caxton:agent/(calls|timers|topics)|wasi:cli/environment' ;;
     script) allowed+='|caxton:agent/(calls|timers|topics|http|models|parts)|wasi:(cli/environment|random/random)'
       allowed+='|wasi:(http/(types|outgoing-handler)|io/(error|poll|streams)|clocks/monotonic-clock)' ;;
-    assistant) allowed+='|caxton:agent/(models|parts)|wasi:cli/environment' ;;
+    assistant | chat) allowed+='|caxton:agent/(models|parts)|wasi:cli/environment' ;;
   esac
   tools_python
   if [[ $(od -An -tx1 -j4 -N4 "$file" | tr -d ' ') == 0d000100 ]]; then cp "$file" "$OUT/$agent.component"

@@ -174,6 +174,12 @@ function checkAssistant(handle) {
   assert.equal(text(handle(message('request', Buffer.from('{"question":"Weather?"}')))[0].content), 'rain');
 }
 
+function checkChat(handle) {
+  const send = (performative) => text(handle(message(performative, Buffer.from('hi'), { receiver: 'acme/chat/a' }))[0].content);
+  assert.deepEqual(['request', 'query', 'cancel'].map(send), ['hi', '2', 'deleted']);
+  assert.equal(handle(message('request', Buffer.from('hi')))[0].performative, 'refuse');
+}
+
 // A program from `caxton agent new`: echoes text, and survives content that is not text.
 function checkTemplate(handle) {
   const answer = handle(message('request', Buffer.from('héllo')))[0];
@@ -224,6 +230,7 @@ for (const agent of agents) {
   if (['echo', 'ping', 'pong', 'relay'].includes(agent)) checkEcho(handle);
   if (agent === 'script') checkScript(handle);
   if (agent === 'assistant') checkAssistant(handle);
+  if (agent === 'chat') checkChat(handle);
   if (agent === 'template') checkTemplate(handle);
   if (agent === 'dispatcher') assert.equal(handle(message('request', Buffer.from('a b')))[0].performative, 'failure');
 }

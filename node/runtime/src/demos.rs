@@ -26,7 +26,7 @@ enum Packed {
     Plain(&'static [u8]),
     /// Compressed with zstd.
     Compressed(&'static [u8]),
-    /// Compressed with zstd as a patch of a released program, which contains almost the same interpreter.
+    /// Compressed with zstd as a patch of a released program, which contains almost the same code.
     Patch {
         released: &'static [u8],
         patch: &'static [u8],
@@ -65,6 +65,7 @@ macro_rules! demo {
     };
 }
 
+static RELEASED_SCRIPT: &[u8] = embed!("released/script.wasm.zst");
 static RELEASED_JS: &[u8] = embed!("released/counter-js.wasm.zst");
 static RELEASED_PYTHON: &[u8] = embed!("released/counter-python.wasm.zst");
 
@@ -157,7 +158,17 @@ pub(crate) static DEMOS: &[Demo] = &[
     demo!("ping", plain!("ping.wasm"), AGENT, &[], &[], &[]),
     demo!("pong", plain!("pong.wasm"), AGENT, &[], &["pong"], &[]),
     demo!("relay", plain!("relay.wasm"), RELAY, &[], &[], &[]),
-    demo!("script", plain!("script.wasm"), SCRIPT, &[], &[], &[]),
+    demo!(
+        "script",
+        Packed::Patch {
+            released: RELEASED_SCRIPT,
+            patch: embed!("script.patch.zst")
+        },
+        SCRIPT,
+        &[],
+        &[],
+        &[]
+    ),
     demo!(
         "assistant",
         plain!("assistant.wasm"),
@@ -166,6 +177,7 @@ pub(crate) static DEMOS: &[Demo] = &[
         &[],
         &[]
     ),
+    demo!("chat", plain!("chat.wasm"), ASSISTANT, &[], &[], &[]),
     demo!(
         "dispatcher",
         plain!("dispatcher.wasm"),
@@ -214,7 +226,7 @@ pub(crate) static DEMOS: &[Demo] = &[
     ),
 ];
 
-/// Demos whose programs have changed since the first release, as they were then. Command lines of that release sign them.
+/// Demos whose programs have changed since their first release, as they were then. Command lines of that release sign them.
 static RELEASED: &[(&str, Packed)] = &[
     ("echo", plain!("released/echo.wasm")),
     ("tally", plain!("released/tally.wasm")),
@@ -223,6 +235,7 @@ static RELEASED: &[(&str, Packed)] = &[
     ("dispatcher", plain!("released/dispatcher.wasm")),
     ("counter-rust", plain!("released/counter-rust.wasm")),
     ("counter-c", plain!("released/counter-c.wasm")),
+    ("script", Packed::Compressed(RELEASED_SCRIPT)),
     ("counter-js", Packed::Compressed(RELEASED_JS)),
     ("counter-python", Packed::Compressed(RELEASED_PYTHON)),
 ];
@@ -250,7 +263,7 @@ impl Demo {
         digest_in(MANIFEST, self.name)
     }
 
-    /// The hash of its program in the first release, if that was another one.
+    /// The hash of its program in its first release, if that was another one.
     pub fn released_digest(&self) -> Option<Digest> {
         digest_in(RELEASED_MANIFEST, self.name)
     }
@@ -311,6 +324,30 @@ mod tests {
             caxton_sandbox::Limits::checked(limits).unwrap();
             let hash: [u8; 32] = Sha256::digest(demo.program(demo.digest()).unwrap()).into();
             assert_eq!(demo.digest(), Some(Digest(hash)), "{}", demo.name);
+        }
+    }
+
+    /// A change of the SDK can change the bytes of a demo, even by moving a line.
+    #[test]
+    fn demos_that_the_last_release_signs_are_still_embedded() {
+        for hash in [
+            "f4d240aae064392b2534c8ddc625dc888e2900499f9c125197148defccbe66a5", // echo
+            "b22014551b338ee2de76fdb7f59932dcb8f47613f582aa4b17781ace760167f0", // tally
+            "548e269a734db504801f9df21cd87275eb5dc08ef5aa8ade750b0d88aa66a835", // ping
+            "22ce6d32dc282a2755a41209648f2d607ea5ad3ca2de4ee06c1453f69aca25db", // pong
+            "e13ff289e0449c7a4bc01814bd455673c387331836440e3eab0128a8c1bd9402", // counter-rust
+            "876ff8a305aa528b299e3cad79688e2996f58cf784f2b8ca6dbcc745b040d299", // dispatcher
+            "0d538c4bca5f49717ac40cd1fd56f5b37f5f5eb215c9644cc925f993a99ab6dd", // relay
+            "5a0063fb6e4713c85dd589fb6f2af8c1a42dab63b757995033a75db17aab637a", // script
+            "8670e8161685fe41ddac8392642e25c83234593fa02dd689470a09f2e5567e50", // assistant
+            "0c700fdb2a3e47d38c681a7d63861bd1b36ef79455f776f4ddae6e1ed938605e", // counter-c
+            "97a0cb36f2c66b5e50bdae4a76b44ac4d5a4be7dde616831428c1af0e0db2080", // counter-js
+            "bd3fd1d6228ca82d4708242534aa0ad4f71fb0e055d366b3804d431cc89a96f2", // counter-python
+        ] {
+            assert!(
+                Digest::from_hex(hash).and_then(Demo::of).is_some(),
+                "{hash}"
+            );
         }
     }
 

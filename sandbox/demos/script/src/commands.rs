@@ -120,6 +120,7 @@ impl<'a> Interpreter<'a> {
                     std::hint::black_box(n);
                 }
             }
+            "delete-entity" => ctx.delete_entity()?,
             "quiet" => self.is_quiet = true,
             "trap" => panic!("the script ran `trap`"),
             "trap-unless" => {

@@ -138,3 +138,13 @@ fn migration_traps_even_without_keys() {
     node.set_env("MIGRATE", "trap");
     let _ = node.migrate(&mut Script, 1);
 }
+
+#[test]
+fn only_an_entity_deletes_itself() {
+    let node = Node::default();
+    let mut request = fake::message("m", Performative::Request, "add n\ndelete-entity");
+    request.receiver += "/alice";
+    assert_eq!(node.deliver(&mut Script, request).unwrap().len(), 1);
+    assert!(node.entities().is_empty());
+    assert!(deliver(&node, "delete-entity").is_err());
+}
