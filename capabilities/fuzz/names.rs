@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, str::FromStr};
 
-use crate::id::{Address, NAME_BYTES_MAX, Name, Principal, TenantId};
+use crate::id::{Address, ENTITY_BYTES_MAX, NAME_BYTES_MAX, Name, Principal, TenantId};
 
 /// A name that parses round-trips, and a bare name belongs to the home tenant.
 pub(crate) fn target(bytes: &[u8]) -> bool {
@@ -14,9 +14,14 @@ pub(crate) fn target(bytes: &[u8]) -> bool {
     let address = same::<Address>(text);
     let principal = same::<Principal>(text);
     assert!(text.len() <= NAME_BYTES_MAX || name.is_none());
-    assert!(text.len() <= 2 * NAME_BYTES_MAX + 1 || principal.is_none());
+    assert!(text.len() <= 2 * NAME_BYTES_MAX + 2 + ENTITY_BYTES_MAX || principal.is_none());
     if let Some(principal) = &principal {
-        assert_eq!(principal.as_agent(), address.as_ref());
+        let actor = principal.as_agent();
+        assert_eq!(actor, Address::parse_actor(text).ok().as_ref());
+        assert_eq!(
+            actor.filter(|actor| actor.entity.is_none()),
+            address.as_ref()
+        );
     }
     let home: TenantId = "home".parse().expect("a name");
     let at_home = Address::parse_in(&home, text).ok();

@@ -145,9 +145,10 @@ impl Verified {
                 return deny(block, reason);
             }
         }
-        // Only the last block's subject must be the presenter; earlier subjects record who delegated.
+        // Only the last block's subject must be the presenter or its agent; earlier subjects record who delegated.
         let subject = chain.token.last().and_then(|terms| terms.subject.as_ref());
-        if subject.is_some_and(|subject| request.presenter != Some(subject)) {
+        if subject.is_some_and(|subject| !request.presenter.is_some_and(|who| subject.covers(who)))
+        {
             return deny(last, DeniedReason::Subject);
         }
         Ok(Allowed {
@@ -277,16 +278,25 @@ impl Allowed {
     }
 
     /// The agents that delegated to the presenter, first to last: each next one acts on behalf of those before.
+    ///
+    /// The token of an agent is also that of its entities. So the agent is not listed if the next subject is its entity.
     pub fn behalf(&self) -> impl Iterator<Item = &Principal> {
         let asks = self
             .by
             .token()
             .last()
             .and_then(|last| last.subject.as_ref());
-        let mut before = None;
-        self.subjects().flatten().filter(move |subject| {
+        let agents = || {
+            self.subjects()
+                .flatten()
+                .filter(|subject| subject.as_agent().is_some())
+        };
+        let own = agents().next();
+        let next = agents().find(|subject| Some(*subject) != own);
+        let mut before = own.filter(|own| next.is_some_and(|next| own.covers(next)));
+        agents().filter(move |subject| {
             let is_new = before.replace(*subject) != Some(*subject);
-            is_new && subject.as_agent().is_some() && Some(*subject) != asks
+            is_new && Some(*subject) != asks
         })
     }
 

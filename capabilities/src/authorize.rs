@@ -195,7 +195,12 @@ impl Trust {
         if let Some(reason) = self.is_stale(now) {
             return Err(Refusal::Restricted(reason));
         }
-        if let Some(rule) = self.ways.get(principal, right) {
+        // SECURITY: an entity shares the cached permits of its agent, but can be revoked without it.
+        let is_revoked = |address| self.snapshot.is_revoked_entity(address);
+        if !principal.as_agent().is_some_and(is_revoked)
+            && !matches!(&right.resource, Resource::Agent(address) if is_revoked(address))
+            && let Some(rule) = self.ways.get(principal, right)
+        {
             return Ok(rule);
         }
         let mut request = PolicyRequest::of(principal, right, now).ok_or(Refusal::NoRule)?;

@@ -32,7 +32,7 @@ impl AgentKeys {
         Self(hmac::Key::new(hmac::HMAC_SHA256, secret))
     }
 
-    /// The key of `agent`.
+    /// The key of `agent`, which its entities share.
     #[must_use]
     pub fn of(&self, agent: &Address) -> HolderKey {
         HolderKey::from_secret(&self.secret_of(agent))
@@ -41,7 +41,7 @@ impl AgentKeys {
     /// The secret of that key. It reveals no other one.
     #[must_use]
     pub fn secret_of(&self, agent: &Address) -> Zeroizing<[u8; 32]> {
-        let named = [AGENT_KEY, agent.to_string().as_bytes()].concat();
+        let named = [AGENT_KEY, agent.without_entity().to_string().as_bytes()].concat();
         let mut secret = Zeroizing::new([0; 32]);
         secret.copy_from_slice(hmac::sign(&self.0, &named).as_ref()); // HMAC-SHA-256 gives 32 bytes.
         secret
@@ -170,9 +170,10 @@ mod tests {
     fn each_agent_key_is_derived_only_from_the_secret() {
         let of = |secret: u8, agent: &str| {
             let keys = AgentKeys::from_secret(&[secret; 64]);
-            keys.of(&agent.parse().unwrap()).public()
+            keys.of(&Address::parse_actor(agent).unwrap()).public()
         };
         assert_eq!(of(1, "acme/one"), of(1, "acme/one"));
+        assert_eq!(of(1, "acme/one"), of(1, "acme/one/ann"));
         assert_ne!(of(1, "acme/one"), of(1, "acme/two"));
         assert_ne!(of(1, "acme/one"), of(1, "other/one"));
         assert_ne!(of(1, "acme/one"), of(2, "acme/one"));

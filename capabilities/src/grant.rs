@@ -6,7 +6,7 @@
 use std::{fmt, str::FromStr, sync::Arc};
 
 use crate::{
-    id::{Address, Name, TenantId},
+    id::{Address, Name, ParseNameError, TenantId},
     right::{Action, ParseRightError, Resource, Right, ThingName},
     url::UrlPattern,
 };
@@ -24,7 +24,7 @@ pub enum Pattern {
     Operator(Name),
     /// `tenant/*`: the tenant, its agents and its things.
     Tenant(TenantId),
-    /// `tenant/agent`: only that agent.
+    /// `tenant/agent`: that agent and its entities. `tenant/agent/ID`: only that entity; a `*` in the id is no wildcard.
     Agent(Address),
     /// `tenant#thing`: only that key, secret or tool.
     Thing(TenantId, ThingName),
@@ -69,7 +69,7 @@ impl Pattern {
             | (Self::Node, Resource::Node) => true,
             (Self::Operator(mine), Resource::Operator(name)) => mine == name,
             (Self::Tenant(mine), _) => resource.tenant() == Some(mine),
-            (Self::Agent(mine), Resource::Agent(address)) => mine == address,
+            (Self::Agent(mine), Resource::Agent(address)) => mine.covers(address),
             (Self::Thing(mine, name), Resource::Thing(tenant, asked)) => {
                 mine == tenant && name == asked
             }
@@ -93,6 +93,7 @@ impl Pattern {
             (Self::Things(mine, prefix), Self::Things(tenant, longer)) => {
                 mine == tenant && longer.as_str().starts_with(prefix.as_str())
             }
+            (Self::Agent(mine), Self::Agent(address)) => mine.covers(address),
             (Self::Urls(mine), Self::Urls(urls)) => mine.includes(urls),
             _ => self == other,
         }
@@ -120,7 +121,10 @@ impl FromStr for Pattern {
             "node" => return Ok(Self::Node),
             _ => {}
         }
-        if let Some((tenant, name)) = text.split_once('#') {
+        // The first separator decides: the name of a thing can contain `/`, and the id of an entity `#`.
+        if let Some((tenant, name)) = text.split_once('#')
+            && !tenant.contains('/')
+        {
             let tenant = tenant.parse().map_err(bad)?;
             return match name.strip_suffix('*') {
                 Some(prefix) => prefix.parse().map(|prefix| Self::Things(tenant, prefix)),
@@ -130,9 +134,16 @@ impl FromStr for Pattern {
         if let Some(name) = text.strip_prefix("operator:") {
             return name.parse().map(Self::Operator).map_err(bad);
         }
-        match text.strip_suffix("/*") {
-            Some(tenant) => tenant.parse().map(Self::Tenant).map_err(bad),
-            None => text.parse().map(Self::Agent).map_err(bad),
+        if let Some((tenant, "*")) = text.split_once('/') {
+            return tenant.parse().map(Self::Tenant).map_err(bad);
+        }
+        match Address::parse_actor(text) {
+            Err(
+                ParseNameError::EntityLength(_)
+                | ParseNameError::EntityCharacter
+                | ParseNameError::EntityWildcard,
+            ) => Err(ParseRightError::Entity),
+            parsed => parsed.map(Self::Agent).map_err(bad),
         }
     }
 }
@@ -191,7 +202,15 @@ impl FromStr for Grant {
             Action::Http if over != "*" => {
                 Ok(Self::new(Action::Http, Pattern::Urls(over.parse()?)))
             }
-            action => Ok(Self::new(action, over.parse()?)),
+            action => match (action, over.parse()?) {
+                // `tool acme/files/read` is a misspelt `tool acme#files/read`, and would grant nothing.
+                (Action::Tool | Action::Model | Action::Secret, Pattern::Agent(address))
+                    if address.entity.is_some() =>
+                {
+                    Err(ParseRightError::Pattern)
+                }
+                (_, over) => Ok(Self::new(action, over)),
+            },
         }
     }
 }
@@ -224,6 +243,7 @@ mod tests {
             "acme#*",
             "operator/node",
             "operator#x",
+            "acme#a/b/c",
         ] {
             assert_eq!(pattern(text).to_string(), text);
         }
@@ -257,14 +277,28 @@ mod tests {
     #[test]
     fn pattern_includes_exactly_what_it_covers() {
         // Each row: a pattern, what it includes, what it does not.
-        let rows: [(&str, &[&str], &[&str]); 6] = [
+        let rows: [(&str, &[&str], &[&str]); 7] = [
             ("*", &["*", "cluster", "acme/*", "acme#*"], &[]),
             (
                 "acme/*",
                 &["acme/*", "acme/billing", "acme#*", "acme#a"],
                 &["*", "other/*", "node", "other#a", "acme-2/x-1"],
             ),
-            ("acme/billing", &["acme/billing"], &["acme/*", "acme/other"]),
+            (
+                "acme/billing",
+                &["acme/billing", "acme/billing/ann"],
+                &["acme/*", "acme/other", "acme/other/ann"],
+            ),
+            (
+                "acme/chat/ann",
+                &["acme/chat/ann"],
+                &[
+                    "acme/chat",
+                    "acme/chat/anna",
+                    "acme/chat/ann/1",
+                    "other/chat/ann",
+                ],
+            ),
             (
                 "acme#a*",
                 &["acme#a*", "acme#ab*", "acme#a", "acme#ab"],
@@ -288,5 +322,34 @@ mod tests {
         let grant: Grant = "read *".parse().unwrap();
         assert!(grant.covers(&Right::new(Action::Read, Resource::Node)));
         assert!(!grant.covers(&Right::new(Action::Operate, Resource::Node)));
+    }
+
+    #[test]
+    fn id_of_an_entity_is_literal_text_in_rights_and_scopes() {
+        let send = |to: &str| Right::send(&to.parse().unwrap());
+        for id in [
+            "a#b",
+            "a#*",
+            "a/*",
+            "a*",
+            "/*",
+            "a  b",
+            "operator:ann",
+            "é@x",
+        ] {
+            let text = format!("send acme/chat/{id}");
+            let grant: Grant = text.parse().unwrap();
+            assert_eq!(grant.to_string(), text);
+            assert_eq!(text.parse::<crate::Scope>().unwrap().pattern(), &grant.over);
+            assert_eq!(crate::expand_right(&text, &"acme".parse().unwrap()), text);
+            assert!(grant.covers(&send(&format!("acme/chat/{id}"))), "{id}");
+            for other in ["acme/chat", "acme/chat/a", "acme/chat/a/b"] {
+                assert!(!grant.covers(&send(other)), "{id} {other}");
+            }
+        }
+        for text in ["send acme/chat/*", "send acme/chat/", "send acme/chat/a "] {
+            assert_eq!(text.parse::<Grant>(), Err(ParseRightError::Entity));
+        }
+        assert!("tool acme/files/read".parse::<Grant>().is_err());
     }
 }

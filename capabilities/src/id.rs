@@ -5,6 +5,7 @@
 //! be confused. Ids are created where there is a clock and a random generator, not here.
 
 mod address;
+mod entity;
 mod name;
 
 use std::{fmt, str::FromStr};
@@ -13,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use uuid::Uuid;
 
 pub use address::{Address, Principal};
+pub use entity::{ENTITY_BYTES_MAX, EntityId};
 pub use name::{NAME_BYTES_MAX, NAME_BYTES_MIN, Name, ParseNameError, TenantId};
 
 macro_rules! serde_as_text {
@@ -31,7 +33,20 @@ macro_rules! serde_as_text {
     )*};
 }
 
-serde_as_text!(Name, TenantId, Address, Principal);
+serde_as_text!(Name, TenantId, EntityId, Principal);
+
+impl Serialize for Address {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Address {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = std::borrow::Cow::<'_, str>::deserialize(deserializer)?;
+        Self::parse_actor(&text).map_err(de::Error::custom)
+    }
+}
 
 /// An invalid id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -22,6 +22,7 @@ pub mod caveat;
 pub mod contact;
 pub mod deployed;
 pub mod digest;
+mod entities;
 pub mod environment;
 pub mod extend;
 #[cfg(any(test, fuzzing))]
@@ -65,12 +66,13 @@ pub use caveat::{Audience, Audiences, CaveatError, Caveats, Performatives, Rate}
 pub use contact::ContactDeadline;
 pub use deployed::{AgentKeys, CHANCE_BYTES, Deployed};
 pub use digest::Digest;
+pub use entities::EntityTerms;
 pub use environment::{Environment, EnvironmentError};
 pub use extend::{ExtendError, Narrowing, Next};
 pub use grant::{Grant, Pattern, Prefix};
 pub use id::{
-    Address, AgentId, ConversationId, MessageId, Name, ParseIdError, ParseNameError, Principal,
-    SessionId, TenantId, TokenId, TraceId,
+    Address, AgentId, ConversationId, EntityId, MessageId, Name, ParseIdError, ParseNameError,
+    Principal, SessionId, TenantId, TokenId, TraceId,
 };
 pub use issuers::{Issuer, Issuers, IssuersError, Revoked};
 pub use key::{HolderKey, HolderPublic, IssuerKey, IssuerPublic, KeyError, KeyId, SignError};

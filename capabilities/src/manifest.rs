@@ -14,6 +14,7 @@ mod widened;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
+    entities::EntityTerms,
     environment::{VARIABLE_BYTES_MAX, VARIABLES_MAX, is_variable},
     id::{Address, Name},
     moment::Moment,
@@ -73,6 +74,14 @@ pub enum ManifestError {
         "the name of a variable has 1 to {VARIABLE_BYTES_MAX} characters of `A-Z a-z 0-9 _`, the first no digit"
     )]
     Variable,
+    /// The address of an entity.
+    #[error("a manifest is for an agent, not for one of its entities")]
+    Address,
+    /// A value outside the ranges of [`EntityTerms`].
+    #[error(
+        "an agent has 1 to 1000000000 entities, which are idle after 1ms to 1d and expire after 1s to 3650d"
+    )]
+    Entities,
 }
 
 /// The contents of a manifest, not yet checked.
@@ -100,6 +109,8 @@ pub struct Contents {
     pub environment: BTreeMap<String, [u8; 32]>,
     /// The [digest](crate::Triggers::digest) of the schedules and topics, if there are any.
     pub triggers: Option<[u8; 32]>,
+    /// The terms of its entities, if it has any.
+    pub entities: Option<EntityTerms>,
     /// The signing time by the deployer's clock. Informational: no decision depends on it.
     pub signed_at: Moment,
 }
@@ -116,6 +127,12 @@ impl Manifest {
     pub fn try_new(contents: Contents) -> Result<Self, ManifestError> {
         if contents.number == 0 {
             return Err(ManifestError::Number);
+        }
+        if contents.address.entity.is_some() {
+            return Err(ManifestError::Address);
+        }
+        if contents.entities.is_some_and(|terms| !terms.is_valid()) {
+            return Err(ManifestError::Entities);
         }
         at_most("limits", contents.limits.len(), LIMITS_MAX)?;
         at_most("imports", contents.imports.len(), IMPORTS_MAX)?;

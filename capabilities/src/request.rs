@@ -24,7 +24,8 @@ pub trait Policies: fmt::Debug + Send + Sync {
     /// Decides a request. An implementer MUST NOT permit a request that it failed to evaluate.
     fn decide(&self, request: &PolicyRequest) -> Ruling;
 
-    /// Whether the decision may depend on the [`PolicyContext`]. An implementer MUST answer `true` if it may.
+    /// Whether the decision may depend on the [`PolicyContext`], or on whether and which entities take part. An
+    /// implementer MUST answer `true` if it may.
     fn looks_at_context(&self, request: &PolicyRequest) -> bool {
         let _any = request;
         true
@@ -237,7 +238,7 @@ words! {
 /// The authenticated name of a principal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum PrincipalId {
-    /// A tenant's agent.
+    /// A tenant's agent, or one of its entities.
     Agent(Address),
     /// A human or machine that manages.
     Operator(Name),
@@ -307,7 +308,7 @@ impl PolicyPrincipal {
 /// A resource, by kind and name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum ResourceId {
-    /// One agent.
+    /// One agent or entity.
     Agent(Address),
     /// All of a tenant.
     Tenant(TenantId),

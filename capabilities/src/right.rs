@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr, sync::Arc};
 
 use crate::{
-    id::{Address, Principal, TenantId},
+    id::{Address, ENTITY_BYTES_MAX, Principal, TenantId},
     url::{HttpTarget, ParseUrlError},
 };
 
@@ -87,9 +87,14 @@ pub enum ParseRightError {
     Thing,
     /// Not a pattern of resources.
     #[error(
-        "a pattern is `*`, `cluster`, `node`, `operator:name`, `tenant/*`, `tenant/agent`, `tenant#thing` or `tenant#prefix*`"
+        "a pattern is `*`, `cluster`, `node`, `operator:name`, `tenant/*`, `tenant/agent`, `tenant/agent/ID`, `tenant#thing` or `tenant#prefix*`"
     )]
     Pattern,
+    /// An invalid id of an entity.
+    #[error(
+        "the id of an entity has 1 to {ENTITY_BYTES_MAX} bytes, no control characters, no white space at its start or end, and is not `*`: `tenant/agent` covers all entities"
+    )]
+    Entity,
     /// Not an action and a pattern.
     #[error("a right is an action, a space and a pattern, such as `send acme/*`")]
     Right,
@@ -147,7 +152,7 @@ impl fmt::Display for ThingName {
 /// The resource that an action is done to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Resource {
-    /// One agent.
+    /// One agent or entity.
     Agent(Address),
     /// All of a tenant.
     Tenant(TenantId),

@@ -122,8 +122,9 @@ impl Scope {
 
     /// Whether the scope covers `action` on `resource`.
     ///
-    /// `tenant/*` covers everything that belongs to the tenant; `tenant/agent` that agent and its deployment (the id of
-    /// a message names no agent); `node` each node; `cluster` the cluster, its groups, and policies, certificates,
+    /// `tenant/*` covers everything that belongs to the tenant; `tenant/agent` that agent, its entities and its deployment
+    /// (the id of a message names no agent); `tenant/agent/ID` that entity;
+    /// `node` each node; `cluster` the cluster, its groups, and policies, certificates,
     /// operators and the audit log that belong to no tenant; `operator:name` that operator. Tokens and keys that belong
     /// to no tenant only `*` covers.
     #[must_use]

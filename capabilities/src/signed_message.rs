@@ -230,7 +230,12 @@ mod tests {
         assert_eq!((signed.key(), signed.nonce()), (key.public().id(), [7; 16]));
         let holds = |said: &SignedMessage<'_>| signed.verify(said, key.public(), at(BEGIN));
         assert_eq!(holds(&said), Ok(()));
+        let entity = Address::parse_actor("acme/one/ann").unwrap();
         for changed in [
+            SignedMessage {
+                receiver: &entity,
+                ..said
+            },
             SignedMessage {
                 sender: &other,
                 ..said

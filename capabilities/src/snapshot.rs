@@ -40,11 +40,11 @@ pub struct AccessSnapshot {
     pub epoch: u64,
     /// Roles and groups of operators. An operator who is not listed has none.
     pub operators: SharedMap<Name, Arc<PrincipalFacts>>,
-    /// Groups of agents. An agent that is not listed has none.
+    /// Groups of agents, and so of their entities. An agent that is not listed has none.
     pub agents: SharedMap<Address, Arc<PrincipalFacts>>,
     /// Revoked operators.
     pub revoked_operators: SharedSet<Name>,
-    /// Revoked agents, which neither send nor receive.
+    /// Revoked agents and entities, which neither send nor receive.
     pub revoked_agents: SharedSet<Address>,
     /// Revoked versions of agents, which do not run.
     pub revoked_versions: SharedSet<(Address, u64)>,
@@ -91,7 +91,7 @@ impl AccessSnapshot {
         let mut asking = PolicyPrincipal::of(principal);
         let facts = match principal {
             Principal::Operator(name) => self.operators.get(name),
-            Principal::Agent(address) => self.agents.get(address),
+            Principal::Agent(address) => self.agents.get(&*address.without_entity()),
             Principal::Node => None,
         };
         if let Some(facts) = facts {
@@ -100,14 +100,15 @@ impl AccessSnapshot {
         asking
     }
 
-    /// Why the program of an agent must not run now, whatever was permitted before; `None` if it may.
+    /// Why the program of an agent or entity must not run now, whatever was permitted before; `None` if it may.
     #[must_use]
     pub fn stops(&self, agent: &Address, version: u64) -> Option<Reason> {
         if self.is_frozen {
             return Some(Reason::Frozen);
         }
         let revoked = &self.revoked_versions;
-        if !revoked.is_empty() && revoked.contains(&(agent.clone(), version)) {
+        if !revoked.is_empty() && revoked.contains(&(agent.without_entity().into_owned(), version))
+        {
             return Some(Reason::VersionRevoked);
         }
         self.refuses_agent(agent)
@@ -142,10 +143,17 @@ impl AccessSnapshot {
         if self.blocked_tenants.contains(&address.tenant) {
             return Some(Reason::TenantBlocked);
         }
-        if self.revoked_agents.contains(address) {
+        if self.revoked_agents.contains(&*address.without_entity())
+            || self.is_revoked_entity(address)
+        {
             return Some(Reason::AgentRevoked);
         }
         None
+    }
+
+    /// Whether `address` is that of an entity with a revocation of its own.
+    pub(crate) fn is_revoked_entity(&self, address: &Address) -> bool {
+        address.entity.is_some() && self.revoked_agents.contains(address)
     }
 
     /// Why a right is denied to everyone now; `None` if policies decide.

@@ -16,7 +16,7 @@ use crate::{
 /// An agent that makes an external call, with the authority that it has chosen.
 #[derive(Clone, Copy, Debug)]
 pub struct ExternalCaller<'a> {
-    /// The agent.
+    /// The agent or entity.
     pub agent: &'a Address,
     /// Its sealed token.
     pub token: &'a Verified,

@@ -1,3 +1,5 @@
+mod entities;
+
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,

@@ -1,23 +1,86 @@
 //! Addresses of agents, and the principals that send and receive messages.
 
-use std::{fmt, str::FromStr};
+use std::{borrow::Cow, fmt, str::FromStr};
 
-use super::{Name, ParseNameError, TenantId};
+use super::{EntityId, Name, ParseNameError, TenantId};
 
-/// The address of an agent: tenant and name, written `tenant/agent`.
+/// The address of an agent, `tenant/agent`, or of one of its entities, `tenant/agent/ID`.
+///
+/// SECURITY: `parse` and [`Self::parse_in`] refuse an entity, so that a request about one never acts on its whole agent. Code that
+/// handles entities calls [`Self::parse_actor`].
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Address {
     /// The tenant that owns the agent.
     pub tenant: TenantId,
     /// The agent's name.
     pub agent: Name,
+    /// The id of the entity; `None` for the agent itself.
+    pub entity: Option<EntityId>,
 }
 
 impl Address {
     /// Joins a tenant and a name.
     #[must_use]
     pub fn new(tenant: TenantId, agent: Name) -> Self {
-        Self { tenant, agent }
+        Self {
+            tenant,
+            agent,
+            entity: None,
+        }
+    }
+
+    /// The address of an entity of this agent.
+    #[must_use]
+    pub fn with_entity(&self, entity: EntityId) -> Self {
+        Self {
+            entity: Some(entity),
+            ..Self::new(self.tenant.clone(), self.agent.clone())
+        }
+    }
+
+    /// The address of the agent itself.
+    #[must_use]
+    pub fn without_entity(&self) -> Cow<'_, Self> {
+        match self.entity {
+            Some(_) => Cow::Owned(Self::new(self.tenant.clone(), self.agent.clone())),
+            None => Cow::Borrowed(self),
+        }
+    }
+
+    /// Whether `other` is this address, or that of an entity of this agent.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        self.agent == other.agent
+            && self.tenant == other.tenant
+            && (self.entity.is_none() || self.entity == other.entity)
+    }
+
+    /// Reads `tenant/agent` or `tenant/agent/ID`. The id can contain slashes.
+    ///
+    /// # Errors
+    /// The text has neither form, or a part of it is invalid.
+    pub fn parse_actor(text: &str) -> Result<Self, ParseNameError> {
+        let (tenant, rest) = text.split_once('/').ok_or(ParseNameError::Address)?;
+        let (agent, entity) = rest
+            .split_once('/')
+            .map_or((rest, None), |(agent, id)| (agent, Some(id)));
+        Ok(Self {
+            tenant: tenant.parse()?,
+            agent: agent.parse()?,
+            entity: entity.map(str::parse).transpose()?,
+        })
+    }
+
+    /// The same, or `agent` (of `home`).
+    ///
+    /// # Errors
+    /// The text has none of these forms, or a part of it is invalid.
+    pub fn parse_actor_in(home: &TenantId, text: &str) -> Result<Self, ParseNameError> {
+        if text.contains('/') {
+            Self::parse_actor(text)
+        } else {
+            Self::parse_in(home, text)
+        }
     }
 
     /// Reads `agent` (of `home`) or `tenant/agent`.
@@ -41,16 +104,14 @@ impl FromStr for Address {
         if agent.contains('/') {
             return Err(ParseNameError::Address);
         }
-        Ok(Self {
-            tenant: tenant.parse()?,
-            agent: agent.parse()?,
-        })
+        Ok(Self::new(tenant.parse()?, agent.parse()?))
     }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.tenant, self.agent)
+        write!(f, "{}/{}", self.tenant, self.agent)?;
+        self.entity.iter().try_for_each(|id| write!(f, "/{id}"))
     }
 }
 
@@ -80,7 +141,25 @@ impl Principal {
         if text == "node" || text.starts_with("operator:") {
             text.parse()
         } else {
-            Address::parse_in(home, text).map(Self::Agent)
+            Address::parse_actor_in(home, text).map(Self::Agent)
+        }
+    }
+
+    /// Whether `other` is this principal, or an entity of this agent.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Agent(mine), Self::Agent(address)) => mine.covers(address),
+            _ => self == other,
+        }
+    }
+
+    /// The agent of an entity, and any other principal as it is.
+    #[must_use]
+    pub fn without_entity(&self) -> Cow<'_, Self> {
+        match self.as_agent().map(Address::without_entity) {
+            Some(Cow::Owned(agent)) => Cow::Owned(Self::Agent(agent)),
+            _ => Cow::Borrowed(self),
         }
     }
 
@@ -103,7 +182,7 @@ impl FromStr for Principal {
         } else if let Some(name) = text.strip_prefix("operator:") {
             name.parse().map(Self::Operator)
         } else if text.contains('/') {
-            text.parse().map(Self::Agent)
+            Address::parse_actor(text).map(Self::Agent)
         } else {
             Err(ParseNameError::Principal)
         }
@@ -129,6 +208,47 @@ mod tests {
         assert!("acme/billing".parse::<Address>().is_ok());
         for text in ["acme", "acme/billing/x", "/billing", "acme/", "acme//b"] {
             assert!(text.parse::<Address>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn id_is_everything_after_the_second_slash() {
+        for id in [
+            "a",
+            "/",
+            "a/b/",
+            "ann@example.com",
+            "\"a\" #?%,<",
+            &"é".repeat(128),
+        ] {
+            let text = format!("acme/chat/{id}");
+            let address = Address::parse_actor(&text).unwrap();
+            assert_eq!(address.entity.as_ref().unwrap().as_str(), id);
+            assert_eq!(address.to_string(), text);
+            assert_eq!(address.without_entity().to_string(), "acme/chat");
+            assert!(Address::parse_in(&address.tenant, &text).is_err());
+            let json = serde_json::to_string(&address).unwrap();
+            assert_eq!(serde_json::from_str::<Address>(&json).unwrap(), address);
+            assert_eq!(text.parse(), Ok(Principal::Agent(address)));
+        }
+    }
+
+    #[test]
+    fn invalid_id_is_refused_with_its_cause() {
+        let error = |id: &str| Address::parse_actor(&format!("acme/chat/{id}")).unwrap_err();
+        assert_eq!(error(""), ParseNameError::EntityLength(0));
+        assert_eq!(error(&"a".repeat(257)), ParseNameError::EntityLength(257));
+        assert_eq!(error("*"), ParseNameError::EntityWildcard);
+        for id in [
+            " a",
+            "a\u{a0}",
+            "a\0b",
+            "a\nb",
+            "a\u{9b}b",
+            "a\u{202e}b",
+            "\u{feff}a",
+        ] {
+            assert_eq!(error(id), ParseNameError::EntityCharacter, "{id:?}");
         }
     }
 }

@@ -23,6 +23,17 @@ pub enum ParseNameError {
     /// An address with more than one slash.
     #[error("an address is `agent` or `tenant/agent`")]
     Address,
+    /// An empty or too long id of an entity.
+    #[error("the id of an entity has 1 to {max} bytes, this one has {0}", max = super::ENTITY_BYTES_MAX)]
+    EntityLength(usize),
+    /// A character that the id of an entity must not have.
+    #[error(
+        "the id of an entity has no control characters, and no white space at its start or end"
+    )]
+    EntityCharacter,
+    /// `tenant/agent/*`.
+    #[error("`*` is not the id of an entity: `tenant/agent` covers all its entities")]
+    EntityWildcard,
     /// A principal of an unknown kind.
     #[error("a sender or receiver is `tenant/agent`, `operator:name` or `node`")]
     Principal,

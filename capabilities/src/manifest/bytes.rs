@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Contents, Manifest, ManifestError, SignedManifest};
 use crate::{
+    entities::EntityTerms,
     id::Name,
     key::{KeyId, QUANTUM_BYTES, Twice},
     terms::{RIGHTS_MAX, Rights},
@@ -14,7 +15,7 @@ use crate::{
     wire::{self, Reader, WireError},
 };
 
-/// Longest signed manifest: 40 KiB. One with every field at its bound is some 33.7 KiB, 3.3 of it signatures.
+/// Longest signed manifest: 40 KiB. One with every field at its bound is some 39.8 KiB, 3.3 of it signatures.
 pub const MANIFEST_BYTES_MAX: usize = 40 << 10;
 /// What a signed manifest's text begins with.
 pub const MANIFEST_PREFIX: &str = "cxm1.";
@@ -24,6 +25,8 @@ const MAGIC: [u8; 4] = *b"CXM\x01";
 const MAGIC_ENVIRONMENT: [u8; 4] = *b"CXM\x02";
 /// The same for a deployment with schedules or topics.
 const MAGIC_TRIGGERS: [u8; 4] = *b"CXM\x03";
+/// The same for a deployment with entities.
+const MAGIC_ENTITIES: [u8; 4] = *b"CXM\x04";
 
 /// The bytes or text are not a signed manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -35,7 +38,7 @@ pub enum MalformedManifest {
     #[error("the signed manifest is longer than {MANIFEST_BYTES_MAX} bytes")]
     Long,
     /// The header is not that of a known version.
-    #[error("the header is not that of a signed manifest of version 1, 2 or 3")]
+    #[error("the header is not that of a signed manifest of version 1 to 4")]
     Magic,
     /// The end is missing.
     #[error("the signed manifest is truncated")]
@@ -76,6 +79,7 @@ impl From<WireError> for MalformedManifest {
 pub(super) fn encode(signed: &SignedManifest) -> Vec<u8> {
     let contents = signed.manifest.contents();
     let magic = match contents.triggers {
+        _ if contents.entities.is_some() => MAGIC_ENTITIES,
         Some(_) => MAGIC_TRIGGERS,
         None if contents.environment.is_empty() => MAGIC,
         None => MAGIC_ENVIRONMENT,
@@ -90,7 +94,8 @@ pub(super) fn encode(signed: &SignedManifest) -> Vec<u8> {
 /// The signed bytes: the id of the deployer's key, so that the signature is bound to it, and the contents.
 ///
 /// INVARIANT: no bytes are a body of two versions, because each list states its length: those of a later version would have a
-/// tail in an earlier one. So a signature is never valid for another version.
+/// tail in an earlier one. After the environment, version 3 has 32 bytes and version 4 has 25 or 57.
+/// So a signature is never valid for another version.
 pub(super) fn body(key: &KeyId, manifest: &Manifest) -> Vec<u8> {
     let said = manifest.contents();
     let mut out = Vec::with_capacity(1_024);
@@ -120,12 +125,22 @@ pub(super) fn body(key: &KeyId, manifest: &Manifest) -> Vec<u8> {
     for grant in rights {
         out.extend(wire::grant_bytes(grant));
     }
-    if !said.environment.is_empty() || said.triggers.is_some() {
+    if !said.environment.is_empty() || said.triggers.is_some() || said.entities.is_some() {
         out.push(wire::short(said.environment.len()));
         for (name, digest) in &said.environment {
             wire::text(&mut out, name);
             out.extend(digest);
         }
+    }
+    if let Some(terms) = said.entities {
+        for value in [
+            terms.max,
+            terms.idle_after_ms,
+            terms.expire_after_ms.unwrap_or(0),
+        ] {
+            out.extend(value.to_be_bytes());
+        }
+        out.push(said.triggers.is_some().into());
     }
     out.extend(said.triggers.iter().flatten());
     out
@@ -145,7 +160,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<SignedManifest, MalformedManifest> 
     }
     let mut reader = Reader::new(bytes);
     let magic = reader.array::<4>()?;
-    if ![MAGIC, MAGIC_ENVIRONMENT, MAGIC_TRIGGERS].contains(&magic) {
+    if ![MAGIC, MAGIC_ENVIRONMENT, MAGIC_TRIGGERS, MAGIC_ENTITIES].contains(&magic) {
         return Err(MalformedManifest::Magic);
     }
     let key = KeyId::from_bytes(reader.array()?);
@@ -153,7 +168,14 @@ pub(super) fn decode(bytes: &[u8]) -> Result<SignedManifest, MalformedManifest> 
     if magic != MAGIC {
         contents.environment = entries(&mut reader, "environment", Reader::array)?;
     }
-    if magic == MAGIC_TRIGGERS {
+    if magic == MAGIC_ENTITIES {
+        contents.entities = Some(entities(&mut reader)?);
+        contents.triggers = match reader.byte()? {
+            0 => None,
+            1 => Some(reader.array()?),
+            _ => return Err(MalformedManifest::Value("triggers")),
+        };
+    } else if magic == MAGIC_TRIGGERS {
         contents.triggers = Some(reader.array()?);
     } else if magic == MAGIC_ENVIRONMENT && contents.environment.is_empty() {
         // An empty one is encoded as version 1, so that there is one encoding.
@@ -194,6 +216,16 @@ fn contents(reader: &mut Reader<'_>) -> Result<Contents, MalformedManifest> {
         rights: rights(reader)?,
         environment: BTreeMap::new(),
         triggers: None,
+        entities: None,
+    })
+}
+
+fn entities(reader: &mut Reader<'_>) -> Result<EntityTerms, WireError> {
+    let mut number = || reader.array().map(u64::from_be_bytes);
+    Ok(EntityTerms {
+        max: number()?,
+        idle_after_ms: number()?,
+        expire_after_ms: Some(number()?).filter(|ms| *ms != 0),
     })
 }
 

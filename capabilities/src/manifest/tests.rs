@@ -35,6 +35,22 @@ fn contents_above_a_limit_are_refused() {
     let limits = |count| (0..count).map(|nth| (format!("l{nth}"), 0)).collect();
     check(&|all| all.number = u64::MAX, Ok(()));
     check(&|all| all.number = 0, Err(ManifestError::Number));
+    let entity = Address::parse_actor("acme/chat/ann").unwrap();
+    check(
+        &|all| all.address = entity.clone(),
+        Err(ManifestError::Address),
+    );
+    for (max, idle_after_ms, expire_after_ms) in [(0, 1, None), (1, 0, None), (1, 1, Some(0))] {
+        let terms = EntityTerms {
+            max,
+            idle_after_ms,
+            expire_after_ms,
+        };
+        check(
+            &|all| all.entities = Some(terms),
+            Err(ManifestError::Entities),
+        );
+    }
     check(&|all| all.limits = limits(64), Ok(()));
     check(&|all| all.limits = limits(65), many("limits", 64));
     check(&|all| all.imports = names(64, "i"), Ok(()));
@@ -83,7 +99,7 @@ fn longest_possible_manifest_round_trips() {
     let long = |nth: usize, most: usize| format!("{}{nth:03}", "a".repeat(most - 3));
     let name = |nth| long(nth, 64).parse().unwrap();
     let grants = (0..32).map(|nth| {
-        let text = format!("send {}#{}", long(nth, 64), long(nth, 128));
+        let text = format!("send {0}/{0}/{1}", long(nth, 64), long(nth, 256));
         text.parse().unwrap()
     });
     let largest = Contents {
@@ -96,11 +112,12 @@ fn longest_possible_manifest_round_trips() {
         rights: Some(Rights::try_new(grants).unwrap()),
         environment: (0..64).map(|nth| (long(nth, 64), [0; 32])).collect(),
         triggers: Some([0; 32]),
+        entities: Some(EntityTerms::default()),
         ..least()
     };
     let signed = signed(largest);
     let bytes = signed.to_bytes();
-    assert_eq!(bytes.len(), 34_490);
+    assert_eq!(bytes.len(), 40_723);
     assert_eq!(SignedManifest::from_bytes(&bytes).as_ref(), Ok(&signed));
     assert_eq!(SignedManifest::from_text(&signed.to_text()), Ok(signed));
     let more = vec![0; MANIFEST_BYTES_MAX + 1];
@@ -310,6 +327,7 @@ fn deployment_that_differs_from_its_manifest_is_refused_with_the_field() {
             services: &asked.services,
             environment: &asked.environment,
             triggers: asked.triggers,
+            entities: asked.entities,
         };
         let altered = expected.map(|(field, entry)| Altered {
             field,
@@ -327,6 +345,10 @@ fn deployment_that_differs_from_its_manifest_is_refused_with_the_field() {
         Some(("name", None)),
     );
     check(&|all| all.program[31] ^= 1, Some(("program", None)));
+    check(
+        &|all| all.entities = Some(EntityTerms::default()),
+        Some(("entities", None)),
+    );
     let cpu = Some(("limits", Some("cpu")));
     check(&|all| done(all.limits.insert("cpu".into(), 999)), cpu);
     check(&|all| done(all.limits.remove("cpu")), cpu);
@@ -368,4 +390,34 @@ fn program_may_import_only_what_its_manifest_lists() {
     let refused = verified.imports(["caxton:agent/log", "caxton:agent/kv"]);
     let told = "`imports` differs from the signed manifest: `caxton:agent/kv`";
     assert_eq!(refused.unwrap_err().to_string(), told);
+}
+
+#[test]
+fn terms_of_entities_are_signed_in_version_4() {
+    for (triggers, expire_after_ms) in [(None, None), (Some([7; 32]), Some(1_000))] {
+        let terms = EntityTerms {
+            expire_after_ms,
+            ..EntityTerms::default()
+        };
+        let with = |entities| Contents {
+            triggers,
+            entities,
+            ..full()
+        };
+        let mut signed = signed(with(Some(terms)));
+        let mut bytes = signed.to_bytes();
+        assert!(bytes.starts_with(b"CXM\x04"));
+        assert_eq!(SignedManifest::from_bytes(&bytes).as_ref(), Ok(&signed));
+        assert!(signed.verify(&deployers()).is_ok());
+        for other in [None, Some(EntityTerms { max: 7, ..terms })] {
+            signed.manifest = manifest(with(other));
+            assert!(signed.verify(&deployers()).is_err());
+        }
+        let flag = bytes.len() - CLASSICAL_BYTES - QUANTUM_BYTES - triggers.map_or(1, |_| 33);
+        bytes[flag] = 2;
+        assert_eq!(
+            SignedManifest::from_bytes(&bytes),
+            Err(MalformedManifest::Value("triggers"))
+        );
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Manifest;
 use crate::{
+    entities::EntityTerms,
     id::{Address, Name},
     key::KeyId,
 };
@@ -25,6 +26,8 @@ pub struct Deployment<'a> {
     pub environment: &'a BTreeMap<String, [u8; 32]>,
     /// The digest of the schedules and topics.
     pub triggers: Option<[u8; 32]>,
+    /// The terms of the entities.
+    pub entities: Option<EntityTerms>,
 }
 
 /// The deployment differs from the signed manifest, and must not be carried out.
@@ -32,7 +35,7 @@ pub struct Deployment<'a> {
 #[error("`{field}` differs from the signed manifest{}", entry.as_ref().map(|entry| format!(": `{entry}`")).unwrap_or_default())]
 pub struct Altered {
     /// The field that differs: `tenant`, `name`, `program`, `limits`, `protocols`, `services`, `environment`,
-    /// `triggers` or `imports`.
+    /// `triggers`, `entities` or `imports`.
     pub field: &'static str,
     /// The first entry that differs, if the field has entries.
     pub entry: Option<String>,
@@ -97,7 +100,8 @@ impl VerifiedManifest {
         entry("services", services.min().map(Name::to_string))?;
         let variable = different(&signed.environment, deployment.environment);
         entry("environment", variable)?;
-        whole("triggers", signed.triggers == deployment.triggers)
+        whole("triggers", signed.triggers == deployment.triggers)?;
+        whole("entities", signed.entities == deployment.entities)
     }
 
     /// Checks that the manifest allows all interfaces that the program imports. It may import fewer.

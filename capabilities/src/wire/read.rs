@@ -169,7 +169,11 @@ impl<'a> Reader<'a> {
     /// A text preceded by its length, parsed as `T`.
     pub(crate) fn parsed<T: FromStr>(&mut self, field: &'static str) -> Result<T, WireError> {
         let length = self.byte()?;
-        let bytes = self.take(usize::from(length))?;
+        self.text(length.into(), field)
+    }
+
+    fn text<T: FromStr>(&mut self, length: usize, field: &'static str) -> Result<T, WireError> {
+        let bytes = self.take(length)?;
         let text = std::str::from_utf8(bytes).map_err(|_what| self.bad(field))?;
         text.parse().map_err(|_what| self.bad(field))
     }
@@ -189,12 +193,19 @@ impl<'a> Reader<'a> {
             1 => self.address("subject").map(Principal::Agent),
             2 => self.parsed("subject").map(Principal::Operator),
             3 => Ok(Principal::Node),
+            4 => self.entity("subject").map(Principal::Agent),
             _ => Err(self.bad("subject")),
         }
     }
 
     pub(crate) fn address(&mut self, field: &'static str) -> Result<Address, WireError> {
         Ok(Address::new(self.parsed(field)?, self.parsed(field)?))
+    }
+
+    fn entity(&mut self, field: &'static str) -> Result<Address, WireError> {
+        let agent = self.address(field)?;
+        let length = u16::from_be_bytes(self.array()?);
+        Ok(agent.with_entity(self.text(length.into(), field)?))
     }
 
     fn audience(&mut self) -> Result<Audiences, WireError> {
@@ -267,6 +278,7 @@ impl<'a> Reader<'a> {
                 let urls = urls.filter(|urls| urls.to_string() == text);
                 urls.ok_or(self.bad("pattern"))?
             }
+            9 => Pattern::Agent(self.entity("pattern")?),
             _ => return Err(self.bad("pattern")),
         };
         if action == Action::Http && !matches!(over, Pattern::Everything | Pattern::Urls(_)) {

@@ -85,7 +85,7 @@ fn values_outside_their_grammar_are_refused() {
     check(|bytes| bytes[rights] = 33, value("rights"));
     check(|bytes| bytes[rights + 1] = 0, value("action"));
     check(|bytes| bytes[rights + 1] = 12, value("action"));
-    check(|bytes| bytes[rights + 2] = 9, value("pattern"));
+    check(|bytes| bytes[rights + 2] = 10, value("pattern"));
     check(|bytes| bytes[rights + 4] = 0xff, value("pattern"));
 }
 
@@ -141,6 +141,31 @@ fn caveats_outside_their_limits_are_refused() {
         body[place] = byte;
         let refused = WireError::Value { block: 0, field };
         assert_eq!(decode(&framed(&body)).map(drop), Err(refused), "{field}");
+    }
+}
+
+#[test]
+fn entities_round_trip_as_subjects_and_patterns() {
+    for id in ["a", "a/b #c", &"é".repeat(128)] {
+        let mut one = first(&[&format!("send acme/one/{id}"), "send acme/one"], None);
+        one.subject = Some(format!("acme/two/{id}").parse().unwrap());
+        let token = issued(one);
+        assert_eq!(Token::from_bytes(&token.to_bytes()), Ok(token));
+    }
+}
+
+#[test]
+fn invalid_id_of_an_entity_is_refused() {
+    let whole = body(&issued(first(&["send acme/one/a"], None)).signed()[0].block);
+    assert!(whole.ends_with(b"\x01\x09\x04acme\x03one\x00\x01a"));
+    for id in [&b""[..], b"*", b"a\n", b"\xff", &[b'a'; 257]] {
+        let length = u16::try_from(id.len()).unwrap().to_be_bytes();
+        let body = [&whole[..whole.len() - 3], &length, id].concat();
+        let refused = WireError::Value {
+            block: 0,
+            field: "pattern",
+        };
+        assert_eq!(decode(&framed(&body)).map(drop), Err(refused));
     }
 }
 

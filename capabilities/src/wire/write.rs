@@ -118,7 +118,7 @@ pub(crate) fn grant_bytes(grant: &Grant) -> Vec<u8> {
             text(&mut out, tenant.as_str());
         }
         Pattern::Agent(address) => {
-            out.push(5);
+            out.push(if address.entity.is_some() { 9 } else { 5 });
             self::address(&mut out, address);
         }
         Pattern::Thing(tenant, name) => {
@@ -158,7 +158,7 @@ const fn action(action: Action) -> u8 {
 fn principal(out: &mut Vec<u8>, principal: &Principal) {
     match principal {
         Principal::Agent(address) => {
-            out.push(1);
+            out.push(if address.entity.is_some() { 4 } else { 1 });
             self::address(out, address);
         }
         Principal::Operator(name) => {
@@ -172,6 +172,11 @@ fn principal(out: &mut Vec<u8>, principal: &Principal) {
 fn address(out: &mut Vec<u8>, address: &Address) {
     text(out, address.tenant.as_str());
     text(out, address.agent.as_str());
+    if let Some(id) = &address.entity {
+        let length = u16::try_from(id.as_str().len()).expect("an id has at most 256 bytes");
+        out.extend(length.to_be_bytes());
+        out.extend(id.as_str().as_bytes());
+    }
 }
 
 /// Encodes a text, preceded by its length in one byte.

@@ -42,6 +42,7 @@ pub(crate) fn least() -> Contents {
         rights: None,
         environment: BTreeMap::new(),
         triggers: None,
+        entities: None,
         signed_at: Moment::from_seconds(SIGNED_AT).expect("before the year 9999"),
     }
 }

@@ -3,7 +3,7 @@
 
 mod malformed;
 
-use caxton_capabilities::{Contents, Rights};
+use caxton_capabilities::{Contents, EntityTerms, Rights};
 use serde_json::{Value, json};
 
 use self::malformed::malformed;
@@ -78,6 +78,21 @@ pub(crate) fn all() -> Vec<Made> {
             "accepted",
         ),
     ];
+    for (name, mut contents, expire_after_ms) in [
+        ("entities", full(), None),
+        (
+            "entities that expire, and triggers",
+            triggered(configured()),
+            Some(60_000),
+        ),
+    ] {
+        contents.entities = Some(EntityTerms {
+            max: 500,
+            idle_after_ms: 2_000,
+            expire_after_ms,
+        });
+        all.push(made(name, signed(contents, 1), "accepted"));
+    }
     all.extend(malformed());
     all.extend(refused());
     all.extend(altered());

@@ -58,6 +58,9 @@ pub(crate) fn said(contents: &Contents) -> Value {
     if let Some(digest) = contents.triggers {
         said["triggers"] = json!(hex(&digest));
     }
+    if let Some(terms) = contents.entities {
+        said["entities"] = json!(terms);
+    }
     said
 }
 
@@ -134,6 +137,7 @@ fn altered(verified: &VerifiedManifest, deployment: &Value) -> Option<&'static s
         services: &services,
         environment: &environment.collect(),
         triggers: deployment["triggers"].as_str().map(unhex),
+        entities: serde_json::from_value(deployment["entities"].clone()).unwrap(),
     };
     let imports = strings(&deployment["imports"]);
     let imports = || verified.imports(imports.iter().map(String::as_str));

@@ -52,6 +52,13 @@ def environment(reader, least):
     return dict(all)
 
 
+def entities(reader):
+    most, idle, expire = (reader.number(8) for _ in range(3))
+    day = 86_400_000
+    malformed(1 <= most <= 10**9 and 1 <= idle <= day and (expire == 0 or 1000 <= expire <= 3650 * day))
+    return {"max": most, "idle_after_ms": idle, "expire_after_ms": expire or None}
+
+
 def rights(reader):
     count = reader.number(1)
     malformed(count <= 32)
@@ -69,7 +76,7 @@ def read(raw):
     malformed(len(raw) <= 40960)
     reader = Reader(raw)
     magic = reader.take(4)
-    malformed(magic in (b"CXM\x01", b"CXM\x02", b"CXM\x03"))
+    malformed(magic in (b"CXM\x01", b"CXM\x02", b"CXM\x03", b"CXM\x04"))
     key = "key_" + reader.take(32).hex()
     named = reader.number(1)
     malformed(named <= 1)
@@ -79,7 +86,11 @@ def read(raw):
             "services": texts(reader, 64, NAME), "rights": rights(reader)}
     version = magic[3]
     said["environment"] = environment(reader, 1 if version == 2 else 0) if version > 1 else {}
-    if version == 3:
+    has_triggers = version == 3
+    if version == 4:
+        said["entities"], has_triggers = entities(reader), reader.number(1)
+        malformed(has_triggers <= 1)
+    if has_triggers:
         said["triggers"] = reader.take(32).hex()
     malformed(said["number"] >= 1)
     body = raw[4:reader.at]
@@ -109,7 +120,7 @@ def hold(said, asked):
              ("name", said["address"] == asked["address"])]
     tests += [(name, said[name] == asked[name]) for name in ("program", "limits", "protocols", "services",
                                                               "environment")]
-    tests += [("triggers", said.get("triggers") == asked.get("triggers"))]
+    tests += [(name, said.get(name) == asked.get(name)) for name in ("triggers", "entities")]
     tests += [("imports", set(asked["imports"]) <= set(said["imports"]))]
     for name, ok in tests:
         if not ok:

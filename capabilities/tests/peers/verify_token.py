@@ -32,6 +32,7 @@ URL = re.compile(r"(?:([^ ]+) )?(https?)://(\[[^]]*]|[^:/]+)(?::([1-9][0-9]*))?(
 HOST_NAME = re.compile(r"(\*\.)?([a-z0-9_-]{1,63}\.)*(?!0x|[0-9]+$)[a-z0-9_-]{1,63}")
 PATH = re.compile(r'((?![*?#\\"<>`{}])[!-~])+\*?')
 PRINTABLE = re.compile(r"[ -~]+")
+ENTITY = re.compile(r"[^\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ufeff]+")
 SECONDS_MAX = 253402300799
 P = 2**255 - 19
 D = -121665 * pow(121666, -1, P) % P
@@ -183,8 +184,17 @@ class Reader:
     def address(self):
         return self.text(NAME) + "/" + self.text(NAME)
 
+    def entity(self):
+        agent, raw = self.address(), self.take(self.number(2))
+        text = raw.decode(errors="replace")
+        malformed(text.encode() == raw and len(raw) <= 256)
+        malformed(ENTITY.fullmatch(text) and text == text.strip() and text != "*")
+        return agent + "/" + text
+
     def principal(self):
         kind = self.number(1)
+        if kind == 4:
+            return self.entity()
         malformed(kind in (1, 2, 3))
         return self.address() if kind == 1 else "operator:" + self.text(NAME) if kind == 2 else "node"
 
@@ -204,7 +214,7 @@ class Reader:
 
     def right(self):
         action, kind = self.number(1), self.number(1)
-        malformed(1 <= action <= len(ACTIONS) and kind <= 8)
+        malformed(1 <= action <= len(ACTIONS) and kind <= 9)
         malformed(kind in (0, 8) if ACTIONS[action - 1] == "http" else kind != 8)
         over = ["*", "cluster", "node"][kind] if kind < 3 else None
         if kind == 3:
@@ -220,6 +230,8 @@ class Reader:
         elif kind == 8:
             over = self.text(PRINTABLE)
             check_url_pattern(over)
+        elif kind == 9:
+            over = self.entity()
         return ACTIONS[action - 1] + " " + over
 
     def rights(self):
@@ -287,6 +299,11 @@ def read_token(raw):
 
 # The rights of blocks.
 
+def is_or_has(address, other):
+    """Whether `other` is this address, or an entity of this agent."""
+    return address in (other, "/".join(other.split("/")[:2]))
+
+
 def includes(one, other):
     """Whether the grant `one` includes the grant `other`."""
     (action, over), (asked, inner) = one.split(" ", 1), other.split(" ", 1)
@@ -296,6 +313,8 @@ def includes(one, other):
         return True
     if action == "http":
         return inner != "*" and url_includes(over, inner)
+    if re.match(NAME.pattern + "/" + NAME.pattern, over):
+        return is_or_has(over, inner)
     if over.endswith("/*"):
         tenant = over[:-2]
         return inner.startswith((tenant + "/", tenant + "#"))
@@ -419,7 +438,7 @@ def authorize(blocks, issuer_until, proof, asked):
         for name, ok in tests:
             if not ok:
                 raise No("denied: " + name)
-    if "subject" in blocks[-1] and asked.get("presenter") != blocks[-1]["subject"]:
+    if "subject" in blocks[-1] and not is_or_has(blocks[-1]["subject"], asked.get("presenter", "")):
         raise No("denied: subject")
 
 

@@ -2,6 +2,7 @@
 //! the vector files keep those of the first run.
 
 mod denied;
+mod entities;
 mod external;
 mod refused;
 
@@ -117,5 +118,6 @@ pub(crate) fn valid() -> Vec<Made> {
         ),
     ];
     all.extend(external::valid());
+    all.extend(entities::valid());
     all
 }

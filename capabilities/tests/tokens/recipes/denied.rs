@@ -3,7 +3,7 @@
 use caxton_capabilities::Token;
 use serde_json::{Value, json};
 
-use super::{Made, asked_of_full, external, made, plain, shown};
+use super::{Made, asked_of_full, entities, external, made, plain, shown};
 use crate::tokens::{
     cast::{BEGIN, END, full, open, sealed},
     forge::Pieces,
@@ -70,6 +70,7 @@ pub(crate) fn denied() -> Vec<Made> {
     );
     all.extend(unproven());
     all.extend(external::denied());
+    all.extend(entities::denied());
     all
 }
 
