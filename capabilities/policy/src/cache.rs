@@ -6,13 +6,13 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use caxton_capabilities::{PolicyContext, PolicyRequest, Recent, ResourceId, Ruling};
+use caxton_capabilities::{PolicyContext, PolicyRequest, PrincipalId, Recent, ResourceId, Ruling};
 
 use crate::{reads::Reads, slice::Slice};
 
 /// Cached decisions. Most permits of messages are cached before this (`authorize/ways.rs`), so it serves policies that
 /// read the context, and the management API: 16,384 of some 400 bytes take 6 to 12 MiB, and the longest texts
-/// ([`WEIGHT_MAX`]) 8 more.
+/// ([`WEIGHT_MAX`]) 8 more, as do the longest ids of entities.
 pub(crate) const DECISIONS_MAX: usize = 16_384;
 /// Largest total length of a cached request's texts, in bytes; a longer request is decided each time.
 const WEIGHT_MAX: usize = 512;
@@ -40,14 +40,23 @@ impl Key {
         } else {
             PolicyContext::default()
         };
+        let (mut principal, mut resource) = (request.principal.clone(), request.resource.clone());
+        if let PrincipalId::Agent(address) = &mut principal.id {
+            address
+                .entity
+                .take_if(|_| !slice.sight.reads.has("sender_entity"));
+        }
+        if let ResourceId::Agent(address) = &mut resource.id {
+            address.entity.take_if(|_| !slice.sight.reads.has("entity"));
+        }
         Some(Self {
             minute: slice
                 .reads_clock()
                 .then(|| request.context.now_ms.div_euclid(MINUTE_MS)),
             request: PolicyRequest {
-                principal: request.principal.clone(),
+                principal,
                 action: request.action,
-                resource: request.resource.clone(),
+                resource,
                 context,
             },
         })
@@ -121,7 +130,7 @@ impl Cache {
     }
 
     #[cfg(test)]
-    fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 }

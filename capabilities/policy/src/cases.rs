@@ -262,7 +262,7 @@ impl Asked {
                 groups: listed.groups.iter().cloned().collect(),
                 ..PrincipalFacts::default()
             };
-            (address.clone(), Arc::new(facts))
+            (address.without_entity().into_owned(), Arc::new(facts))
         });
         Directory {
             operators: operators.collect(),
@@ -346,8 +346,7 @@ fn who(text: &str) -> Option<Who> {
         Some(("operator", name)) => PrincipalId::Operator(name.parse().ok()?),
         Some(("key", name)) => PrincipalId::ApiKey(name.parse().ok()?),
         None if text == "node" => PrincipalId::Node,
-        None => PrincipalId::Agent(text.parse().ok()?),
-        Some(_) => return None,
+        _ => PrincipalId::Agent(Address::parse_actor(text).ok()?),
     };
     Some(Who(id))
 }
@@ -369,7 +368,7 @@ fn what(text: &str) -> Option<What> {
             _ => return None,
         },
         Some((kind, name)) => match kind {
-            "agent" => ResourceId::Agent(name.parse().ok()?),
+            "agent" => ResourceId::Agent(Address::parse_actor(name).ok()?),
             "tenant" => ResourceId::Tenant(name.parse().ok()?),
             "node" => ResourceId::Node(Some(name.parse().ok()?)),
             "policy" => ResourceId::Policy(name.parse().ok()?),

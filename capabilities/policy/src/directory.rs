@@ -50,7 +50,7 @@ impl Directory {
     pub(crate) fn member(&self, resource: &ResourceId) -> Option<Arc<PrincipalFacts>> {
         match resource {
             ResourceId::Operator(name) => Some(self.operator(name.as_str())),
-            ResourceId::Agent(address) => self.agents.get(address).cloned(),
+            ResourceId::Agent(address) => self.agents.get(&*address.without_entity()).cloned(),
             _ => None,
         }
     }

@@ -1,4 +1,7 @@
 //! Converts requests for Cedar. Types are correct by construction; tests check them against the schema.
+//!
+//! SECURITY: for Cedar, an entity of an agent is that agent, so that each `forbid` about the agent applies to it. Its id is in the
+//! context and not an attribute, because principal and resource can be two entities of one agent.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -6,8 +9,8 @@ use std::{
 };
 
 use caxton_capabilities::{
-    ExternalKind, Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, PrincipalFacts,
-    PrincipalId, ResourceId, Role, TenantId,
+    ExternalKind, Name, PolicyAction, PolicyRequest, PolicyResource, PrincipalFacts, PrincipalId,
+    ResourceId, Role, TenantId,
 };
 use cedar_policy::{
     Context, Entities, Entity, EntityId, EntityTypeName, EntityUid, Request, RestrictedExpression,
@@ -55,7 +58,7 @@ fn action_uid(id: &str) -> Result<EntityUid, ConvertError> {
 
 fn principal_uid(id: &PrincipalId) -> Result<EntityUid, ConvertError> {
     match id {
-        PrincipalId::Agent(address) => uid(Kind::Agent, &address.to_string()),
+        PrincipalId::Agent(address) => uid(Kind::Agent, &address.without_entity().to_string()),
         PrincipalId::Operator(name) => uid(Kind::Operator, name.as_str()),
         PrincipalId::ApiKey(name) => uid(Kind::ApiKey, name.as_str()),
         PrincipalId::Node => uid(Kind::Node, "node"),
@@ -66,7 +69,7 @@ fn resource_uid(id: &ResourceId) -> Result<EntityUid, ConvertError> {
     let kind = Kind::of(id);
     match id {
         ResourceId::Agent(address) | ResourceId::Deployment(address) => {
-            uid(kind, &address.to_string())
+            uid(kind, &address.without_entity().to_string())
         }
         ResourceId::Tenant(tenant) => uid(kind, tenant.as_str()),
         ResourceId::Node(name) => uid(kind, name.as_ref().map_or("node", Name::as_str)),
@@ -94,7 +97,7 @@ pub(crate) fn to_cedar(
     let principal = principal_uid(&request.principal.id)?;
     let resource = resource_uid(&request.resource.id)?;
     let action = action_uid(request.action.as_str())?;
-    let context = context(&request.context, sight, zones)?;
+    let context = context(request, sight, zones)?;
     let mut entities = entities(request, &principal, &resource, &action)?;
     if sight.others {
         if principal != resource
@@ -156,6 +159,10 @@ pub(crate) fn principal_entity(
     if matches!(kind, Kind::Operator | Kind::ApiKey) {
         roles(&mut attributes, facts)?;
     }
+    if kind.has("name") {
+        let name = RestrictedExpression::new_string(uid.id().unescaped().to_owned());
+        attributes.insert("name".to_owned(), name);
+    }
     let groups = facts
         .groups
         .iter()
@@ -190,12 +197,10 @@ fn resource_entity(uid: &EntityUid, resource: &PolicyResource) -> Result<Entity,
         // The schema gives a group neither tenant nor owner.
         return Ok(Entity::new_no_attrs(uid.clone(), HashSet::new()));
     }
-    let mut attributes = belongings(resource.tenant(), resource.owner.as_ref())?;
-    if matches!(Kind::of(&resource.id), Kind::Operator | Kind::ApiKey) {
-        // For policies that read roles of a resource, `to_cedar` adds those of the directory.
-        roles(&mut attributes, &PrincipalFacts::default())?;
-    }
-    Entity::new(uid.clone(), attributes, HashSet::new()).map_err(|_error| ConvertError)
+    let (kind, owner) = (Kind::of(&resource.id), resource.owner.as_ref());
+    // For policies that read roles of a resource, `to_cedar` adds those of the directory.
+    let facts = PrincipalFacts::default();
+    principal_entity(uid, kind, resource.tenant(), owner, &facts)
 }
 
 pub(crate) fn belongings(
@@ -229,13 +234,13 @@ fn tenant_value(tenant: &TenantId) -> Result<RestrictedExpression, ConvertError>
     Ok(RestrictedExpression::new_entity_uid(uid))
 }
 
-fn context(context: &PolicyContext, sight: &Sight, zones: &Zones) -> Result<Context, ConvertError> {
+fn context(request: &PolicyRequest, sight: &Sight, zones: &Zones) -> Result<Context, ConvertError> {
     if sight.reads.is_empty() {
         return Ok(Context::empty());
     }
-    let mut pairs = circumstances(context, sight.reads);
+    let mut pairs = circumstances(request, sight.reads);
     if sight.reads.has("clock") {
-        pairs.push(("clock", clocks(context.now_ms, sight, zones)?));
+        pairs.push(("clock", clocks(request.context.now_ms, sight, zones)?));
     }
     let pairs = pairs
         .into_iter()
@@ -245,13 +250,22 @@ fn context(context: &PolicyContext, sight: &Sight, zones: &Zones) -> Result<Cont
 
 /// The known facts of the context that policies read, without the clocks.
 fn circumstances(
-    context: &PolicyContext,
+    request: &PolicyRequest,
     reads: Reads,
 ) -> Vec<(&'static str, RestrictedExpression)> {
     let text = |text: &str| RestrictedExpression::new_string(text.to_owned());
     let number = RestrictedExpression::new_long;
     let address = |address: &std::net::IpAddr| RestrictedExpression::new_ip(address.to_string());
     let network = |(address, bits)| RestrictedExpression::new_ip(format!("{address}/{bits}"));
+    let entity = match &request.resource.id {
+        ResourceId::Agent(address) => address.entity.as_ref(),
+        _ => None,
+    };
+    let sender_entity = match &request.principal.id {
+        PrincipalId::Agent(address) => address.entity.as_ref(),
+        _ => None,
+    };
+    let context = &request.context;
     let destination = context.destination.as_ref();
     let known = [
         ("time", Some(number(context.now_ms))),
@@ -268,6 +282,8 @@ fn circumstances(
         ("dst_port", destination.map(|to| number(to.port.into()))),
         ("protocol", destination.map(|to| text(&to.protocol))),
         ("network", context.network.map(network)),
+        ("entity", entity.map(|id| text(id.as_str()))),
+        ("sender_entity", sender_entity.map(|id| text(id.as_str()))),
     ];
     let known = known
         .into_iter()

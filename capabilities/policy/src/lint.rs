@@ -245,12 +245,17 @@ fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
     }
 }
 
-/// Why no request can have this resource of an external call.
+/// Why no request can have this principal or resource.
 fn misnamed(entity: &cedar_policy::EntityUid) -> Option<String> {
     let id: &str = entity.id().as_ref();
     let form = match entity.type_name().basename() {
         "Secret" | "Model" | "Tool" | "Hook" if id.parse::<Address>().is_err() => {
             "TENANT/NAME".to_owned()
+        }
+        "Agent" | "Deployment" if id.split('/').count() > 2 => {
+            return Some(format!(
+                "{entity} matches no request: write \"TENANT/AGENT\", and compare `context.entity` or `context.sender_entity` with the id"
+            ));
         }
         "Origin" => match id
             .trim_end_matches('/')
@@ -474,10 +479,11 @@ mod tests {
     }
 
     #[test]
-    fn resource_of_an_external_call_in_another_form_is_reported() {
+    fn resource_in_a_form_that_no_request_has_is_reported() {
         let rule =
             |resource| format!("@id(\"one\") forbid (principal, action, resource == {resource});");
         for resource in [
+            r#"Agent::"acme/chat/ann""#,
             r#"Secret::"key""#,
             r#"Model::"acme#chat""#,
             r#"Tool::"acme/files/write""#,

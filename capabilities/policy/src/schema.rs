@@ -209,6 +209,7 @@ impl Kind {
         match self {
             Self::Role | Self::Group => false,
             _ if attribute == "tenant" || attribute == "owner" => true,
+            Self::Operator if attribute == "name" => true,
             Self::Operator | Self::ApiKey => {
                 Role::ALL.iter().any(|role| role_of(*role) == attribute)
             }
@@ -330,6 +331,8 @@ pub const CONTEXT: &[Circumstance] = &[
     circumstance("dst_port", Some("Long"), false),
     circumstance("protocol", Some("String"), false),
     circumstance("network", Some("ipaddr"), false),
+    circumstance("entity", Some("String"), false),
+    circumstance("sender_entity", Some("String"), false),
 ];
 
 /// The Cedar schema, for policies that read the clocks of `zones`.
@@ -374,6 +377,9 @@ fn entity(text: &mut String, kind: Kind) {
     if !matches!(kind, Kind::Role | Kind::Group) {
         let may = if kind.has_tenant_always() { "" } else { "?" };
         let _ = write!(text, " {{ tenant{may}: Tenant, owner?: Operator");
+        if kind.has("name") {
+            text.push_str(", name: String");
+        }
         if matches!(kind, Kind::Operator | Kind::ApiKey) {
             for role in Role::ALL {
                 let _ = write!(text, ", {}: Set<Tenant>", role_of(*role));

@@ -1,15 +1,16 @@
 //! Decisions of the engine, and what they say about the rules that determine them.
 
 mod directory;
+mod entities;
 mod problems;
 mod remote;
 
 use std::{sync::Arc, time::SystemTime};
 
 use caxton_capabilities::{
-    Action, Device, Policies as _, PolicyAction, PolicyContext, PolicyPrincipal, PolicyRequest,
-    PolicyResource, Principal, PrincipalFacts, PrincipalId, Resource, ResourceId, Right, Role,
-    Ruling,
+    Action, Address, Device, Policies as _, PolicyAction, PolicyContext, PolicyPrincipal,
+    PolicyRequest, PolicyResource, Principal, PrincipalFacts, PrincipalId, Resource, ResourceId,
+    Right, Role, Ruling,
 };
 
 use crate::{Engine, PolicyDocument, Problems, Said, Source, load};
@@ -45,7 +46,7 @@ fn request(principal: &str, action: PolicyAction, id: ResourceId) -> PolicyReque
 }
 
 fn agent(address: &str) -> ResourceId {
-    ResourceId::Agent(address.parse().unwrap())
+    ResourceId::Agent(Address::parse_actor(address).unwrap())
 }
 
 fn permit(rules: &[&str]) -> Ruling {

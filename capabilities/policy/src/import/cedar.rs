@@ -78,7 +78,7 @@ fn subjects(parts: &mut Vec<String>, subjects: &Subjects) {
         let names = subjects
             .agents
             .iter()
-            .map(|name| format!("Agent::\"{name}\""));
+            .map(|name| format!("Agent::\"{}\"", name.0));
         anyone.push(format!("principal in {}", list(names)));
     }
     either(parts, anyone);
@@ -105,7 +105,7 @@ fn resources(parts: &mut Vec<String>, resources: &Resources) {
         let agents = resources
             .agents
             .iter()
-            .map(|agent| format!("Agent::\"{agent}\""));
+            .map(|agent| format!("Agent::\"{}\"", agent.0));
         parts.push(format!("resource in {}", list(agents)));
     }
     networks(parts, "dst_ip", &resources.networks);

@@ -154,6 +154,12 @@ policy:
             7,
             "subject",
         );
+        refused(
+            "subjects:\n",
+            "subjects:\n        agents: [acme/chat/ann]\n",
+            8,
+            "an agent",
+        );
         refused("action: allow", "action: alow", 6, "alow");
         refused("America/New_York", "America/New_Yorck", 18, "time zone");
         refused("08:00-20:00", "08:00-25:00", 17, "hours");

@@ -65,7 +65,7 @@ pub(super) enum Effect {
 pub(super) struct Subjects {
     pub(super) groups: Vec<String>,
     pub(super) operators: Vec<Name>,
-    pub(super) agents: Vec<Address>,
+    pub(super) agents: Vec<Word<Address>>,
     pub(super) attributes: BTreeMap<String, String>,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Subjects {
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Resources {
     pub(super) tenants: Vec<TenantId>,
-    pub(super) agents: Vec<Address>,
+    pub(super) agents: Vec<Word<Address>>,
     pub(super) networks: Vec<Word<Network>>,
     pub(super) ports: Vec<Word<Ports>>,
     pub(super) protocols: Vec<String>,
@@ -115,6 +115,15 @@ pub(super) trait FromWord: Sized {
     const WHAT: &'static str;
 
     fn from_word(word: &str) -> Option<Self>;
+}
+
+/// SECURITY: refuses entities, whose ids could end a string of the Cedar text.
+impl FromWord for Address {
+    const WHAT: &'static str = "an agent, such as `acme/billing`";
+
+    fn from_word(word: &str) -> Option<Self> {
+        word.parse().ok()
+    }
 }
 
 impl<'de, T: FromWord> Deserialize<'de> for Word<T> {

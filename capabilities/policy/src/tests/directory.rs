@@ -64,6 +64,11 @@ fn policy_reads_attributes_of_owners_tenants_and_named_entities() {
             "bob",
             true,
         ),
+        (
+            "resource has owner && resource.owner.name == \"ada\"",
+            "ada",
+            true,
+        ),
         ("resource.tenant.tenant == resource.tenant", "bob", true),
         (
             "Operator::\"ada\".viewer_of.contains(Tenant::\"acme\")",
@@ -152,6 +157,7 @@ fn policy_reads_the_groups_of_an_agent_that_is_not_the_principal() {
         let engine = Arc::new(engine(&text)).beside(directory());
         let to = |to| engine.decide(&request("acme/laptop", PolicyAction::Connect, agent(to)));
         assert_eq!(to("acme/database"), permit(&["first/one"]), "{rest}");
+        assert_eq!(to("acme/database/a"), permit(&["first/one"]), "{rest}");
         assert_eq!(to("acme/printer"), Ruling::NoRule, "{rest}");
     }
 }
