@@ -9,7 +9,7 @@ mod text;
 
 use std::fmt;
 
-use caxton_capabilities::Reason;
+use caxton_capabilities::{Address, Reason};
 use serde::{Deserialize, Serialize};
 
 pub use kind::{Category, EventType, ParseEventTypeError, Retention};
@@ -284,6 +284,19 @@ impl Event {
     pub fn because(mut self, reason: impl Into<Option<Reason>>) -> Self {
         self.outcome.reason_code = reason.into();
         self
+    }
+
+    /// The actor whose denials this event counts among: for an entity its agent, because any sender can create more entities.
+    #[must_use]
+    pub fn counted_actor(&self) -> &str {
+        let actor = self.actor.as_str();
+        let agent = actor
+            .match_indices('/')
+            .nth(1)
+            .and_then(|(at, _)| actor.get(..at));
+        agent
+            .filter(|agent| agent.parse::<Address>().is_ok())
+            .unwrap_or(actor)
     }
 
     /// The line, without its end of line.

@@ -134,7 +134,7 @@ impl Flood {
             .map_or("", |address| address.as_str());
         let own = Source {
             kind: event.event_type,
-            who: Some((event.actor.as_str().to_owned(), network(address))),
+            who: Some((event.counted_actor().to_owned(), network(address))),
         };
         if self.counts.len() < SOURCES_MAX || self.counts.contains_key(&own) {
             own
@@ -317,5 +317,19 @@ mod tests {
         }
         actors.sort();
         assert_eq!(actors, ["0", "1", "2", "3", "4"]);
+    }
+
+    #[test]
+    fn entities_of_one_agent_share_a_count() {
+        let mut flood = Flood::new(1_000);
+        let actors = [
+            "acme/one/a",
+            "acme/one/b/c",
+            "acme/two/a",
+            "spiffe://a/b",
+            "spiffe://a/c",
+        ];
+        let written = actors.map(|actor| flood.admit(&refusal(0, actor, "")));
+        assert_eq!(written, [true, false, true, true, true]);
     }
 }

@@ -21,8 +21,12 @@ use caxton_files::{FileError, durable};
 
 use super::summaries::Summaries;
 
-/// The longest line of such an event: its names are bounded, and its reason is at most a count and a hash.
+/// The longest line of an event that may wait.
 const EVENT_BYTES_MAX: usize = 1_664;
+/// What a summary adds to a line: a count and a hash.
+const SUMMARY_BYTES_MAX: usize = 96;
+/// The longest actor and resource together with which any event of a message fits: `operator:NAME` and `TENANT/AGENT`.
+const PARTIES_BYTES_MAX: usize = 73 + 129;
 /// Repairs that the recorder may add to a batch.
 const REPAIRS_MAX: usize = 16;
 /// The marker in the data folder, with the time since which messages are accepted before their events are on disk.
@@ -34,6 +38,14 @@ const DELAY_MS: i64 = 3_000;
 pub(super) const fn batch_max(others: usize) -> usize {
     let reserved = (others + REPAIRS_MAX) * LINE_BYTES_MAX;
     BATCH_BYTES_MAX.saturating_sub(reserved) / EVENT_BYTES_MAX
+}
+
+/// Whether an event fits into its share of a batch, which ids of entities can exceed. Most events need not be encoded for that.
+fn fits(event: &Event) -> bool {
+    // JSON needs at most two bytes for each.
+    let parties = 2 * (event.actor.as_str().len() + event.resource.as_str().len());
+    (parties <= PARTIES_BYTES_MAX && event.context.chain.as_slice().is_empty())
+        || event.to_line().len() + SUMMARY_BYTES_MAX < EVENT_BYTES_MAX
 }
 
 /// The queue of these events, and the marker of their existence.
@@ -107,6 +119,9 @@ impl MessageEvents {
     /// # Errors
     /// The event itself, if it must be written before its message is accepted.
     pub(super) fn push(&self, event: Event) -> Result<bool, Box<Event>> {
+        if !fits(&event) {
+            return Err(Box::new(event));
+        }
         let mut queue = self.lock();
         if !queue.is_accepting || queue.events.len() >= super::WAITING_MAX {
             drop(queue);
@@ -121,6 +136,9 @@ impl MessageEvents {
     /// # Errors
     /// The event itself, if it cannot wait.
     pub(super) fn summarize(&self, event: Event) -> Result<(), Box<Event>> {
+        if !fits(&event) {
+            return Err(Box::new(event));
+        }
         let mut queue = self.lock();
         if !queue.is_accepting || queue.events.len() + queue.summaries.len() >= super::WAITING_MAX {
             return Err(Box::new(event));
@@ -296,6 +314,20 @@ mod tests {
         assert!(batch_max(200) >= 360);
         assert!(batch_max(0) + REPAIRS_MAX <= BATCH_EVENTS_MAX);
         assert_eq!(batch_max(usize::MAX / LINE_BYTES_MAX - REPAIRS_MAX), 0);
+    }
+
+    #[test]
+    fn event_that_would_overfill_a_batch_does_not_wait() {
+        let data = tempfile::tempdir().unwrap();
+        let events = MessageEvents::new(data.path());
+        events.open(at(0)).unwrap();
+        for (character, waits) in [("a", true), ("\\", false)] {
+            let entity = format!("acme/one/{}", character.repeat(256));
+            let mut event = event(0);
+            (event.actor, event.resource) = (Text::escape(&entity), Text::escape(&entity));
+            assert_eq!(events.summarize(event.clone()).is_ok(), waits);
+            assert_eq!(events.push(event).is_ok(), waits);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ impl External {
     /// Why the secret on which an agent's last reaction has failed still cannot be used. Until then the reaction is not repeated,
     /// because its earlier calls would be.
     pub(crate) async fn still_lacks_secret(&self, agent: &Address) -> Option<String> {
+        let agent = &*agent.without_entity();
         let name = self.failed_secrets().get(agent).cloned()?;
         let access = Arc::clone(&self.access.in_force().access);
         if let Some(row) = access.secrets.get(&name)
@@ -65,7 +66,7 @@ impl External {
             models.any(|(name, _)| has_right(Action::Model, name))
                 || tools.any(|(name, _)| has_right(Action::Tool, name))
         };
-        let failed = self.failed_secrets().get(agent).cloned();
+        let failed = self.failed_secrets().get(&*agent.without_entity()).cloned();
         secrets.find_map(|(name, row)| {
             let error = self.values.check(row).err()?;
             let is_needed = (has_placeholders && row.is_granted(&agent.agent))

@@ -1,4 +1,5 @@
-//! Daily budgets: tokens and calls of models, for each tenant and agent, and the bytes of each agent's HTTP.
+//! Daily budgets: tokens and calls of models, for each tenant and agent, and the bytes of each agent's HTTP. Entities spend the budgets
+//! of their agent.
 //!
 //! A call of a model reserves the most that it can cost, so that calls at the same time cannot spend the same remainder.
 
@@ -39,7 +40,7 @@ fn model_meter(model: &Address, agent: &str) -> String {
 }
 
 fn http_meter(agent: &Address) -> String {
-    format!("http/{agent}")
+    format!("http/{}", agent.without_entity())
 }
 
 /// The tokens of a completion that a budget allows after a prompt of `input` tokens, or what is left of it.
@@ -226,5 +227,11 @@ mod tests {
             ),
             Ok(u64::MAX)
         );
+    }
+
+    #[test]
+    fn entity_spends_the_bytes_of_its_agent() {
+        let entity = Address::parse_actor("acme/chat/ann").unwrap();
+        assert_eq!(http_meter(&entity), "http/acme/chat");
     }
 }

@@ -55,6 +55,7 @@ impl CallEffects {
 /// A reaction that makes a call, with the authority that it has chosen.
 pub(crate) struct Caller {
     pub(crate) node: ProgramHost,
+    /// The id of the agent, also if `address` is that of an entity.
     pub(crate) id: AgentId,
     pub(crate) address: Address,
     pub(crate) partition: Option<PartitionId>,
@@ -129,6 +130,7 @@ impl Caller {
         LineMessage {
             id: self.handled.id,
             trace: self.handled.trace.trace,
+            entity: self.address.entity.clone(),
         }
     }
 
@@ -222,11 +224,15 @@ impl Call<'_> {
         let _ended = self.events.send(event).await;
     }
 
-    /// The same for each attempt of the reaction, and different for each agent, message and call.
+    /// The same for each attempt of the reaction, and different for each agent, entity, message and call.
     pub(super) fn idempotency_key(&self) -> String {
         let Caller { id, handled, .. } = self.caller;
         let Position { target, number } = self.position;
-        let digest = Digest::of(format!("{id} {} {target} {number}", handled.id).as_bytes());
+        let mut text = format!("{id} {} {target} {number}", handled.id);
+        if let Some(entity) = &self.caller.address.entity {
+            text.extend([" ", entity.as_str()]);
+        }
+        let digest = Digest::of(text.as_bytes());
         let bytes = digest.0.first_chunk().copied().unwrap_or_default();
         uuid::Builder::from_random_bytes(bytes)
             .into_uuid()

@@ -21,9 +21,10 @@ impl Call<'_> {
         );
         if error.is_of_node() {
             self.note_outage(&reason);
-            self.service
-                .failed_secrets()
-                .insert(self.caller.address.clone(), name.clone());
+            self.service.failed_secrets().insert(
+                self.caller.address.without_entity().into_owned(),
+                name.clone(),
+            );
         }
         FailureKind::NotFound.because(reason)
     }

@@ -74,6 +74,7 @@ impl Rules {
                 )
             } else {
                 let sum = self.count(REPEATED_DENIALS, event, denials, self.denials_max)?;
+                let actor = event.counted_actor();
                 let minutes = self.window_ms / 60_000;
                 (
                     REPEATED_DENIALS,
@@ -127,7 +128,7 @@ impl Rules {
         let (now_ms, window_ms) = (event.timestamp.as_millis(), self.window_ms);
         // A clock that was set back ends a window too.
         let is_recent = |at_ms: i64| now_ms.abs_diff(at_ms) < window_ms;
-        let mut key = (rule, event.actor.as_str().to_owned());
+        let mut key = (rule, event.counted_actor().to_owned());
         if self.counts.len() >= ACTORS_MAX && !self.counts.contains_key(&key) {
             let is_active = |count: &Count| {
                 count
@@ -326,5 +327,13 @@ mod tests {
             .filter_map(|number| rules.apply(&denial(&format!("acme/a{number}"), 0, "no rule")));
         assert_eq!(alerts.count(), 1);
         assert_eq!(rules.counts.len(), ACTORS_MAX + 1);
+    }
+
+    #[test]
+    fn entities_of_one_agent_share_a_count() {
+        let mut rules = Rules::new(3, 300_000);
+        let alerts =
+            (0..9).filter_map(|id| rules.apply(&denial(&format!("acme/one/{id}"), 0, "no rule")));
+        assert_eq!(alerts.count(), 1);
     }
 }

@@ -91,6 +91,9 @@ pub(super) fn of_agent(agent: &str, line: &LogLine) -> Message {
             "caxton.tenant",
             Text(agent.split_once('/').map_or("", |(tenant, _)| tenant)),
         );
+    if let Some(entity) = &line.entity {
+        record.attribute(6, "caxton.entity", Text(entity));
+    }
     if let (Some(trace), Some(Ok(message))) = (
         &line.trace,
         line.message

@@ -129,10 +129,12 @@ fn of_message(hops: &[Hop]) -> Option<Vec<Message>> {
     else {
         return None;
     };
+    // Collectors make a series of metrics for each name and destination, so neither has the id of an entity.
+    let destination = receiver.without_entity().to_string();
     let mut span = begin(
         first,
         0,
-        &format!("process {receiver}"),
+        &format!("process {destination}"),
         KIND_CONSUMER,
         first.at_us,
         last.at_us,
@@ -141,7 +143,7 @@ fn of_message(hops: &[Hop]) -> Option<Vec<Message>> {
     span.attribute(9, "messaging.system", Text("caxton"))
         .attribute(9, "messaging.operation.name", Text("process"))
         .attribute(9, "messaging.operation.type", Text("process"))
-        .attribute(9, "messaging.destination.name", Text(&receiver.to_string()))
+        .attribute(9, "messaging.destination.name", Text(&destination))
         .attribute(9, "messaging.message.id", Text(&first.message.to_string()))
         .attribute(
             9,
@@ -157,6 +159,9 @@ fn of_message(hops: &[Hop]) -> Option<Vec<Message>> {
         )
         .attribute(9, "caxton.performative", Text(&performative.to_string()))
         .attribute(9, "caxton.state", Text(last.step.as_str()));
+    if let Some(entity) = receiver.as_agent().and_then(|to| to.entity.as_ref()) {
+        span.attribute(9, "caxton.entity", Text(entity.as_str()));
+    }
     let cause = match &first.step {
         Step::Accepted { cause, rule, .. } => {
             span.attribute(9, "caxton.rule", Text(rule));
