@@ -250,9 +250,9 @@ pub enum RevokeCommand {
         #[command(flatten)]
         options: RevokeOptions,
     },
-    /// Revoke an agent: it neither sends nor receives until it is reinstated
+    /// Revoke an agent or entity: it neither sends nor receives until it is reinstated
     Agent {
-        /// Name, tenant/name or id of the agent
+        /// Name, tenant/name or id of the agent, or tenant/name/ID of an entity
         #[arg(value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
         name: String,
         /// Reason and confirmation.

@@ -11,7 +11,8 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::{
-    App, address, agent::outcome, confirm::Question, ids, suggest_agent, suggest_named, watched,
+    App, address, agent::outcome, agent_or_entity, confirm::Question, ids, suggest_agent,
+    suggest_named, watched,
 };
 use crate::{
     args::{RevokeCommand, RevokeOptions},
@@ -20,7 +21,7 @@ use crate::{
     exit::Exit,
     explain,
     render::shapes,
-    values::sanitize,
+    values::{sanitize, shell_word},
 };
 
 /// A revocation does not wait longer for a node that may be down.
@@ -157,10 +158,10 @@ async fn operator(app: &App, name: &str, options: RevokeOptions) -> Result<Exit,
     }
 }
 
-/// Revokes an agent.
+/// Revokes an agent or an entity.
 pub(super) async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
-    let agent = address(&client.target().tenant, name)?.to_string();
+    let agent = agent_or_entity(&client.target().tenant, name)?.to_string();
     let effect = format!("revokes agent {agent}: it neither sends nor receives");
     let question = Question {
         effect: &effect,
@@ -260,7 +261,7 @@ async fn revoke(
     }
     let undo = match revoked.kind.as_str() {
         "operator" => format!("caxton operator reinstate {}", revoked.id),
-        "agent" => format!("caxton agent reinstate {}", revoked.id),
+        "agent" => format!("caxton agent reinstate {}", shell_word(&revoked.id)),
         _ => return Ok(Exit::Ok),
     };
     app.terminal

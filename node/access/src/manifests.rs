@@ -12,8 +12,8 @@ use std::{
 
 use caxton_actors::ports::Version;
 use caxton_capabilities::{
-    Address, Altered, Deployer, Deployers, Deployment, IssuerPublic, Manifest, ManifestRefused,
-    Name, SignedManifest, VerifiedManifest, environment::digests, is_downgrade,
+    Address, Altered, Deployer, Deployers, Deployment, EntityTerms, IssuerPublic, Manifest,
+    ManifestRefused, Name, SignedManifest, VerifiedManifest, environment::digests, is_downgrade,
 };
 
 use super::{service::AccessService, state::Access};
@@ -57,6 +57,7 @@ pub struct DeploymentRequest<'a> {
     pub environment: &'a BTreeMap<String, [u8; 32]>,
     /// The digest of its schedules and topics.
     pub triggers: Option<[u8; 32]>,
+    pub entities: Option<EntityTerms>,
     /// What the program imports.
     pub imports: &'a [String],
     /// Their texts, sorted; none if the request did not name rights.
@@ -144,6 +145,7 @@ impl Manifests {
             services: request.services,
             environment: request.environment,
             triggers: request.triggers,
+            entities: request.entities,
         })?;
         verified.imports(request.imports.iter().map(String::as_str))?;
         let wanted = verified.manifest().contents().rights.as_ref();
@@ -219,8 +221,11 @@ fn is_as_signed(
     if signed.triggers != version.triggers.digest() {
         return altered("triggers");
     }
+    if signed.entities != version.entities {
+        return altered("entities");
+    }
     let limits = signed.limits.iter();
-    let same = signed.address == *address
+    let same = signed.address.covers(address)
         && signed.program == version.program.0
         && imports.iter().all(|name| signed.imports.contains(name))
         && limits.fold(true, |same, (name, value)| {
@@ -280,6 +285,7 @@ mod tests {
             is_rejected: false,
             state_format: caxton_actors::ports::StateFormat::default(),
             triggers: caxton_capabilities::Triggers::default(),
+            entities: None,
         }
     }
 
@@ -302,6 +308,7 @@ mod tests {
             environment: digests(&version.environment),
             signed_at: Moment::EPOCH,
             triggers: None,
+            entities: None,
         })
         .unwrap()
     }
@@ -332,6 +339,10 @@ mod tests {
         check(&|_| (), &["caxton:agent/kv".to_owned()], changed);
         check(&|stored| stored.program = Digest([8; 32]), &log, changed);
         check(&|stored| stored.limits.clear(), &log, changed);
+        let terms = Some(EntityTerms::default());
+        check(&|stored| stored.entities = terms, &log, Some("entities"));
+        let entity = Address::parse_actor("acme/one/a").unwrap();
+        is_as_signed(&manifest(&version()), &entity, &version(), &log).unwrap();
         let environment = Some("environment");
         check(&|stored| stored.environment.clear(), &log, environment);
         check(

@@ -469,7 +469,7 @@ impl Devices {
             agent,
             chain: pem::encode_certificates(&chain),
             trust: update.trust.unwrap_or_default(),
-            gateways: update.gateways,
+            gateways: update.gateways.into(),
         })
     }
 }

@@ -246,6 +246,7 @@ fn contents(needs: Needs<'_>) -> Contents {
         // Another environment is not wider authority.
         environment: BTreeMap::new(),
         triggers: None,
+        entities: None,
         signed_at: Moment::EPOCH,
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use caxton_capabilities::{Address, Name, TenantId, UnknownWord, vocabulary};
+use caxton_capabilities::{Address, EntityId, Name, TenantId, UnknownWord, vocabulary};
 use caxton_egress::{CallFailure, ServerHeaders};
 use serde::{Deserialize, Serialize};
 
@@ -117,11 +117,24 @@ pub struct ToolRow {
 pub struct HookRow {
     /// The receiver, in the same tenant.
     pub agent: Name,
+    /// Its entity; `None`: the agent itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entity: Option<EntityId>,
     pub secret: Name,
     pub signature: Signature,
     /// How long a request waits for the agent's reply; `None`: it does not.
     pub wait_ms: Option<u64>,
     pub changed: ChangeRecord,
+}
+
+impl HookRow {
+    /// The agent or entity that receives the messages of the webhook with this name.
+    pub fn receiver(&self, hook: &Address) -> Address {
+        Address {
+            entity: self.entity.clone(),
+            ..Address::new(hook.tenant.clone(), self.agent.clone())
+        }
+    }
 }
 
 /// The operator as which a webhook sends; `None` if its name is too long for that.

@@ -11,7 +11,7 @@ impl Access {
         Ok(())
     }
 
-    /// Revokes an agent's authority.
+    /// Revokes the authority of an agent with its entities, or of one entity.
     pub fn revoke_agent(
         &mut self,
         agent: &Address,
@@ -21,7 +21,7 @@ impl Access {
         Ok(())
     }
 
-    /// Reinstates an agent's authority.
+    /// Ends one revocation: a revoked entity is not reinstated with its agent.
     pub fn reinstate_agent(&mut self, agent: &Address) -> Result<(), ChangeError> {
         let gone = self.agents.remove(agent);
         gone.map(drop)

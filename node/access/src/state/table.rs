@@ -1,9 +1,12 @@
 //! The rows of one kind. A table remembers which of them were edited, so that only those are committed.
 
-use std::{collections::BTreeMap, fmt::Display, ops::Deref, str::FromStr};
+use std::{collections::BTreeMap, fmt::Display, ops::Deref};
 
 use caxton_capabilities::SharedMap;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{DeserializeOwned, value},
+};
 
 /// Rows by their key. A copy shares them.
 #[derive(Clone, Debug)]
@@ -64,7 +67,7 @@ pub(super) trait JsonTable {
 
 impl<K, V> JsonTable for Table<K, V>
 where
-    K: Ord + Clone + Display + FromStr,
+    K: Ord + Clone + Display + DeserializeOwned,
     V: Clone + PartialEq + Serialize + DeserializeOwned,
 {
     fn edited(&self) -> Vec<(String, Option<Vec<u8>>)> {
@@ -75,7 +78,9 @@ where
     }
 
     fn put(&mut self, key: &str, json: Option<&[u8]>) -> Result<(), String> {
-        let key = key.parse().map_err(|_invalid| "invalid name".to_owned())?;
+        // As in an export: `parse` refuses the address of a revoked entity.
+        let key = K::deserialize(value::StrDeserializer::<value::Error>::new(key))
+            .map_err(|_invalid| "invalid name".to_owned())?;
         match json.map(from_json).transpose()? {
             Some(row) => self.insert(key, row),
             None => drop(self.remove(&key)),

@@ -149,6 +149,7 @@ impl Devices {
                 topics: terms.settings.topics,
                 ..Triggers::default()
             },
+            entities: None,
             canary: None,
             force: false,
         };

@@ -51,7 +51,7 @@ async fn agent<'a>(call: &'a Call, text: &str, noun: &str) -> Answer<Plan<'a>> {
 /// SECURITY: agents that the caller may neither read nor revoke are not searched, so no response reveals them.
 async fn resolve(call: &Call, text: &str, noun: &str) -> Answer<Address> {
     let (context, caller) = (&call.context, &call.caller);
-    if let Some(address) = text.parse().ok().filter(|_| text.contains('/')) {
+    if let Ok(address) = Address::parse_actor(text) {
         return Ok(address);
     }
     context.refuse_when_stale(caller).await?;

@@ -148,7 +148,7 @@ pub(crate) async fn evaluate_policies(call: &Call) -> Answer<Json<Evaluated>> {
     let directory = known.with(&question.directory);
     let principal = &mut question.request.principal;
     if let PrincipalId::Agent(agent) = &principal.id
-        && let Some(listed) = directory.agents.get(agent)
+        && let Some(listed) = directory.agents.get(&*agent.without_entity())
         && principal.facts.groups.is_empty()
     {
         Arc::make_mut(&mut principal.facts).groups = listed.groups.clone();

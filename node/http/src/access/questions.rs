@@ -7,7 +7,8 @@ use caxton_api::types::{
     AccessAnswer, AccessAnswers, AccessQuestion, AccessQuestions, Evaluated, Recording,
 };
 use caxton_capabilities::{
-    ExternalKind, PolicyAction, PolicyContext, PolicyRequest, Principal, Refusal, ResourceId,
+    Address, ExternalKind, PolicyAction, PolicyContext, PolicyRequest, Principal, Refusal,
+    ResourceId,
 };
 use caxton_policy::Engine;
 
@@ -152,13 +153,15 @@ fn principal(text: &str) -> Option<Principal> {
     Some(match text.split_once(':') {
         Some(("operator", name)) => Principal::Operator(name.parse().ok()?),
         None if text == "node" => Principal::Node,
-        _ => Principal::Agent(text.trim_start_matches("agent:").parse().ok()?),
+        _ => Principal::Agent(Address::parse_actor(text.trim_start_matches("agent:")).ok()?),
     })
 }
 
 /// The reverse of `request_events::resource`. It also reads the names in files of policy requests.
 fn resource(text: &str) -> Option<ResourceId> {
-    let (kind, name) = text.split_once(':').unwrap_or(("", text));
+    // A colon after a slash is part of an entity's id.
+    let parts = text.split_once(':').filter(|(kind, _)| !kind.contains('/'));
+    let (kind, name) = parts.unwrap_or(("", text));
     Some(match (kind, name.split_once('/')) {
         ("", None) => match name {
             "node" => ResourceId::Node(None),
@@ -170,7 +173,7 @@ fn resource(text: &str) -> Option<ResourceId> {
         ("" | "message", Some((tenant, id))) if id.starts_with("msg_") => {
             ResourceId::Message(tenant.parse().ok()?, id.into())
         }
-        ("" | "agent", _) => ResourceId::Agent(name.parse().ok()?),
+        ("" | "agent", _) => ResourceId::Agent(Address::parse_actor(name).ok()?),
         ("deployment", _) => ResourceId::Deployment(name.parse().ok()?),
         ("tenant", _) => ResourceId::Tenant(name.parse().ok()?),
         ("node", _) => ResourceId::Node(Some(name.parse().ok()?)),
@@ -198,7 +201,7 @@ mod tests {
     #[test]
     fn every_resource_of_the_audit_log_can_be_asked_about() {
         let recorded = "acme/one deployment:acme/one acme/* node node:node-1 cluster policy:mine group:staff token:tok_1 audit-log \
-            certificate:0a operator:ada key:laptop acme/msg_1 secret:acme/github";
+            certificate:0a operator:ada key:laptop acme/msg_1 secret:acme/github acme/one/urn:a/*";
         for text in recorded.split_whitespace() {
             assert_eq!(
                 crate::request_events::resource(&PolicyResource::new(resource(text).unwrap())),

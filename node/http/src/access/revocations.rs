@@ -1,13 +1,13 @@
-//! Revocations of tokens, keys, operators, agents and deployments.
+//! Revocations of tokens, keys, operators, agents, entities and deployments.
 
 use axum::{Json, http::StatusCode};
 use caxton_access::state::{Access, ChangeError, ChangeRecord, deployment};
 use caxton_api::{
-    queries::PageQuery,
+    queries::{PageQuery, ReinstateQuery},
     types::{AccessRevocation, NewAccessRevocation, Page, Reinstated, counted},
 };
 use caxton_audit::EventType;
-use caxton_capabilities::{Address, Name, PolicyAction, ResourceId, TokenId};
+use caxton_capabilities::{Address, Name, ParseNameError, PolicyAction, ResourceId, TokenId};
 use caxton_cluster::directory::member_of;
 
 use super::{change_record, missing, with_reason};
@@ -141,11 +141,15 @@ impl Revoked {
 }
 
 fn address(text: &str) -> Answer<Address> {
-    let parts = text.split_once('/');
-    let (tenant, agent) = parts.ok_or_else(|| {
-        Failure::invalid(format!("agent `{}` is not `TENANT/AGENT`", shown(text)))
-    })?;
-    Ok(Address::new(name("tenant", tenant)?, name("agent", agent)?))
+    Address::parse_actor(text).map_err(|error| {
+        let text = shown(text);
+        Failure::invalid(match error {
+            ParseNameError::Address => {
+                format!("agent `{text}` is not `TENANT/AGENT` or `TENANT/AGENT/ID`")
+            }
+            error => format!("agent `{text}`: {error}"),
+        })
+    })
 }
 
 /// Whether a member runs the agent. That member is not asked: it may be down.
@@ -169,10 +173,11 @@ pub(super) async fn plan(call: &Call, new: NewAccessRevocation) -> Answer<Plan<'
             "the owner of the node cannot be revoked: no other operator could reverse a mistake";
         return Err(Failure::new(caxton_api::codes::CONFLICT, detail));
     }
+    // An entity can be revoked before its first message.
     if let Revoked::Agent(address) | Revoked::Deployment(address, _) = &revoked
-        && !is_in_directory(node, address)
+        && !is_in_directory(node, &address.without_entity())
     {
-        agent_record(node, address).await?;
+        agent_record(node, &address.without_entity()).await?;
     }
     let record = change_record(node, new.reason)?;
     let (kind, id) = revoked.kind_and_id();
@@ -255,7 +260,9 @@ fn place(one: &AccessRevocation) -> String {
 }
 
 pub(crate) async fn reinstate_agent(call: &Call) -> Answer<Plan<'_>> {
-    let (node, address) = (call.node()?, call.address("agent")?);
+    // SECURITY: a misspelt `entity` must not reinstate the whole agent.
+    call.query::<ReinstateQuery>()?;
+    let (node, address) = (call.node()?, call.agent_or_entity()?);
     let enrolled = (node.devices.as_ref()).filter(|devices| devices.enrolment(&address).is_some());
     let agent = address.clone();
     let change = move |access: &mut Access| access.reinstate_agent(&agent);

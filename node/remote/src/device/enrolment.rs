@@ -127,7 +127,7 @@ impl Applicant<'_> {
                         agent,
                         chain,
                         trust,
-                        gateways,
+                        gateways: gateways.into(),
                     }));
                 }
                 Ok(EnrollAnswer::Unenrolled) => return Ok(None),

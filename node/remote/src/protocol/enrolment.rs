@@ -178,7 +178,7 @@ pub enum EnrollAnswer {
         agent: Address,
         chain: String,
         trust: String,
-        gateways: Vec<String>,
+        gateways: Box<[String]>,
     },
     Unenrolled,
     Refused {

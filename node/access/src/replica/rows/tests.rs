@@ -221,6 +221,15 @@ fn earlier_change_of_a_row_stays_with_the_revocations_of_both_sides() {
 }
 
 #[test]
+fn revocation_of_an_entity_is_a_row_of_its_own() {
+    let entity = agent().with_entity("ann@example.com/é #1".parse().unwrap());
+    let (mut members, mut restored) = both_sides();
+    members.edit(20, |access, record| access.revoke_agent(&entity, record));
+    let access = restored.recover(40, &mut members);
+    assert_eq!(Vec::from_iter(access.agents.keys()), [&entity]);
+}
+
+#[test]
 fn reinstatement_survives_a_restore() {
     let (mut members, _) = both_sides();
     members.edit(11, |access, record| {
