@@ -30,6 +30,7 @@ impl<C: Clock> Refusals for RefusalLog<C> {
             let about = LineMessage {
                 id: envelope.id,
                 trace: envelope.trace.trace,
+                entity: envelope.sender.as_agent().and_then(|of| of.entity.clone()),
             };
             let text = format!(
                 "{} to {} was refused: {}: {} ({})",
@@ -47,6 +48,7 @@ impl<C: Clock> Refusals for RefusalLog<C> {
         let about = LineMessage {
             id: handled.id,
             trace: handled.trace.trace,
+            entity: handled.receiver.as_agent().and_then(|of| of.entity.clone()),
         };
         let text = format!(
             "the reaction was discarded: {}: {}",
@@ -85,7 +87,7 @@ mod tests {
         let envelope = Envelope {
             id: "msg_00000000000000000000000001".parse().unwrap(),
             performative: Performative::Inform,
-            sender: parse("acme/one"),
+            sender: parse("acme/one/alice"),
             receiver: parse("acme/two"),
             conversation: "cnv_00000000000000000000000002".parse().unwrap(),
             protocol: None,
@@ -127,6 +129,7 @@ mod tests {
         let first = &lines[0];
         assert_eq!((&*first.level, &first.text), ("node", &text));
         assert_eq!(first.message, Some(id));
+        assert_eq!(first.entity.as_deref(), Some("alice"));
         assert_eq!(first.at, "1970-01-01T12:00:00.000000Z");
         let last = &lines[LINES_MAX];
         assert_eq!(last.text, "3 more messages were refused");

@@ -6,7 +6,7 @@ use caxton_actors::{
     envelope::Envelope,
     ports::{Acceptance, DeadLetter, LedgerError},
 };
-use caxton_capabilities::{Address, AgentId, MessageId, Name, TenantId};
+use caxton_capabilities::{Address, AgentId, EntityId, MessageId, Name, TenantId};
 use futures_util::future::BoxFuture;
 
 use super::{
@@ -23,6 +23,8 @@ pub struct DeadLetterFilter {
     pub tenant: Option<TenantId>,
     /// The receiver's name inside its tenant.
     pub agent: Option<Name>,
+    /// The id of the receiving entity.
+    pub entity: Option<EntityId>,
     /// The kind of failure.
     pub kind: Option<String>,
     /// The earliest time of the failure: milliseconds since the Unix epoch.
@@ -46,6 +48,7 @@ impl DeadLetterFilter {
             .is_none_or(|wanted| receiver.is_some_and(|of| of.agent == *wanted));
         tenant
             && agent
+            && (self.entity.is_none() || receiver.is_some_and(|of| of.entity == self.entity))
             && self.since_ms.is_none_or(|since| letter.at_ms >= since)
             && self.until_ms.is_none_or(|until| letter.at_ms <= until)
             && self

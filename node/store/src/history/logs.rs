@@ -6,7 +6,7 @@ use std::{
 };
 
 use caxton_api::types::LogLine;
-use caxton_capabilities::{AgentId, MessageId, TraceId};
+use caxton_capabilities::{AgentId, EntityId, MessageId, TraceId};
 use tokio::sync::broadcast;
 
 use crate::history::Queue;
@@ -74,12 +74,14 @@ impl From<u64> for Seen {
 }
 
 /// The message that a line is about.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LineMessage {
     /// Its id.
     pub id: MessageId,
     /// Its trace.
     pub trace: TraceId,
+    /// The entity that has handled or sent it.
+    pub entity: Option<EntityId>,
 }
 
 /// All logs of the node.
@@ -131,9 +133,10 @@ impl Logs {
             at,
             level: level.to_owned(),
             text: escaped(text),
-            message: message.map(|message| message.id.to_string()),
-            trace: message.map(|message| message.trace.to_string()),
+            message: message.as_ref().map(|message| message.id.to_string()),
+            trace: message.as_ref().map(|message| message.trace.to_string()),
             agent: None,
+            entity: message.and_then(|message| Some(message.entity?.to_string())),
         };
         log.next += 1;
         if let Some(queue) = &self.kept {
@@ -275,7 +278,7 @@ impl Lines {
 }
 
 fn bytes_of(line: &LogLine) -> usize {
-    line.text.len().max(LINE_BYTES_MIN)
+    line.text.len().max(LINE_BYTES_MIN) + line.entity.as_ref().map_or(0, String::len)
 }
 
 fn escaped(text: &str) -> String {

@@ -80,6 +80,7 @@ mod tests {
             message: None,
             trace: None,
             agent: None,
+            entity: None,
         };
         queue.line(agent, &line);
         assert!(queue.take().is_empty(), "there is no writer");

@@ -192,7 +192,9 @@ pub(super) mod tests {
             Step::DeadLettered { reason: reason() },
             Step::Unsent {
                 sender: "acme/one".parse().unwrap(),
-                receiver: "other/two".parse().unwrap(),
+                receiver: format!("other/two/{}", "ä/, #?%".repeat(32))
+                    .parse()
+                    .unwrap(),
                 performative: Performative::Inform,
                 conversation: ConversationId::from_uuid(uuid::Uuid::from_u128(4)),
                 cause: MessageId::from_uuid(uuid::Uuid::from_u128(3)),
@@ -246,6 +248,7 @@ pub(super) mod tests {
             text: "x".repeat(length),
             message: None,
             trace: None,
+            entity: None,
         };
         let mut bytes = Vec::new();
         assert!(write(&mut bytes, &row(3)));
@@ -266,7 +269,10 @@ pub(super) mod tests {
             "warn",
             "two words",
         ));
-        let mut bytes = sealed(1, &content.unwrap());
+        let content = content.unwrap();
+        let about = postcard::to_allocvec(&(Some("msg_2"), Some("0af8"))).unwrap();
+        let mut bytes = sealed(1, &content);
+        bytes.extend(sealed(2, &[content, about].concat()));
         let new = LineRow {
             agent: AgentId::from_uuid(uuid::Uuid::from_u128(1)),
             sequence: 8,
@@ -275,12 +281,15 @@ pub(super) mod tests {
             text: "next".into(),
             message: Some("msg_1".into()),
             trace: Some("0af7".into()),
+            entity: Some("alice".into()),
         };
         assert!(write(&mut bytes, &new));
         let mut reader = Reader::new(&bytes);
         let old: LineRow = reader.next().unwrap();
         assert_eq!((old.sequence, &*old.text), (7, "two words"));
         assert_eq!((old.message, old.trace), (None, None));
+        let old: LineRow = reader.next().unwrap();
+        assert_eq!((old.trace.as_deref(), old.entity), (Some("0af8"), None));
         assert_eq!(reader.next::<LineRow>(), Some(new));
         assert!(reader.is_intact);
     }

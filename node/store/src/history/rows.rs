@@ -16,32 +16,20 @@ pub(super) struct LineRow {
     pub(super) text: String,
     pub(super) message: Option<String>,
     pub(super) trace: Option<String>,
-}
-
-/// Version 1, without message and trace.
-#[derive(Deserialize)]
-struct LineRow1 {
-    agent: AgentId,
-    sequence: u64,
-    at: String,
-    level: String,
-    text: String,
+    pub(super) entity: Option<String>,
 }
 
 impl Row for LineRow {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
 
+    /// Later versions have only appended optional fields, and postcard writes `None` as a zero byte.
     fn of_earlier(version: u8, content: &[u8]) -> Option<Self> {
-        let row: LineRow1 = decode(content).filter(|_| version == 1)?;
-        Some(Self {
-            agent: row.agent,
-            sequence: row.sequence,
-            at: row.at,
-            level: row.level,
-            text: row.text,
-            message: None,
-            trace: None,
-        })
+        let absent: &[u8] = match version {
+            1 => &[0; 3], // Message, trace and entity.
+            2 => &[0],
+            _ => return None,
+        };
+        decode(&[content, absent].concat())
     }
 }
 
@@ -55,6 +43,7 @@ impl LineRow {
             text: line.text,
             message: line.message,
             trace: line.trace,
+            entity: line.entity,
         }
     }
 
@@ -67,6 +56,7 @@ impl LineRow {
             message: self.message,
             trace: self.trace,
             agent: None,
+            entity: self.entity,
         };
         (self.agent, line)
     }

@@ -32,6 +32,8 @@ vocabulary!(
 /// Conditions for log lines. `None` matches every line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LineFilter {
+    /// The id of an entity.
+    pub entity: Option<String>,
     /// The start of the id of a message.
     pub message: Option<String>,
     /// The start of the id of a trace.
@@ -59,6 +61,7 @@ impl LineFilter {
         };
         starts(&line.message, &self.message)
             && starts(&line.trace, &self.trace)
+            && (self.entity.is_none() || self.entity == line.entity)
             && self.level.is_none_or(is_severe)
             && self.since.as_ref().is_none_or(|since| line.at >= *since)
             && self
@@ -205,6 +208,7 @@ mod tests {
         Some(LineMessage {
             id: MessageId::from_uuid(Uuid::from_u128(message)),
             trace: TraceId::from_u128(message + 1).unwrap(),
+            entity: "alice".parse().ok(),
         })
     }
 
@@ -284,6 +288,10 @@ mod tests {
         check(LineFilter { message, ..of() }, &twos);
         let trace = about(7).map(|message| message.trace.to_string());
         check(LineFilter { trace, ..of() }, &twos);
+        for (id, expected) in [("alice", &twos[..]), ("ali", &[])] {
+            let entity = Some(id.to_owned());
+            check(LineFilter { entity, ..of() }, expected);
+        }
         let message = about(8).map(|message| message.id.to_string());
         check(LineFilter { message, ..of() }, &[]);
     }
