@@ -113,6 +113,8 @@ pub enum Target {
     AuditLog,
     /// The agent in the path.
     Agent,
+    /// The same, or its `entity` in the query.
+    AgentOrEntity,
     /// The same; audit events also name the `key` or `prefix` in the query.
     AgentKeys,
     /// The tenant in the path.

@@ -114,8 +114,10 @@ pub struct EventsQuery {
 pub struct DeadLettersQuery {
     /// Only dead letters to agents of this tenant.
     pub tenant: Option<String>,
-    /// Only dead letters to agents of this name.
+    /// Only dead letters to agents of this name, and to their entities.
     pub agent: Option<String>,
+    /// Only dead letters to entities with this id.
+    pub entity: Option<String>,
     /// Only dead letters with this kind of failure, such as `trap`.
     pub fault: Option<String>,
     /// Only dead letters since this time, RFC 3339 in UTC.
@@ -158,11 +160,59 @@ pub struct HistoryQuery {
     pub cursor: Option<String>,
 }
 
+/// Filter for entities.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct EntitiesQuery {
+    /// Only ids that start with this text.
+    pub prefix: Option<String>,
+    /// Maximum number of items on the page, 1 to 1,000; absent: 100.
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
+    pub limit: Option<usize>,
+    /// `next` of the previous page.
+    pub cursor: Option<String>,
+}
+
+/// An entity.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct EntityQuery {
+    /// The id of the entity: 1 to 256 bytes.
+    pub entity: String,
+}
+
+/// What to reinstate.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct ReinstateQuery {
+    /// The id of an entity; absent: the agent itself.
+    pub entity: Option<String>,
+}
+
+/// Entities to delete.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct DeletedEntitiesQuery {
+    /// The start of their ids; empty: all entities.
+    pub prefix: String,
+    /// Maximum number of entities in this part, 1 to 1,000; absent: 1,000.
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
+    pub limit: Option<usize>,
+    /// `next` of the previous response.
+    pub cursor: Option<String>,
+}
+
 /// Filter for keys.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct KeysQuery {
+    /// The id of an entity; absent: the agent itself.
+    pub entity: Option<String>,
     /// Only names that start with this text.
     pub prefix: Option<String>,
     /// Maximum number of items on the page, 1 to 1,000; absent: 100.
@@ -177,6 +227,8 @@ pub struct KeysQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct KeyQuery {
+    /// The id of an entity; absent: the agent itself.
+    pub entity: Option<String>,
     /// The key, within the agent's limit `kv_key_bytes`.
     pub key: String,
 }
@@ -186,6 +238,8 @@ pub struct KeyQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct ChangedKeyQuery {
+    /// The id of an entity; absent: the agent itself.
+    pub entity: Option<String>,
     /// The key, within the agent's limit `kv_key_bytes`.
     pub key: String,
     /// Change the key only if its value has this `digest`, or with `none` if it does not exist.
@@ -221,6 +275,8 @@ pub struct LoadQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct LogSearchQuery {
+    /// Only lines of the entity with this id.
+    pub entity: Option<String>,
     /// Only agents of this tenant; absent: of all tenants.
     pub tenant: Option<String>,
     /// Only these agents, separated by commas. Names without a tenant belong to `tenant`, or else to `default`.
@@ -249,6 +305,8 @@ pub struct LogSearchQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct LogFollowQuery {
+    /// Only lines of the entity with this id.
+    pub entity: Option<String>,
     /// Only agents of this tenant; absent: of all tenants.
     pub tenant: Option<String>,
     /// Only these agents, separated by commas. Names without a tenant belong to `tenant`, or else to `default`.
@@ -272,6 +330,8 @@ pub struct LogFollowQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct LogQuery {
+    /// Only lines of the entity with this id.
+    pub entity: Option<String>,
     /// Start with this many of the last lines; absent: with all stored lines.
     pub tail: Option<u32>,
     /// Maximum number of items on the page, 1 to 1,000; absent: 100.
@@ -286,6 +346,8 @@ pub struct LogQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct LogStreamQuery {
+    /// Only lines of the entity with this id.
+    pub entity: Option<String>,
     /// Start with this many of the last lines; absent: with all stored lines.
     pub tail: Option<u32>,
 }
@@ -297,6 +359,8 @@ pub struct LogStreamQuery {
 pub struct StreamQuery {
     /// Only messages from or to these agents, separated by commas; absent: all.
     pub agents: Option<String>,
+    /// Only messages from or to their entity with this id; absent: the agents and all their entities.
+    pub entity: Option<String>,
 }
 
 /// What a backup contains.
@@ -378,6 +442,8 @@ pub struct SubscriptionQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct TimerQuery {
+    /// The id of an entity; absent: the agent itself.
+    pub entity: Option<String>,
     /// The name of the timer.
     pub name: String,
 }
@@ -389,7 +455,7 @@ pub struct TimerQuery {
 pub struct TracesQuery {
     /// Only traces with a message from or to an agent of this tenant.
     pub tenant: Option<String>,
-    /// Only traces with a message from or to this agent.
+    /// Only traces with a message from or to this agent or its entities, or this entity, `tenant/agent/ID`.
     pub agent: Option<String>,
     /// Only traces with a message of a conversation whose id begins with this text.
     pub conversation: Option<String>,

@@ -11,6 +11,7 @@ mod audit;
 mod authority;
 mod cluster;
 mod console;
+mod entities;
 mod external;
 mod keys;
 mod messages;
@@ -41,6 +42,7 @@ pub use cluster::{
     ClusterStatus, JoinToken, Member, NewJoinToken, Partition, PartitionCopy, Recovery,
 };
 pub use console::{ConsoleLink, NewConsoleLink, NewPassword, SecondFactor};
+pub use entities::{DeletedEntities, Entity, EntitySettings};
 pub use external::{
     Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,
     Secret, SecretRotation, SecretText, Tool, ToolApproval, ToolServer, TracedCall,
@@ -277,4 +279,7 @@ pub struct LogLine {
     /// `tenant/agent`, in lists with lines of several agents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
+    /// The id of the entity that the line is about, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entity: Option<String>,
 }

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use caxton_actors::{
-    ports::{AgentRecord, Desired},
+    ports::{AgentRecord, Desired, Ledger as _},
     registry::{PageOf, PlanResult, RegistryError},
     timers::StoredTimers,
 };
@@ -11,9 +11,11 @@ use caxton_api::{
     types::{Agent, DryRun, Page, Rollback, counted},
 };
 use caxton_capabilities::{
-    Address, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, ResourceId, TenantId,
+    Address, AgentId, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, ResourceId,
+    TenantId,
 };
 use caxton_partitions::Placed;
+use caxton_store::StoredLedger;
 use tokio::time::Instant;
 
 use super::{
@@ -210,25 +212,38 @@ pub(crate) async fn remove(
 fn removal(node: &Permitted, record: &AgentRecord) -> Answer<String> {
     let versions = counted(record.versions.len(), "version");
     let ledger = node.ledger(record.partition)?;
+    let entities = match ledger.entity_totals(record.id)?.count {
+        0 => String::new(),
+        entities => format!(", {}", counted(entities, "entity")),
+    };
+    let (address, lost) = (&record.address, lost_data(&ledger, record.id)?);
+    Ok(format!(
+        "deletes agent {address} with {versions}{entities} and {lost}"
+    ))
+}
+
+/// The keys, timers and messages of an agent or entity, for the effect of its deletion.
+pub(super) fn lost_data(ledger: &StoredLedger, id: AgentId) -> Answer<String> {
     // Timers are stored as keys, and would be counted among them.
-    let keys = match StoredTimers::of(&ledger, record.id).count()? {
-        0 => counted(ledger.usage(record.id)?.keys, "stored key"),
+    let keys = match StoredTimers::of(ledger, id).count()? {
+        0 => counted(ledger.usage(id)?.keys, "stored key"),
         timers => format!("{} besides its stored keys", counted(timers, "timer")),
     };
-    let waiting = match ledger.waiting_count(record.id)? {
+    let waiting = match ledger.waiting_count(id)? {
         0 => "no durable message waits".to_owned(),
         1 => "1 durable message becomes a dead letter".to_owned(),
         waiting => format!("{waiting} durable messages become dead letters"),
     };
-    Ok(format!(
-        "deletes agent {} with {versions} and {keys}; {waiting}",
-        record.address
-    ))
+    Ok(format!("{keys}; {waiting}"))
 }
 
-/// The record of an agent. For an unknown agent the error suggests a similar name that the caller may see.
+/// The record of an agent, or of an entity's agent. For an unknown one the error suggests a similar name that the caller may see.
 pub(super) async fn agent_record(node: &Permitted, address: &Address) -> Answer<AgentRecord> {
-    let found = node.tree.registry.get(address.clone()).await;
+    let found = node
+        .tree
+        .registry
+        .get(address.without_entity().into_owned())
+        .await;
     found.map_err(|error| unknown(node, error))
 }
 
@@ -263,7 +278,7 @@ pub(super) fn suggestion(node: &Permitted, address: &Address) -> Option<Address>
         .map(|all| all.agents_of(Some(&address.tenant)))
         .unwrap_or_default();
     let all = ports.iter().map(|port| &port.address).chain(&placed);
-    let same = all.filter(|at| at.tenant == address.tenant && *at != address);
+    let same = all.filter(|at| at.tenant == address.tenant && at.agent != address.agent);
     let names: Vec<&str> = same.map(|at| at.agent.as_str()).collect();
     let close = nearest(address.agent.as_str(), names.into_iter())?;
     let close = Address::new(address.tenant.clone(), close.parse().ok()?);

@@ -22,6 +22,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
     dry_run,
+    entities::entity_id,
     extract::{self, Caller, RequestTrace, name},
     permit::{HandlerContext, Permitted, RequestedAction},
     problem::{Answer, Failure},
@@ -122,6 +123,19 @@ impl Call {
     /// The tenant in the path, with the name in another of its parameters.
     pub(crate) fn address(&self, parameter: &str) -> Answer<Address> {
         Ok(Address::new(self.name("tenant")?, self.name(parameter)?))
+    }
+
+    /// The agent in the path, or its `entity` in the query.
+    pub(crate) fn agent_or_entity(&self) -> Answer<Address> {
+        #[derive(Deserialize)]
+        struct Named {
+            entity: Option<String>,
+        }
+        let Named { entity } = extract::query(self.uri())?;
+        Ok(Address {
+            entity: entity_id(entity.as_deref())?,
+            ..self.address("agent")?
+        })
     }
 
     /// The query, of the type that the table declares.

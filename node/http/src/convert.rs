@@ -11,7 +11,7 @@ use caxton_actors::{
     canary::Sample,
     envelope::Envelope,
     gateway::AgentPort,
-    ports::{Accepts, AgentRecord, DeadLetter, Desired, Version},
+    ports::{Accepts, AgentRecord, DeadLetter, Desired, Ledger as _, Version},
     registry,
     supervision::ChildState,
 };
@@ -147,6 +147,8 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         state_format: version.map(|version| version.state_format.0.into()),
         canary: canary(record, port.as_deref()),
         remote: device_of(app, record),
+        entities: None,
+        active_entities: None,
     }
 }
 
@@ -225,8 +227,18 @@ pub(super) fn whole_agent(app: &App, record: &AgentRecord) -> types::Agent {
             deployed_at: rfc3339_ms(version.deployed_ms),
             deployed_by: version.deployed_by.to_string(),
         });
+    let has_entities = record
+        .current_version()
+        .is_some_and(|version| version.entities.is_some());
+    let ledger = app.ledger(record.partition).ok();
+    let entities = ledger
+        .and_then(|ledger| Some(ledger.entity_totals(record.id).ok()?.count))
+        .filter(|entities| has_entities || *entities > 0);
+    let port = app.tree.gateway.routes().get(&record.address);
     types::Agent {
         versions: versions.collect(),
+        entities,
+        active_entities: entities.and(port).map(|port| count(port.active_entities())),
         settings: record.current_version().map(settings),
         ..agent(app, record)
     }
@@ -248,6 +260,7 @@ fn settings(version: &Version) -> types::AgentSettings {
             })
             .collect(),
         topics: words(&version.triggers.topics),
+        entities: version.entities.map(Into::into),
     }
 }
 

@@ -150,6 +150,7 @@ impl<'a> Part<'a> {
         let mut filter = filter(
             body.tenant.as_deref(),
             body.agent.as_deref(),
+            body.entity.as_deref(),
             body.fault,
             body.since.as_deref(),
             body.until.as_deref(),
@@ -238,16 +239,21 @@ fn selection(filter: &DeadLetterFilter) -> String {
     let DeadLetterFilter {
         tenant,
         agent,
+        entity,
         kind,
         since_ms,
         until_ms,
     } = filter;
     let tenant = tenant.as_ref().map_or_else(any, ToString::to_string);
     let agent = agent.as_ref().map_or_else(any, ToString::to_string);
+    let entity = entity
+        .as_ref()
+        .map(|id| format!(", entity {id}"))
+        .unwrap_or_default();
     let fault = kind.as_deref().map_or_else(any, shown);
     let [since, until] =
         [since_ms, until_ms].map(|time| time.map_or_else(any, convert::rfc3339_ms));
-    format!("tenant {tenant}, agent {agent}, fault {fault}, since {since}, until {until}")
+    format!("tenant {tenant}, agent {agent}, fault {fault}, since {since}, until {until}{entity}")
 }
 
 /// Parses the upper bound and the position in a cursor of a [`DeadLetterBatch`].

@@ -17,6 +17,7 @@ use super::{
     agents::agent_record,
     call::Call,
     convert,
+    entities::entity_id,
     extract::{Caller, name, shown},
     new_message::time_ms,
     page::{bad_cursor, limit, number, page},
@@ -30,6 +31,7 @@ use crate::ledgers::unless_deposed;
 pub(super) fn filter(
     tenant: Option<&str>,
     agent: Option<&str>,
+    entity: Option<&str>,
     kind: Option<String>,
     since: Option<&str>,
     until: Option<&str>,
@@ -37,6 +39,7 @@ pub(super) fn filter(
     Ok(DeadLetterFilter {
         tenant: tenant.map(|text| name("tenant", text)).transpose()?,
         agent: agent.map(|text| name("agent", text)).transpose()?,
+        entity: entity_id(entity)?,
         kind,
         since_ms: since.map(|text| time_ms("since", text)).transpose()?,
         until_ms: until.map(|text| time_ms("until", text)).transpose()?,
@@ -58,7 +61,10 @@ pub(super) async fn access(
         return context.operate(caller).await;
     };
     let id = match &filter.agent {
-        Some(agent) => ResourceId::Agent(Address::new(tenant, agent.clone())),
+        Some(agent) => ResourceId::Agent(Address {
+            entity: filter.entity.clone(),
+            ..Address::new(tenant, agent.clone())
+        }),
         None => ResourceId::Tenant(tenant),
     };
     let may = |action: &PolicyAction| {
@@ -129,6 +135,7 @@ pub(crate) async fn list_dead_letters(call: &Call) -> Answer<Json<Page<DeadLette
     let filter = filter(
         query.tenant.as_deref(),
         query.agent.as_deref(),
+        query.entity.as_deref(),
         query.fault,
         query.since.as_deref(),
         query.until.as_deref(),

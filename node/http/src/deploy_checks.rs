@@ -14,7 +14,8 @@ use caxton_api::{
     types::{self, Deployment},
 };
 use caxton_capabilities::{
-    Address, Environment, Grant, Name, Reason, Refusal, Schedule, SignedManifest, Triggers,
+    Address, EntityTerms, Environment, Grant, Name, Reason, Refusal, Schedule, SignedManifest,
+    Triggers,
     environment::digests,
     triggers::{SCHEDULES_MAX, TOPICS_MAX},
 };
@@ -96,7 +97,12 @@ pub(super) async fn checked(
     let environment = environment(body.environment.clone())?;
     let triggers = triggers(&body, unix_ms(context.now()))?;
     let canary = body.canary.map(canary).transpose()?;
-    let signed = signed_fields(&body, &environment, &triggers, manifest)?;
+    let entities = body
+        .entities
+        .map(types::EntitySettings::terms)
+        .transpose()
+        .map_err(Failure::invalid)?;
+    let signed = signed_fields(&body, &environment, &triggers, entities, manifest)?;
     let rights = rights(context, caller, &address.tenant, body.rights.clone()).await?;
     let accepts = accepts(body.accepts.clone())?;
     let protocols = body.protocols.as_deref().map(protocols).transpose()?;
@@ -142,6 +148,7 @@ pub(super) async fn checked(
         manifest,
         if_version: body.if_version,
         triggers,
+        entities,
         canary,
         force: body.force,
     };
@@ -190,12 +197,14 @@ struct SignedFields {
     rights: Option<Vec<String>>,
     environment: BTreeMap<String, [u8; 32]>,
     triggers: Option<[u8; 32]>,
+    entities: Option<EntityTerms>,
 }
 
 fn signed_fields(
     body: &Deployment,
     environment: &Environment,
     triggers: &Triggers,
+    entities: Option<EntityTerms>,
     manifest: Result<Option<DeployerManifest>, NotSigned>,
 ) -> Answer<SignedFields> {
     let services = body.services.iter().flatten();
@@ -217,6 +226,7 @@ fn signed_fields(
             .map(|rights| rights.into_iter().collect()),
         environment: digests(environment.variables()),
         triggers: triggers.digest(),
+        entities,
     })
 }
 
@@ -245,6 +255,7 @@ impl SignedFields {
             services: &self.services,
             environment: &self.environment,
             triggers: self.triggers,
+            entities: self.entities,
             imports: program.imports,
             rights: self.rights.as_deref(),
         };

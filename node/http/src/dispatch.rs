@@ -68,9 +68,10 @@ fn resource(call: &mut Call, target: Target) -> Answer<ResourceId> {
         Target::Cluster => ResourceId::Cluster,
         Target::AuditLog => ResourceId::AuditLog,
         Target::Agent => ResourceId::Agent(call.address("agent")?),
+        Target::AgentOrEntity => ResourceId::Agent(call.agent_or_entity()?),
         Target::AgentKeys => {
             name_key(call)?;
-            ResourceId::Agent(call.address("agent")?)
+            ResourceId::Agent(call.agent_or_entity()?)
         }
         Target::Tenant => ResourceId::Tenant(call.name("tenant")?),
         Target::TenantOrNode => match extract::query::<Named>(call.uri())?.tenant {

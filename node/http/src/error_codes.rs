@@ -39,7 +39,10 @@ pub(super) fn command_for(refusal: &WhyDenied, resource: &PolicyResource) -> Opt
         (WhyDenied::Restricted(Reason::TenantBlocked), _) => {
             Some(format!("caxton tenant block {} --undo", resource.tenant()?))
         }
-        (WhyDenied::Restricted(Reason::AgentRevoked), ResourceId::Agent(agent)) => {
+        // For an entity the reason does not say whether it or its agent was revoked.
+        (WhyDenied::Restricted(Reason::AgentRevoked), ResourceId::Agent(agent))
+            if agent.entity.is_none() =>
+        {
             Some(format!("caxton agent reinstate {agent}"))
         }
         _ => None,
@@ -132,6 +135,7 @@ impl From<Refusal> for Failure {
             }
             Refusal::UnknownReceiver(_) => Self::not_found(text),
             Refusal::Stopped(agent) => {
+                let agent = agent.without_entity();
                 Self::new(codes::CONFLICT, text).command(format!("caxton agent start {agent}"))
             }
             Refusal::Busy { .. } => Self::new(codes::BUSY, text).retry_after(RETRY_AFTER_S),

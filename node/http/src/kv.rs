@@ -1,4 +1,4 @@
-//! Keys that agents store: list, read, set and delete. The runtime's own keys are neither shown nor changed.
+//! Keys that agents and entities store: list, read, set and delete. The runtime's own keys are neither shown nor changed.
 //!
 //! The key is a query parameter, because clients and proxies normalize paths, and a key can be any text. It is part of
 //! the audited action; values never are.
@@ -9,7 +9,7 @@ use axum::{Json, http::StatusCode};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use caxton_actors::{
     conversation::RESERVED,
-    ports::{AgentRecord, Ledger as _},
+    ports::{AgentRecord, EntityRef, Ledger as _},
 };
 use caxton_api::{
     codes,
@@ -17,12 +17,12 @@ use caxton_api::{
     types::{DryRun, NewValue, Page, StoredKey, StoredValue, counted},
 };
 use caxton_capabilities::{AgentId, Digest, Reason, TenantId};
-use caxton_store::{KvEntry, KvExpected, KvWritten};
+use caxton_store::{KvEntry, KvExpected, KvWritten, StoredLedger};
 
 use super::{
-    agents::agent_record,
     call::Call,
     convert::count,
+    entities::{Storage, described},
     extract::shown,
     new_message::content,
     page::{limit, page},
@@ -32,15 +32,14 @@ use super::{
 };
 
 pub(crate) async fn list_keys(call: &Call) -> Answer<Json<Page<StoredKey>>> {
-    let address = call.address("agent")?;
+    let address = call.agent_or_entity()?;
     let query: KeysQuery = call.query()?;
     let limit = limit(query.limit)?;
     let prefix = query.prefix.unwrap_or_default();
     refuse_reserved(&prefix)?;
     let node = call.node()?;
-    let record = agent_record(node, &address).await?;
-    let (agent, store) = (record.id, node.ledger(record.partition)?);
-    let read = move || entries(&store, agent, &prefix, query.cursor.as_deref(), limit + 1);
+    let Storage { ledger, id, .. } = Storage::of(node, &address).await?;
+    let read = move || entries(&ledger, id, &prefix, query.cursor.as_deref(), limit + 1);
     // The sizes are stored with the values, so a page can read many megabytes.
     let found = tokio::task::spawn_blocking(read)
         .await
@@ -59,7 +58,7 @@ pub(crate) async fn list_keys(call: &Call) -> Answer<Json<Page<StoredKey>>> {
 
 /// Keys of an agent without those of the runtime.
 fn entries(
-    store: &caxton_store::StoredLedger,
+    store: &StoredLedger,
     agent: AgentId,
     prefix: &str,
     after: Option<&str>,
@@ -78,12 +77,12 @@ fn entries(
 }
 
 pub(crate) async fn get_key(call: &Call) -> Answer<Json<StoredValue>> {
-    let address = call.address("agent")?;
-    let KeyQuery { key } = call.query()?;
+    let address = call.agent_or_entity()?;
+    let KeyQuery { key, .. } = call.query()?;
     check_key(&key)?;
     let node = call.node()?;
-    let record = agent_record(node, &address).await?;
-    let value = node.ledger(record.partition)?.kv_get(record.id, &key)?;
+    let storage = Storage::of(node, &address).await?;
+    let value = storage.ledger.kv_get(storage.id, &key)?;
     let value = value.ok_or_else(|| unknown(&key))?;
     let (bytes, digest) = (count(value.len()), Digest::of(&value).to_string());
     let (content, content_base64) = match String::from_utf8(value) {
@@ -100,29 +99,32 @@ pub(crate) async fn get_key(call: &Call) -> Answer<Json<StoredValue>> {
 }
 
 pub(crate) async fn set_key(call: &Call) -> Answer<Plan<'_>> {
-    let (node, address) = (call.node()?, call.address("agent")?);
-    let (ChangedKeyQuery { key, if_digest }, body): (_, NewValue) = (call.query()?, call.body()?);
+    let (node, address) = (call.node()?, call.agent_or_entity()?);
+    let (ChangedKeyQuery { key, if_digest, .. }, body): (_, NewValue) =
+        (call.query()?, call.body()?);
     check_key(&key)?;
     let expected = expected(if_digest.as_deref())?;
     let value = content(body.content, body.content_base64)?;
-    let record = agent_record(node, &address).await?;
-    check_limits(node, &record, &key, &value)?;
+    let storage = Storage::of(node, &address).await?;
+    check_limits(node, &storage.agent, &key, &value)?;
     let more = count(key.len().saturating_add(value.len()));
     check_quota(node, &address.tenant, more)?;
     let (bytes, digest) = (count(value.len()), Digest::of(&value).to_string());
-    let (ledger, agent, planned) = (node.ledger(record.partition)?, record.id, key.clone());
+    let (ledger, id, planned) = (storage.ledger.clone(), storage.id, key.clone());
     let preview = async move {
-        let before = current(node, &record, &planned, expected)?;
+        let before = current(&ledger, id, &planned, expected)?;
         let before = before.map_or("it is new".to_owned(), |bytes| {
             format!("it replaces {bytes} bytes")
         });
         let (bytes, key) = (counted(bytes, "byte"), shown(&planned));
-        let effect = format!("stores {bytes} in key `{key}` of agent {address}: {before}");
+        let effect = format!(
+            "stores {bytes} in key `{key}` of {}: {before}",
+            described(&address)
+        );
         Ok(Json(DryRun::new(effect)))
     };
     Ok(Plan::with_preview(preview, async move {
-        let written = ledger.kv_write(agent, key.clone(), Some(value), expected);
-        check_written(written.await?, &key)?;
+        write(storage, &key, Some(value), expected).await?;
         let details = format!("{bytes} bytes in key {key}");
         let stored = StoredValue {
             key,
@@ -136,33 +138,49 @@ pub(crate) async fn set_key(call: &Call) -> Answer<Plan<'_>> {
 }
 
 pub(crate) async fn delete_key(call: &Call) -> Answer<Plan<'_>> {
-    let (node, address) = (call.node()?, call.address("agent")?);
-    let ChangedKeyQuery { key, if_digest } = call.query()?;
+    let (node, address) = (call.node()?, call.agent_or_entity()?);
+    let ChangedKeyQuery { key, if_digest, .. } = call.query()?;
     check_key(&key)?;
     let expected = expected(if_digest.as_deref())?;
-    let record = agent_record(node, &address).await?;
-    let (ledger, agent, planned) = (node.ledger(record.partition)?, record.id, key.clone());
+    let storage = Storage::of(node, &address).await?;
+    let (ledger, id, planned) = (storage.ledger.clone(), storage.id, key.clone());
     let preview = async move {
-        let bytes = current(node, &record, &planned, expected)?.ok_or_else(|| unknown(&planned))?;
+        let bytes = current(&ledger, id, &planned, expected)?.ok_or_else(|| unknown(&planned))?;
         let (bytes, key) = (counted(bytes, "byte"), shown(&planned));
-        let effect = format!("deletes key `{key}` of agent {address}: {bytes}");
+        let effect = format!("deletes key `{key}` of {}: {bytes}", described(&address));
         Ok(Json(DryRun::new(effect)))
     };
     Ok(Plan::with_preview(preview, async move {
-        let written = ledger.kv_write(agent, key.clone(), None, expected);
-        check_written(written.await?, &key)?;
+        write(storage, &key, None, expected).await?;
         Ok(Done::new(format!("key {key}"), StatusCode::NO_CONTENT))
     }))
 }
 
+/// Sets a key, or deletes it without a value.
+async fn write(
+    storage: Storage,
+    key: &str,
+    value: Option<Vec<u8>>,
+    expected: KvExpected,
+) -> Answer<()> {
+    let (ledger, agent) = (storage.ledger, storage.agent.id);
+    let written = match storage.entity {
+        Some((id, _)) => {
+            ledger.entity_kv_write(EntityRef { agent, id }, key.to_owned(), value, expected)
+        }
+        None => ledger.kv_write(agent, key.to_owned(), value, expected),
+    };
+    check_written(written.await?, key)
+}
+
 /// The size of a key's value, if the value is the expected one; none if the key does not exist.
 fn current(
-    node: &Permitted,
-    agent: &AgentRecord,
+    ledger: &StoredLedger,
+    id: AgentId,
     key: &str,
     expected: KvExpected,
 ) -> Answer<Option<usize>> {
-    let value = node.ledger(agent.partition)?.kv_get(agent.id, key)?;
+    let value = ledger.kv_get(id, key)?;
     let digest = value.as_deref().map(Digest::of);
     let is_expected = match expected {
         KvExpected::Anything => true,

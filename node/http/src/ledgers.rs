@@ -75,14 +75,12 @@ impl App {
             .unwrap_or(0)
     }
 
-    /// The size of an agent's keys and values.
+    /// The size of an agent's keys and values, with those of its entities.
     pub(crate) fn stored_bytes(&self, port: &AgentPort) -> Answer<u64> {
         let Ok(ledger) = self.ledger(port.home.partition()) else {
             return Ok(0);
         };
-        Ok(unless_deposed(
-            ledger.usage(port.id).map(|usage| usage.bytes),
-        )?)
+        Ok(unless_deposed(ledger.kept_bytes(port.id))?)
     }
 
     /// The dead letter of a message, with its ledger.

@@ -95,6 +95,7 @@ mod deploy_checks;
 mod dispatch;
 mod drain;
 mod dry_run;
+mod entities;
 mod error_codes;
 mod external;
 mod extract;

@@ -16,10 +16,11 @@ use caxton_store::history::select::{LineFilter, LinePosition, Part};
 use self::{
     agents::{ReadableAgents, WantedAgents, no_agent},
     conditions::Conditions,
-    stream::{Lines, StoredLines, stored_lines},
+    stream::{Lines, StoredLines, shown_lines, stored_lines},
 };
 use super::{
     call::Call,
+    entities::entity_id,
     page::{bad_cursor, limit, page, whole},
     problem::{Answer, Failure},
     streams::{self, StreamRights},
@@ -36,7 +37,8 @@ pub(crate) async fn search_logs(call: &Call) -> Answer<Json<Page<LogLine>>> {
         .map(|cursor| LinePosition::parse(cursor).ok_or_else(bad_cursor))
         .transpose()?;
     let wanted = WantedAgents::parse(query.tenant.as_deref(), query.agent.as_deref())?;
-    let permitted = wanted.permit(context, caller).await?;
+    let entity = entity_id(query.entity.as_deref())?;
+    let permitted = wanted.permit(context, caller, entity).await?;
     let node = permitted.first().ok_or_else(no_agent)?;
     let readable = ReadableAgents {
         wanted,
@@ -44,6 +46,7 @@ pub(crate) async fn search_logs(call: &Call) -> Answer<Json<Page<LogLine>>> {
         caller: caller.clone(),
     };
     let conditions = Conditions {
+        entity: query.entity,
         message: query.message,
         trace: query.trace,
         level: query.level,
@@ -56,13 +59,18 @@ pub(crate) async fn search_logs(call: &Call) -> Answer<Json<Page<LogLine>>> {
     let read = move || -> Answer<Page<LogLine>> {
         let agents = readable.known();
         let filter = conditions.filter(&logs, &agents)?;
+        let select = |part, most| {
+            shown_lines(&logs, &agents, &filter, part, most, |line| {
+                readable.shows(line)
+            })
+        };
         Ok(match tail {
             Some(tail) => {
                 let most = usize::try_from(tail).unwrap_or(limit).min(limit);
-                whole(logs.select(&agents, &filter, &Part::Last, most))
+                whole(select(Part::Last, most))
             }
             None => {
-                let lines = logs.select(&agents, &filter, &Part::After(after), limit + 1);
+                let lines = select(Part::After(after), limit + 1);
                 page(lines, limit, |line| LinePosition::of(line).to_string())
             }
         })
@@ -78,9 +86,11 @@ pub(crate) async fn follow_logs(call: &Call) -> Answer<Response> {
     let query: LogFollowQuery = call.query()?;
     let headers = call.headers();
     let wanted = WantedAgents::parse(query.tenant.as_deref(), query.agent.as_deref())?;
-    let permitted = wanted.permit(context, caller).await?;
+    let entity = entity_id(query.entity.as_deref())?;
+    let permitted = wanted.permit(context, caller, entity).await?;
     let node = permitted.first().ok_or_else(no_agent)?;
     let conditions = Conditions {
+        entity: query.entity,
         message: query.message,
         trace: query.trace,
         level: query.level,
@@ -104,7 +114,9 @@ pub(crate) async fn follow_logs(call: &Call) -> Answer<Response> {
     let read = move || -> Answer<(LineFilter, StoredLines)> {
         let agents = of_agents.known();
         let filter = conditions.filter(&logs, &agents)?;
-        let stored = stored_lines(&logs, &agents, &filter, seen, query.tail);
+        let stored = stored_lines(&logs, &agents, &filter, seen, query.tail, |line| {
+            of_agents.shows(line)
+        });
         Ok((filter, stored))
     };
     let (filter, stored) = tokio::task::spawn_blocking(read)

@@ -8,38 +8,77 @@ use caxton_api::{
     queries::{LogQuery, LogStreamQuery},
     types::{LogLine, Page},
 };
+use caxton_capabilities::{Address, PolicyAction, ResourceId};
 use caxton_store::history::logs::Seen;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 
 use super::{
     agents::agent_record,
     call::Call,
+    extract::Caller,
     page::{limit, number, page},
+    permit::HandlerContext,
     problem::Answer,
     streams::{Next, Source},
 };
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
+/// Whether a caller who may read the log of an agent or entity sees this line of the agent's log.
+///
+/// SECURITY: entities share that log, and a policy can permit or deny single ones.
+pub(super) fn is_visible(
+    context: &HandlerContext,
+    caller: &Caller,
+    permitted: &Address,
+    line: &LogLine,
+) -> bool {
+    match (&permitted.entity, line.entity.as_deref()) {
+        (Some(only), id) => id == Some(only.as_str()),
+        (None, None) => true,
+        (None, Some(id)) => id.parse().is_ok_and(|id| {
+            let resource = ResourceId::Agent(permitted.with_entity(id));
+            context.may_on(caller, PolicyAction::Logs, resource)
+        }),
+    }
+}
+
+type Visibility = Box<dyn Fn(&LogLine) -> bool + Send + Sync>;
+
+fn visibility(call: &Call, address: Address) -> Visibility {
+    let (context, caller) = (Arc::clone(&call.context), call.caller.clone());
+    Box::new(move |line| is_visible(&context, &caller, &address, line))
+}
+
+/// The last `most` lines that are visible.
+fn last(lines: Vec<LogLine>, is_visible: &Visibility, most: usize) -> Vec<LogLine> {
+    let mut lines = Vec::from_iter(lines.into_iter().rev().filter(is_visible).take(most));
+    lines.reverse();
+    lines
+}
+
 pub(crate) async fn list_log(call: &Call) -> Answer<Json<Page<LogLine>>> {
-    let address = call.address("agent")?;
+    let address = call.agent_or_entity()?;
     let query: LogQuery = call.query()?;
     let limit = limit(query.limit)?;
     let after = query.cursor.as_deref().map(number).transpose()?;
     let node = call.node()?;
     let agent = agent_record(node, &address).await?.id;
-    let lines = match after {
-        Some(after) => {
-            let behind = node.logs.behind(agent, &after.into());
-            node.logs.tail(agent, behind.or(Some(0)), limit + 1)
-        }
-        None => node.logs.tail(agent, None, lines(query.tail)),
+    let behind = after.and_then(|after| node.logs.behind(agent, &after.into()));
+    let (all, is_visible) = (
+        node.logs.tail(agent, behind, usize::MAX),
+        visibility(call, address),
+    );
+    let lines = if after.is_none() && query.tail.is_some() {
+        last(all, &is_visible, lines(query.tail))
+    } else {
+        all.into_iter().filter(is_visible).take(limit + 1).collect()
     };
     Ok(Json(page(lines, limit, |line| line.sequence.to_string())))
 }
 
 pub(crate) async fn stream_log(call: &Call) -> Answer<Response> {
-    let address = call.address("agent")?;
+    let address = call.agent_or_entity()?;
     let query: LogStreamQuery = call.query()?;
     let headers = call.headers();
     let node = call.node()?;
@@ -55,9 +94,11 @@ pub(crate) async fn stream_log(call: &Call) -> Answer<Response> {
         Some(_) => usize::MAX,
         None => lines(query.tail),
     };
-    let kept = node.logs.tail(agent, behind, most);
+    let is_visible = visibility(call, address.clone());
+    let kept = last(node.logs.tail(agent, behind, usize::MAX), &is_visible, most);
     let source = Lines {
         kept: kept.into(),
+        is_visible,
         coming,
         last: behind.unwrap_or(0),
         home: (node.tree.gateway.routes().get(&address)).map(|port| Arc::clone(&port.home)),
@@ -73,6 +114,7 @@ fn lines(tail: Option<u32>) -> usize {
 
 struct Lines {
     kept: VecDeque<LogLine>,
+    is_visible: Visibility,
     coming: Receiver<LogLine>,
     last: u64,
     /// When it ends, another node runs the agent and has its next lines.
@@ -105,11 +147,11 @@ impl Source for Lines {
                 () = moved => return Next::End,
             };
             match received {
-                Ok(line) if line.sequence > self.last => {
+                Ok(line) if line.sequence > self.last && (self.is_visible)(&line) => {
                     self.last = line.sequence;
                     return Next::Item(line.sequence, line);
                 }
-                Ok(_sent_already) => {}
+                Ok(_sent_or_hidden) => {}
                 Err(RecvError::Lagged(lost)) => return Next::Lagged(lost),
                 Err(RecvError::Closed) => return Next::End,
             }
@@ -132,6 +174,7 @@ mod tests {
             coming,
             last: 0,
             home: None,
+            is_visible: Box::new(|_| true),
         }
     }
 
@@ -160,6 +203,7 @@ mod tests {
             coming: logs.follow(agent),
             last: 0,
             home: None,
+            is_visible: Box::new(|_| true),
         };
         for _ in 0..1_000 {
             logs.write(agent, None, String::new(), "info", "x");
@@ -170,6 +214,7 @@ mod tests {
             coming: logs.follow(agent),
             last: 0,
             home: None,
+            is_visible: Box::new(|_| true),
         };
         logs.forget(agent);
         assert!(matches!(lines.next().await, Next::End));

@@ -41,7 +41,14 @@ pub(super) async fn plan(
     let node = context.agent(caller, PolicyAction::Send, &receiver).await?;
     let refused = |refusal: Refusal| refused(&node, &receiver, refusal);
     let rule = node.tree.gateway.rule_for(&message).map_err(refused)?;
-    let agent = convert::agent(&node, &agent_record(&node, &receiver).await?);
+    let mut agent = convert::agent(&node, &agent_record(&node, &receiver).await?);
+    if let Some(id) = &receiver.entity {
+        let active = context
+            .routes()
+            .get(&receiver)
+            .and_then(|port| port.active_entity(id));
+        agent.mailbox = active.map_or(0, |port| convert::count(port.queued().0));
+    }
     let here = node.about.name.as_str();
     let hop = |node: &str, step: &str, detail: String| PlannedHop {
         node: node.to_owned(),

@@ -20,7 +20,8 @@ use caxton_api::{
     types::{Leader, MessageEvent, MessageStatus, SendMessage, Sent},
 };
 use caxton_capabilities::{
-    Address, Digest, MessageId, Moment, PolicyAction, Principal, Reason, ResourceId, TraceId,
+    Address, Digest, EntityId, MessageId, Moment, PolicyAction, Principal, Reason, ResourceId,
+    TraceId,
 };
 use caxton_files::full_disk;
 use caxton_store::{MessageState, StoredLedger};
@@ -31,6 +32,7 @@ use super::{
     agents::suggestion,
     call::Call,
     convert::{message, micros, passing},
+    entities::entity_id,
     extract::{Caller, name},
     forward::Resend,
     message_path,
@@ -160,7 +162,10 @@ pub(super) async fn send_here(
         outgoing.is_signed = true;
     }
     outgoing.id = outgoing.id.or(id);
-    node.tree.gateway.until_known(&receiver).await;
+    node.tree
+        .gateway
+        .until_known(&receiver.without_entity())
+        .await;
     let begun = Instant::now();
     let keyed = key.map(|_| KeyedMessage::of(&outgoing));
     if let (Some(keyed), Some(id)) = (&keyed, outgoing.id) {
@@ -194,7 +199,8 @@ pub(super) async fn send_here(
     };
     let is_removed = || {
         let gateway = &node.tree.gateway;
-        gateway.routes().get(&receiver).is_none() && !gateway.is_on_running_node(&receiver)
+        gateway.routes().get(&receiver).is_none()
+            && !gateway.is_on_running_node(&receiver.without_entity())
     };
     match node.tree.gateway.request(outgoing, wait).await {
         Ok((accepted, answer)) => {
@@ -407,7 +413,12 @@ pub(crate) async fn get_message(call: &Call) -> Answer<Json<MessageStatus>> {
 pub(crate) async fn stream_messages(call: &Call) -> Answer<Response> {
     let (context, caller) = (&call.context, &call.caller);
     let query: StreamQuery = call.query()?;
-    let agents = query.agents.as_deref().map(addresses).transpose()?;
+    let entity = entity_id(query.entity.as_deref())?;
+    let agents = match query.agents.as_deref() {
+        Some(text) => Some(addresses(text, entity.as_ref())?),
+        None if entity.is_some() => return Err(Failure::invalid("`entity` needs `agents`")),
+        None => None,
+    };
     let mut permitted: Vec<Permitted> = Vec::new();
     match &agents {
         None => permitted.push(context.read_node(caller).await?),
@@ -425,6 +436,7 @@ pub(crate) async fn stream_messages(call: &Call) -> Answer<Response> {
         envelopes: node.tree.gateway.observe(),
         agents,
         context: Arc::clone(context),
+        caller: caller.clone(),
         sent: 0,
     };
     let stop = node.stop.clone();
@@ -440,10 +452,23 @@ pub(crate) async fn stream_messages(call: &Call) -> Answer<Response> {
     Ok(streams::answer(source, rights, stop, slot))
 }
 
-fn addresses(text: &str) -> Answer<BTreeSet<Address>> {
+/// The agents in a list, or their `entity`. Ids are not in the list, because they can contain commas.
+fn addresses(text: &str, entity: Option<&EntityId>) -> Answer<BTreeSet<Address>> {
+    let address = |text| {
+        let agent = receiver(text)?;
+        if agent.entity.is_some() {
+            return Err(Failure::invalid(
+                "agents: give the id of an entity in `entity`",
+            ));
+        }
+        Ok(Address {
+            entity: entity.cloned(),
+            ..agent
+        })
+    };
     let agents = text
         .split(',')
-        .map(receiver)
+        .map(address)
         .collect::<Answer<BTreeSet<_>>>()?;
     if agents.len() > AGENTS_MAX {
         return Err(Failure::invalid(format!(
@@ -457,6 +482,7 @@ struct Messages {
     envelopes: Observer,
     agents: Option<BTreeSet<Address>>,
     context: Arc<HandlerContext>,
+    caller: Caller,
     sent: u64,
 }
 
@@ -467,7 +493,7 @@ impl Source for Messages {
     async fn next(&mut self) -> Next<MessageEvent> {
         loop {
             match self.envelopes.recv().await {
-                Ok(envelope) if concerns(&envelope, self.agents.as_ref()) => {
+                Ok(envelope) if self.concerns(&envelope) => {
                     self.sent += 1;
                     return Next::Item(self.sent, passing(&envelope, self.context.now()));
                 }
@@ -479,13 +505,23 @@ impl Source for Messages {
     }
 }
 
-fn concerns(envelope: &Envelope, agents: Option<&BTreeSet<Address>>) -> bool {
-    let Some(agents) = agents else { return true };
-    [&envelope.sender, &envelope.receiver]
-        .into_iter()
-        .any(|party| {
-            party
-                .as_agent()
-                .is_some_and(|address| agents.contains(address))
-        })
+impl Messages {
+    fn concerns(&self, envelope: &Envelope) -> bool {
+        let Some(agents) = &self.agents else {
+            return true;
+        };
+        // SECURITY: a policy can deny single entities of a permitted agent.
+        let may_trace = |entity: &Address| {
+            let resource = ResourceId::Agent(entity.clone());
+            self.context
+                .may_on(&self.caller, PolicyAction::Trace, resource)
+        };
+        [&envelope.sender, &envelope.receiver]
+            .into_iter()
+            .filter_map(Principal::as_agent)
+            .any(|party| {
+                agents.contains(party)
+                    || (agents.contains(&*party.without_entity()) && may_trace(party))
+            })
+    }
 }

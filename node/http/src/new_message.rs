@@ -31,10 +31,10 @@ pub(super) const WAIT_MS_MAX: u64 = 600_000;
 const KEY_BYTES_MAX: usize = 128;
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-/// Parses the address of an agent; without a tenant it is `default`.
+/// Parses the address of an agent or entity; without a tenant it is `default`.
 pub(super) fn receiver(text: &str) -> Answer<Address> {
     let home: TenantId = name("tenant", DEFAULT_TENANT)?;
-    Address::parse_in(&home, text)
+    Address::parse_actor_in(&home, text)
         .map_err(|error| Failure::invalid(format!("agent `{}`: {error}", shown(text))))
 }
 

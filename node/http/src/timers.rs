@@ -1,4 +1,4 @@
-//! The timers and schedules of an agent: list and cancel.
+//! The timers and schedules of an agent, and the timers of an entity: list and cancel.
 
 use std::sync::Arc;
 
@@ -21,6 +21,7 @@ use super::{
     agents::agent_record,
     call::Call,
     convert::rfc3339_ms,
+    entities::{Storage, described},
     extract::shown,
     page::{limit, page},
     permit::Permitted,
@@ -30,17 +31,18 @@ use super::{
 
 pub(crate) async fn list_timers(call: &Call) -> Answer<Json<Page<Timer>>> {
     let context = &call.context;
-    let address = call.address("agent")?;
+    let address = call.agent_or_entity()?;
     let query: KeysQuery = call.query()?;
     let (limit, prefix) = (limit(query.limit)?, query.prefix.unwrap_or_default());
     let node = call.node()?;
-    let record = agent_record(node, &address).await?;
-    let (ledger, now_ms) = (node.ledger(record.partition)?, unix_ms(context.now()));
+    let (storage, now_ms) = (Storage::of(node, &address).await?, unix_ms(context.now()));
     let cursor = query.cursor.unwrap_or_default();
     let read = move || -> Answer<Vec<Timer>> {
-        let (stored, mut found) = (StoredTimers::of(&ledger, record.id), Vec::new());
-        let schedules = record
+        let (stored, mut found) = (StoredTimers::of(&storage.ledger, storage.id), Vec::new());
+        let schedules = storage
+            .agent
             .current_version()
+            .filter(|_| storage.entity.is_none())
             .into_iter()
             .flat_map(|version| &version.triggers.schedules);
         for (name, schedule) in schedules {
@@ -72,8 +74,8 @@ pub(crate) async fn list_timers(call: &Call) -> Answer<Json<Page<Timer>>> {
 }
 
 pub(crate) async fn cancel_timer(call: &Call) -> Answer<Plan<'_>> {
-    let (node, address, TimerQuery { name }) =
-        (call.node()?, call.address("agent")?, call.query()?);
+    let (node, address, TimerQuery { name, .. }) =
+        (call.node()?, call.agent_or_entity()?, call.query()?);
     let (port, timer) = (
         port(node, &address).await?,
         format!("timer `{}`", shown(&name)),
@@ -86,15 +88,21 @@ pub(crate) async fn cancel_timer(call: &Call) -> Answer<Plan<'_>> {
         ""
     };
     let unknown = Failure::not_found(format!("unknown {timer}{hint}")).reason(Reason::UnknownTimer);
-    let effect = DryRun::new(format!("cancels {timer} of agent {address}"));
-    let exists = port.timers().contains(&name, None)?;
+    let effect = DryRun::new(format!("cancels {timer} of {}", described(&address)));
+    let Storage { ledger, id, .. } = Storage::of(node, &address).await?;
+    let exists = StoredTimers::of(&ledger, id).contains(&name, None)?;
     let preview = ready(
         exists
             .then_some(Json(effect))
             .ok_or_else(|| unknown.clone()),
     );
     Ok(Plan::with_preview(preview, async move {
-        if !node.tree.gateway.cancel_timer(&port, &name).await? {
+        let gateway = &node.tree.gateway;
+        let is_cancelled = match address.entity {
+            Some(entity) => gateway.cancel_entity_timer(&port, entity, &name).await?,
+            None => gateway.cancel_timer(&port, &name).await?,
+        };
+        if !is_cancelled {
             return Err(unknown);
         }
         Ok(Done::new(timer, StatusCode::NO_CONTENT))

@@ -5,6 +5,7 @@
 //! expressed here.
 
 use caxton_actors::envelope::{Delivery, Performative, Protocol};
+use caxton_capabilities::EntityTerms;
 use caxton_sandbox::LIMITS;
 use utoipa::{
     Number,
@@ -23,6 +24,10 @@ const TAIL_MAX: usize = u32::MAX as usize;
 const NAME: &str = "^[a-z0-9][a-z0-9-]{1,62}[a-z0-9]$";
 const GRANTEE: &str = r"^(\*|[a-z0-9][a-z0-9-]{1,62}[a-z0-9])$";
 const ADDRESS: &str = "^([a-z0-9][a-z0-9-]{1,62}[a-z0-9]/)?[a-z0-9][a-z0-9-]{1,62}[a-z0-9]$";
+/// The parser limits the bytes of an id, the pattern the characters.
+const ENTITY: &str = r"^[^\u0000-\u001F\u007F-\u009F]{1,256}$";
+const AGENT_OR_ENTITY: &str = "^[a-z0-9][a-z0-9-]{1,62}[a-z0-9]\
+    (/[a-z0-9][a-z0-9-]{1,62}[a-z0-9](/[^\\u0000-\\u001F\\u007F-\\u009F]{1,256})?)?$";
 const FULL_ADDRESS: &str = "^[a-z0-9][a-z0-9-]{1,62}[a-z0-9]/[a-z0-9][a-z0-9-]{1,62}[a-z0-9]$";
 const ADDRESSES: &str = "^([a-z0-9][a-z0-9-]{1,62}[a-z0-9]/)?[a-z0-9][a-z0-9-]{1,62}[a-z0-9]\
     (,([a-z0-9][a-z0-9-]{1,62}[a-z0-9]/)?[a-z0-9][a-z0-9-]{1,62}[a-z0-9]){0,63}$";
@@ -104,7 +109,8 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("", "Idempotency-Key", KEY),
     ("", "state", STATE),
     ("stream_messages", "agents", ADDRESSES),
-    ("list_traces", "agent", ADDRESS),
+    ("list_traces", "agent", AGENT_OR_ENTITY),
+    ("", "entity", ENTITY),
     ("", "agent", NAME),
     ("list_agents", "cursor", FULL_ADDRESS),
     ("list_log", "cursor", NUMBER_CURSOR),
@@ -131,7 +137,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("OperatorSpec", "groups", GROUP),
     ("Deployment", "source", SOURCE),
     ("Deployment", "services", NAME),
-    ("SendMessage", "to", ADDRESS),
+    ("SendMessage", "to", AGENT_OR_ENTITY),
     ("SendMessage", "content_base64", BASE64),
     ("SendMessage", "content_type", MEDIA_TYPE),
     ("SendMessage", "conversation", CONVERSATION),
@@ -140,6 +146,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("SendMessage", "reply_by", TIME),
     ("DeadLetterSelection", "tenant", NAME),
     ("DeadLetterSelection", "agent", NAME),
+    ("DeadLetterSelection", "entity", ENTITY),
     ("DeadLetterSelection", "since", TIME),
     ("DeadLetterSelection", "until", TIME),
     ("DeadLetterSelection", "cursor", DEAD_LETTER_BATCH_CURSOR),
@@ -148,6 +155,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("NewToolServer", "command", NAME),
     ("NewToolServer", "secret", NAME),
     ("NewHook", "to", NAME),
+    ("NewHook", "entity", ENTITY),
     ("NewHook", "secret", NAME),
     ("NewEnrollmentToken", "name", NAME),
     ("NewEnrollmentToken", "tenant", NAME),
@@ -183,6 +191,24 @@ const NUMBERS: &[(&str, &str, u64, u64)] = &[
     ("ModelBudget", "tokens", 0, whole::MAX),
     ("NewModel", "max_tokens", 1, 10_000_000),
     ("NewHook", "wait_ms", 1, 60_000),
+    (
+        "EntitySettings",
+        "max",
+        *EntityTerms::MAX.start(),
+        *EntityTerms::MAX.end(),
+    ),
+    (
+        "EntitySettings",
+        "idle_after_ms",
+        *EntityTerms::IDLE_AFTER_MS.start(),
+        *EntityTerms::IDLE_AFTER_MS.end(),
+    ),
+    (
+        "EntitySettings",
+        "expire_after_ms",
+        *EntityTerms::EXPIRE_AFTER_MS.start(),
+        *EntityTerms::EXPIRE_AFTER_MS.end(),
+    ),
 ];
 
 /// Adds patterns and bounds to the parameters of an operation.

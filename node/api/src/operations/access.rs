@@ -17,7 +17,7 @@ use super::{
     row::{OUT_OF_BOUNDS, READ_ONLY, delete, get, post, put, section},
 };
 use crate::{
-    queries::{PageQuery, RemoveQuery},
+    queries::{PageQuery, ReinstateQuery, RemoveQuery},
     types::{
         AccessAnswers, AccessQuestions, AccessRevocation, ApiKey, CapabilityToken, ConsoleLink,
         EvaluatePolicies, Evaluated, Freeze as FreezeState, Incident, NewAccessRevocation,
@@ -295,12 +295,13 @@ fn access() -> Vec<Operation> {
             .status(409, "The owner cannot be revoked, or this node does not lead the cluster")
             .status(422, "Not exactly one thing is given, or its id is invalid"),
         post("reinstate_agent", AGENT_REINSTATE)
-            .doc("Reinstates a revoked agent, which can then send and receive again.\n\n\
+            .doc("Reinstates a revoked agent or entity, which can then send and receive again.\n\n\
                  The key of a remote agent is forgotten, so that a stolen device does not return. \
                  The device enrols again, with a token for this agent.")
-            .needs(Freeze, Target::Agent)
+            .needs(Freeze, Target::AgentOrEntity)
             .changes(&[AgentRestored])
             .at(Responder::Leader)
+            .query::<ReinstateQuery>()
             .status(204, "The agent is reinstated")
             .json::<Reinstated>(200, "The remote agent is reinstated, and must enrol again")
             .status(409, READ_ONLY),

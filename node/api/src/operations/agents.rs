@@ -14,12 +14,12 @@ use super::{
 };
 use crate::{
     queries::{
-        AgentsQuery, ChangedKeyQuery, ChangesQuery, KeyQuery, KeysQuery, PageQuery, ProgramQuery,
-        SubscriptionQuery, TimerQuery,
+        AgentsQuery, ChangedKeyQuery, ChangesQuery, DeletedEntitiesQuery, EntitiesQuery,
+        EntityQuery, KeyQuery, KeysQuery, PageQuery, ProgramQuery, SubscriptionQuery, TimerQuery,
     },
     types::{
-        Agent, AgentChange, Deployed, Deployment, NewValue, Program, Rollback, StoredKey,
-        StoredValue, Timer, Unpin,
+        Agent, AgentChange, DeletedEntities, Deployed, Deployment, Entity, NewValue, Program,
+        Rollback, StoredKey, StoredValue, Timer, Unpin,
     },
 };
 
@@ -34,11 +34,17 @@ pub const AGENT_ROLLBACK: &str = "/api/v1/tenants/{tenant}/agents/{agent}/rollba
 pub const AGENT_UNPIN: &str = "/api/v1/tenants/{tenant}/agents/{agent}/unpin";
 pub const AGENT_KEYS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv";
 pub const AGENT_KEY: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv/value";
+pub const AGENT_ENTITIES: &str = "/api/v1/tenants/{tenant}/agents/{agent}/entities";
+pub const AGENT_ENTITY: &str = "/api/v1/tenants/{tenant}/agents/{agent}/entity";
 pub const AGENT_TIMERS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/timers";
 pub const AGENT_SUBSCRIPTIONS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/subscriptions";
 
 pub(super) fn sections() -> Vec<Vec<Operation>> {
-    vec![section("agents", agents()), section("programs", programs())]
+    vec![
+        section("agents", agents()),
+        section("entities", entities()),
+        section("programs", programs()),
+    ]
 }
 
 fn agents() -> Vec<Operation> {
@@ -97,8 +103,8 @@ fn agents() -> Vec<Operation> {
             ),
         delete("remove_agent", AGENT)
             .doc(
-                "Removes an agent with its stored keys and its log. Unhandled messages become dead \
-                 letters.",
+                "Removes an agent with its stored keys, its entities and its log. Unhandled \
+                 messages become dead letters.",
             )
             .needs(Remove, Target::Agent)
             .changes(&[AgentRemoved])
@@ -194,13 +200,13 @@ fn agents() -> Vec<Operation> {
                 "Lists the schedules of an agent and then its pending timers, each by name. Names \
                  of timers are data of the agent, like its keys.",
             )
-            .needs(KvRead, Target::Agent)
+            .needs(KvRead, Target::AgentOrEntity)
             .at(Responder::Agent)
             .query::<KeysQuery>()
             .page::<Timer>("A page of schedules and timers"),
         delete("cancel_timer", AGENT_TIMERS)
             .doc("Cancels a timer. Its message is not delivered, also if it is due.")
-            .needs(KvWrite, Target::Agent)
+            .needs(KvWrite, Target::AgentOrEntity)
             .changes(&[ResourceDeleted])
             .at(Responder::Agent)
             .timeout(Timeout::Work)
@@ -226,6 +232,50 @@ fn agents() -> Vec<Operation> {
                 "The deployment names the topic, or the agent has been handling one message for \
                  ten seconds",
             ),
+    ]
+}
+
+fn entities() -> Vec<Operation> {
+    vec![
+        get("list_entities", AGENT_ENTITIES)
+            .doc(
+                "Lists the entities of an agent, in the byte order of their ids.\n\n\
+                 Entities that a policy denies to the caller are left out.",
+            )
+            .needs(Read, Target::Agent)
+            .at(Responder::Agent)
+            .query::<EntitiesQuery>()
+            .page::<Entity>("A page of entities"),
+        delete("delete_entities", AGENT_ENTITIES)
+            .doc(
+                "Deletes the entities whose ids have a prefix, at most 1,000 at once. Repeat the \
+                 request with `cursor` for the others.\n\n\
+                 Entities that the caller may not delete remain. A dry run counts up to 10,000.",
+            )
+            .needs(Remove, Target::Agent)
+            .changes(&[ResourceDeleted])
+            .at(Responder::Agent)
+            .timeout(Timeout::Work)
+            .query::<DeletedEntitiesQuery>()
+            .json::<DeletedEntities>(200, "The number of deleted entities"),
+        get("get_entity", AGENT_ENTITY)
+            .doc("Shows an entity, without activating it.")
+            .needs(Read, Target::AgentOrEntity)
+            .at(Responder::Agent)
+            .query::<EntityQuery>()
+            .json::<Entity>(200, "The entity"),
+        delete("delete_entity", AGENT_ENTITY)
+            .doc(
+                "Deletes an entity with its keys and timers. Unhandled durable messages become \
+                 dead letters.\n\n\
+                 A later message creates it again.",
+            )
+            .needs(Remove, Target::AgentOrEntity)
+            .changes(&[ResourceDeleted])
+            .at(Responder::Agent)
+            .timeout(Timeout::Work)
+            .query::<EntityQuery>()
+            .status(204, "The entity was deleted"),
     ]
 }
 

@@ -45,7 +45,7 @@ fn logs() -> Vec<Operation> {
     vec![
         get("list_log", AGENT_LOGS)
             .doc("Lists the stored lines of an agent's log, oldest first.")
-            .needs(Logs, Target::Agent)
+            .needs(Logs, Target::AgentOrEntity)
             .at(Responder::Agent)
             .query::<LogQuery>()
             .page::<LogLine>("A page of lines"),
@@ -57,7 +57,7 @@ fn logs() -> Vec<Operation> {
                  created again in the meantime, it starts with the first line of the new agent. A \
                  client that falls behind by 256 lines gets a last event `lagged`.",
             )
-            .needs(Logs, Target::Agent)
+            .needs(Logs, Target::AgentOrEntity)
             .at(Responder::Agent)
             .query::<LogStreamQuery>()
             .parameter("Last-Event-ID", LAST_EVENT_ID)

@@ -32,7 +32,9 @@ fn only_get_and_two_questions_change_nothing() {
 fn paths_have_the_parameters_of_their_target_and_responder() {
     for row in all() {
         let mut needed = match row.access {
-            Access::Action(_, Target::Agent | Target::AgentKeys) => vec!["tenant", "agent"],
+            Access::Action(_, Target::Agent | Target::AgentOrEntity | Target::AgentKeys) => {
+                vec!["tenant", "agent"]
+            }
             Access::Action(_, Target::Tenant) => vec!["tenant"],
             Access::Action(_, Target::Operator) => vec!["operator"],
             Access::Action(_, Target::Policy) => vec!["policy"],

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Reason, RemoteAgent, Schedule};
+use super::{EntitySettings, Reason, RemoteAgent, Schedule};
 use crate::whole;
 
 /// A program in the store of the node.
@@ -68,6 +68,9 @@ pub struct Deployment {
     /// Topics of the tenant to which the agent is subscribed, at most 64.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
+    /// Serve entities, `tenant/agent/ID`; `{}` has the defaults. Absent: messages to entities are refused, and their data is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entities: Option<EntitySettings>,
     /// Run the new version beside the current one at first. Absent: it replaces the current one, also if it is the canary now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryShare>,
@@ -335,6 +338,12 @@ pub struct Agent {
     /// Its device, if it is a remote agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<RemoteAgent>,
+    /// The number of its entities, if it serves or stores any; only in the response for a single agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entities: Option<u64>,
+    /// Those of them that are in memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_entities: Option<u64>,
 }
 
 /// What a version was deployed with. A deployment with the same program and settings changes nothing.
@@ -365,6 +374,9 @@ pub struct AgentSettings {
     /// The topics of the deployment.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
+    /// The settings of its entities; absent: it serves none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entities: Option<EntitySettings>,
 }
 
 /// A version of an agent.

@@ -324,7 +324,7 @@ pub struct Hook {
     pub name: String,
     /// The path that its sender posts to.
     pub path: String,
-    /// The agent that receives its messages.
+    /// The agent or entity that receives its messages.
     pub to: String,
     /// The sender of its messages.
     pub sender: String,
@@ -348,6 +348,9 @@ pub struct Hook {
 pub struct NewHook {
     /// The name of an agent of the tenant.
     pub to: String,
+    /// The id of its entity that receives the messages; absent: the agent itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entity: Option<String>,
     /// The name of a secret of the tenant.
     pub secret: String,
     /// `standard` (Standard Webhooks) or `github` (`X-Hub-Signature-256`); absent: as before, or `standard`.

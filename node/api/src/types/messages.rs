@@ -9,7 +9,7 @@ use crate::whole;
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SendMessage {
-    /// The receiver: `agent` (of tenant `default`) or `tenant/agent`.
+    /// The receiver: `agent` (of tenant `default`), `tenant/agent`, or an entity, `tenant/agent/ID`.
     pub to: String,
     /// FIPA performative; absent: `request`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -368,9 +368,12 @@ pub struct DeadLetterSelection {
     /// Only dead letters to agents of this tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
-    /// Only dead letters to agents of this name.
+    /// Only dead letters to agents of this name, and to their entities.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
+    /// Only dead letters to entities with this id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entity: Option<String>,
     /// Only dead letters with this kind of failure, such as `trap`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,

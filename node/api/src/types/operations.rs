@@ -45,8 +45,11 @@ impl DryRun {
 #[must_use]
 pub fn counted<N: std::fmt::Display>(number: N, noun: &str) -> String {
     let number = number.to_string();
-    let plural = if number == "1" { "" } else { "s" };
-    format!("{number} {noun}{plural}")
+    match noun.strip_suffix("ty") {
+        _ if number == "1" => format!("1 {noun}"),
+        Some(stem) => format!("{number} {stem}ties"),
+        None => format!("{number} {noun}s"),
+    }
 }
 
 /// A step of a message that was not sent.

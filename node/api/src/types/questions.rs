@@ -74,25 +74,30 @@ impl AccessAnswer {
     }
 }
 
+/// `tenant/agent` of a principal or resource that is an agent or one of its entities.
+fn agent_of(party: &str) -> Option<&str> {
+    let name = party.trim_start_matches("agent:");
+    let end = name
+        .match_indices('/')
+        .nth(1)
+        .map_or(name.len(), |(at, _)| at);
+    name.get(..end)
+        .filter(|name| name.contains('/') && !name.contains(['*', '_', ':']))
+}
+
 impl AccessQuestion {
     /// The agent whose owner the answer may depend on.
     #[must_use]
     pub fn owned_agent(&self) -> Option<&str> {
-        let name = match self.resource.split_once(':') {
-            Some(("agent" | "deployment", name)) => name,
-            Some(_) => return None,
-            None => &self.resource,
-        };
-        let is_agent = name.contains('/') && !name.contains(['*', '_']);
-        (is_agent && self.principal.starts_with("operator:")).then_some(name)
+        agent_of(self.resource.trim_start_matches("deployment:"))
+            .filter(|_| self.principal.starts_with("operator:"))
     }
 
     /// The agents that the question names, the principal first.
     #[must_use]
     pub fn agents(&self) -> Vec<&str> {
-        let names = [&self.principal, &self.resource].map(|name| name.trim_start_matches("agent:"));
-        let is_agent = |name: &&str| name.contains('/') && !name.contains(['*', '_', ':']);
-        let mut names = Vec::from_iter(names.into_iter().filter(is_agent));
+        let names = [&self.principal, &self.resource].map(String::as_str);
+        let mut names = Vec::from_iter(names.into_iter().filter_map(agent_of));
         names.dedup();
         names
     }
@@ -100,7 +105,7 @@ impl AccessQuestion {
     /// What must hold besides the policies, for one of [`Self::agents`] and its settings; none if it is not deployed.
     #[must_use]
     pub fn conditions(&self, name: &str, settings: Option<&AgentSettings>) -> Vec<String> {
-        let is = |party: &str| party.trim_start_matches("agent:") == name;
+        let is = |party: &str| agent_of(party) == Some(name);
         let Some(settings) = settings else {
             let is_needed = is(&self.principal) || self.action != "deploy";
             return Vec::from_iter(is_needed.then(|| format!("no agent {name} is deployed")));
@@ -221,6 +226,16 @@ fn question(event: &AuditLine) -> Option<AccessQuestion> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn question_about_an_entity_depends_on_its_agent() {
+        for party in ["acme/chat", "agent:acme/chat/a", "acme/chat/urn:a_b/*"] {
+            assert_eq!(agent_of(party), Some("acme/chat"));
+        }
+        for party in ["acme/*", "secret:acme/key", "acme/msg_1", "node"] {
+            assert_eq!(agent_of(party), None);
+        }
+    }
 
     #[test]
     fn recording_has_each_request_once_with_its_count_and_last_time() {

@@ -167,7 +167,7 @@ pub(crate) async fn deliver_hook(
         .into_iter()
         .map(|key| (IDEMPOTENCY_KEY, key))
         .collect();
-    let receiver = Address::new(address.tenant.clone(), row.agent.clone());
+    let receiver = row.receiver(address);
     let accepted = match Box::pin(send_here(
         &context, &caller, trace, &key, receiver, message, None,
     ))

@@ -13,6 +13,7 @@ use crate::{
     access::change_record,
     call::Call,
     convert::rfc3339_ms,
+    entities::{described, entity_id},
     extract::name,
     plan::{Edit, Plan},
     problem::{Answer, Failure},
@@ -26,7 +27,7 @@ fn shape(name: &Address, row: &HookRow) -> Hook {
     Hook {
         name: name.to_string(),
         path: paths::fill(paths::HOOK_DELIVERY, &[name.agent.as_str()]),
-        to: format!("{}/{}", name.tenant, row.agent),
+        to: row.receiver(name).to_string(),
         sender: hook_sender(&name.agent)
             .map(|sender| format!("operator:{sender}"))
             .unwrap_or_default(),
@@ -50,7 +51,10 @@ pub(crate) async fn set_hook(call: &Call) -> Answer<Plan<'_>> {
     let (context, caller) = (&call.context, &call.caller);
     let (address, new): (_, NewHook) = (call.address("hook")?, call.body()?);
     let (agent, secret) = (
-        Address::new(address.tenant.clone(), name("to", &new.to)?),
+        Address {
+            entity: entity_id(new.entity.as_deref())?,
+            ..Address::new(address.tenant.clone(), name("to", &new.to)?)
+        },
         name("secret", &new.secret)?,
     );
     let access = context.access();
@@ -74,6 +78,7 @@ pub(crate) async fn set_hook(call: &Call) -> Answer<Plan<'_>> {
     usable_secret(context, caller, &access, (&address.tenant, &secret)).await?;
     let row = HookRow {
         agent: agent.agent.clone(),
+        entity: agent.entity.clone(),
         secret,
         signature,
         wait_ms: new.wait_ms,
@@ -81,8 +86,10 @@ pub(crate) async fn set_hook(call: &Call) -> Answer<Plan<'_>> {
     };
     let shown = shape(&address, &row);
     let effect = format!(
-        "lets requests to {} that are signed with secret {} reach agent {agent}",
-        shown.path, row.secret
+        "lets requests to {} that are signed with secret {} reach {}",
+        shown.path,
+        row.secret,
+        described(&agent)
     );
     let edit = Edit::new(effect, move |access| access.set_hook(&address, row));
     Ok(edit.event(event).respond(|| Ok(Json(shown))))

@@ -76,6 +76,7 @@ impl Locations {
 
     /// The node that runs the agent, if it is another one.
     pub(super) fn elsewhere(&self, agent: &Address) -> Option<PeerName> {
+        let agent = &*agent.without_entity();
         // In a cluster of an earlier version, several nodes could have an agent of this name. This node's own comes first.
         if self.gateway.open_port(agent).is_some() {
             return None;

@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use caxton_capabilities::{Address, PolicyAction, ResourceId, TenantId};
+use caxton_api::types::LogLine;
+use caxton_capabilities::{Address, EntityId, PolicyAction, ResourceId, TenantId};
 use caxton_store::history::select::NamedAgent;
 
 use crate::{
     agents::agent_record,
     extract::{Caller, name, shown},
+    logs::is_visible,
     new_message::DEFAULT_TENANT,
     permit::{HandlerContext, Permitted, RequestedAction},
     problem::{Answer, Failure},
@@ -58,14 +60,22 @@ impl WantedAgents {
         })
     }
 
-    /// Access to the logs of each named agent, or else of the tenant or the node.
+    /// Access to the logs of each named agent or its `entity`, or else of the tenant or the node. The lines MUST then be filtered
+    /// by that entity.
     pub(super) async fn permit(
         &self,
         context: &HandlerContext,
         caller: &Caller,
+        entity: Option<EntityId>,
     ) -> Answer<Vec<Permitted>> {
+        let resource = |agent: &Address| {
+            ResourceId::Agent(Address {
+                entity: entity.clone(),
+                ..agent.clone()
+            })
+        };
         let resources: Vec<ResourceId> = match (&self.named, &self.tenant) {
-            (Some(named), _) => named.iter().cloned().map(ResourceId::Agent).collect(),
+            (Some(named), _) => named.iter().map(resource).collect(),
             (None, Some(tenant)) => vec![ResourceId::Tenant(tenant.clone())],
             (None, None) => vec![ResourceId::Node(None)],
         };
@@ -115,6 +125,12 @@ impl ReadableAgents {
             let logs = RequestedAction { action, resource };
             self.context.may(&self.caller, &logs)
         }
+    }
+
+    /// Whether the caller may read a line of one of them, which can be that of an entity.
+    pub(super) fn shows(&self, line: &LogLine) -> bool {
+        let agent = line.agent.as_deref().and_then(|agent| agent.parse().ok());
+        agent.is_some_and(|agent| is_visible(&self.context, &self.caller, &agent, line))
     }
 
     /// Those that exist now.

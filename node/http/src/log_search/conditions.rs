@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use caxton_api::types::LogLine;
 use caxton_capabilities::Reason;
 use caxton_store::history::{
     logs::Logs,
@@ -19,6 +20,7 @@ const CANDIDATES_MAX: usize = 8;
 
 /// Conditions for the text and context of lines, as the client wrote them.
 pub(super) struct Conditions {
+    pub(super) entity: Option<String>,
     pub(super) message: Option<String>,
     pub(super) trace: Option<String>,
     pub(super) level: Option<String>,
@@ -29,6 +31,7 @@ pub(super) struct Conditions {
 impl Conditions {
     /// Checks the conditions. Prefixes of ids must be unique among the lines of `agents`.
     pub(super) fn filter(self, logs: &Logs, agents: &[NamedAgent]) -> Answer<LineFilter> {
+        let is_wanted = |line: &LogLine| self.entity.is_none() || self.entity == line.entity;
         let is_base32 = |byte: u8| b"0123456789abcdefghjkmnpqrstvwxyz".contains(&byte);
         if let Some(start) = &self.message {
             let digits = start.strip_prefix("msg_");
@@ -38,7 +41,7 @@ impl Conditions {
             }
             let fits = logs.ids(
                 agents,
-                |line| line.message.as_deref(),
+                |line| line.message.as_deref().filter(|_| is_wanted(line)),
                 start,
                 CANDIDATES_MAX,
             );
@@ -53,12 +56,18 @@ impl Conditions {
                 );
                 return Err(Failure::invalid(detail));
             }
-            let fits = logs.ids(agents, |line| line.trace.as_deref(), start, CANDIDATES_MAX);
+            let fits = logs.ids(
+                agents,
+                |line| line.trace.as_deref().filter(|_| is_wanted(line)),
+                start,
+                CANDIDATES_MAX,
+            );
             unique(start, fits)?;
         }
         let since = self.since.as_deref();
         let since = since.map(|text| utc_time("since", text)).transpose()?;
         Ok(LineFilter {
+            entity: self.entity,
             message: self.message,
             trace: self.trace,
             level: self.level.as_deref().map(str::parse).transpose()?,
@@ -94,12 +103,14 @@ mod tests {
             "msg_00000000000000000000000002",
         ] {
             let message = LineMessage {
+                entity: None,
                 id: id.parse().unwrap(),
                 trace: "0af7651916cd43dd8448eb211c80319c".parse().unwrap(),
             };
             logs.write(agent, Some(message), String::new(), "info", "x");
         }
         let conditions = Conditions {
+            entity: None,
             message: message.map(str::to_owned),
             trace: trace.map(str::to_owned),
             level: Some("warn".to_owned()),

@@ -26,6 +26,30 @@ pub(super) struct StoredLines {
     has_more: bool,
 }
 
+/// [`Logs::select`] without the lines that `shows` refuses. That evaluates policies, so it runs outside the lock of the logs.
+///
+/// Pages are filled up, because a short one would end the list. The last lines are not.
+pub(super) fn shown_lines(
+    logs: &Logs,
+    agents: &[NamedAgent],
+    filter: &LineFilter,
+    mut part: Part,
+    most: usize,
+    shows: impl Fn(&LogLine) -> bool,
+) -> Vec<LogLine> {
+    let (mut shown, mut batch) = (Vec::new(), most);
+    loop {
+        let lines = logs.select(agents, filter, &part, batch);
+        let is_last = lines.len() < batch || part == Part::Last;
+        (part, batch) = (Part::After(lines.last().map(LinePosition::of)), LIMIT_MAX);
+        let room = most - shown.len();
+        shown.extend(lines.into_iter().filter(&shows).take(room));
+        if is_last || shown.len() == most {
+            return shown;
+        }
+    }
+}
+
 /// The first lines after the one that the client has `seen`; without it, the last lines, `tail` at most.
 pub(super) fn stored_lines(
     logs: &Logs,
@@ -33,17 +57,18 @@ pub(super) fn stored_lines(
     filter: &LineFilter,
     seen: Option<LinePosition>,
     tail: Option<u32>,
+    shows: impl Fn(&LogLine) -> bool,
 ) -> StoredLines {
     let Some(seen) = seen else {
         let tail = tail.and_then(|tail| usize::try_from(tail).ok());
         let most = tail.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
         return StoredLines {
-            lines: logs.select(agents, filter, &Part::Last, most),
+            lines: shown_lines(logs, agents, filter, Part::Last, most, shows),
             has_more: false,
         };
     };
     let part = Part::After(Some(seen));
-    let mut lines = logs.select(agents, filter, &part, LIMIT_MAX + 1);
+    let mut lines = shown_lines(logs, agents, filter, part, LIMIT_MAX + 1, shows);
     let has_more = lines.len() > LIMIT_MAX;
     lines.truncate(LIMIT_MAX);
     StoredLines { lines, has_more }
@@ -109,7 +134,7 @@ impl Lines {
             ..line
         };
         let is_new = !self.sent.contains(&LinePosition::of(&line));
-        is_new.then_some(line)
+        (is_new && self.readable.shows(&line)).then_some(line)
     }
 }
 
@@ -157,7 +182,14 @@ mod tests {
         let start = |seen: Option<&str>| {
             let seen = seen.map(|seen| LinePosition::parse(seen).unwrap());
             let agents: [NamedAgent; 1] = [(agent, "acme/one".into())];
-            let found = stored_lines(&logs, &agents, &LineFilter::default(), seen, Some(2));
+            let found = stored_lines(
+                &logs,
+                &agents,
+                &LineFilter::default(),
+                seen,
+                Some(2),
+                |_| true,
+            );
             let number = |line: Option<&LogLine>| line.map(|line| line.sequence);
             let (first, last) = (found.lines.first(), found.lines.last());
             (number(first), number(last), found.has_more)

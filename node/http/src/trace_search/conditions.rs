@@ -36,7 +36,7 @@ impl Condition {
                 let [start, end] = [hops.first(), hops.last()].map(|hop| hop.map_or(0, |hop| hop.at_us));
                 end.saturating_sub(start) > *least
             }
-            Self::Agent(wanted) => concerns(hops, |agent| agent == wanted),
+            Self::Agent(wanted) => concerns(hops, |agent| wanted.covers(agent)),
             Self::Tenant(tenant) => concerns(hops, |agent| agent.tenant == *tenant),
             Self::Rule(part) => {
                 steps.any(|step| matches!(step, Step::Accepted { rule, .. } if rule.contains(part)))
