@@ -10,7 +10,7 @@ use aws_lc_rs::rand;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use caxton_api::{
     codes, paths,
-    types::{Deployed, Deployment, NewDeployerKey, Operator, Program, Whoami},
+    types::{Deployed, Deployment, EntitySettings, NewDeployerKey, Operator, Program, Whoami},
 };
 use caxton_capabilities::{
     Address, Contents, IssuerKey, Manifest, Moment, Principal, Rights, Schedule, Triggers,
@@ -226,6 +226,11 @@ fn signed(
             .map(digests)
             .unwrap_or_default(),
         triggers: triggers(deployment)?.digest(),
+        entities: deployment
+            .entities
+            .map(EntitySettings::terms)
+            .transpose()
+            .map_err(|why| CliError::new(&explain::INPUT, Exit::Usage, why))?,
         signed_at: Moment::from_seconds(seconds).ok_or_else(|| {
             CliError::new(
                 &explain::INTERNAL,

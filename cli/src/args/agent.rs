@@ -31,10 +31,10 @@ pub enum AgentCommand {
     },
     /// Show the logs of agents
     Logs(Logs),
-    /// Read and change the keys that an agent stores
+    /// Read and change the keys that an agent or an entity (TENANT/AGENT/ID) stores
     #[command(subcommand)]
     Kv(KvCommand),
-    /// List and cancel the timers of an agent
+    /// List and cancel the timers of an agent or an entity (TENANT/AGENT/ID)
     #[command(subcommand, alias = "timer")]
     Timers(TimerCommand),
     /// List and cancel the subscriptions of agents to topics
@@ -57,7 +57,7 @@ pub enum AgentCommand {
         #[command(flatten)]
         placement: super::PlacementFlags,
     },
-    /// Revoke an agent: it neither sends nor receives, and the session of a remote agent ends
+    /// Revoke an agent or entity: it neither sends nor receives, and the session of a remote agent ends
     Revoke {
         /// The agent.
         #[command(flatten)]
@@ -66,7 +66,7 @@ pub enum AgentCommand {
         #[command(flatten)]
         options: super::IncidentOptions,
     },
-    /// Reinstate a revoked agent, so that it sends and receives again; a remote agent must enrol again
+    /// Reinstate a revoked agent or entity, so that it sends and receives again; a remote agent must enrol again
     Reinstate(AgentRef),
     /// Stop the programs of all tenants at once
     Freeze(Freeze),
@@ -125,7 +125,7 @@ pub struct ListAgents {
 /// `caxton agent logs`.
 #[derive(Args, Debug)]
 pub struct Logs {
-    /// Names, tenant/name or ids of agents; without any, all agents of the tenant
+    /// Names, tenant/name or ids of agents, or one entity, TENANT/AGENT/ID; without any, all agents of the tenant
     #[arg(value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub agents: Vec<String>,
     /// Keep showing new lines until Ctrl-C

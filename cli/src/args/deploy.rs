@@ -102,6 +102,32 @@ pub struct SettingFlags {
     /// File with variables of the program's environment, one NAME=VALUE a line; repeatable, later files and --env replace earlier values
     #[arg(long = "env-file", value_name = "FILE", value_hint = clap::ValueHint::FilePath, help_heading = "Program")]
     pub variable_files: Vec<PathBuf>,
+    /// Serve entities, TENANT/AGENT/ID: each exists from its first message, with its own keys, mailbox and timers
+    #[arg(long, help_heading = "Entities")]
+    pub entities: bool,
+    /// Refuse messages to entities; their data is kept
+    #[arg(long, conflicts_with_all = ["entities", "entities_max", "idle_after", "expire_after"], help_heading = "Entities")]
+    pub no_entities: bool,
+    /// Maximum number of entities; by default 1000000
+    #[arg(long, value_name = "N", help_heading = "Entities")]
+    pub entities_max: Option<u64>,
+    /// An entity leaves memory after this time without a message; by default 30s
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Entities")]
+    pub idle_after: Option<Duration>,
+    /// An entity without timers is deleted after this time without a message, such as 30d; by default `never`
+    #[arg(long, value_name = "DURATION", value_parser = parse_expiry, help_heading = "Entities")]
+    pub expire_after: Option<Expiry>,
+}
+
+/// The value of `--expire-after`; `None` for `never`.
+#[derive(Clone, Copy, Debug)]
+pub struct Expiry(pub Option<Duration>);
+
+fn parse_expiry(text: &str) -> Result<Expiry, String> {
+    (text != "never")
+        .then(|| parse_duration(text))
+        .transpose()
+        .map(Expiry)
 }
 
 /// The value of `--env` as typed, not yet checked.

@@ -234,7 +234,7 @@ pub enum HookCommand {
     Add {
         /// A name that no other tenant's webhook has, or tenant/name
         name: String,
-        /// The agent that receives the messages
+        /// The agent that receives the messages, or an entity, TENANT/AGENT/ID
         #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
         to: String,
         /// The name of the secret that the sender signs with

@@ -83,7 +83,7 @@ pub enum DeadLetterCommand {
 /// Selects dead letters.
 #[derive(Args, Clone, Debug, Default)]
 pub struct LetterFilter {
-    /// Only dead letters to this agent: NAME or TENANT/NAME
+    /// Only dead letters to this agent and its entities, or to one entity: NAME, TENANT/NAME or TENANT/NAME/ID
     #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub agent: Option<String>,
     /// Only dead letters with this fault, such as trap, exit (an exception) or agent-removed
@@ -162,7 +162,7 @@ pub enum TraceCommand {
 /// Selects traces.
 #[derive(Args, Debug)]
 pub struct TraceFilter {
-    /// Only traces with a message from or to this agent
+    /// Only traces with a message from or to this agent or entity
     #[arg(long, value_name = "AGENT")]
     pub agent: Option<String>,
     /// Only traces of this conversation
@@ -206,7 +206,7 @@ pub struct TraceRef {
 Exit 1: the reply is failure, refuse or not-understood. Exit 7: no reply in time."
 )]
 pub struct SendArgs {
-    /// Receiver: name, tenant/name or id of an agent
+    /// Receiver: name, tenant/name or id of an agent, or an entity, TENANT/AGENT/ID
     #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub to: String,
     /// Performative of the message
@@ -293,7 +293,7 @@ pub struct PublishArgs {
 /// The filter of `caxton message list`.
 #[derive(Args, Debug)]
 pub struct Stream {
-    /// Show only messages from or to these agents
+    /// Show only messages from or to these agents, or one entity
     #[arg(long, value_name = "AGENTS", value_delimiter = ',', add = ArgValueCandidates::new(complete::agents))]
     pub agents: Vec<String>,
 }

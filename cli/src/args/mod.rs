@@ -8,6 +8,7 @@ mod cluster;
 mod console;
 mod deploy;
 mod device;
+mod entity;
 pub mod examples;
 mod external;
 #[cfg(test)]
@@ -49,10 +50,11 @@ pub use audit::{AuditCommand, EventFilter, VerifyAudit};
 pub use backup::{Backup, Restore};
 pub use cluster::{ClusterCommand, DevCommand, InitCluster, Wait};
 pub use console::{ConsoleCommand, OpenConsole, SetPassword};
-pub use deploy::{Deploy, Develop, PlacementFlags, SettingFlags, TypedVariable};
+pub use deploy::{Deploy, Develop, Expiry, PlacementFlags, SettingFlags, TypedVariable};
 pub use device::{
     CertCommand, Connect, DeviceCommand, DeviceFlags, Enroll, KeyStoreFlag, Unenroll, network,
 };
+pub use entity::{DeleteEntities, EntityCommand};
 pub use external::{
     AddModel, HookCommand, ModelCommand, Most, RotateSecret, SecretCommand, SetSecret, ToolCommand,
     ValueSource,
@@ -209,6 +211,9 @@ pub enum Command {
     /// Create, deploy and manage agents
     #[command(subcommand, alias = "agents")]
     Agent(Box<AgentCommand>),
+    /// List, show and delete the entities of an agent
+    #[command(subcommand, alias = "entities")]
+    Entity(EntityCommand),
     /// Create, list and revoke tokens with which devices enrol as remote agents
     #[command(subcommand)]
     EnrollToken(EnrollTokenCommand),

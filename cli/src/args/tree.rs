@@ -49,6 +49,7 @@ const CHANGING: &[&str] = &[
     "dev down",
     "enroll-token create",
     "enroll-token revoke",
+    "entity delete",
     "group add",
     "group delete",
     "hook add",

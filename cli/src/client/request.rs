@@ -38,6 +38,12 @@ impl Request {
         Self::new(Method::GET, path)
     }
 
+    /// Creates a DELETE request.
+    #[must_use]
+    pub fn delete(path: impl Into<String>) -> Self {
+        Self::new(Method::DELETE, path)
+    }
+
     /// Creates a request.
     #[must_use]
     pub fn new(method: Method, path: impl Into<String>) -> Self {

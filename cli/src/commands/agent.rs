@@ -135,8 +135,8 @@ fn show_device(agent: &mut Agent) {
 
 async fn reinstate(app: &App, agent: &AgentRef) -> Result<Exit, CliError> {
     let (client, name) = (app.client()?, &agent.name);
-    let path = path_of(&client, agent, paths::AGENT_REINSTATE)?;
-    let answer = match client.call_or_empty(Request::new(Method::POST, path)).await {
+    let request = super::entity::request(&client, Method::POST, name, paths::AGENT_REINSTATE)?;
+    let answer = match client.call_or_empty(request).await {
         Err(error) => return Err(suggest_agent(&client, name, error).await),
         Ok(answer) => answer,
     };

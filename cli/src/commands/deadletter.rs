@@ -8,9 +8,9 @@ use caxton_capabilities::{Address, MessageId};
 use reqwest::Method;
 
 use super::{
-    App, address,
+    App,
     agent::{outcome, suggest_tenant},
-    ids,
+    agent_or_entity, ids,
     letter_batch::Batch,
     watched,
 };
@@ -37,6 +37,7 @@ pub(super) async fn run(app: &App, command: DeadLetterCommand) -> Result<Exit, C
             let request = Request::get(paths::DEAD_LETTERS)
                 .query_if("tenant", tenant.as_deref())
                 .query_if("agent", agent.as_deref())
+                .query_if("entity", selection.entity)
                 .query_if("fault", selection.fault)
                 .query_if("since", selection.since)
                 .query_if("until", selection.until);
@@ -134,15 +135,19 @@ fn selection(
 ) -> Result<DeadLetterSelection, CliError> {
     let agent = filter.agent.as_deref();
     let agent = agent
-        .map(|name| address(&client.target().tenant, name))
+        .map(|name| agent_or_entity(&client.target().tenant, name))
         .transpose()?;
+    let entity = agent
+        .as_ref()
+        .and_then(|agent| Some(agent.entity.as_ref()?.to_string()));
     let (tenant, agent) = match agent {
-        Some(Address { tenant, agent }) => (Some(tenant.to_string()), Some(agent.to_string())),
+        Some(Address { tenant, agent, .. }) => (Some(tenant.to_string()), Some(agent.to_string())),
         None => (app.global.tenant.clone(), None),
     };
     Ok(DeadLetterSelection {
         tenant,
         agent,
+        entity,
         fault: filter.fault.clone(),
         since: filter.since.map(|time| time.to_string()),
         until: filter.until.map(|time| time.to_string()),

@@ -489,6 +489,7 @@ fn readable(field: &str, value: Option<&str>) -> String {
     let value = value.unwrap_or("-");
     match value.parse::<u64>() {
         Ok(count) if field.ends_with("_bytes") => values::bytes(count),
+        Ok(ms) if field.ends_with("_after_ms") => values::micros(ms.saturating_mul(1_000)),
         _ => value.to_owned(),
     }
 }

@@ -117,6 +117,8 @@ fn program_source_does_not_reveal_folders() {
 #[test]
 fn plan_lists_the_changes() {
     let agent = Agent {
+        entities: None,
+        active_entities: None,
         remote: None,
         suspended_code: None,
         waiting: 0,

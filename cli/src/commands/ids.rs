@@ -12,8 +12,9 @@ use serde_json::Value;
 use super::App;
 use crate::{
     args::{
-        AgentCommand, Command, DeadLetterCommand, EnrollTokenCommand, GroupCommand, KvCommand,
-        MessageCommand, RevokeCommand, SessionCommand, SubscriptionCommand, TimerCommand,
+        AgentCommand, Command, DeadLetterCommand, EnrollTokenCommand, EntityCommand, GroupCommand,
+        KvCommand, MessageCommand, RevokeCommand, SessionCommand, SubscriptionCommand,
+        TimerCommand,
     },
     client::{Client, Request},
     error::CliError,
@@ -59,8 +60,8 @@ pub(super) async fn name_agents(app: &App, command: &mut Command) -> Result<(), 
     };
     let candidates: Vec<Candidate> = agents.into_iter().map(candidate).collect();
     for text in typed {
-        // A version may follow.
-        let (id, version) = text.split_at(text.find('@').unwrap_or(text.len()));
+        // A version or an entity may follow.
+        let (id, rest) = text.split_at(text.find(['@', '/']).unwrap_or(text.len()));
         let found = unique(
             "agent",
             id,
@@ -68,7 +69,7 @@ pub(super) async fn name_agents(app: &App, command: &mut Command) -> Result<(), 
             &Vec::from_iter(missing.iter().cloned()),
         );
         *text = format!(
-            "{}{version}",
+            "{}{rest}",
             found
                 .map_err(|error| error.command("caxton agent list -o wide"))?
                 .name
@@ -109,6 +110,9 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
             | AgentCommand::Unfreeze
             | AgentCommand::Device(_) => Vec::new(),
         },
+        Command::Entity(EntityCommand::List { agent, .. }) => vec![&mut agent.name],
+        Command::Entity(EntityCommand::Show { entity, .. }) => vec![entity],
+        Command::Entity(EntityCommand::Delete(args)) => vec![&mut args.target],
         Command::Message(MessageCommand::Send(args)) => vec![&mut args.to],
         Command::Message(MessageCommand::Stream(stream) | MessageCommand::List { stream, .. }) => {
             stream.agents.iter_mut().collect()

@@ -11,7 +11,7 @@ use caxton_capabilities::Reason;
 use reqwest::Method;
 use serde_json::Value;
 
-use super::{App, agent::path_of, confirm::Question, files, report_done, suggest_agent, watched};
+use super::{App, confirm::Question, entity, files, report_done, suggest_agent, watched};
 use crate::{
     args::{AgentRef, KvCommand, SetKey},
     client::{Client, Request},
@@ -19,6 +19,7 @@ use crate::{
     exit::Exit,
     explain,
     render::{document, shapes},
+    values::shell_word,
 };
 
 /// Maximum size of a value from a file; no agent can store larger ones.
@@ -35,7 +36,7 @@ pub(super) async fn run(app: &App, command: KvCommand) -> Result<Exit, CliError>
             watching,
         } => {
             let client = app.client()?;
-            let request = Request::get(path_of(&client, &agent, paths::AGENT_KEYS)?)
+            let request = entity::request(&client, Method::GET, &agent.name, paths::AGENT_KEYS)?
                 .query_if("prefix", prefix);
             watched(app, watching, async |app| {
                 match client
@@ -83,14 +84,13 @@ fn request(
     agent: &AgentRef,
     key: &str,
 ) -> Result<Request, CliError> {
-    let path = path_of(client, agent, paths::AGENT_KEY)?;
-    Ok(Request::new(method, path).query("key", key))
+    Ok(entity::request(client, method, &agent.name, paths::AGENT_KEY)?.query("key", key))
 }
 
 /// Suggests the list of keys if the key does not exist, or a similar name if the agent does not.
 async fn missing(client: &Client, agent: &AgentRef, error: CliError) -> CliError {
     if error.reason == Some(Reason::UnknownKey) {
-        return error.command(format!("caxton agent kv list {}", agent.name));
+        return error.command(format!("caxton agent kv list {}", shell_word(&agent.name)));
     }
     suggest_agent(client, &agent.name, error).await
 }

@@ -125,7 +125,10 @@ impl Batch {
     /// The number of dead letters with their receivers, because the tenant of the context does not limit a selection.
     fn named(&self, count: u64) -> String {
         let receivers = match (&self.selection.tenant, &self.selection.agent) {
-            (Some(tenant), Some(agent)) => format!("{tenant}/{agent}"),
+            (Some(tenant), Some(agent)) => match &self.selection.entity {
+                Some(id) => format!("{tenant}/{agent}/{id}"),
+                None => format!("{tenant}/{agent}"),
+            },
             (Some(tenant), None) => format!("tenant {tenant}"),
             (None, _) => "all tenants".to_owned(),
         };

@@ -5,8 +5,9 @@ use caxton_api::{
     types::{Agent, LogLine},
 };
 use jiff::Timestamp;
+use reqwest::Method;
 
-use super::{App, address, suggest_agent};
+use super::{App, agent_or_entity, entity, suggest_agent};
 use crate::{
     args::Logs,
     client::{Client, Request, sse::Events},
@@ -74,9 +75,13 @@ fn is_search(args: &Logs) -> bool {
 /// Whether the named agent is in a partition. Its lines are then on each node that has run it.
 async fn can_move(client: &Client, args: &Logs) -> bool {
     let named = args.agents.first();
-    let Some(Ok(agent)) = named.map(|name| address(&client.target().tenant, name)) else {
+    let Some(Ok(agent)) = named.map(|name| agent_or_entity(&client.target().tenant, name)) else {
         return false;
     };
+    // Who may read only an entity cannot find out.
+    if agent.entity.is_some() {
+        return true;
+    }
     let path = paths::fill(paths::AGENT, &[agent.tenant.as_str(), agent.agent.as_str()]);
     let agent = client.call::<Agent>(Request::get(path)).await;
     agent.is_ok_and(|agent| agent.partition.is_some())
@@ -89,27 +94,27 @@ fn request(
     now: Timestamp,
 ) -> Result<Request, CliError> {
     let home = &client.target().tenant;
-    let addresses = args.agents.iter().map(|name| address(home, name));
-    let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
-    if let ([only], false) = (addresses.as_slice(), is_search) {
+
+    if let ([only], false) = (args.agents.as_slice(), is_search) {
         let path = if args.follow {
             paths::AGENT_LOGS_STREAM
         } else {
             paths::AGENT_LOGS
         };
-        let path = paths::fill(path, &[only.tenant.as_str(), only.agent.as_str()]);
-        return Ok(Request::get(path).query_if("tail", args.tail));
+        return Ok(entity::request(client, Method::GET, only, path)?.query_if("tail", args.tail));
     }
     let request = Request::get(if args.follow {
         paths::LOGS_STREAM
     } else {
         paths::LOGS
     });
-    let request = if addresses.is_empty() {
+    let (agents, entity) = entity::filter(home, &args.agents)?;
+    let request = if agents.is_empty() {
         request.query("tenant", home)
     } else {
-        let names: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-        request.query("agent", names.join(","))
+        request
+            .query("agent", agents.join(","))
+            .query_if("entity", entity)
     };
     let since = args.since.map(|ago| {
         // A time before the first possible one includes every line.
@@ -150,6 +155,11 @@ fn line(line: &LogLine, wide: bool, is_named: bool) -> String {
         let short = agent.strip_prefix("default/").unwrap_or(agent);
         parts.push(format!("{:<12}", sanitize(short, false)));
     }
+    parts.extend(
+        line.entity
+            .iter()
+            .map(|id| format!("[{}]", sanitize(id, false))),
+    );
     parts.push(sanitize(&line.text, false));
     parts.join("  ")
 }
@@ -213,6 +223,7 @@ mod tests {
             message: Some("msg_01m7zhkdz7e00vd0m8y8dws32j".into()),
             trace: Some("0af7651916cd43dd8448eb211c80319c".into()),
             agent: Some("default/ping".into()),
+            entity: None,
         }
     }
 

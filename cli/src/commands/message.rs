@@ -5,7 +5,7 @@ use caxton_api::{
     types::{MessageEvent, MessageStatus},
 };
 
-use super::{App, address, deadletter, ids, logs, send, topics, trace, watched};
+use super::{App, deadletter, entity, ids, logs, send, topics, trace, watched};
 use crate::{
     args::{MessageCommand, Stream},
     client::Request,
@@ -59,18 +59,28 @@ pub(super) async fn run(app: &App, command: MessageCommand) -> Result<Exit, CliE
 async fn stream(app: &App, args: Stream) -> Result<Exit, CliError> {
     let client = app.client()?;
     let tenant = &client.target().tenant;
-    let agents = args
+    // The flag is split at commas, which the id of an entity can contain.
+    let is_entity = args
         .agents
-        .iter()
-        .map(|name| address(tenant, name).map(|address| address.to_string()))
-        .collect::<Result<Vec<_>, _>>()?;
+        .first()
+        .is_some_and(|name| name.matches('/').count() > 1);
+    let names = if is_entity {
+        vec![args.agents.join(",")]
+    } else {
+        args.agents
+    };
+    let (agents, entity) = entity::filter(tenant, &names)?;
     for (tenant, agent) in agents.iter().filter_map(|address| address.split_once('/')) {
         let all = Request::get(paths::AGENTS).query("tenant", tenant);
         super::hint_unknown(app, &client, all, "agent", agent).await;
     }
     let agents = (!agents.is_empty()).then(|| agents.join(","));
     let events = client
-        .stream(Request::get(paths::MESSAGES_STREAM).query_if("agents", agents))
+        .stream(
+            Request::get(paths::MESSAGES_STREAM)
+                .query_if("agents", agents)
+                .query_if("entity", entity),
+        )
         .await?;
     app.terminal.hint("showing messages live; stop with Ctrl-C");
     logs::follow::<MessageEvent>(&app.terminal, events, &shapes::MESSAGE_EVENT, passing).await

@@ -23,6 +23,7 @@ mod develop;
 mod device;
 pub mod doctor;
 mod enroll_token;
+mod entity;
 mod external;
 pub(crate) mod files;
 mod freeze;
@@ -168,6 +169,7 @@ async fn dispatch(app: &App, command: Option<Command>) -> Result<Exit, CliError>
         Command::Token(command) => token::run(app, *command).await,
         Command::Security(command) => security::run(app, *command).await,
         Command::Agent(command) => agent::run(app, *command).await,
+        Command::Entity(command) => entity::run(app, command).await,
         Command::EnrollToken(command) => enroll_token::run(app, command).await,
         Command::Session(command) => session::run(app, command).await,
         Command::Group(command) => group::run(app, command).await,
@@ -214,19 +216,38 @@ async fn whoami(app: &App) -> Result<Exit, CliError> {
 
 /// Reads `agent` or `tenant/agent`.
 fn address(tenant: &str, text: &str) -> Result<Address, CliError> {
+    let address = agent_or_entity(tenant, text)?;
+    // SECURITY: a command about one entity must not act on its whole agent.
+    if address.entity.is_some() {
+        let what = format!("`{text}` is an entity, but an agent is needed here");
+        return Err(CliError::new(&explain::INPUT, Exit::Usage, what)
+            .fix("use agent or tenant/agent")
+            .command("caxton entity --help"));
+    }
+    Ok(address)
+}
+
+/// The same, or `tenant/agent/ID`.
+fn agent_or_entity(tenant: &str, text: &str) -> Result<Address, CliError> {
     let wrong = |error: &dyn std::error::Error| {
         let what = format!("invalid agent name `{text}`");
         CliError::new(&explain::INPUT, Exit::Usage, what)
             .because(error)
-            .fix("use agent or tenant/agent")
+            .fix("use agent or tenant/agent; an entity is tenant/agent/ID")
             .command("caxton agent list")
     };
     let home: TenantId = tenant.parse().map_err(|error| wrong(&error))?;
-    Address::parse_in(&home, text).map_err(|error| wrong(&error))
+    Address::parse_actor_in(&home, text).map_err(|error| wrong(&error))
 }
 
 /// Adds the most similar agent name to an error if the agent was not found.
 async fn suggest_agent(client: &Client, name: &str, error: CliError) -> CliError {
+    let home = &client.target().tenant;
+    let entity = Address::parse_actor(name)
+        .ok()
+        .filter(|typed| typed.entity.is_some());
+    let agent = entity.map(|entity| entity.without_entity().to_string());
+    let name = agent.as_deref().unwrap_or(name);
     if error.exit == Exit::Conflict && !error.has_command() {
         return error.command(format!("caxton agent show {}", shell_word(name)));
     }
@@ -237,13 +258,24 @@ async fn suggest_agent(client: &Client, name: &str, error: CliError) -> CliError
         .list(Request::get(paths::AGENTS), SUGGEST_MAX)
         .await
         .unwrap_or_default();
-    if let Ok(typed) = address(&client.target().tenant, name)
+    if let Ok(typed) = address(home, name)
         && agents.iter().any(|agent| {
             typed.tenant.as_str() == agent.tenant && typed.agent.as_str() == agent.name
         })
     {
         // The agent exists: a part of it was not found, such as an earlier version.
         return error.command(format!("caxton agent show {name}"));
+    }
+    if let Some((first, _id)) = name.split_once('/')
+        && agents
+            .iter()
+            .any(|agent| agent.tenant == *home && agent.name == first)
+    {
+        return error
+            .fix_first(format!(
+                "`{first}` is read as a tenant; an entity of that agent is `{home}/{name}`"
+            ))
+            .command(format!("caxton entity list {first}"));
     }
     let names: Vec<String> = agents
         .iter()
@@ -392,6 +424,7 @@ mod tests {
         assert_eq!(show("acme/billing").unwrap(), "acme/billing");
         assert_eq!(show("Acme").unwrap_err().exit, Exit::Usage);
         assert_eq!(show("a/b/c").unwrap_err().exit, Exit::Usage);
+        assert_eq!(show("acme/chat/alice").unwrap_err().exit, Exit::Usage);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use caxton_capabilities::{Principal, Reason};
 use reqwest::Method;
 
 use super::{
-    App, address,
+    App, agent_or_entity,
     files::{self, MESSAGE_BYTES_MAX},
     suggest_agent, trace,
     waiting::{self, Input, WRITER_TIME},
@@ -29,7 +29,7 @@ use crate::{
     explain,
     render::{document, shapes, waterfall},
     signed_message,
-    values::{micros, millis, sanitize},
+    values::{micros, millis, sanitize, shell_word},
 };
 
 /// Time for the transfer, in addition to the time for the reply.
@@ -229,7 +229,7 @@ impl Content {
 fn message(args: &SendArgs, file: Option<Vec<u8>>, tenant: &str) -> Result<SendMessage, CliError> {
     let content = Content::of(args.content.as_deref(), file, args.content_type.clone());
     Ok(SendMessage {
-        to: address(tenant, &args.to)?.to_string(),
+        to: agent_or_entity(tenant, &args.to)?.to_string(),
         performative: Some(args.performative.clone()),
         content: content.text,
         content_base64: content.base64,
@@ -344,7 +344,10 @@ fn verdict(args: &SendArgs, sent: &Sent) -> Result<Exit, CliError> {
             let mut error = CliError::new(&explain::AGENT_SAID_NO, Exit::Failed, what)
                 .why("no program on its device listens for messages, and only durable ones wait")
                 .fix("send it with --delivery at-least-once, or start the program on the device")
-                .command(format!("caxton session list --agent {}", args.to));
+                .command(format!(
+                    "caxton session list --agent {}",
+                    shell_word(&args.to)
+                ));
             error.trace = Some(sent.trace.clone().into());
             Err(error)
         }
@@ -359,7 +362,7 @@ fn verdict(args: &SendArgs, sent: &Sent) -> Result<Exit, CliError> {
             error.trace = Some(sent.trace.clone().into());
             Err(error
                 .command(format!("caxton message trace {}", sent.message))
-                .command(format!("caxton agent logs {}", args.to)))
+                .command(format!("caxton agent logs {}", shell_word(&args.to))))
         }
         None if args.wait && sent.duplicate => {
             let what = "the reply to this request is no longer stored";

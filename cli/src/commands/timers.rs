@@ -5,8 +5,8 @@ use caxton_capabilities::Reason;
 use reqwest::Method;
 use serde_json::Value;
 
-use super::{App, agent::path_of, confirm::Question, report_done, suggest_agent, watched};
-use crate::{args::TimerCommand, client::Request, error::CliError, exit::Exit, render::shapes};
+use super::{App, confirm::Question, entity, report_done, suggest_agent, watched};
+use crate::{args::TimerCommand, error::CliError, exit::Exit, render::shapes, values::shell_word};
 
 pub(super) async fn run(app: &App, command: TimerCommand) -> Result<Exit, CliError> {
     let client = app.client()?;
@@ -17,7 +17,7 @@ pub(super) async fn run(app: &App, command: TimerCommand) -> Result<Exit, CliErr
             paging,
             watching,
         } => {
-            let request = Request::get(path_of(&client, &agent, paths::AGENT_TIMERS)?)
+            let request = entity::request(&client, Method::GET, &agent.name, paths::AGENT_TIMERS)?
                 .query_if("prefix", prefix);
             watched(app, watching, async |app| {
                 match client
@@ -37,11 +37,15 @@ pub(super) async fn run(app: &App, command: TimerCommand) -> Result<Exit, CliErr
                 answer: &timer,
                 yes,
             };
-            let path = path_of(&client, &agent, paths::AGENT_TIMERS)?;
-            let request = Request::new(Method::DELETE, path).query("name", &timer);
+            let request =
+                entity::request(&client, Method::DELETE, &agent.name, paths::AGENT_TIMERS)?
+                    .query("name", &timer);
             match question.send(app, &client, request).await {
                 Err(error) if error.reason == Some(Reason::UnknownTimer) => {
-                    return Err(error.command(format!("caxton agent timers list {}", agent.name)));
+                    return Err(error.command(format!(
+                        "caxton agent timers list {}",
+                        shell_word(&agent.name)
+                    )));
                 }
                 Err(error) => return Err(suggest_agent(&client, &agent.name, error).await),
                 Ok(_) => {}

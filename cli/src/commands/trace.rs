@@ -31,7 +31,7 @@ pub(super) async fn run(app: &App, command: TraceCommand) -> Result<Exit, CliErr
             let client = app.client()?;
             let agent = filter
                 .agent
-                .map(|name| super::address(&client.target().tenant, &name))
+                .map(|name| super::agent_or_entity(&client.target().tenant, &name))
                 .transpose()?;
             let tenant = app.global.tenant.as_ref().filter(|_| agent.is_none());
             let search = Request::get(paths::TRACES)

@@ -24,7 +24,7 @@ pub use access::{
     ACCESS_REVOCATION, API_KEY, CONSOLE_LINK, FREEZE, OPERATOR, OPERATOR_CERTIFICATE,
     SECOND_FACTOR, TENANT, TENANT_QUOTA, WHOAMI,
 };
-pub use agent::{AGENT, DEPLOYED, LOG_LINE, STORED_KEY, SUBSCRIPTION, TIMER};
+pub use agent::{AGENT, DEPLOYED, ENTITY, LOG_LINE, STORED_KEY, SUBSCRIPTION, TIMER};
 pub use audit::{AUDIT_HEAD, AUDIT_LINE, AUDIT_PROOF, AUDIT_REPORT};
 pub use authority::{
     ARTEFACT, AUTHORITY, CERTIFICATE, CERTIFICATE_AUTHORITY, REVOCATION_LIST, REVOKED, VERDICT,
@@ -88,6 +88,7 @@ mod tests {
             include_str!("../../../node/api/src/types/agents.rs"),
             include_str!("../../../node/api/src/types/audit.rs"),
             include_str!("../../../node/api/src/types/cluster.rs"),
+            include_str!("../../../node/api/src/types/entities.rs"),
             include_str!("../../../node/api/src/types/external.rs"),
             include_str!("../../../node/api/src/types/keys.rs"),
             include_str!("../../../node/api/src/types/messages.rs"),
@@ -100,6 +101,7 @@ mod tests {
             ACTOR,
             LIMIT,
             AGENT,
+            ENTITY,
             LOG_LINE,
             STORED_KEY,
             SENT,

@@ -5,11 +5,14 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use caxton_api::types::{Accepts, Schedule};
+use caxton_api::types::{Accepts, EntitySettings, Schedule};
 use toml_edit::{Document, Item, TableLike};
 
 use super::env_file;
-use crate::suggest;
+use crate::{
+    suggest,
+    values::{millis, parse_duration},
+};
 
 /// The fields of a project, and of its table `accepts`.
 const FIELDS: &[&str] = &[
@@ -24,6 +27,10 @@ const FIELDS: &[&str] = &[
     "accepts",
     "topics",
     "schedules",
+    "entities",
+    "entities_max",
+    "idle_after",
+    "expire_after",
 ];
 const ACCEPTS_FIELDS: &[&str] = &["senders", "performatives", "rate", "signed"];
 
@@ -45,6 +52,7 @@ pub(crate) struct ProjectFile {
     pub(super) accepts: Accepts,
     pub(super) topics: Vec<String>,
     pub(super) schedules: BTreeMap<String, Schedule>,
+    pub(super) entities: Option<EntitySettings>,
 }
 
 /// A problem and its line, from 1.
@@ -109,7 +117,41 @@ impl Reader<'_> {
             accepts: self.accepts(table),
             topics: self.list(table, "topics").unwrap_or_default(),
             schedules: self.schedules(table),
+            entities: self.entities(table),
         }
+    }
+
+    fn entities(&mut self, project: &dyn TableLike) -> Option<EntitySettings> {
+        let has_entities = self.is_true(project, "entities");
+        let mut read = |name: &str, parse: fn(&Item) -> Option<u64>, expected: &str| {
+            let item = project.get(name)?;
+            let value = parse(item);
+            if !has_entities {
+                self.report(item.span(), format!("`{name}` needs `entities = true`"));
+            } else if value.is_none() {
+                self.report(item.span(), format!("`{name}` must be {expected}"));
+            }
+            value
+        };
+        let number = |item: &Item| u64::try_from(item.as_integer()?).ok();
+        let duration = |item: &Item| parse_duration(item.as_str()?).ok().map(millis);
+        let settings = EntitySettings {
+            max: read("entities_max", number, "a positive whole number"),
+            idle_after_ms: read("idle_after", duration, "a duration such as \"30s\""),
+            expire_after_ms: read("expire_after", duration, "a duration such as \"30d\""),
+        };
+        if let Err(why) = settings.terms() {
+            self.report(project.get("entities").and_then(Item::span), why);
+        }
+        has_entities.then_some(settings)
+    }
+
+    fn is_true(&mut self, table: &dyn TableLike, name: &str) -> bool {
+        let item = table.get(name);
+        if let Some(item) = item.filter(|item| !item.is_bool()) {
+            self.mismatch(name, "true or false", item);
+        }
+        item.and_then(Item::as_bool).unwrap_or_default()
     }
 
     /// Each is a table, or only its expression.
@@ -170,15 +212,11 @@ impl Reader<'_> {
             return Accepts::default();
         };
         self.check_names(table, ACCEPTS_FIELDS);
-        let signed = table.get("signed");
-        if let Some(item) = signed.filter(|item| !item.is_bool()) {
-            self.mismatch("signed", "true or false", item);
-        }
         Accepts {
             senders: self.accepted(table, "senders"),
             performatives: self.accepted(table, "performatives"),
             rate: self.text(table, "rate"),
-            signed: signed.and_then(Item::as_bool).unwrap_or_default(),
+            signed: self.is_true(table, "signed"),
         }
     }
 
@@ -371,6 +409,14 @@ signed = true
             (
                 "program = 'a.wasm'\n[accepts]\nsenders = []\nperformatives = []",
                 &[(3, "`senders` is empty"), (4, "`performatives` is empty")],
+            ),
+            (
+                "program = 'a'\nidle_after = '1s'",
+                &[(2, "needs `entities = true`")],
+            ),
+            (
+                "program = 'a'\nentities = true\nentities_max = 0\nexpire_after = 30",
+                &[(2, "must be 1 to"), (4, "a duration")],
             ),
             ("name = 'a'", &[(1, "`program` is missing")]),
             (

@@ -7,19 +7,23 @@ use std::collections::BTreeMap;
 
 use caxton_api::{
     codes, paths,
-    types::{Accepts, Agent, AgentSettings, Change, Deployed, Deployment, LimitInfo, Schedule},
+    types::{
+        Accepts, Agent, AgentSettings, Change, Deployed, Deployment, EntitySettings, LimitInfo,
+        Schedule,
+    },
 };
 use caxton_capabilities::{Address, Environment, Reason, environment::is_variable};
 
 use super::{env_file, project_file::ProjectFile};
 use crate::{
-    args::{Deploy, SettingFlags, TypedVariable},
+    args::{Deploy, Expiry, SettingFlags, TypedVariable},
     client::{Client, Request},
     commands::{App, limits, node::known_limits},
     deployer,
     error::CliError,
     exit::Exit,
     explain,
+    values::millis,
 };
 
 /// Attempts to deploy while others deploy the same agent.
@@ -124,12 +128,39 @@ impl Overrides {
             services: replaced(base.services, &flags.services),
             topics: replaced(Some(base.topics), &flags.topics).unwrap_or_default(),
             schedules: self.schedules.clone().unwrap_or(base.schedules),
+            entities: entities(base.entities, flags)?,
             rights: replaced(base.rights, &flags.rights),
             accepts: (accepts != Accepts::default()).then_some(accepts),
             environment: (!environment.is_empty()).then_some(environment),
             ..Deployment::default()
         })
     }
+}
+
+/// The settings of entities, with those that flags change.
+fn entities(
+    before: Option<EntitySettings>,
+    flags: &SettingFlags,
+) -> Result<Option<EntitySettings>, CliError> {
+    let enabled = before.or_else(|| flags.entities.then(EntitySettings::default));
+    let Some(before) = enabled.filter(|_| !flags.no_entities) else {
+        if flags.entities_max.is_some()
+            || flags.idle_after.is_some()
+            || flags.expire_after.is_some()
+        {
+            let what =
+                "--entities-max, --idle-after and --expire-after need an agent with entities";
+            return Err(CliError::new(&explain::USAGE, Exit::Usage, what).repeat_with("--entities"));
+        }
+        return Ok(None);
+    };
+    Ok(Some(EntitySettings {
+        max: flags.entities_max.or(before.max),
+        idle_after_ms: flags.idle_after.map(millis).or(before.idle_after_ms),
+        expire_after_ms: flags
+            .expire_after
+            .map_or(before.expire_after_ms, |Expiry(after)| after.map(millis)),
+    }))
 }
 
 /// Parses `NAME=CRON [ZONE]`. The node checks the expression and the zone.
@@ -198,6 +229,7 @@ pub(super) async fn of_project(
         rights: file.rights.clone(),
         topics: file.topics.clone(),
         schedules: file.schedules.clone(),
+        entities: file.entities,
         accepts: Some(file.accepts.clone()),
         environment: Some(file.environment.clone()),
         ..Deployment::default()
@@ -254,6 +286,7 @@ fn repeated(settings: AgentSettings, agent: &Address) -> Deployment {
         accepts: settings.accepts,
         topics: settings.topics,
         schedules: settings.schedules,
+        entities: settings.entities,
         environment: Some(settings.environment),
         ..Deployment::default()
     }
@@ -342,6 +375,9 @@ pub(super) async fn deploy_keeping(
 
 /// Whether a change removed a setting that no flag names.
 fn is_lost(change: &Change, flags: &SettingFlags) -> bool {
+    if flags.no_entities && change.field.starts_with("entities.") {
+        return false;
+    }
     let is_reset = change.from.is_some() && change.to.is_none();
     let has_default_rights = change.field == "rights" && flags.rights.is_empty();
     change.field != "program" && (is_reset || (change.from.is_some() && has_default_rights))
@@ -398,6 +434,7 @@ mod tests {
             ]),
             schedules: BTreeMap::new(),
             topics: Vec::new(),
+            entities: None,
         }
     }
 

@@ -12,7 +12,7 @@ use super::rows::{beside, request};
 use crate::{
     args::HookCommand,
     client::Request,
-    commands::{App, plain},
+    commands::{App, agent_or_entity, plain},
     error::CliError,
     exit::Exit,
     render::shapes,
@@ -30,8 +30,10 @@ pub(in crate::commands) async fn run(app: &App, command: HookCommand) -> Result<
         } => {
             let client = app.client()?;
             let name = plain::name_in_tenant(&client, &HOOK, &name)?;
+            let to = agent_or_entity(name.tenant.as_str(), &to)?;
             let new = NewHook {
-                to: beside(&name, "--to", &to)?,
+                to: beside(&name, "--to", &to.without_entity().to_string())?,
+                entity: to.entity.map(|id| id.to_string()),
                 secret: beside(&name, "--secret", &secret)?,
                 signature: signature.map(|scheme| scheme.to_ascii_lowercase()),
                 wait_ms: wait.map(millis),

@@ -44,6 +44,20 @@ pub const AGENT: Shape = Shape {
     ],
 };
 
+/// Entities.
+pub const ENTITY: Shape = Shape {
+    kind: "Entity",
+    plural: "entities",
+    name: |value| text(value, "address"),
+    columns: &[
+        column("ENTITY", "id", Id),
+        column("ACTIVE", "active", Text),
+        column("CREATED", "created_at", Time).dropped(1),
+        column("USED", "used_at", Time),
+        wide("ADDRESS", "address", Id),
+    ],
+};
+
 /// The result of a deployment.
 pub const DEPLOYED: Shape = Shape {
     kind: "Deployed",
