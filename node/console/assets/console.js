@@ -100,6 +100,7 @@
         const row = part("div", "", "");
         const tone = { error: "bad", warn: "warning", node: "warning" }[line.level] ?? "plain";
         row.append(part("time", line.at.slice(0, 23).replace("T", " "), ""), " ", part("span", line.level.padEnd(5), tone), " ");
+        if (line.entity) row.append(part("bdi", `[${line.entity}]`, ""), " ");
         // These characters change the direction of reading, so that a text can look like another.
         row.append(part("bdi", line.text.replace(/[\u202a-\u202e\u2066-\u2069]/g, (mark) => `\\u{${mark.charCodeAt(0).toString(16)}}`), ""));
         if (line.trace) {

@@ -34,6 +34,13 @@ struct Plan {
 }
 
 fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
+    // SECURITY: an action on an entity would reach its whole agent. Only the name of an actor has more parts.
+    if name != "restart" && target.matches('/').count() > 1 {
+        return Err(trouble(
+            codes::INVALID_VALUE,
+            "this action does not take an entity",
+        ));
+    }
     let (subject, version) = target.split_once('@').unwrap_or((target, ""));
     let (parts, word) = (Vec::from_iter(subject.split('/')), quoted(subject));
     let post = |title: &str, command: &str, path: &str, back: &str| Plan {
@@ -271,5 +278,16 @@ async fn require_canary(visit: &Visit) -> Fetched<()> {
                 agent.version
             ),
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn action_on_an_entity_is_refused() {
+        assert!(plan("stop", "acme/chat", "").is_ok());
+        assert!(plan("stop", "acme/chat/alice", "").is_err());
     }
 }

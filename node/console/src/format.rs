@@ -138,6 +138,16 @@ pub(crate) fn quoted(word: &str) -> String {
     )
 }
 
+/// A typed name or address in lower case. The id of an entity keeps its case.
+pub(crate) fn typed_address(text: &str) -> String {
+    let end = text
+        .match_indices('/')
+        .nth(1)
+        .map_or(text.len(), |(at, _)| at);
+    let (agent, id) = text.split_at(end);
+    agent.to_lowercase() + id
+}
+
 /// The command for a request with filters that have no flags.
 pub(crate) fn api_command(path: &str, query: &[(&str, &str)]) -> String {
     format!(

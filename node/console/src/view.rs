@@ -217,6 +217,19 @@ pub(crate) struct Finding {
     pub(crate) href: String,
 }
 
+/// The page of an agent, or its list of entities with the one that `name` addresses. `None` if it is neither.
+pub(crate) fn agent_page(name: &str) -> Option<String> {
+    let (tenant, rest) = name.split_once('/')?;
+    let (agent, id) = rest.split_once('/').unwrap_or((rest, ""));
+    let is_name = |part: &str| !part.is_empty() && !part.contains([':', '*', '_', '.']);
+    let page = url(
+        &fill("/console/agents/{}/{}", &[tenant, agent]),
+        &[("prefix", id)],
+    );
+    let section = if id.is_empty() { "" } else { "#entities" };
+    (is_name(tenant) && is_name(agent)).then(|| page + section)
+}
+
 /// A value in a table or a list.
 #[derive(Clone, Debug, Default, Template)]
 #[template(path = "cell.html")]
@@ -316,13 +329,11 @@ impl Cell {
         }
     }
 
-    /// A principal or a resource, with a link if it is an agent.
+    /// A principal or a resource, with a link if it is an agent or an entity.
     pub(crate) fn party(name: &str) -> Self {
-        match name.split_once('/') {
-            Some((tenant, agent)) if !name.contains([':', '*', '_', '.']) => {
-                Self::link(name, fill("/console/agents/{}/{}", &[tenant, agent])).styled("name")
-            }
-            _ => Self::text(name).styled("name"),
+        Self {
+            href: agent_page(name),
+            ..Self::text(name).styled("name")
         }
     }
 
@@ -398,6 +409,21 @@ mod tests {
     use caxton_api::codes;
 
     use super::*;
+
+    #[test]
+    fn link_of_an_entity_has_its_id_in_the_query() {
+        assert_eq!(
+            agent_page("acme/chat").unwrap(),
+            "/console/agents/acme/chat"
+        );
+        assert_eq!(
+            agent_page("acme/chat/../A:b?#").unwrap(),
+            "/console/agents/acme/chat?prefix=..%2FA%3Ab%3F%23#entities"
+        );
+        for other in ["acme/*", "operator:ada", "secret:acme/key", "../chat/a"] {
+            assert_eq!(agent_page(other), None, "{other}");
+        }
+    }
     use crate::{diagrams, visit::trouble};
 
     #[test]

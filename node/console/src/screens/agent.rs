@@ -1,8 +1,8 @@
-//! One agent: its load, log, versions, limits and dead letters.
+//! One agent: its load, log, versions, limits, dead letters and entities.
 
 use caxton_api::{
     paths::{self, fill},
-    types::{Agent, Canary, CanarySample, DeadLetter, NodeLoad, Page as List, Reason},
+    types::{Agent, Canary, CanarySample, DeadLetter, Entity, NodeLoad, Page as List, Reason},
 };
 
 use super::{ALL, agents::mailbox, conversations::letter_table};
@@ -11,7 +11,7 @@ use crate::{
     live::LOG_TAIL,
     request::url,
     sessions::locked,
-    view::{Block, Cell, Page, Section, Table, Tone},
+    view::{Block, Cell, Field, Form, Page, Section, Table, Tone},
     visit::{Fetched, Visit},
 };
 
@@ -57,7 +57,7 @@ pub(super) async fn page(visit: &Visit, tenant: &str, name: &str) -> Fetched<Pag
                 .with(letter_table(&letters.items))
         },
     );
-    let sections = vec![
+    let mut sections = vec![
         load,
         about(&agent, &address, visit.home_tenant().is_empty()).live(),
         limits(&agent, &word).live(),
@@ -68,7 +68,52 @@ pub(super) async fn page(visit: &Visit, tenant: &str, name: &str) -> Fetched<Pag
         versions(&agent, &address).live(),
         letters.live(),
     ];
+    if agent.entities.is_some() && !visit.is_update {
+        sections.push(entities(visit, &agent, &word).await);
+    }
     Ok(Page::new("Agents", address, sections))
+}
+
+async fn entities(visit: &Visit, agent: &Agent, word: &str) -> Section {
+    let (parts, prefix) = (
+        [agent.tenant.as_str(), &agent.name],
+        visit.fields.get("prefix"),
+    );
+    let query = [
+        ("prefix", prefix),
+        ("cursor", visit.fields.get("cursor")),
+        ("limit", "20"),
+    ];
+    let found = visit
+        .get::<List<Entity>>(&url(&fill(paths::AGENT_ENTITIES, &parts), &query))
+        .await;
+    let (page, filters) = (fill("/console/agents/{}/{}", &parts), [("prefix", prefix)]);
+    let field = Field::text("prefix", "Id starts with", prefix, "all");
+    Section::new(
+        "entities",
+        "Entities",
+        format::command(&format!("entity list {word}"), &filters),
+    )
+    .with(Form::filter(&page, "Show", vec![field]))
+    .show(found, |section, found| {
+        let rows = found.items.iter().map(|entity| {
+            let traces = url("/console/traces", &[("agent", &entity.address)]);
+            vec![
+                Cell::code(&entity.id),
+                Cell::state(if entity.active { "active" } else { "idle" }),
+                Cell::time(&entity.created_at),
+                Cell::time(&entity.used_at),
+                Cell {
+                    detail: format!("of {}", entity.id),
+                    ..Cell::link("Traces", traces)
+                },
+            ]
+        });
+        let columns = ["Id", "State", "Created", "Last used", "Details"];
+        section
+            .with(Table::new("Entities by id", &columns, rows))
+            .more(&page, &filters, found.next.as_deref())
+    })
 }
 
 /// Whether an update reads the agent again. That is an audit event, so it waits for a change of its figures.
@@ -188,6 +233,12 @@ fn about(agent: &Agent, address: &str, sees_cluster: bool) -> Section {
         ("Services", Cell::list(&agent.services)),
         ("Topics", Cell::list(&agent.topics)),
     ];
+    facts.extend(agent.entities.map(|all| ("Entities", Cell::count(all))));
+    facts.extend(
+        agent
+            .active_entities
+            .map(|active| ("Active entities", Cell::count(active))),
+    );
     if let Some(settings) = &agent.settings {
         let variables = settings
             .environment

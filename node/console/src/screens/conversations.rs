@@ -101,7 +101,7 @@ pub(super) async fn traces(visit: &Visit) -> Fetched<Page> {
     );
     let times = ["since", "until"].map(|name| typed_time(name, fields.get(name), visit.now()));
     let [since, until] = times.clone().map(Result::unwrap_or_default);
-    let typed = fields.get("agent").to_lowercase();
+    let typed = format::typed_address(fields.get("agent"));
     let like = if typed.is_empty() || typed.contains('/') {
         Vec::new()
     } else {
@@ -237,6 +237,9 @@ pub(super) fn letter_table(letters: &[DeadLetter]) -> Table {
 pub(super) async fn dead_letters(visit: &Visit) -> Fetched<Page> {
     let typed = visit.fields.get("agent");
     let (tenant, agent) = typed.split_once('/').unwrap_or((visit.tenant(), typed));
+    let (name, entity) = agent.split_once('/').unwrap_or((agent, ""));
+    // Commands and this form name an entity by its whole address.
+    let agent = if entity.is_empty() { name } else { typed };
     let filters = [
         ("tenant", tenant),
         ("agent", agent),
@@ -251,7 +254,11 @@ pub(super) async fn dead_letters(visit: &Visit) -> Fetched<Page> {
             Field::text("fault", "Fault", visit.fields.get("fault"), "trap"),
         ],
     );
-    let query = [&filters[..], &visit.fields.pairs(&["cursor"])].concat();
+    let query = [
+        &[("tenant", tenant), ("agent", name), ("entity", entity)][..],
+        &visit.fields.pairs(&["fault", "cursor"]),
+    ]
+    .concat();
     let letters = visit
         .get::<List<DeadLetter>>(&url(paths::DEAD_LETTERS, &query))
         .await;

@@ -23,8 +23,9 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 
 use crate::{
     actions,
+    format::typed_address,
     request::url,
-    view::Page,
+    view::{Page, agent_page},
     visit::{Fetched, Trouble, Visit, trouble},
 };
 
@@ -99,7 +100,7 @@ async fn agents_like(visit: &Visit, id: &str) -> Vec<String> {
 
 /// The path of the page that shows the field `id`; without one, of the first page.
 pub(crate) async fn find(visit: &Visit) -> String {
-    let (id, tenant) = (visit.fields.get("id").to_lowercase(), visit.home_tenant());
+    let (id, tenant) = (typed_address(visit.fields.get("id")), visit.home_tenant());
     if id.is_empty() {
         return if tenant.is_empty() {
             "/console/cluster"
@@ -128,9 +129,7 @@ pub(crate) async fn find(visit: &Visit) -> String {
     match found.as_slice() {
         [only] => fill("/console/agents/{}/{}", &Vec::from_iter(only.split('/'))),
         // An operator may be permitted to read an agent, but not to list it.
-        [] if id.split('/').filter(|part| !part.is_empty()).count() == 2 => {
-            fill("/console/agents/{}/{}", &Vec::from_iter(id.split('/')))
-        }
+        [] if let Some(page) = agent_page(&id) => page,
         [] if id.len() >= 4 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => trace,
         _ => url("/console/agents", &[("filter", &id)]),
     }

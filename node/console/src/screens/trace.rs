@@ -174,9 +174,12 @@ async fn log(visit: &Visit, trace: &str) -> Section {
     let section = Section::new("log", "Log", format::command("agent logs", &filters));
     section.show(visit.get::<List<LogLine>>(&path).await, |section, lines| {
         let rows = lines.items.iter().map(|line| {
+            let parts = [&line.agent, &line.entity]
+                .into_iter()
+                .filter_map(Option::as_deref);
             vec![
                 Cell::time(&line.at),
-                Cell::party(line.agent.as_deref().unwrap_or_default()),
+                Cell::party(&Vec::from_iter(parts).join("/")),
                 Cell::text(&line.level).styled("name"),
                 Cell::text(&line.text).styled("details"),
             ]
