@@ -23,6 +23,8 @@ mod dry_runs;
 mod durable;
 mod encryption;
 mod enrollment_tokens;
+mod entities;
+mod entity_rights;
 mod examples;
 mod exceptions;
 mod external;

@@ -87,7 +87,7 @@ async fn agents(walk: &mut Walk, operator: &Operator) -> Result<()> {
             .bytes(guest::echo()?),
     )
     .await?;
-    let deployment = |word: &str| json!({"program": "demo:script", "pinned": true, "environment": {"WORD": word}});
+    let deployment = |word: &str| json!({"program": "demo:script", "pinned": true, "entities": {}, "environment": {"WORD": word}});
     for word in ["first", "second"] {
         walk.change(step("deploy_agent", &AGENT).json(&deployment(word)))
             .await?;
@@ -101,6 +101,13 @@ async fn agents(walk: &mut Walk, operator: &Operator) -> Result<()> {
         "at 4102444800000 far add n\nsubscribe news",
     )
     .await?;
+    for (id, query) in [
+        ("delete_entity", "entity=ada"),
+        ("delete_entities", "prefix=a"),
+    ] {
+        script(operator, "acme/one/ada", "add n").await?;
+        walk.change(step(id, &AGENT).query(query)).await?;
+    }
     walk.change(step("stop_agent", &AGENT)).await?;
     walk.change(
         step("set_key", &AGENT)

@@ -186,3 +186,18 @@ async fn delivery_that_the_agent_does_not_understand_is_in_its_log() -> Result<(
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn webhook_reaches_an_entity() -> Result<()> {
+    needs!(Curl);
+    let (site, entity) = (with_hook("").await?, "default/one/shop #1");
+    site.sh("caxton agent deploy demo:script --name one --entities")?;
+    site.sh(&format!(
+        "caxton hook add shop --to '{entity}' --secret key --wait 20s"
+    ))?;
+    assert_eq!(site.sh("caxton hook list --jq '.items[0].to'")?, entity);
+    assert_eq!(deliver(&site, "shop", KEY, "a", "add n")?, "1 200");
+    assert_eq!(site.ask(entity, "get n").await?, "1");
+    assert_eq!(site.ask("one", "get n").await?, "");
+    Ok(())
+}

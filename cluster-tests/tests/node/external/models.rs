@@ -4,6 +4,7 @@ use std::io::Read as _;
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, clock::home_with_clock, operator::message};
+use futures_util::future::try_join_all;
 
 use super::{Site, contains};
 use crate::node::{BINARY, shell::succeed};
@@ -251,6 +252,36 @@ async fn fields_and_headers_reach_models_and_tools_and_outlast_other_changes() -
     assert_eq!(
         ["x-team", "x-api-key"].map(|name| arrived.header(name)),
         ["red", "model-key-1"]
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_of_a_chat_wait_for_the_model_at_the_same_time() -> Result<()> {
+    let site = Site::start().await?;
+    site.sh("caxton model add default --provider openai --url URL --model tiny")?;
+    site.sh("caxton agent deploy demo:chat --entities --right 'model default'")?;
+    let chat = async |user: &str| {
+        let text = format!("please wait for {user}");
+        site.expect(&format!("default/chat/{user}"), &text, &text)
+            .await
+    };
+    let users = ["alice", "bruno", "carol", "dmitri", "emily"];
+    // The model answers nobody until it has the requests of all.
+    let barrier = async {
+        site.server.until_waiting(users.len()).await?;
+        site.server.release();
+        anyhow::Ok(())
+    };
+    tokio::try_join!(
+        try_join_all(users.map(|user| Box::pin(chat(user)))),
+        barrier
+    )?;
+    site.ask("default/chat/alice", "again").await?;
+    let history = site.server.last()?.body;
+    assert_eq!(
+        users.map(|user| history.contains(user)),
+        [true, false, false, false, false]
     );
     Ok(())
 }

@@ -208,6 +208,12 @@ fn agents() -> Vec<Row> {
     let runs = Allowed::Roles("apdo");
     vec![
         row("GET", paths::AGENT, Agent, looks).observed(),
+        row("GET", paths::AGENT_ENTITIES, Agent, looks).observed(),
+        row("GET", paths::AGENT_ENTITY, Agent, looks)
+            .query("?entity=ada")
+            .observed(),
+        row("DELETE", paths::AGENT_ENTITIES, Agent, Allowed::Roles("ap")).query("?prefix=a"),
+        row("DELETE", paths::AGENT_ENTITY, Agent, Allowed::Roles("ap")).query("?entity=ada"),
         row("PUT", paths::AGENT, Agent, Allowed::Roles("apd"))
             .body(r#"{"program":"demo:echo","dry_run":true}"#),
         row("DELETE", paths::AGENT, Agent, Allowed::Roles("ap")).breaks(),
