@@ -198,6 +198,10 @@ impl RunningCanary {
         let id = message
             .topic()
             .map_or(message.conversation.uuid(), |_| message.id.uuid());
+        // An entity has one version for all its conversations.
+        let id = message.entity().map_or(id, |entity| {
+            uuid::Uuid::from_u128(crate::labels::hash(&[entity.as_str()]))
+        });
         let (high, low) = id.as_u64_pair();
         // The finalizer of SplitMix64: ids that clients choose need not be random.
         let mut mixed = high.rotate_left(32) ^ low ^ self.version.number.rotate_left(48);

@@ -9,7 +9,7 @@ mod stored;
 use std::{sync::Arc, time::Duration};
 
 use caxton_capabilities::{
-    Address, ConversationId, MessageId, Principal, TokenId, TraceId, vocabulary,
+    Address, ConversationId, EntityId, MessageId, Principal, TokenId, TraceId, vocabulary,
 };
 pub use caxton_capabilities::{Performative, UnknownWord};
 use serde::{Deserialize, Serialize};
@@ -135,6 +135,12 @@ pub struct Envelope {
 }
 
 impl Envelope {
+    /// The id of the entity that receives it, if any.
+    #[must_use]
+    pub fn entity(&self) -> Option<&EntityId> {
+        self.receiver.as_agent()?.entity.as_ref()
+    }
+
     /// The label that an answer refers to.
     #[must_use]
     pub fn label(&self) -> Arc<str> {

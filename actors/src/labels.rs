@@ -21,7 +21,7 @@ pub const PART: &str = "caxton:part";
 pub const HOOK: &str = "caxton:hook:";
 
 /// FNV-1a with 128 bits: distinct, but not secure.
-fn hash(texts: &[&str]) -> u128 {
+pub(crate) fn hash(texts: &[&str]) -> u128 {
     const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0100_0000_0000_0000_0000_013b;
     let bytes = texts.iter().flat_map(|text| text.bytes().chain([0]));
@@ -32,7 +32,12 @@ fn hash(texts: &[&str]) -> u128 {
 
 /// Identifies the caller in a label. An agent that forwards a request with its label still receives the answers.
 fn tag(caller: &Address) -> u128 {
-    hash(&[caller.tenant.as_str(), caller.agent.as_str()]) & 0xffff_ffff_ffff
+    let (tenant, agent) = (caller.tenant.as_str(), caller.agent.as_str());
+    let hashed = match &caller.entity {
+        Some(id) => hash(&[tenant, agent, id.as_str()]),
+        None => hash(&[tenant, agent]),
+    };
+    hashed & 0xffff_ffff_ffff
 }
 
 /// The label of a request of `caller`.

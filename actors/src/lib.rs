@@ -7,6 +7,7 @@ pub mod auth;
 pub mod ca;
 pub mod canary;
 pub mod conversation;
+mod entities;
 pub mod envelope;
 #[cfg(any(test, fuzzing))]
 #[path = "../fuzz/mod.rs"]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use caxton_capabilities::AgentId;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::ports::{Ledger, LedgerError, Mark, Settlement};
+use crate::ports::{Ledger, LedgerError};
 
 /// Keys to set (`Some`) and to delete (`None`).
 pub type Writes = BTreeMap<String, Option<Vec<u8>>>;
@@ -35,18 +35,6 @@ impl OwnKeys<'_> {
 
     pub(crate) fn list(&self, prefix: &str, limit: usize) -> Result<Vec<String>, LedgerError> {
         self.ledger.kv_keys(self.agent, prefix, None, limit)
-    }
-
-    /// A settlement that changes only these keys.
-    pub(crate) const fn settlement(&self, mark: Mark, writes: Writes) -> Settlement {
-        Settlement {
-            agent: self.agent,
-            mark,
-            writes,
-            outgoing: Vec::new(),
-            replies: Vec::new(),
-            refused: Vec::new(),
-        }
     }
 }
 

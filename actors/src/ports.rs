@@ -3,6 +3,7 @@
 //! Actors know only these traits, not how data is stored or sent or how programs run.
 
 mod agents;
+mod entities;
 mod ledger;
 mod partitions;
 mod programs;
@@ -20,6 +21,9 @@ use caxton_capabilities::{
 pub use agents::{
     Accepts, AgentRecord, Canary, CanaryResult, CanaryShare, Desired, REMOTE_PROGRAM, StateFormat,
     TokenAuthority, Version,
+};
+pub use entities::{
+    Deletion, EntityEvent, EntityPage, EntityQuery, EntityRecord, EntityRef, EntityTotals,
 };
 pub use ledger::{
     Acceptance, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,

@@ -14,6 +14,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use caxton_capabilities::Trust;
+use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use crate::{
@@ -201,7 +202,10 @@ impl Tree {
 
     /// Stops all actors in reverse order.
     pub async fn stop(&self, grace: Duration) -> StopReport {
-        let report = self.root.stop(grace).await;
+        let (agents, begun) = (self.gateway.routes().all(), tokio::time::Instant::now());
+        let entities = join_all(agents.iter().map(|agent| agent.entities.stop()));
+        let _still_stopping = tokio::time::timeout(grace / 2, entities).await;
+        let report = self.root.stop(grace.saturating_sub(begun.elapsed())).await;
         // Pending writes are answered before the ledger is closed.
         let _late = tokio::time::timeout(grace, self.gateway.committed()).await;
         report

@@ -272,6 +272,8 @@ impl Node {
                 message_bytes_max: config.messages.bytes_max,
                 mailbox_max: config.messages.mailbox_max,
                 tenant_bytes_max: config.messages.tenant_in_flight_bytes_max,
+                // Calls can double that, and an instance of JavaScript takes the room of two or three others.
+                entity_instances_max: (agents_max / 8).max(2),
             },
             retry: RetryPolicy {
                 attempts_max: config.messages.attempts_max,

@@ -20,6 +20,7 @@ use tokio::{task::JoinSet, time::Instant};
 use super::{
     alarm::Alarm,
     core::{ArrivalDecision, Core, Job, Overtaken, RetryPolicy},
+    entity::EntityState,
     journal::Journal,
     message::AgentMessage,
     order::Reading,
@@ -38,6 +39,9 @@ use crate::{
     registry::Registry,
     supervision::Admitted,
 };
+
+/// How long a stopping agent may take to empty its mailbox.
+pub(crate) const AGENT_DRAIN: Duration = Duration::from_secs(5);
 
 /// The arguments of an agent's actor.
 #[derive(Clone)]
@@ -78,7 +82,7 @@ pub(crate) struct AgentState {
     pub(super) canary_instance: Option<Box<dyn Instance>>,
     /// Whether the journal may have entries. Otherwise it is not read.
     pub(super) has_journal: bool,
-    /// Whether the agent has interrupted a reaction with calls, because it stops.
+    /// Whether the agent stops, and has left a message that no other may overtake, such as one with calls.
     pub(super) has_left_call: bool,
     pub(super) timer_queue: TimerQueue,
     /// The delays of retries.
@@ -89,6 +93,8 @@ pub(crate) struct AgentState {
     /// Conversations whose last durable message was checked against its protocol, and then left to the next leader.
     pub(super) interrupted: HashSet<ConversationId>,
     alarm: Alarm,
+    /// After the instances, which are dropped before their permit.
+    pub(super) entity: EntityState,
 }
 
 impl fmt::Debug for AgentState {
@@ -111,7 +117,9 @@ impl Actor for AgentActor {
     ) -> Result<OwnedState, ActorProcessingErr> {
         let port = Arc::clone(&arguments.port);
         port.commits.begin_again().await;
-        let state = AgentState::restore(arguments).map_err(|error| {
+        let entity = EntityState::restore(&port).await;
+        let state = entity.and_then(|entity| AgentState::restore(arguments, entity));
+        let state = state.map_err(|error| {
             port.status.note_outage(Some(&error));
             outage(error.into())
         })?;
@@ -125,7 +133,7 @@ impl Actor for AgentActor {
     ) -> Result<(), ActorProcessingErr> {
         let (mut state, handling) = owned.take().await?;
         state.adopt();
-        if state.instance.is_none() && state.is_held().is_none() {
+        if state.instance.is_none() && !state.lacks_permit() && state.is_held().is_none() {
             match state.start_instance(Role::Current).await {
                 Ok(instance) => state.instance = Some(instance),
                 // Starting is tried again with the first message, which then fails with this reason.
@@ -155,7 +163,9 @@ impl Actor for AgentActor {
     ) -> Result<(), ActorProcessingErr> {
         // From here on no sender gets the state.
         let (mut state, _handling) = owned.take().await.map_err(outage)?;
-        state.hand_over().await;
+        if !state.entity.is_evicted {
+            state.hand_over().await;
+        }
         Ok(())
     }
 }
@@ -178,9 +188,19 @@ fn restored(arguments: &AgentArguments, version: &Version) -> Result<Core, Ledge
 }
 
 impl AgentState {
-    fn restore(arguments: AgentArguments) -> Result<Self, LedgerError> {
+    /// Without `entity` the actor runs no message.
+    fn restore(
+        arguments: AgentArguments,
+        entity: Option<EntityState>,
+    ) -> Result<Self, LedgerError> {
         let (port, version) = (&arguments.port, arguments.port.version());
-        subscriptions::load(&arguments.gateway, port)?;
+        let at_start = match &port.entity {
+            Some(entity) => entity.pending_at_start,
+            None => {
+                subscriptions::load(&arguments.gateway, port)?;
+                port.miss_all()?
+            }
+        };
         Ok(Self {
             core: restored(&arguments, &version)?,
             version,
@@ -188,11 +208,12 @@ impl AgentState {
             canary: port.canary(),
             canary_instance: None,
             has_journal: !Journal(port.own_keys()).is_empty()?,
-            has_left_call: false,
+            has_left_call: entity.is_none(),
+            entity: entity.unwrap_or_default(),
             timer_queue: TimerQueue::new(port, unix_ms(arguments.gateway.now()))?,
             timers: JoinSet::new(),
             left: HashMap::new(),
-            reading: Reading::new(port.miss_all()?),
+            reading: Reading::new(at_start),
             interrupted: HashSet::new(),
             alarm: Alarm::default(),
             arguments,
@@ -204,6 +225,14 @@ impl AgentState {
         message: Admitted<AgentMessage>,
     ) -> Result<(), ActorProcessingErr> {
         let (message, place) = message.into_parts();
+        if self.entity.is_evicted {
+            return Ok(());
+        }
+        if let (AgentMessage::Evict, Some(entity)) = (&message, &self.arguments.port.entity) {
+            entity.has_evict_message.store(false, Ordering::Release);
+            // Before the wait for its commits: another entity may need it.
+            self.end_instances();
+        }
         let commits = &self.arguments.port.commits;
         if !commits.are_done() {
             let is_reaction = matches!(
@@ -272,6 +301,7 @@ impl AgentState {
                 }
             }
             AgentMessage::TimerDue(_) => Box::pin(self.fire_timers()).await?,
+            AgentMessage::Evict => Box::pin(self.evict()).await?,
             AgentMessage::CatchUp(_)
             | AgentMessage::Adopt
             | AgentMessage::Online
@@ -374,7 +404,11 @@ impl AgentState {
         decision: ArrivalDecision,
     ) -> Result<(), ActorProcessingErr> {
         match decision {
-            ArrivalDecision::Run(job) => self.run(job).await,
+            ArrivalDecision::Run(job) => {
+                self.run(job).await?;
+                self.share_instance();
+                Ok(())
+            }
             ArrivalDecision::Parked | ArrivalDecision::Seen => Ok(()),
             ArrivalDecision::Illegal(job, illegal) => {
                 let reason = illegal.to_string();

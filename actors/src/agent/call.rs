@@ -356,9 +356,7 @@ impl<'a> Caller<'a> {
         gateway.record(&envelope, Step::Answered);
         let entry = call.map(|call| call.write(Outcome::Replied(Arc::clone(&envelope))));
         if is_stored {
-            let settlement = port
-                .own_keys()
-                .settlement(Mark::Done(envelope.id), Writes::from_iter(entry));
+            let settlement = port.settlement(Mark::Done(envelope.id), Writes::from_iter(entry));
             self.receipt = Some(port.home.ledger().settle(settlement));
         } else {
             self.unstored.extend(entry);

@@ -214,7 +214,10 @@ impl Gateway {
         agent: &Address,
         handled: MessageId,
     ) -> Result<(), LedgerError> {
-        let port = self.routes().get(agent).ok_or(LedgerError::AgentRemoved)?;
+        let port = self
+            .routes()
+            .actor(agent)
+            .ok_or(LedgerError::AgentRemoved)?;
         port.until_stored(handled).await
     }
 }

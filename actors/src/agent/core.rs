@@ -187,6 +187,11 @@ impl Core {
         self.conversations.declare(declared);
     }
 
+    /// Forgets all conversations, whose keys were deleted.
+    pub(crate) fn forget_conversations(&mut self) {
+        self.conversations.clear();
+    }
+
     /// Restores a conversation from the store.
     pub(crate) fn restore(&mut self, key: &str, value: &[u8]) {
         self.conversations.restore(key, value);

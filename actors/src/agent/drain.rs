@@ -29,7 +29,7 @@ impl AgentState {
 
     /// Whether the agent runs no further message.
     pub(super) fn leaves_all(&self) -> bool {
-        self.has_left_call || self.is_handed_over()
+        self.has_left_call || self.is_handed_over() || self.is_being_deleted()
     }
 
     /// Whether this node no longer leads the agent's partition, or is about to cease.

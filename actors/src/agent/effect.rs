@@ -11,6 +11,7 @@ use super::{
     actor::{AgentArguments, AgentState},
     commits::Commits,
     core::Job,
+    entity::take_deletion,
     journal::Journal,
     release::{Reacted, not_durable, refused_message},
     subscriptions,
@@ -27,6 +28,12 @@ use crate::{
     timers::TimerChanges,
 };
 
+/// What must happen between the commit of a reaction and its release.
+enum AfterCommit {
+    ListSubscriptions,
+    DeleteEntity,
+}
+
 impl AgentState {
     /// Applies a reaction: writes durable effects, and sends its messages when those are committed.
     pub(super) async fn finish(
@@ -37,6 +44,7 @@ impl AgentState {
     ) -> Result<(), ActorProcessingErr> {
         let AgentArguments { gateway, port, .. } = &self.arguments;
         let now = gateway.now();
+        let is_deleted = take_deletion(port, &mut reaction.sent);
         gateway.order_sent(port, &job.envelope, &mut reaction.sent);
         let mut drafts = Vec::with_capacity(reaction.sent.len());
         for draft in reaction.sent {
@@ -100,6 +108,7 @@ impl AgentState {
         self.close(&job, &mark, reaction.timers, &mut writes)?;
         subscriptions::write(&reaction.subscriptions, &mut writes);
         let settlement = self.settlement(mark, writes, durable, replies, refused);
+        let settlement = self.with_record(settlement, is_deleted);
         let reacted = Reacted {
             job,
             usage,
@@ -107,14 +116,18 @@ impl AgentState {
             unsent,
             answers,
         };
-        let is_listed = reaction.subscriptions.is_empty();
+        let after = if is_deleted {
+            Some(AfterCommit::DeleteEntity)
+        } else {
+            (!reaction.subscriptions.is_empty()).then_some(AfterCommit::ListSubscriptions)
+        };
         let AgentArguments { gateway, port, .. } = &self.arguments;
         if settlement.is_none() && port.commits.are_done() {
             reacted.release(gateway, port, Vec::new(), now);
             return Ok(());
         }
         // The device of a remote agent receives its next message only after the commit.
-        if is_listed
+        if after.is_none()
             && !self.version.is_remote()
             && reacted.may_overlap()
             && let Some(follows) = port.commits.room_for(&reacted)
@@ -126,7 +139,7 @@ impl AgentState {
                 return Ok(());
             }
         }
-        Box::pin(self.commit(reacted, settlement, is_listed)).await
+        Box::pin(self.commit(reacted, settlement, after)).await
     }
 
     /// Waits for the commit of a reaction, and releases it.
@@ -134,20 +147,26 @@ impl AgentState {
         &mut self,
         reacted: Reacted,
         settlement: Option<Settlement>,
-        is_listed: bool,
+        after: Option<AfterCommit>,
     ) -> Result<(), ActorProcessingErr> {
         let acceptances = match self.write_if_any(settlement).await {
             Ok(acceptances) => acceptances,
+            // No supervisor gives an entity up, so it would repeat the reaction without end.
+            Err(error @ LedgerError::Quota { .. }) if self.arguments.port.entity.is_some() => {
+                let fault = ProgramFailure::lasting("quota", error.to_string());
+                self.fail(reacted.job, fault).await?;
+                return Err(error.into());
+            }
             Err(error) => return Err(self.not_durable(&reacted.job, error)),
         };
-        let listed = if is_listed {
-            Ok(())
-        } else {
-            self.list_subscriptions().await
+        let finished = match after {
+            Some(AfterCommit::ListSubscriptions) => self.list_subscriptions().await,
+            Some(AfterCommit::DeleteEntity) => self.finish_deletion().await,
+            None => Ok(()),
         };
         let AgentArguments { gateway, port, .. } = &self.arguments;
         reacted.release(gateway, port, acceptances, gateway.now());
-        Ok(listed?)
+        Ok(finished?)
     }
 
     /// Adds the writes of the runtime for a message that ends with `mark`: its journal and its timers.
@@ -279,12 +298,10 @@ impl AgentState {
             return None;
         }
         Some(Settlement {
-            agent: self.arguments.port.id,
-            mark,
-            writes,
             outgoing,
             replies,
             refused,
+            ..self.arguments.port.settlement(mark, writes)
         })
     }
 

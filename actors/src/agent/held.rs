@@ -52,7 +52,7 @@ impl AgentState {
                 continue;
             };
             // Whatever the instance was doing is discarded, without effect.
-            (self.instance, self.canary_instance) = (None, None);
+            self.end_instances();
             if !recorded {
                 recorded = true;
                 let step = Step::Failed {
@@ -79,7 +79,7 @@ impl AgentState {
         false
     }
 
-    fn quota(&self) -> Quota {
+    pub(super) fn quota(&self) -> Quota {
         let parts = self.arguments.gateway.parts();
         let tenant = &self.arguments.port.address.tenant;
         parts.trust.now().snapshot().quota(tenant)

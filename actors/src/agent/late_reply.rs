@@ -45,7 +45,7 @@ impl AgentState {
         }
         if let Some(entry) = self.entry_with(reply)? {
             let mark = job.sequence.map_or(Mark::None, |_| Mark::Done(reply.id));
-            match self.write(port.own_keys().settlement(mark, entry)).await {
+            match self.write(port.settlement(mark, entry)).await {
                 Ok(_) => {
                     self.arguments.gateway.record(reply, Step::Answered);
                     return Ok(());

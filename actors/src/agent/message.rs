@@ -22,6 +22,8 @@ pub(crate) enum AgentMessage {
     Adopt,
     /// The device of a remote agent receives messages again.
     Online,
+    /// An entity is idle, or another one needs its instance.
+    Evict,
     /// The node drains.
     Drain,
     /// A sender began to handle a message, which the actor continues before any other.
@@ -37,7 +39,12 @@ impl AgentMessage {
                 None => job.missed,
             },
             Self::CatchUp(missed) | Self::ReplyDue(missed) | Self::TimerDue(missed) => *missed,
-            Self::RetryDue(_) | Self::Adopt | Self::Online | Self::Drain | Self::Continue => 0,
+            Self::RetryDue(_)
+            | Self::Adopt
+            | Self::Online
+            | Self::Evict
+            | Self::Drain
+            | Self::Continue => 0,
         }
     }
 }
@@ -52,6 +59,7 @@ impl fmt::Debug for AgentMessage {
             Self::TimerDue(_) => "TimerDue",
             Self::Adopt => "Adopt",
             Self::Online => "Online",
+            Self::Evict => "Evict",
             Self::Drain => "Drain",
             Self::Continue => "Continue",
         })

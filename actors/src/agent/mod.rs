@@ -1,4 +1,4 @@
-//! One actor for each agent: it owns the instance, passes it one message at a time, and applies each reaction
+//! One actor for each agent and active entity: it owns the instance, passes it one message at a time, and applies each reaction
 //! completely or not at all.
 
 mod actor;
@@ -8,6 +8,7 @@ mod commits;
 mod core;
 mod drain;
 mod effect;
+mod entity;
 mod failure;
 mod held;
 mod journal;
@@ -22,11 +23,12 @@ pub(crate) mod subscriptions;
 mod timer_queue;
 mod trial;
 
-pub(crate) use actor::{AgentActor, AgentArguments};
+pub(crate) use actor::{AGENT_DRAIN, AgentActor, AgentArguments};
 pub(crate) use call::failure_in;
 pub(crate) use commits::Commits;
 pub(crate) use core::Job;
 pub use core::RetryPolicy;
+pub use entity::DELETE_ENTITY_CONTENT_TYPE;
 pub(crate) use held::may_keep;
 pub(crate) use message::AgentMessage;
 pub(crate) use shared::{SharedState, Turn};

@@ -111,7 +111,7 @@ fn report_refused(gateway: &Gateway, port: &AgentPort, messages: &[RefusedMessag
     let (receiver, kind, reason) = (&last.envelope.receiver, last.kind, &last.reason);
     port.status
         .set_error(&format!("{kind}: message to {receiver} refused: {reason}"));
-    gateway.parts().refusals.refused(port.id, messages);
+    gateway.parts().refusals.refused(port.agent().id, messages);
 }
 
 /// Reports a reaction that the ledger has not committed, and that therefore has no effect. The next incarnation retries a durable

@@ -81,9 +81,26 @@ impl AgentState {
                 let act = Performative::Refuse;
                 return Box::pin(self.refuse(job, act, "revoked", &reason)).await;
             }
-            let port = &self.arguments.port;
-            if job.envelope.timer().is_some() && port.timers().is_cancelled(job.envelope.id)? {
+            if self.is_cancelled(&job)? {
                 return Box::pin(self.skip(job, "cancelled", "the timer was cancelled")).await;
+            }
+            if self.lacks_permit() {
+                Box::pin(self.obtain_instance(&job)).await;
+                if self.lacks_permit() && self.is_ending() {
+                    self.has_left_call = true;
+                    self.leave_begun(job);
+                    return Ok(());
+                }
+                // SECURITY: the checks above are repeated after the wait.
+                kept_lock = Some(lock);
+                continue;
+            }
+            if let Some(from) = self.outdated_format() {
+                if let Err(fault) = Box::pin(self.migrate(from)).await {
+                    break (without_instance(fault, Usage::default()), lock);
+                }
+                kept_lock = Some(lock);
+                continue;
             }
             let role = self.role(&job);
             let begun = self.canary.as_ref().map(|_| Instant::now());
@@ -156,7 +173,8 @@ impl AgentState {
         };
         let (usage, port) = (delivered.usage, &self.arguments.port);
         let refusals = &self.arguments.gateway.parts().refusals;
-        let discarded = |fault: &ProgramFailure| refusals.discarded(port.id, &job.envelope, fault);
+        let discarded =
+            |fault: &ProgramFailure| refusals.discarded(port.agent().id, &job.envelope, fault);
         if let Err(fault) = &delivered.result
             && fault.kind == DIVERGED
         {
@@ -182,6 +200,18 @@ impl AgentState {
         }
     }
 
+    /// Whether this is the message of a timer that was cancelled after it had fired, or deleted with its entity.
+    fn is_cancelled(&self, job: &Job) -> Result<bool, LedgerError> {
+        let Some(name) = job.envelope.timer() else {
+            return Ok(false);
+        };
+        let port = &self.arguments.port;
+        // The timer of a replayed dead letter has ended too.
+        let may_be_deleted = port.entity.is_some() && job.attempts == 0;
+        Ok(port.timers().is_cancelled(job.envelope.id)?
+            || (may_be_deleted && !port.timers().has_fired_as(name, job.envelope.id)?))
+    }
+
     /// Whether an attempt has made a durable call for this message.
     pub(super) fn has_calls(&self, job: &Job) -> Result<bool, LedgerError> {
         let journal = Journal(self.arguments.port.own_keys());
@@ -201,7 +231,7 @@ impl AgentState {
     }
 
     /// A canary makes only first attempts: the current version retries what it has failed on.
-    fn role(&self, job: &Job) -> Role {
+    pub(super) fn role(&self, job: &Job) -> Role {
         let Some(canary) = &self.canary else {
             return Role::Current;
         };
@@ -220,15 +250,26 @@ impl AgentState {
         }
     }
 
-    fn version_of(&self, role: Role) -> &Arc<Version> {
+    pub(super) fn version_of(&self, role: Role) -> &Arc<Version> {
         let canary = self.canary.as_ref().filter(|_| role == Role::Canary);
         canary.map_or(&self.version, |canary| &canary.version)
     }
 
-    const fn instance_of(&mut self, role: Role) -> &mut Option<Box<dyn Instance>> {
+    pub(super) const fn instance_of(&mut self, role: Role) -> &mut Option<Box<dyn Instance>> {
         match role {
             Role::Current => &mut self.instance,
             Role::Canary => &mut self.canary_instance,
+        }
+    }
+
+    pub(super) fn start_order(&self, role: Role) -> StartOrder {
+        let port = &self.arguments.port;
+        StartOrder {
+            agent: port.agent().id,
+            address: port.address.clone(),
+            version: Arc::clone(self.version_of(role)),
+            home: Arc::clone(&port.home),
+            copy: None,
         }
     }
 
@@ -236,15 +277,8 @@ impl AgentState {
         &mut self,
         role: Role,
     ) -> Result<Box<dyn Instance>, ProgramFailure> {
-        let version = Arc::clone(self.version_of(role));
+        let order = self.start_order(role);
         let AgentArguments { port, programs, .. } = &self.arguments;
-        let order = StartOrder {
-            agent: port.id,
-            address: port.address.clone(),
-            version,
-            home: Arc::clone(&port.home),
-            copy: None,
-        };
         let instance = programs.start(order).await?;
         port.status.instances.fetch_add(1, Ordering::Relaxed);
         Ok(instance)

@@ -1,10 +1,12 @@
 //! Fires the timers and schedules of an agent, between two of its messages. One sleeping task for each agent waits for the earliest.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use caxton_capabilities::{Name, Schedule};
 use jiff::Timestamp;
 use tokio::{
     task::JoinSet,
@@ -17,7 +19,7 @@ use crate::{
     gateway::AgentPort,
     labels,
     own_keys::Writes,
-    ports::{LedgerError, Mark, Settlement},
+    ports::{LedgerError, Mark, Settlement, Version},
     timers::{Cause, Moment, TimerChanges},
 };
 
@@ -29,6 +31,14 @@ const PARKED_MAX: usize = 1_024;
 const POSTPONED_BY: Duration = Duration::from_millis(250);
 /// The longest sleep. A step of the clock ends it earlier.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
+
+/// The schedules of a deployment are those of its agent, not of the entities.
+fn schedules<'a>(port: &AgentPort, version: &'a Version) -> &'a BTreeMap<Name, Schedule> {
+    static NONE: BTreeMap<Name, Schedule> = BTreeMap::new();
+    port.entity
+        .as_ref()
+        .map_or(&version.triggers.schedules, |_| &NONE)
+}
 
 /// The clock of an agent's timers.
 #[derive(Debug)]
@@ -44,7 +54,7 @@ pub(super) struct TimerQueue {
 impl TimerQueue {
     pub(super) fn new(port: &AgentPort, now_ms: u64) -> Result<Self, LedgerError> {
         let (timers, now) = (port.timers(), Instant::now());
-        let is_needed = timers.exist()? || !port.version().triggers.schedules.is_empty();
+        let is_needed = timers.exist()? || !schedules(port, &port.version()).is_empty();
         Ok(Self {
             origin: (now, timers.moment(now_ms)?.steady_ms),
             next: is_needed.then_some(now),
@@ -86,7 +96,7 @@ impl TimerQueue {
 }
 
 impl AgentState {
-    fn moment(&self) -> Moment {
+    pub(super) fn moment(&self) -> Moment {
         let (at, steady_ms) = self.timer_queue.origin;
         let elapsed_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
         Moment {
@@ -133,7 +143,7 @@ impl AgentState {
             Arc::clone(&self.arguments.port),
         );
         let (timers, now) = (port.timers(), self.moment());
-        if self.is_draining() || (self.version.triggers.schedules.is_empty() && !timers.exist()?) {
+        if self.is_draining() || (schedules(&port, &self.version).is_empty() && !timers.exist()?) {
             return Ok(());
         }
         let is_ready = self.is_held().is_none() && self.core.parked() < PARKED_MAX;
@@ -143,7 +153,7 @@ impl AgentState {
         };
         let (ids, mut messages) = (&gateway.parts().ids, Vec::new());
         let blank = || gateway.message_of_node(&port);
-        let mut schedules = timers.occurrences(&self.version.triggers.schedules, now.wall_ms)?;
+        let mut schedules = timers.occurrences(schedules(&port, &self.version), now.wall_ms)?;
         for (name, due_ms) in &schedules.due {
             let due = Timestamp::from_millisecond(due_ms.cast_signed()).unwrap_or_default();
             let message = Envelope {
@@ -183,9 +193,9 @@ impl AgentState {
         }
         let settlement = Settlement {
             outgoing: (messages.iter())
-                .map(|(message, _)| (port.id, Arc::clone(message)))
+                .map(|(message, _)| (port.agent().id, Arc::clone(message)))
                 .collect(),
-            ..port.own_keys().settlement(Mark::None, schedules.writes)
+            ..port.settlement(Mark::None, schedules.writes)
         };
         let accepted = match self.write(settlement).await {
             // The agent continues, and may delete keys.

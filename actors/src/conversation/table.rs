@@ -120,6 +120,11 @@ impl Conversations {
             .retain(|(conversation, _)| !except.contains(conversation));
     }
 
+    /// Forgets all conversations, without writes.
+    pub(crate) fn clear(&mut self) {
+        *self = Self::new(std::mem::take(&mut self.declared), self.open_max);
+    }
+
     /// The id of each open conversation, once for each peer in it.
     pub(crate) fn ids(&self) -> impl Iterator<Item = ConversationId> {
         self.open.keys().map(|(conversation, _)| *conversation)

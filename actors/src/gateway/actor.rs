@@ -29,7 +29,7 @@ fn clock_offset(gateway: &Gateway) -> i128 {
 /// A message to the gateway's actor.
 #[derive(Debug)]
 pub(crate) enum GatewayMessage {
-    /// Wake agents with unread durable messages, and all after a step of the clock.
+    /// Wake agents with unread durable messages, and all after a step of the clock. Maintain their entities.
     Tick,
 }
 
@@ -64,13 +64,16 @@ impl Actor for GatewayActor {
         if has_stepped {
             *offset = now;
         }
-        for port in gateway.routes().all() {
+        for port in gateway.routes().actors() {
             if has_stepped {
                 port.clock_stepped.store(true, Ordering::Release);
                 // With a full mailbox it notices that after its next message.
                 let _full = port.mailbox.try_send_control(AgentMessage::Adopt);
             }
             port.wake_if_untold();
+            if port.entity.is_none() {
+                gateway.maintain_entities(&port);
+            }
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use std::{
 use caxton_capabilities::TenantId;
 
 use super::meter::CpuMeter;
+use crate::entities::TenantInstances;
 
 /// Limits of messages in flight. Each costs memory.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +22,8 @@ pub struct AdmissionLimits {
     pub mailbox_max: usize,
     /// Total content of one tenant's messages in flight, in bytes. All of it may be resident.
     pub tenant_bytes_max: usize,
+    /// Instances that the entities of all tenants share.
+    pub entity_instances_max: usize,
 }
 
 /// The limit that was reached.
@@ -34,6 +37,8 @@ pub enum BusyWith {
     Rate,
     /// A quota of the receiver's tenant is reached.
     Quota,
+    /// Too many entities of the tenant have work.
+    Entities,
     /// The agent is restarting.
     Restarting,
     /// Too many messages to the receiver's node are waiting.
@@ -54,6 +59,9 @@ impl BusyWith {
             }
             Self::Rate => "the rate limit of the sender's token or of the receiver is reached",
             Self::Restarting => "the agent is restarting: send the message again",
+            Self::Entities => {
+                "too many entities of its tenant have messages: send the message again"
+            }
             Self::Lane => "too many messages to its node are waiting",
         }
     }
@@ -71,6 +79,7 @@ pub(crate) struct TenantBudget {
     units: usize,
     /// Processor time used by the tenant's programs.
     pub(crate) cpu: Arc<CpuMeter>,
+    pub(crate) entities: Arc<TenantInstances>,
 }
 
 /// Reserved bytes of a tenant's budget. They are released when this is dropped.
@@ -131,6 +140,7 @@ impl TenantBudgets {
                 used: Arc::default(),
                 units,
                 cpu: Arc::default(),
+                entities: Arc::new(TenantInstances::new(limits.entity_instances_max)),
             })
             .clone()
     }
@@ -143,6 +153,7 @@ mod tests {
     #[test]
     fn bytes_in_flight_are_released_when_the_message_is_done() {
         let limits = AdmissionLimits {
+            entity_instances_max: 2,
             message_bytes_max: 4_096,
             mailbox_max: 1,
             tenant_bytes_max: 4_096,
@@ -170,6 +181,7 @@ mod tests {
     #[test]
     fn empty_message_counts_towards_the_quota() {
         let limits = AdmissionLimits {
+            entity_instances_max: 2,
             message_bytes_max: 1,
             mailbox_max: 1,
             tenant_bytes_max: 1_024,

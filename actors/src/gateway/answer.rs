@@ -16,6 +16,7 @@ use super::{
 use crate::{
     agent::{AgentMessage, Job},
     conversation::Overdue,
+    entities::Activation,
     envelope::{Delivery, Envelope, Performative, Step, TraceParent},
     new_message::NewMessage,
     ports::{ProgramFailure, RefusedMessage},
@@ -191,13 +192,24 @@ impl Gateway {
                 self.answer_remotely(&name, envelope, Some(asked), is_answered);
             }
             Route::Channel { .. } => self.answer_agent(envelope, asked),
-            Route::Local(port) if port.awaiting.offer(envelope, false) => {}
+            Route::Local(_)
+                if (self.caller_of(envelope))
+                    .is_some_and(|port| port.awaiting.offer(envelope, false)) => {}
             Route::Local(port) => {
                 let job = Job::new(Arc::clone(envelope), None, None, Instant::now());
                 // An answer is a message for the program: it is counted, and uses the reserve only in a full mailbox.
-                let sent = port.mailbox.try_send(AgentMessage::Deliver(Box::new(job)));
-                let sent = sent.or_else(|full| port.mailbox.try_send_control(full.into_message()));
-                if sent.is_err() {
+                let send = |port: &Arc<AgentPort>| {
+                    let sent = port.mailbox.try_send(AgentMessage::Deliver(Box::new(job)));
+                    sent.or_else(|full| port.mailbox.try_send_control(full.into_message()))
+                        .is_ok()
+                };
+                let is_sent = match envelope.entity() {
+                    Some(id) => port
+                        .with_entity(id, Activation::Message, send)
+                        .unwrap_or(false),
+                    None => send(&port),
+                };
+                if !is_sent {
                     let reason = "the sender's mailbox is full".to_owned();
                     self.record(
                         envelope,
@@ -291,18 +303,7 @@ pub(super) fn span_of(id: MessageId) -> u64 {
 
 /// `{"error":…,"reason":…,"receiver":…}`, escaped according to RFC 8259.
 fn answer_content(kind: &str, reason: &str, receiver: &Principal) -> String {
-    let mut text = String::from("{\"error\":\"");
-    text.push_str(kind);
-    text.push_str("\",\"reason\":\"");
-    for character in reason.chars() {
-        match character {
-            '"' | '\\' => text.extend(['\\', character]),
-            control if control < ' ' => text.push_str(&format!("\\u{:04x}", u32::from(control))),
-            plain => text.push(plain),
-        }
-    }
-    text.push_str("\",\"receiver\":\"");
-    text.push_str(&receiver.to_string());
-    text.push_str("\"}");
-    text
+    let [reason, receiver] =
+        [reason.to_owned(), receiver.to_string()].map(serde_json::Value::String);
+    format!(r#"{{"error":"{kind}","reason":{reason},"receiver":{receiver}}}"#)
 }

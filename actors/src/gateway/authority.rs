@@ -86,7 +86,24 @@ impl Gateway {
         };
         let is_here = elsewhere.is_none();
         let holder = elsewhere.unwrap_or_else(|| self.key_of(to).public());
-        let part = self.extend(agent, held, to, Some(holder), less)?;
+        // SECURITY: an entity has its agent's token. The chain must name it, so that its policies and its revocation apply.
+        let subject = held
+            .token()
+            .blocks()
+            .last()
+            .and_then(|block| block.terms().subject.as_ref());
+        let is_unnamed =
+            agent.entity.is_some() && subject.and_then(Principal::as_agent) != Some(agent);
+        let named = is_unnamed
+            .then(|| self.narrow(agent, held, Narrowing::default()))
+            .transpose()?;
+        let part = self.extend(
+            agent,
+            named.as_ref().unwrap_or(held),
+            to,
+            Some(holder),
+            less,
+        )?;
         if is_here {
             self.seal(to, &part)?;
         }
@@ -128,6 +145,7 @@ impl Gateway {
 
     /// The key with which this node holds the tokens of `agent`. In a partition it is the same on each leader.
     fn key_of(&self, agent: &Address) -> HolderKey {
+        let agent = &*agent.without_entity();
         match self.0.routes.get(agent) {
             Some(port) => port.home.authority.key(agent),
             None => self.0.parts.authority.key(agent),

@@ -224,12 +224,8 @@ impl Gateway {
         };
         request.is_awaited = false;
         let settled = from.home.ledger().settle(Settlement {
-            agent: from.id,
-            mark: Mark::None,
-            writes,
             outgoing: vec![stored],
-            replies: Vec::new(),
-            refused: Vec::new(),
+            ..from.settlement(Mark::None, writes)
         });
         let gateway = self.clone();
         let sent = self.0.tasks.spawn(async move {

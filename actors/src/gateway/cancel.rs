@@ -75,7 +75,7 @@ impl Gateway {
         let Some(writes) = changes()? else {
             return Ok(false);
         };
-        let settlement = port.own_keys().settlement(Mark::None, writes);
+        let settlement = port.settlement(Mark::None, writes);
         let settled = port.home.ledger().settle(settlement);
         let (gateway, port) = (self.clone(), Arc::clone(port));
         // In a task, so that the agent waits for the commit also if the client does not.

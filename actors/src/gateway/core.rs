@@ -13,10 +13,13 @@ use crate::{
     ports::{Desired, remote::RemoteAgents},
 };
 
+/// The reason for refusing a message to an entity of an agent that has none.
+pub(super) const NO_ENTITIES: &str = "the agent has no entities: deploy it with --entities";
+
 /// Where a permitted message goes.
 #[derive(Debug)]
 pub(super) enum Route {
-    /// To an agent of this node.
+    /// To an agent of this node, or to one of its entities.
     Local(Arc<AgentPort>),
     /// To an agent through its channel. `is_here`: it runs on this node.
     Channel { is_here: bool },
@@ -174,6 +177,10 @@ fn accepted_by(
     // The program receives the answer to a call only if it has asked this sender.
     if !route_request.answers_call {
         (terms.takes(permit, route_request.performative)).map_err(NoRoute::NotAccepted)?;
+    }
+    let is_for_entity = (route_request.receiver.as_agent()).is_some_and(|to| to.entity.is_some());
+    if is_for_entity && !route_request.answers_call && port.version().entities.is_none() {
+        return Err(NoRoute::NotAccepted(NO_ENTITIES));
     }
     if !route_request.is_signed && !terms.takes_unsigned(route_request.sender) {
         return Err(NoRoute::Unsigned);

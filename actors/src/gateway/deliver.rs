@@ -46,7 +46,7 @@ impl Prepared {
         match &self.to {
             Destination::Agent { port, .. }
             | Destination::Backlog(port)
-            | Destination::Caller(port) => Some(port.id),
+            | Destination::Caller(port) => Some(port.agent().id),
             Destination::Remote(path) => path.outbox(),
             Destination::Edge(_) | Destination::Runtime => None,
         }
@@ -312,8 +312,9 @@ impl Gateway {
         if let Destination::Agent { port, .. } | Destination::Backlog(port) = &to
             && sequence.is_some()
             && port.is_leaving()
+            && let Some(receiver) = envelope.receiver.as_agent()
         {
-            self.wake(&port.home, &port.address);
+            self.wake(&port.home, receiver);
         }
         if let Destination::Agent { port, .. }
         | Destination::Backlog(port)
@@ -341,7 +342,7 @@ impl Gateway {
                 Ok(())
             }
             Destination::Backlog(port) | Destination::Caller(port) => {
-                port.miss(sequence.unwrap_or_default());
+                port.miss_message(envelope.entity(), sequence.unwrap_or_default());
                 Ok(())
             }
             Destination::Remote(path) => {
@@ -384,7 +385,7 @@ impl Gateway {
                 };
                 if let Some(sequence) = sequence {
                     // The next incarnation reads it from the ledger.
-                    port.miss(sequence);
+                    port.miss_message(job.envelope.entity(), sequence);
                     return Ok(());
                 }
                 if port.home.is_closed() || port.is_leaving() {
@@ -489,6 +490,10 @@ impl Gateway {
             home.outboxes.wake(&OutboxId::of(agent));
             home.outboxes.wake(&OutboxId::of_replies(agent));
         }
-        port.inspect(|port| port.wake());
+        match (port, &agent.entity) {
+            (Some(port), Some(id)) => port.notify_entity(id, |entity| entity.wake()),
+            (Some(port), None) => port.wake(),
+            (None, _) => {}
+        }
     }
 }

@@ -200,9 +200,7 @@ impl AgentPort {
         &self,
         record: Option<Vec<u8>>,
     ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
-        let settlement = self
-            .own_keys()
-            .settlement(Mark::None, [(SESSION.to_owned(), record)].into());
+        let settlement = self.settlement(Mark::None, [(SESSION.to_owned(), record)].into());
         self.home.ledger().settle(settlement)
     }
 }

@@ -9,11 +9,15 @@ use futures_util::future::join_all;
 use super::{Home, core::RouteRequest, handle::Gateway, repeated::replied};
 use crate::{
     envelope::{Delivery, Envelope, Performative},
-    ports::{Desired, remote::OutboxId},
+    ports::{Desired, EntityQuery, EntityRef, remote::OutboxId},
 };
 
 /// Answers that share a flush.
 const STORED_AT_ONCE: usize = 256;
+/// Most messages that are answered when their receiver is removed: more than clients wait for, at about 1 KB each.
+const ANSWERS_MAX: usize = 4_096;
+/// Messages that are read at once, with their contents.
+const PENDING_PAGE: usize = 16;
 
 /// An answer that is sent after the settlement of the message that it ends.
 pub(crate) struct FinalAnswer {
@@ -80,14 +84,81 @@ impl Gateway {
             let outbox = OutboxId::for_message(answer).filter(|_| self.exists(agent));
             return outbox.map(|outbox| outbox.id);
         };
-        // A stopped agent causes no further answers.
-        if port.desired() == Desired::Stopped {
+        // Without an actor it causes no further answers.
+        let actor = self
+            .0
+            .routes
+            .actor(agent)
+            .filter(|actor| actor.desired() == Desired::Running);
+        let Some(actor) = actor else {
             return Some(port.id);
-        }
-        port.backlog.has_room().then(|| {
-            port.backlog.add(answer);
+        };
+        actor.backlog.has_room().then(|| {
+            actor.backlog.add(answer);
             port.id
         })
+    }
+
+    /// Failures for the senders whose messages, up to the sequence `last`, wait for a receiver that is about to be removed: they may wait
+    /// for a reply. Only the answers are kept, because contents can be large.
+    pub(crate) async fn answers_to_waiting(
+        &self,
+        home: &Arc<Home>,
+        receiver: AgentId,
+        last: u64,
+        reason: &str,
+    ) -> Vec<FinalAnswer> {
+        let (mut answers, mut after) = (Vec::new(), 0);
+        while answers.len() < ANSWERS_MAX
+            && after < last
+            && let Ok(page) = home.ledger().pending(receiver, after, PENDING_PAGE)
+            && let Some(end) = page.last()
+        {
+            after = end.sequence;
+            let (act, kind) = (Performative::Failure, "agent-removed");
+            let waiting = page.iter().filter(|asked| asked.sequence <= last);
+            // An answer to its own message would create an entity again.
+            let of_others =
+                waiting.filter(|asked| asked.envelope.sender != asked.envelope.receiver);
+            answers.extend(
+                of_others.filter_map(|asked| {
+                    self.final_answer(home, &asked.envelope, act, kind, reason)
+                }),
+            );
+            // More than 65,536 messages can wait, and other tasks need this thread.
+            tokio::task::yield_now().await;
+        }
+        answers
+    }
+
+    /// The same for an agent and all its entities.
+    pub(crate) async fn answers_to_removed(
+        &self,
+        home: &Arc<Home>,
+        agent: AgentId,
+    ) -> Vec<FinalAnswer> {
+        let entities = home
+            .ledger()
+            .find_entities(agent, EntityQuery::Pending, None, ANSWERS_MAX);
+        let mut receivers = vec![agent];
+        receivers.extend(
+            entities
+                .unwrap_or_default()
+                .ids
+                .into_iter()
+                .map(|id| EntityRef { agent, id }.key()),
+        );
+        let mut answers = Vec::new();
+        for receiver in receivers {
+            answers.extend(
+                self.answers_to_waiting(home, receiver, u64::MAX, "the agent was removed")
+                    .await,
+            );
+            if answers.len() >= ANSWERS_MAX {
+                break;
+            }
+        }
+        answers
     }
 
     /// Delivers answers to messages that have ended without a settlement. Those that cannot be stored are dropped.

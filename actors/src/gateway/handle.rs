@@ -33,6 +33,7 @@ use super::{
 use crate::{
     agent::AgentMessage,
     auth::PublishedTrust,
+    entities::InstancePool,
     envelope::{Envelope, Hop, Step},
     new_message::NewMessage,
     ports::{
@@ -83,6 +84,7 @@ pub(super) struct Inner {
     pub(super) home: Arc<Home>,
     pub(super) partitions: Partitions,
     budgets: TenantBudgets,
+    instances: Arc<InstancePool>,
     pub(super) rates: Rates<Counted>,
     pub(super) begun: Instant,
     pub(super) delegated_token: Mutex<TokenCache>,
@@ -123,6 +125,7 @@ impl Gateway {
         Self(Arc::new(Inner {
             home: Arc::new(home),
             partitions: Partitions::default(),
+            instances: Arc::new(InstancePool::new(parts.limits.entity_instances_max)),
             parts,
             routes,
             budgets: TenantBudgets::default(),
@@ -170,6 +173,10 @@ impl Gateway {
         &self.0.parts
     }
 
+    pub(crate) fn instances(&self) -> &Arc<InstancePool> {
+        &self.0.instances
+    }
+
     pub(crate) fn budget(
         &self,
         tenant: &caxton_capabilities::TenantId,
@@ -199,7 +206,7 @@ impl Gateway {
         self.0.is_draining.store(true, Ordering::Release);
         self.0.draining.send_replace(true);
         // Agents with messages that wait for a retry would otherwise notice it only then.
-        for port in self.0.routes.all() {
+        for port in self.0.routes.actors() {
             if port.queued().0 > 0 {
                 // An agent that restarts notices it at its start.
                 let _restarting = port.mailbox.send_unmetered(AgentMessage::Drain);
@@ -216,7 +223,7 @@ impl Gateway {
             return;
         }
         // An agent frees the slot of a message before it sends the answer. Once it handles another one, it has sent it.
-        for port in self.0.routes.all() {
+        for port in self.0.routes.actors() {
             let _stopped = port.mailbox.try_send_control(AgentMessage::Drain);
         }
         while self.under_way() > 0 {
@@ -251,7 +258,12 @@ impl Gateway {
     /// Messages queued or being handled on this node.
     #[must_use]
     pub fn under_way(&self) -> usize {
-        self.0.routes.all().iter().map(|port| port.queued().0).sum()
+        self.0
+            .routes
+            .actors()
+            .iter()
+            .map(|port| port.queued().0)
+            .sum()
     }
 
     /// Sends a message, and returns when it was accepted, and stored if it is at-least-once.

@@ -4,10 +4,14 @@
 //! INVARIANT: whoever puts something into the mailbox adds the sequence of the last missed message, and the agent reads the ledger
 //! only up to that one. So a missed message neither overtakes an earlier one in the mailbox, nor is it overtaken by a later one.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
 
 use super::AgentPort;
 use crate::{agent::AgentMessage, ports::LedgerError, supervision::TrySendError};
+use caxton_capabilities::EntityId;
 
 /// The missed messages of one agent.
 #[derive(Debug, Default)]
@@ -35,12 +39,25 @@ impl Missed {
 
 impl AgentPort {
     /// Makes the agent read its messages up to `sequence` from the ledger.
-    pub(super) fn miss(&self, sequence: u64) {
+    pub(crate) fn miss(&self, sequence: u64) {
         self.missed.note(sequence);
         let message = AgentMessage::CatchUp(self.missed.last());
         // A full mailbox is harmless: the agent looks for missed messages after each one.
         if let Err(TrySendError::Gone(_)) = self.mailbox.try_send_control(message) {
             self.missed.tell_later();
+        }
+    }
+
+    /// The same for a message to this agent or one of its entities, which may have been evicted since the message was admitted.
+    pub(super) fn miss_message(self: &Arc<Self>, entity: Option<&EntityId>, sequence: u64) {
+        let agent = self.entity.as_ref().map_or(self, |entity| &entity.agent);
+        match entity {
+            Some(id) => agent.notify_entity(id, |port| {
+                // The entity may have been activated again, and repeat the call that this message answers.
+                port.awaiting.wake();
+                port.miss(sequence);
+            }),
+            None => self.miss(sequence),
         }
     }
 

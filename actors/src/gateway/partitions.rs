@@ -192,6 +192,10 @@ impl Gateway {
         self.0.partitions.changed.send_replace(());
         for port in self.0.routes.in_home(home) {
             port.wake();
+            port.entities
+                .ports()
+                .iter()
+                .for_each(|entity| entity.wake());
         }
     }
 

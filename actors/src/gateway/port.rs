@@ -29,15 +29,19 @@ use super::{
 use crate::{
     agent::{AgentMessage, Commits, Job, SharedState, Turn},
     canary::RunningCanary,
+    entities::{ActiveEntities, ActiveEntity},
     envelope::Envelope,
-    own_keys::OwnKeys,
-    ports::{AgentRecord, Desired, Instance, LedgerError, Version},
+    own_keys::{OwnKeys, Writes},
+    ports::{AgentRecord, Desired, EntityEvent, Instance, LedgerError, Mark, Settlement, Version},
     supervision::BoundedRef,
     timers::StoredTimers,
 };
 
 /// Longest error kept for `inspect`, in characters.
 const ERROR_CHARS_MAX: usize = 512;
+
+/// Mailbox slots reserved for control messages of the runtime: answers, retries, wake-ups.
+const RESERVED: usize = 64;
 
 /// A version that passed its trial, with the instance that passed it.
 pub struct Handover {
@@ -122,17 +126,20 @@ impl PortStatus {
     }
 }
 
-/// The entry point of one agent, shared by all its senders. It outlives restarts of the agent's actor.
+/// The entry point of one agent or active entity, shared by all its senders. It outlives restarts of the agent's actor.
 #[derive(Debug)]
 pub struct AgentPort {
-    /// The agent's id.
+    /// The id under which the ledger has its keys and messages: for an agent, its own.
     pub id: AgentId,
     /// Its address.
     pub address: Address,
     /// The principal that deployed it.
     pub owner: Principal,
-    /// Its counters.
-    pub status: PortStatus,
+    /// The counters of the agent with all its entities.
+    pub status: Arc<PortStatus>,
+    /// Set if this is the port of an entity.
+    pub(crate) entity: Option<Box<ActiveEntity>>,
+    pub(crate) entities: ActiveEntities,
     /// Its ledger on this node.
     pub home: Arc<Home>,
     pub(crate) mailbox: BoundedRef<AgentMessage>,
@@ -190,23 +197,69 @@ impl AgentPort {
         record: &AgentRecord,
         home: Arc<Home>,
         version: Arc<Version>,
-        mailbox: BoundedRef<AgentMessage>,
+        mailbox_max: usize,
         budget: TenantBudget,
     ) -> Self {
-        let port = Self {
+        let port = Self::without_actor(
+            record.id,
+            record.address.clone(),
+            record.owner.clone(),
+            home,
+            version,
+            mailbox_max,
+            budget,
+        );
+        port.subscribed.store(Arc::new(record.subscribed.clone()));
+        port.set_canary(record);
+        port
+    }
+
+    /// The port of an entity whose rows have the id `key`.
+    pub(crate) fn of_entity(key: AgentId, entity: ActiveEntity) -> Self {
+        let agent = Arc::clone(&entity.agent);
+        let address = agent.address.with_entity(entity.stored.id.clone());
+        let (home, mailbox_max) = (Arc::clone(&agent.home), agent.mailbox.capacity());
+        Self {
+            status: Arc::clone(&agent.status),
+            entity: Some(Box::new(entity)),
+            desired: AtomicBool::new(true),
+            ..Self::without_actor(
+                key,
+                address,
+                agent.owner.clone(),
+                home,
+                agent.version(),
+                mailbox_max,
+                agent.budget.clone(),
+            )
+        }
+    }
+
+    fn without_actor(
+        id: AgentId,
+        address: Address,
+        owner: Principal,
+        home: Arc<Home>,
+        version: Arc<Version>,
+        mailbox_max: usize,
+        budget: TenantBudget,
+    ) -> Self {
+        Self {
+            entity: None,
+            entities: ActiveEntities::default(),
             awaiting: Awaiting::default(),
             commits: Commits::default(),
             reacting: Arc::default(),
-            subscribed: ArcSwap::from_pointee(record.subscribed.clone()),
+            subscribed: ArcSwap::default(),
             clock_stepped: AtomicBool::new(false),
             pause: Mutex::new(None),
             canary: ArcSwapOption::empty(),
-            id: record.id,
-            address: record.address.clone(),
-            owner: record.owner.clone(),
+            id,
+            address,
+            owner,
             home,
-            status: PortStatus::default(),
-            mailbox,
+            status: Arc::default(),
+            mailbox: BoundedRef::new(mailbox_max, RESERVED),
             budget,
             missed: Missed::default(),
             backlog: Backlog::default(),
@@ -222,14 +275,31 @@ impl AgentPort {
             version: ArcSwap::new(version),
             handover: Mutex::new(None),
             has_handover: AtomicBool::new(false),
-        };
-        port.set_canary(record);
-        port
+        }
+    }
+
+    /// The port of the agent: this one, unless it is that of an entity.
+    pub(crate) fn agent(&self) -> &Self {
+        self.entity.as_ref().map_or(self, |entity| &entity.agent)
+    }
+
+    /// A settlement that changes only its keys.
+    pub(crate) fn settlement(&self, mark: Mark, writes: Writes) -> Settlement {
+        Settlement {
+            agent: self.id,
+            entity: (self.entity.as_ref())
+                .map(|entity| (entity.stored.clone(), EntityEvent::Wrote)),
+            mark,
+            writes,
+            outgoing: Vec::new(),
+            replies: Vec::new(),
+            refused: Vec::new(),
+        }
     }
 
     /// Whether it is about to move into another ledger. New messages then wait in its channel.
     pub(crate) fn is_leaving(&self) -> bool {
-        self.is_leaving.load(Ordering::Acquire)
+        self.agent().is_leaving.load(Ordering::Acquire)
     }
 
     /// The same, or it has just moved.
@@ -272,7 +342,7 @@ impl AgentPort {
     /// The version that runs beside the current one.
     #[must_use]
     pub fn canary(&self) -> Option<Arc<RunningCanary>> {
-        self.canary.load_full()
+        self.agent().canary.load_full()
     }
 
     /// Makes the canary of `record` the one of the next [`Self::hand_over`]. Returns whether it is another one.
@@ -390,6 +460,14 @@ impl AgentPort {
         let version = &handover.version;
         self.accepts.store(Arc::new(Terms::of(&version.accepts)));
         self.version.store(Arc::clone(version));
+        // An entity that is activated from here on reads the new version.
+        for entity in self.entities.ports() {
+            entity.hand_over(Handover {
+                version: Arc::clone(version),
+                instance: None,
+            });
+            entity.request_eviction();
+        }
         let mut next = self.handover.lock().unwrap_or_else(PoisonError::into_inner);
         *next = Some(handover);
         self.has_handover.store(true, Ordering::Release);

@@ -1,8 +1,7 @@
 //! The messages that an agent handled recently: their number, latency and processor time.
 //!
-//! Two windows of the wall clock take turns, so a reader sees the current window and the one before it. Only the task that
-//! handles the agent's message writes, so no counter needs a locked instruction. A reader can miss a message at the turn of
-//! a window.
+//! Two windows of the wall clock take turns, so a reader sees the current window and the one before it. A message at the
+//! turn of a window can be missing.
 
 use std::{
     collections::BTreeMap,
@@ -79,9 +78,7 @@ impl RecentMessages {
 
     /// Counts the processor time of a reaction, however it has ended.
     pub(crate) fn add_cpu(&self, now: SystemTime, cpu: Duration) {
-        let window = self.window(now);
-        let cpu_us = window.cpu_us.load(Relaxed).saturating_add(micros(cpu));
-        window.cpu_us.store(cpu_us, Relaxed);
+        self.window(now).cpu_us.fetch_add(micros(cpu), Relaxed);
     }
 
     /// Counts a handled message.
@@ -89,7 +86,7 @@ impl RecentMessages {
         let window = self.window(now);
         let count = window.counts.get(bucket(micros(latency)));
         if let Some(count) = count.or(window.counts.last()) {
-            count.store(count.load(Relaxed).saturating_add(1), Relaxed);
+            count.fetch_add(1, Relaxed);
         }
     }
 

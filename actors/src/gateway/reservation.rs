@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Allowed, Name, Permit};
+use caxton_capabilities::{Allowed, EntityId, Name, Permit, Principal};
 
 use super::{
     Home,
     admission::{BusyWith, ReservedBytes},
-    core::Route,
+    backlog::Backlog,
+    core::{NO_ENTITIES, Route},
     handle::Gateway,
     order::Refusal,
     port::AgentPort,
@@ -16,6 +17,7 @@ use super::{
 };
 use crate::{
     agent::AgentMessage,
+    entities::{Activation, NotActivated},
     envelope::{Delivery, Envelope, Performative},
     rates::Quota,
     supervision::MailboxSlot,
@@ -28,7 +30,7 @@ pub(super) enum Destination {
         place: MailboxSlot<AgentMessage>,
         bytes: ReservedBytes,
     },
-    /// An agent that reads the message from the ledger, because its mailbox is full.
+    /// An agent that reads the message from the ledger, because its mailbox is full; or whose entity does.
     Backlog(Arc<AgentPort>),
     /// An agent whose reaction waits for this reply.
     Caller(Arc<AgentPort>),
@@ -103,11 +105,11 @@ impl Gateway {
             }
             Route::Edge(name) => return Ok(Destination::Edge(name)),
             Route::Runtime => return Ok(Destination::Runtime),
-            Route::Local(port) if port.awaiting.expects(envelope) => {
-                return Ok(Destination::Caller(port));
-            }
             Route::Local(port) => port,
         };
+        if let Some(caller) = self.caller_of(envelope) {
+            return Ok(Destination::Caller(caller));
+        }
         self.refuse_oversized(&port, envelope)?;
         let busy = |with| Refusal::Busy {
             receiver: envelope.receiver.clone(),
@@ -134,28 +136,20 @@ impl Gateway {
                 return Err(busy(BusyWith::Quota));
             }
         }
+        if let Some(id) = envelope.entity() {
+            return self.placed_at_entity(from, envelope, permit, &port, id, moved);
+        }
         let reserved = port.budget.enter(moved).and_then(|bytes| {
             let place = port.mailbox.try_admit();
             Ok((place.map_err(|_full| BusyWith::Mailbox)?, bytes))
         });
         if let Err(with) = reserved
-            && !self.may_wait(&port, envelope)
+            && !(self.may_wait(&port, envelope) && port.backlog.has_room())
         {
             return Err(busy(with));
         }
-        if !self.is_in_rate(&port, permit, envelope.performative) {
-            return Err(busy(BusyWith::Rate));
-        }
-        if let Some(most) = quota.messages_per_s {
-            let rate = Quota {
-                count: u32::try_from(most).unwrap_or(u32::MAX),
-                window_s: 1,
-            };
-            let tenant = Counted::Tenant(port.address.tenant.clone());
-            if most == 0 || !self.is_on_time(tenant, rate) {
-                return Err(busy(BusyWith::Quota));
-            }
-        }
+        self.count_rates(&port, permit, envelope.performative)
+            .map_err(busy)?;
         let Ok((place, bytes)) = reserved else {
             port.backlog.add(envelope);
             return Ok(Destination::Backlog(port));
@@ -163,14 +157,124 @@ impl Gateway {
         Ok(Destination::Agent { port, place, bytes })
     }
 
+    /// The agent or entity whose reaction waits for this reply.
+    pub(super) fn caller_of(&self, reply: &Envelope) -> Option<Arc<AgentPort>> {
+        reply.answered_call()?;
+        let port = self.0.routes.actor(reply.receiver.as_agent()?);
+        port.filter(|port| port.awaiting.expects(reply))
+    }
+
+    /// The rest of [`Self::placed`] for an entity of `agent`. Rates are counted first, because they must also limit activations.
+    fn placed_at_entity(
+        &self,
+        from: &Arc<Home>,
+        envelope: &Arc<Envelope>,
+        permit: &Permit,
+        agent: &Arc<AgentPort>,
+        id: &EntityId,
+        bytes: usize,
+    ) -> Result<Destination, Refusal> {
+        let receiver = || envelope.receiver.clone();
+        let busy = |with| Refusal::Busy {
+            receiver: receiver(),
+            with,
+        };
+        let not_accepted = |reason| Refusal::NotAccepted {
+            receiver: receiver(),
+            reason,
+        };
+        let in_backlog = |backlog: &Backlog, with| {
+            if !self.may_wait(agent, envelope) || !backlog.has_room() {
+                return Err(busy(with));
+            }
+            backlog.add(envelope);
+            Ok(Destination::Backlog(Arc::clone(agent)))
+        };
+        self.count_rates(agent, permit, envelope.performative)
+            .map_err(busy)?;
+        let activation = if envelope.callers.is_empty() {
+            Activation::Message
+        } else {
+            Activation::Urgent
+        };
+        let admitted = agent.with_entity(id, activation, |port| {
+            (Arc::clone(port), port.mailbox.try_admit())
+        });
+        match admitted {
+            Ok((port, place)) => {
+                if let Some(entity) = &port.entity {
+                    entity.note_call(&self.0.routes, envelope);
+                }
+                match (place, port.budget.enter(bytes)) {
+                    (Ok(place), Ok(bytes)) => Ok(Destination::Agent { port, place, bytes }),
+                    (_, bytes) => {
+                        in_backlog(&port.backlog, bytes.err().unwrap_or(BusyWith::Mailbox))
+                    }
+                }
+            }
+            Err(NotActivated::NoRoom) => in_backlog(&agent.entities.backlog, BusyWith::Entities),
+            Err(NotActivated::Stopped) if envelope.delivery == Delivery::AtLeastOnce => {
+                Ok(Destination::Backlog(Arc::clone(agent)))
+            }
+            Err(NotActivated::Stopped) if agent.home.is_closed() || agent.is_leaving() => {
+                // The agent has begun to move since the message was routed.
+                if self.shares_ledger(agent, envelope) {
+                    self.placed(from, envelope, permit, Route::Channel { is_here: true })
+                } else {
+                    Err(Refusal::Moved(receiver()))
+                }
+            }
+            Err(NotActivated::Stopped) => Err(Refusal::Stopped(receiver())),
+            Err(NotActivated::Disabled) => Err(not_accepted(NO_ENTITIES)),
+            Err(NotActivated::LimitReached) => Err(not_accepted(
+                "the agent has reached its limit of entities: delete some, or deploy it with a higher --entities-max",
+            )),
+            Err(NotActivated::Ledger(error)) => Err(Refusal::NotDurable(error)),
+        }
+    }
+
+    /// Counts a message towards the rates of its token, its receiver and the receiver's tenant.
+    fn count_rates(
+        &self,
+        port: &AgentPort,
+        permit: &Permit,
+        performative: Performative,
+    ) -> Result<(), BusyWith> {
+        if !self.is_in_rate(port, permit, performative) {
+            return Err(BusyWith::Rate);
+        }
+        let quota = self
+            .0
+            .parts
+            .trust
+            .now()
+            .snapshot()
+            .quota(&port.address.tenant);
+        if let Some(most) = quota.messages_per_s {
+            let rate = Quota {
+                count: u32::try_from(most).unwrap_or(u32::MAX),
+                window_s: 1,
+            };
+            let tenant = Counted::Tenant(port.address.tenant.clone());
+            if most == 0 || !self.is_on_time(tenant, rate) {
+                return Err(BusyWith::Quota);
+            }
+        }
+        Ok(())
+    }
+
     /// Whether a message may wait in the ledger without a place in the mailbox: it is durable, and its sender does not repeat it.
     fn may_wait(&self, port: &AgentPort, envelope: &Envelope) -> bool {
-        let sender = envelope.sender.as_agent();
-        envelope.delivery == Delivery::AtLeastOnce
-            && sender
-                .and_then(|sender| self.0.routes.get(sender))
-                .is_some_and(|sender| Arc::ptr_eq(&sender.home, &port.home))
-            && port.backlog.has_room()
+        envelope.delivery == Delivery::AtLeastOnce && self.shares_ledger(port, envelope)
+    }
+
+    /// Whether the sender of a message is in the ledger of `port`.
+    fn shares_ledger(&self, port: &AgentPort, envelope: &Envelope) -> bool {
+        envelope
+            .sender
+            .as_agent()
+            .and_then(|sender| self.0.routes.get(sender))
+            .is_some_and(|sender| Arc::ptr_eq(&sender.home, &port.home))
     }
 
     /// Counts one message by the monotonic clock.
@@ -196,7 +300,13 @@ impl Gateway {
         let terms = port.accepts();
         let of_receiver = terms.rate().map(|(count, seconds)| {
             let taken = terms.takes(permit, performative);
-            let sender = taken.unwrap_or(permit.principal()).clone();
+            // SECURITY: entities count as their agent, which can have any number of them.
+            let sender = match taken.unwrap_or(permit.principal()) {
+                Principal::Agent(address) => {
+                    Principal::Agent(address.without_entity().into_owned())
+                }
+                other => other.clone(),
+            };
             (Counted::Pair(port.id, sender), count, seconds)
         });
         of_receiver

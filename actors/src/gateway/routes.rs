@@ -37,13 +37,34 @@ pub struct Routes {
 }
 
 impl Routes {
-    /// The port of `address`.
+    /// The port of an agent, also by the address of one of its entities.
     #[must_use]
     pub fn get(&self, address: &Address) -> Option<Arc<AgentPort>> {
-        self.part(address).read().get(address).cloned()
+        self.part(address)
+            .read()
+            .get(&*address.without_entity())
+            .cloned()
     }
 
-    /// All ports, in no particular order.
+    /// The port of the actor with this address; `None` for an entity that is not active.
+    pub(crate) fn actor(&self, address: &Address) -> Option<Arc<AgentPort>> {
+        let agent = self.get(address)?;
+        match &address.entity {
+            Some(id) => agent.active_entity(id),
+            None => Some(agent),
+        }
+    }
+
+    /// The ports of all agents and active entities, in no particular order.
+    pub(crate) fn actors(&self) -> Vec<Arc<AgentPort>> {
+        let mut all = self.all();
+        all.extend(Vec::from_iter(
+            all.iter().flat_map(|agent| agent.entities.ports()),
+        ));
+        all
+    }
+
+    /// The ports of all agents, in no particular order.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<AgentPort>> {
         let mut all = Vec::new();

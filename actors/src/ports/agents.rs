@@ -5,7 +5,9 @@ use std::{
     fmt,
 };
 
-use caxton_capabilities::{Address, AgentId, Digest, HolderKey, Name, Principal, Topic, Triggers};
+use caxton_capabilities::{
+    Address, AgentId, Digest, EntityTerms, HolderKey, Name, Principal, Topic, Triggers,
+};
 use serde::{Deserialize, Serialize};
 
 use super::PartitionId;
@@ -158,9 +160,12 @@ pub struct Version {
     pub token: Vec<u8>,
     /// The bytes of its signed manifest; empty for an unsigned deployment.
     pub manifest: Vec<u8>,
-    /// Its schedules and topics. This field and the next two are stored like `environment`.
+    /// Its schedules and topics. This field and the next three are stored like `environment`.
     #[serde(skip)]
     pub triggers: Triggers,
+    /// Set if it has entities.
+    #[serde(skip)]
+    pub entities: Option<EntityTerms>,
     /// The format of keys that its program has declared in its trial.
     #[serde(skip)]
     pub state_format: StateFormat,

@@ -7,7 +7,10 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::{Builder, Variant};
 
-use super::{agents::AgentRecord, remote::OutboxId};
+use super::{
+    Deletion, EntityEvent, EntityPage, EntityQuery, EntityRecord, EntityRef, EntityTotals,
+    agents::AgentRecord, remote::OutboxId,
+};
 use crate::envelope::Envelope;
 
 /// A ledger operation failed. It had no effect, unless the doc of the call says otherwise.
@@ -113,8 +116,10 @@ pub enum Mark {
 /// The durable effects of one reaction, applied completely or not at all.
 #[derive(Clone, Debug)]
 pub struct Settlement {
-    /// The agent whose keys are written.
+    /// The agent whose keys are written, or the [key](EntityRef::key) of an entity.
     pub agent: AgentId,
+    /// That entity, with the change of its record.
+    pub entity: Option<(EntityRef, EntityEvent)>,
     /// The record of the handled message.
     pub mark: Mark,
     /// Keys to set (`Some`) and to delete (`None`).
@@ -208,6 +213,8 @@ pub struct DeadLetter {
 /// which.
 ///
 /// The messages of an agent, and the keys that it has written [early](Self::settle_early), are read also before their commit.
+///
+/// A message for an entity is stored with the id of its agent, and read with the [key](EntityRef::key) of the entity.
 pub trait Ledger: Send + Sync + 'static {
     /// Whether reads are known to be current: no other node can lead the partition now. If not, an empty settlement finds out.
     fn is_leased(&self) -> bool {
@@ -328,7 +335,7 @@ pub trait Ledger: Send + Sync + 'static {
     /// The store cannot be read.
     fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, LedgerError>;
 
-    /// Total size of all keys and values of `agent`, in bytes.
+    /// Total size of all keys and values of `agent` and its entities, in bytes.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -346,6 +353,38 @@ pub trait Ledger: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<String>, LedgerError>;
 
+    /// The record of an entity, also before its commit.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn entity(&self, entity: &EntityRef) -> Result<Option<EntityRecord>, LedgerError>;
+
+    /// The number and size of an agent's entities, also before their commit.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn entity_totals(&self, agent: AgentId) -> Result<EntityTotals, LedgerError>;
+
+    /// At most `limit` entities of `agent`, from the cursor of an earlier page.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn find_entities(
+        &self,
+        agent: AgentId,
+        query: EntityQuery,
+        cursor: Option<&str>,
+        limit: usize,
+    ) -> Result<EntityPage, LedgerError>;
+
+    /// Deletes an entity, in as many commits as its size needs. Returns whether it existed and met the condition. After an error its
+    /// deletion may have begun.
+    fn delete_entity(
+        &self,
+        entity: EntityRef,
+        deletion: Deletion,
+    ) -> BoxFuture<'static, Result<bool, LedgerError>>;
+
     /// Writes an agent's record. Returns the sequence of this change.
     fn save_agent(&self, record: AgentRecord) -> BoxFuture<'static, Result<u64, LedgerError>>;
 
@@ -356,7 +395,7 @@ pub trait Ledger: Send + Sync + 'static {
         writes: BTreeMap<String, Option<Vec<u8>>>,
     ) -> BoxFuture<'static, Result<u64, LedgerError>>;
 
-    /// Removes an agent with its record and keys; its pending messages become dead letters.
+    /// Removes an agent with its record, keys and entities; its pending messages become dead letters.
     /// Returns the sequence of this change.
     fn remove_agent(
         &self,

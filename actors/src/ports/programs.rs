@@ -6,7 +6,7 @@ use caxton_capabilities::{Address, AgentId, Topic, Verified};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::agents::Version;
+use super::{EntityRef, agents::Version};
 use crate::{
     envelope::Envelope, gateway::Home, key_copy::KeyCopy, new_message::NewMessage,
     timers::TimerChanges,
@@ -35,6 +35,8 @@ impl ProgramFailure {
 
     /// The kind for a remote agent whose device does not receive messages. The attempt does not count.
     pub const OFFLINE: &'static str = "offline";
+    /// The kind for an instance that the sandbox has no room for.
+    pub const AT_CAPACITY: &'static str = "at-capacity";
 
     /// The node failed to provide something that the program needs, such as reading a key.
     #[must_use]
@@ -191,7 +193,7 @@ pub trait Instance: Send {
 pub struct StartOrder {
     /// The agent.
     pub agent: AgentId,
-    /// The agent's address.
+    /// The address of the agent, or of its entity.
     pub address: Address,
     /// The version to run.
     pub version: Arc<Version>,
@@ -199,6 +201,16 @@ pub struct StartOrder {
     pub home: Arc<Home>,
     /// The copy of them that a migration reads.
     pub copy: Option<Arc<KeyCopy>>,
+}
+
+impl StartOrder {
+    /// The id under which the ledger has the keys that the instance reads.
+    #[must_use]
+    pub fn keys_id(&self) -> AgentId {
+        let agent = self.agent;
+        let entity = self.address.entity.clone();
+        entity.map_or(agent, |id| EntityRef { agent, id }.key())
+    }
 }
 
 /// Runs the programs of this node.

@@ -48,7 +48,8 @@ impl TenantUsage {
     }
 }
 
-/// Finds the agents of the whole cluster. Reads are local, and take no lock that all threads share.
+/// Finds the agents of the whole cluster. Reads are local, and take no lock that all threads share. For the address of an entity
+/// they answer as for its agent.
 pub trait RemoteAgents: Send + Sync + 'static {
     /// The other node to which `agent` is pinned, if there is one.
     fn node_of(&self, agent: &Address) -> Option<Name>;
@@ -273,8 +274,7 @@ pub struct OutboxId {
 
 impl OutboxId {
     fn named(kind: &str, receiver: &Address) -> Self {
-        let (tenant, agent) = (receiver.tenant.as_str(), receiver.agent.as_str());
-        let digest = Digest::of([kind, tenant, "/", agent].concat().as_bytes());
+        let digest = Digest::of(format!("{kind}{receiver}").as_bytes());
         let id = Builder::from_custom_bytes(digest.0.first_chunk().copied().unwrap_or_default());
         Self {
             id: AgentId::from_uuid(id.with_variant(Variant::Future).into_uuid()),

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use caxton_capabilities::{AccessSnapshot, Address, AgentId, Name, Principal, Triggers};
+use caxton_capabilities::{
+    AccessSnapshot, Address, AgentId, EntityTerms, Name, Principal, Triggers,
+};
 
 use super::rollout::{FormatRule, refuse_as_canary};
 use crate::{
@@ -39,6 +41,8 @@ pub struct Deployment {
     pub if_version: Option<u64>,
     /// Its schedules and topics.
     pub triggers: Triggers,
+    /// Set if it has entities.
+    pub entities: Option<EntityTerms>,
     /// Set if the new version runs beside the current one at first.
     pub canary: Option<CanaryShare>,
     /// Whether the program may declare an earlier format than the keys have.
@@ -273,6 +277,7 @@ impl Deployment {
             token: Vec::new(),
             manifest: self.manifest.clone(),
             triggers: self.triggers.clone(),
+            entities: self.entities,
             state_format: StateFormat::default(),
             is_rejected: false,
         }
@@ -398,7 +403,25 @@ pub(super) fn changes(before: Option<&Version>, after: &Version) -> Vec<Change> 
         &after.triggers.schedules,
         &mut compare,
     );
+    let entities = entity_settings(before.and_then(|version| version.entities));
+    compare_entries(
+        "entities",
+        &entities,
+        &entity_settings(after.entities),
+        &mut compare,
+    );
     changes
+}
+
+fn entity_settings(terms: Option<EntityTerms>) -> BTreeMap<&'static str, u64> {
+    let Some(terms) = terms else {
+        return BTreeMap::new();
+    };
+    let expiry = terms.expire_after_ms.map(|ms| ("expire_after_ms", ms));
+    [("max", terms.max), ("idle_after_ms", terms.idle_after_ms)]
+        .into_iter()
+        .chain(expiry)
+        .collect()
 }
 
 /// Compares two maps entry by entry, each as `FIELD.NAME`.

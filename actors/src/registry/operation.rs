@@ -3,9 +3,9 @@
 //! Each change is stored before it is visible. After a crash in between, [`Runner::bring_up`] makes the running agent
 //! match its record.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use caxton_capabilities::{Address, AgentId, Triggers};
+use caxton_capabilities::{Address, Triggers};
 
 use super::{
     core::Plan,
@@ -14,25 +14,15 @@ use super::{
     token::refused,
 };
 use crate::{
-    agent::{AgentActor, AgentArguments, RetryPolicy},
-    envelope::Performative,
-    gateway::{AgentPort, FinalAnswer, Gateway, Handover, Home},
+    agent::{AGENT_DRAIN, AgentActor, AgentArguments, RetryPolicy},
+    gateway::{AgentPort, Gateway, Handover, Home},
     ports::{
         Accepts, AgentRecord, Desired, Digest, Ledger, Programs, StateFormat, Version,
         remote::{AgentDirectory, DirectoryError},
         unix_ms,
     },
-    supervision::{AddChildError, BoundedRef, ChildError, ChildSpec, Shutdown, SupervisorHandle},
+    supervision::{AddChildError, ChildError, ChildSpec, Shutdown, SupervisorHandle},
 };
-
-/// Mailbox slots reserved for control messages of the runtime: answers, retries, wake-ups.
-const RESERVED: usize = 64;
-/// How long a stopping agent may take to empty its mailbox.
-const AGENT_DRAIN: Duration = Duration::from_secs(5);
-/// Most messages that are answered when their agent is removed: more than clients wait for, at about 1 KB each.
-const ANSWERS_MAX: usize = 4_096;
-/// Messages that are read at once, with their contents.
-const PENDING_PAGE: usize = 16;
 
 /// How an operation changed the agent's record.
 pub(super) enum After {
@@ -244,7 +234,7 @@ impl Runner {
             // message or makes it a dead letter.
             routes.remove(&record.address);
         }
-        let answers = self.answers_to_waiting(record.id).await;
+        let answers = self.gateway.answers_to_removed(&self.home, record.id).await;
         let at_ms = unix_ms(self.gateway.now());
         match self.ledger().remove_agent(record.id, at_ms).await {
             Ok(sequence) => {
@@ -261,31 +251,6 @@ impl Runner {
                 (After::Unchanged, Err(error.into()))
             }
         }
-    }
-
-    /// Failures for the senders whose messages wait for an agent that is about to be removed: they may wait for a
-    /// reply. Only the answers are kept, because contents can be large.
-    async fn answers_to_waiting(&self, agent: AgentId) -> Vec<FinalAnswer> {
-        let (mut answers, mut after) = (Vec::new(), 0);
-        while answers.len() < ANSWERS_MAX
-            && let Ok(page) = self.ledger().pending(agent, after, PENDING_PAGE)
-            && let Some(last) = page.last()
-        {
-            after = last.sequence;
-            let (act, kind) = (Performative::Failure, "agent-removed");
-            answers.extend(page.iter().filter_map(|asked| {
-                (self.gateway).final_answer(
-                    &self.home,
-                    &asked.envelope,
-                    act,
-                    kind,
-                    "the agent was removed",
-                )
-            }));
-            // More than 65,536 messages can wait, and other tasks need this thread.
-            tokio::task::yield_now().await;
-        }
-        answers
     }
 
     /// Makes the running agent match its record, after a start of the node or of the registry.
@@ -326,7 +291,7 @@ impl Runner {
     /// The same, but no message finds it yet.
     pub(super) fn new_port(&self, record: &AgentRecord) -> Arc<AgentPort> {
         let gateway = &self.gateway;
-        let mailbox = BoundedRef::new(gateway.limits().mailbox_max, RESERVED);
+
         let budget = gateway.budget(&record.address.tenant);
         let version = record
             .current_version()
@@ -346,6 +311,7 @@ impl Runner {
                 token: Vec::new(),
                 manifest: Vec::new(),
                 triggers: Triggers::default(),
+                entities: None,
                 state_format: StateFormat::default(),
                 is_rejected: false,
             });
@@ -353,7 +319,7 @@ impl Runner {
             record,
             Arc::clone(&self.home),
             Arc::new(version),
-            mailbox,
+            gateway.limits().mailbox_max,
             budget,
         ))
     }
@@ -376,24 +342,27 @@ impl Runner {
 
     pub(super) async fn stop(&self, port: &AgentPort) -> Result<(), RegistryError> {
         port.set_desired(Desired::Stopped);
-        match self.agents.remove_child(&port.address.to_string()).await {
+        let name = port.address.to_string();
+        let (removed, ()) = tokio::join!(self.agents.remove_child(&name), port.entities.stop());
+        match removed {
             Ok(()) | Err(ChildError::Unknown { .. }) => Ok(()),
             Err(ChildError::NotRunning) => Err(RegistryError::NotRunning),
         }
     }
 
     fn child(&self, port: &Arc<AgentPort>) -> ChildSpec {
-        let arguments = AgentArguments {
+        let arguments = Arc::new(AgentArguments {
             port: Arc::clone(port),
             gateway: self.gateway.clone(),
             registry: self.registry.clone(),
             programs: Arc::clone(&self.programs),
             retry: self.retry,
             conversations_max: self.conversations_max,
-        };
+        });
+        let arguments = port.entities.start(arguments);
         let name = port.address.to_string();
         ChildSpec::actor(name, "agent", &port.mailbox, move |context| {
-            let arguments = arguments.clone();
+            let arguments = AgentArguments::clone(&arguments);
             Box::pin(async move {
                 let mailbox = arguments.port.mailbox.clone();
                 context.spawn(&mailbox, AgentActor, arguments).await

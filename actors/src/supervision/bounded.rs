@@ -227,7 +227,7 @@ impl<M: Send + 'static> BoundedRef<M> {
     }
 
     /// Points the handle at the actor's next incarnation.
-    pub(super) fn attach(&self, actor: ActorRef<Admitted<M>>) {
+    pub(crate) fn attach(&self, actor: ActorRef<Admitted<M>>) {
         self.mailbox.actor.store(Some(Arc::new(actor)));
     }
 

@@ -207,6 +207,13 @@ impl<'a> StoredTimers<'a> {
             .is_some())
     }
 
+    /// Whether a timer exists, and has fired with this message.
+    pub(crate) fn has_fired_as(&self, name: &str, message: MessageId) -> Result<bool, LedgerError> {
+        Ok(self
+            .timer(name)?
+            .is_some_and(|timer| timer.message == Some(message)))
+    }
+
     /// Begins changes. Nothing else may change the agent's timers until they are committed.
     pub(crate) fn edit(self, now: Moment) -> Result<TimerEdit<'a>, LedgerError> {
         let before = self.summary()?;
@@ -240,8 +247,7 @@ pub(crate) struct TimerEdit<'a> {
 impl TimerEdit<'_> {
     /// Removes a timer whose message is done, unless it was set again since it fired.
     pub(crate) fn delivered(&mut self, name: &str, message: MessageId) -> Result<(), LedgerError> {
-        let timer = self.stored.timer(name)?;
-        if timer.is_some_and(|timer| timer.message == Some(message)) {
+        if self.stored.has_fired_as(name, message)? {
             self.cancel(name)?;
         }
         self.writes.insert(format!("{CANCELLED}{message}"), None);

@@ -12,8 +12,9 @@ use caxton_actors::{
     envelope::Envelope,
     own_keys::Writes,
     ports::{
-        Acceptance, AgentRecord, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark,
-        Pending, Settlement, has_idempotency_key,
+        Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
+        EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
+        Settlement, has_idempotency_key,
         remote::{OutboxId, is_outbox},
     },
 };
@@ -260,7 +261,34 @@ fn done<T: Send + 'static>(value: T) -> BoxFuture<'static, Result<T, LedgerError
     Box::pin(async move { Ok(value) })
 }
 
+/// It has no entities: their tests use a real store.
 impl Ledger for Memory {
+    fn entity(&self, _: &EntityRef) -> Result<Option<EntityRecord>, LedgerError> {
+        Ok(None)
+    }
+
+    fn entity_totals(&self, _: AgentId) -> Result<EntityTotals, LedgerError> {
+        Ok(EntityTotals::default())
+    }
+
+    fn find_entities(
+        &self,
+        _: AgentId,
+        _: EntityQuery,
+        _: Option<&str>,
+        _: usize,
+    ) -> Result<EntityPage, LedgerError> {
+        Ok(EntityPage::default())
+    }
+
+    fn delete_entity(
+        &self,
+        _: EntityRef,
+        _: Deletion,
+    ) -> BoxFuture<'static, Result<bool, LedgerError>> {
+        self.committed(false)
+    }
+
     fn accept(
         &self,
         agent: AgentId,

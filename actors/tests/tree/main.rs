@@ -9,6 +9,7 @@ mod channel;
 mod crashes;
 mod denied;
 mod drain;
+mod entities;
 mod faults;
 mod given_up;
 mod held;

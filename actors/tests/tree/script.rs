@@ -7,6 +7,7 @@ use std::{
 };
 
 use caxton_actors::{
+    agent::DELETE_ENTITY_CONTENT_TYPE,
     envelope::{Delivery, Performative},
     gateway::Gateway,
     labels,
@@ -40,6 +41,7 @@ pub(crate) enum Do {
     Depending(String, Vec<Self>, Vec<Self>),
     /// Asks the agent to add one to the key that is named like the value of this one.
     AskAbout(String, String),
+    DeleteEntity,
     /// Leaves a request without a reply.
     Quiet,
 }
@@ -168,6 +170,13 @@ impl Run<'_> {
             Do::AskAbout(agent, key) => {
                 let named = format!("{key}-{}", self.scene.key(key));
                 return self.step(&ask(agent, [add(&named)]));
+            }
+            Do::DeleteEntity => {
+                let request = self.message(Performative::Request, "node", &[]);
+                self.reaction.sent.push(NewMessage {
+                    content_type: DELETE_ENTITY_CONTENT_TYPE.into(),
+                    ..request
+                });
             }
             Do::Quiet => self.reply = None,
         }

@@ -17,7 +17,7 @@ use caxton_actors::{
     new_message::NewMessage,
     policy::PolicyMessage,
     ports::{
-        Accepts, Call, CallResult, Clock, Delivered, Denials, Digest, Hops, Ids, Instance,
+        Accepts, Call, CallResult, Clock, Delivered, Denials, Digest, Hops, Ids, Instance, Ledger,
         ProgramFailure, Programs, Progress, Reaction, Refusals, RefusedMessage, StartOrder,
         TokenAuthority, Usage, Version, unix_ms,
     },
@@ -62,7 +62,7 @@ impl Scene<'_> {
             .order
             .home
             .ledger()
-            .kv_get(self.order.agent, key)
+            .kv_get(self.order.keys_id(), key)
             .unwrap();
         String::from_utf8(value.unwrap_or_default()).unwrap()
     }
@@ -221,8 +221,13 @@ impl Programs for Cast {
         &self,
         order: StartOrder,
     ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>> {
-        let name = order.address.to_string();
-        let held = self.held.lock().unwrap().get(&name).cloned();
+        let name = order.address.without_entity().to_string();
+        let held = self
+            .held
+            .lock()
+            .unwrap()
+            .get(&order.address.to_string())
+            .cloned();
         let play = self.plays.lock().unwrap().get(&name).cloned();
         Box::pin(async move {
             if let Some(held) = held {
@@ -348,10 +353,20 @@ impl Stage {
     }
 
     pub(crate) async fn on(world: Arc<World>, ledger: Arc<Memory>, cast: Arc<Cast>) -> Self {
+        Self::with_store(world, Arc::clone(&ledger), cast, ledger).await
+    }
+
+    /// A tree that uses `store` in place of its ledger in memory.
+    pub(crate) async fn with_store(
+        world: Arc<World>,
+        ledger: Arc<Memory>,
+        cast: Arc<Cast>,
+        store: Arc<dyn Ledger>,
+    ) -> Self {
         let parts = TreeParts {
             trust: trust(),
             authority: Arc::new(Issuing(world.clone())),
-            ledger: ledger.clone(),
+            ledger: store,
             certificates: world.clone(),
             ids: world.clone(),
             clock: world.clone(),
@@ -359,6 +374,7 @@ impl Stage {
             denials: world.clone(),
             refusals: world.clone(),
             admission: AdmissionLimits {
+                entity_instances_max: 4,
                 message_bytes_max: 1 << 20,
                 mailbox_max: 64,
                 tenant_bytes_max: 1 << 20,
@@ -416,6 +432,7 @@ impl Stage {
             triggers: Triggers::default(),
             canary: None,
             force: false,
+            entities: None,
         }
     }
 

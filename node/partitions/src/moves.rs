@@ -158,7 +158,7 @@ impl Partitions {
             let staged = self.led(entry.partition?.id).ok()?.ledger.staged().ok()?;
             staged.iter().find(|one| one.id == entry.id).map(drop)
         };
-        locked(&self.leaving).contains(agent)
+        locked(&self.leaving).contains(&*agent.without_entity())
             || (self.parts.gateway.routes().get(agent).is_none() && is_staged().is_some())
     }
 

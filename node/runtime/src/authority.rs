@@ -99,6 +99,7 @@ impl SenderAuthority {
         reacting.handled.as_ref().map(|envelope| LineMessage {
             id: envelope.id,
             trace: envelope.trace.trace,
+            entity: self.agent.entity.clone(),
         })
     }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use caxton_actors::{
-    agent::HEALTH_CONTENT_TYPE,
+    agent::{DELETE_ENTITY_CONTENT_TYPE, HEALTH_CONTENT_TYPE},
     conversation::RESERVED,
     envelope::{self, reply_by_at},
     gateway::{COPIES_MAX, DURABLE_COPY_BYTES_MAX, Refusal, RouteRequest},
@@ -45,6 +45,8 @@ use crate::{
 /// The host of one instance.
 pub(crate) struct AgentHost {
     agent: AgentId,
+    /// The id under which the ledger has its keys.
+    keys: AgentId,
     address: Address,
     /// The ledger with its keys.
     partition: Option<PartitionId>,
@@ -92,6 +94,15 @@ impl Host for AgentHost {
             return Err(invalid(
                 "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these",
             ));
+        }
+        if parsed.receiver == Principal::Node
+            && parsed.topic.is_none()
+            && message.content_type == DELETE_ENTITY_CONTENT_TYPE
+        {
+            self.refuse_in_migration()?;
+            if self.address.entity.is_none() {
+                return Err(invalid("only an entity can delete itself"));
+            }
         }
         let me = Principal::Agent(self.address.clone());
         let subscribers = match &parsed.topic {
@@ -176,6 +187,10 @@ impl Host for AgentHost {
     fn set_subscribed(&self, name: &str, is_subscribed: bool) -> Result<(), AgentError> {
         self.refuse_in_migration()?;
         let topic = topic(name)?;
+        if self.address.entity.is_some() {
+            let refusal = || invalid("an entity cannot subscribe to topics: subscribe its agent");
+            return (!is_subscribed).then_some(()).ok_or_else(refusal);
+        }
         // The trial of a new agent has no port, and no effect.
         let Some(port) = self.node.gateway.routes().get(&self.address) else {
             return Ok(());
@@ -205,8 +220,8 @@ impl Host for AgentHost {
     fn kv_get(&self, key: &str) -> Result<Option<Vec<u8>>, AgentError> {
         refuse_reserved(key)?;
         let value = match &self.copy {
-            Some(copy) => copy.get(&*self.ledger, self.agent, key),
-            None => self.ledger.kv_get(self.agent, key),
+            Some(copy) => copy.get(&*self.ledger, self.keys, key),
+            None => self.ledger.kv_get(self.keys, key),
         };
         value.map_err(|error| self.failed(&error))
     }
@@ -222,8 +237,8 @@ impl Host for AgentHost {
         let own = format!("{RESERVED}\u{10ffff}");
         let after = after.filter(|after| **after > *own).unwrap_or(&own);
         let keys = match &self.copy {
-            Some(copy) => copy.keys(&*self.ledger, self.agent, prefix, Some(after), limit),
-            None => self.ledger.kv_keys(self.agent, prefix, Some(after), limit),
+            Some(copy) => copy.keys(&*self.ledger, self.keys, prefix, Some(after), limit),
+            None => self.ledger.kv_keys(self.keys, prefix, Some(after), limit),
         };
         keys.map_err(|error| self.failed(&error))
     }
@@ -277,6 +292,7 @@ impl AgentHost {
         let address = order.address.clone();
         Self {
             agent: order.agent,
+            keys: order.keys_id(),
             partition: order.home.partition(),
             ledger: Arc::clone(order.home.ledger()),
             authority: SenderAuthority::new(
@@ -319,7 +335,7 @@ impl AgentHost {
     ) -> Result<T, AgentError> {
         let handled = self.authority.envelope();
         let timers = Timers {
-            stored: StoredTimers::of(&*self.ledger, self.agent),
+            stored: StoredTimers::of(&*self.ledger, self.keys),
             handled: handled.as_deref(),
             now_ms: self.now_ms(),
         };

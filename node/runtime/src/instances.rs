@@ -26,7 +26,7 @@ impl Programs for ProgramHost {
         &self,
         order: StartOrder,
     ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>> {
-        let node = self.clone();
+        let (node, agent) = (self.clone(), order.address.without_entity().into_owned());
         Box::pin(async move {
             let program = node
                 .wasm
@@ -36,7 +36,7 @@ impl Programs for ProgramHost {
             // SECURITY: at each start the stored version is compared with the signed manifest.
             let signed = node
                 .manifests
-                .starts(&order.address, &order.version, program.imports());
+                .starts(&agent, &order.version, program.imports());
             signed.map_err(|error| ProgramFailure {
                 kind: "not-signed",
                 reason: error.to_string(),
@@ -58,11 +58,11 @@ impl Programs for ProgramHost {
                 (program.imports().iter()).any(|name| name.starts_with("caxton:agent/secrets"));
             if let Some(reason) =
                 node.external
-                    .lacks_secret(&order.address, &order.version, has_placeholders)
+                    .lacks_secret(&agent, &order.version, has_placeholders)
             {
                 return Err(ProgramFailure::unavailable(reason));
             }
-            if let Some(reason) = Box::pin(node.external.still_lacks_secret(&order.address)).await {
+            if let Some(reason) = Box::pin(node.external.still_lacks_secret(&agent)).await {
                 return Err(ProgramFailure::unavailable(reason));
             }
             let limits = Arc::new(limits);

@@ -124,7 +124,16 @@ pub(crate) fn message_of(envelope: &Envelope) -> Message {
 fn text_of(principal: &Principal) -> String {
     match principal {
         Principal::Agent(address) => {
-            [address.tenant.as_str(), "/", address.agent.as_str()].concat()
+            let (slash, entity) =
+                (address.entity.as_ref()).map_or(("", ""), |id| ("/", id.as_str()));
+            [
+                address.tenant.as_str(),
+                "/",
+                address.agent.as_str(),
+                slash,
+                entity,
+            ]
+            .concat()
         }
         Principal::Operator(name) => ["operator:", name.as_str()].concat(),
         Principal::Node => "node".to_owned(),

@@ -100,6 +100,7 @@ impl Rig {
             manifest: Vec::new(),
             if_version: None,
             triggers: Triggers::default(),
+            entities: None,
             canary: None,
             force: false,
         };

@@ -174,6 +174,7 @@ async fn durable(store: &Arc<Store>, in_flight: u64, agents: u128) -> (u64, Vec<
                 let begun = Instant::now();
                 store.accept(agent, envelope).await.unwrap();
                 let settlement = Settlement {
+                    entity: None,
                     replies: Vec::new(),
                     agent,
                     mark: Mark::Done(id),

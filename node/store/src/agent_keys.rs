@@ -6,7 +6,7 @@ use caxton_actors::ports::{Digest, LedgerError};
 
 use super::{
     keys::{KvExpected, KvWritten},
-    tables::{IdKey, UsageRow, decode, encode, kv_key, raw, stamped, value_row},
+    tables::{IdKey, UsageRow, agent_key, decode, encode, kv_key, raw, stamped, value_row},
     transaction::{Applied, Group, KeyRow},
 };
 
@@ -56,6 +56,13 @@ impl Group<'_> {
             self.refuse_on_full_disk()?;
         }
         self.refuse_removed(agent)?;
+        if let Some(entity) = &write.entity {
+            self.refuse_removed(&agent_key(entity.agent))?;
+            let record = self
+                .entity_record(entity)?
+                .filter(|record| record.deletion.is_none());
+            record.ok_or(LedgerError::AgentRemoved)?;
+        }
         let row = self.kv.get(&kv_key(agent, &write.key))?;
         let expected = match write.expected {
             KvExpected::Anything => None,
@@ -76,7 +83,10 @@ impl Group<'_> {
         }
         let writes = BTreeMap::from([(write.key.clone(), write.value.clone())]);
         let usage = self.usage_after(agent, &writes)?;
-        self.write_keys(agent, &writes, usage)?;
+        match &write.entity {
+            Some(entity) => self.write_entity_keys(entity.agent, agent, &writes, usage)?,
+            None => self.write_keys(agent, &writes, usage)?,
+        }
         Ok(KvWritten::Done)
     }
 

@@ -6,10 +6,12 @@ use caxton_actors::{
     envelope::Envelope,
     ports::{AgentRecord, DeadLetter, LedgerError},
 };
+use caxton_capabilities::EntityId;
 use serde::{Deserialize, Serialize};
 
 use super::{
     agent_row::{decode_agent, encode_agent},
+    entities::EntityPart,
     expiry::is_client_key,
     ledger::new_message,
     letters::letter_row,
@@ -44,6 +46,8 @@ pub enum AgentPart {
     Record(Vec<u8>),
     /// The next sequence of the ledger that it leaves, so that those of its messages never fall. It comes before the record.
     Sequence(u64),
+    /// Records and keys of its entities.
+    Entities(Vec<(EntityId, EntityPart)>),
 }
 
 impl AgentPart {
@@ -69,6 +73,7 @@ impl AgentPart {
             Self::Letters(letters) => sum(letters, |letter| letter.envelope.content.len()),
             Self::Arrivals(names) => sum(names, String::len),
             Self::Record(row) => row.len(),
+            Self::Entities(parts) => sum(parts, |(id, part)| id.as_str().len() + part.bytes()),
         }
     }
 }
@@ -83,6 +88,7 @@ impl Group<'_> {
     ) -> Applied<()> {
         match part {
             AgentPart::Begin => Ok(()),
+            AgentPart::Entities(parts) => self.import_entities(agent, parts),
             AgentPart::Keys(keys) => {
                 let keys = keys
                     .iter()
@@ -157,7 +163,7 @@ impl Group<'_> {
             self.messages.remove(&new.id)?;
             let sequence = self.take_in(&new)?.sequence;
             let row = MessageRow::Pending {
-                agent: *agent,
+                agent: Self::mailbox_of(agent, new.entity.as_ref()),
                 sequence,
                 attempts,
             };

@@ -1,12 +1,12 @@
 //! Rows of the table `agents`. Version 1 is a record. Version 2 is a record and the environments of its versions, in the
-//! same order. Version 3 adds triggers, formats of keys and canaries.
+//! same order. Version 3 adds triggers, formats of keys and canaries, and version 4 the terms of entities.
 //!
 //! A record is written in the lowest version that can describe it, so that an older node can open the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use caxton_actors::ports::{AgentRecord, Canary, CanaryResult, LedgerError, StateFormat};
-use caxton_capabilities::{Topic, Triggers};
+use caxton_capabilities::{EntityTerms, Topic, Triggers};
 use serde::{Deserialize, Serialize};
 
 use super::tables::{RowError, decode, encode, encode_as};
@@ -17,6 +17,8 @@ const TABLE: &str = "agents";
 const WITH_ENVIRONMENTS: u8 = 2;
 /// The version of rows with [`Additions`].
 const WITH_ADDITIONS: u8 = 3;
+/// The version of rows that end with the terms of entities, by the number of the version.
+const WITH_ENTITIES: u8 = 4;
 
 /// What version 3 adds to a record.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -73,7 +75,12 @@ impl Additions {
 pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError> {
     let environments = record.versions.iter().map(|version| &version.environment);
     let (environments, additions): (Vec<_>, _) = (environments.collect(), Additions::of(record));
-    if additions != Additions::default() {
+    let entities: BTreeMap<_, _> = (record.versions.iter())
+        .filter_map(|version| Some((version.number, version.entities?)))
+        .collect();
+    if !entities.is_empty() {
+        encode_as(WITH_ENTITIES, &(record, environments, additions, entities))
+    } else if additions != Additions::default() {
         encode_as(WITH_ADDITIONS, &(record, environments, additions))
     } else if environments.iter().all(|variables| variables.is_empty()) {
         encode(record)
@@ -85,12 +92,12 @@ pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError>
 /// Decodes the record of an agent, whose sequence is not part of the row.
 pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
     let (version, body) = match row.split_first() {
-        Some((&version @ (WITH_ENVIRONMENTS | WITH_ADDITIONS), body)) => (version, body),
-        Some((&found, _)) if found > WITH_ADDITIONS => {
+        Some((&version @ WITH_ENVIRONMENTS..=WITH_ENTITIES, body)) => (version, body),
+        Some((&found, _)) if found > WITH_ENTITIES => {
             return Err(RowError::Version {
                 table: TABLE,
                 found,
-                known: WITH_ADDITIONS,
+                known: WITH_ENTITIES,
             });
         }
         _ => return decode(TABLE, row),
@@ -98,10 +105,17 @@ pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
     let read = || {
         let (read, mut rest) = postcard::take_from_bytes(body).ok()?;
         let (mut record, environments): (AgentRecord, Vec<BTreeMap<String, String>>) = read;
-        if version == WITH_ADDITIONS {
+        if version >= WITH_ADDITIONS {
             let additions: Additions;
             (additions, rest) = postcard::take_from_bytes(rest).ok()?;
             additions.add_to(&mut record);
+        }
+        if version == WITH_ENTITIES {
+            let entities: BTreeMap<u64, EntityTerms>;
+            (entities, rest) = postcard::take_from_bytes(rest).ok()?;
+            for version in &mut record.versions {
+                version.entities = entities.get(&version.number).copied();
+            }
         }
         (rest.is_empty() && environments.len() == record.versions.len()).then_some(())?;
         for (version, environment) in record.versions.iter_mut().zip(environments) {
@@ -171,8 +185,8 @@ mod tests {
         let row = encode_agent(&configured()).unwrap();
         let error = decode::<AgentRecord>(TABLE, &row).unwrap_err();
         assert!(error.to_string().contains("newer version"), "{error}");
-        let newer = [&[4][..], &row[1..]].concat();
-        let (table, found, known) = (TABLE, 4, 3);
+        let newer = [&[5][..], &row[1..]].concat();
+        let (table, found, known) = (TABLE, 5, 4);
         assert_eq!(
             decode_agent(&newer),
             Err(RowError::Version {

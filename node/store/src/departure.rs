@@ -52,7 +52,9 @@ impl Departure {
     }
 
     fn id_of(&self, party: &Principal) -> Option<AgentId> {
-        self.agents.get(party.as_agent()?).copied()
+        self.agents
+            .get(&*party.as_agent()?.without_entity())
+            .copied()
     }
 
     /// Adds a request if it was sent to one of the agents. One that waits is added only `with_waiting`.
@@ -181,7 +183,8 @@ impl Departure {
         let staying = view.agents()?.into_iter();
         let staying: BTreeSet<_> = staying.map(|one| one.address).collect();
         let wanted = |message: &Envelope| {
-            let stays = (message.receiver.as_agent()).is_some_and(|one| staying.contains(one));
+            let stays = (message.receiver.as_agent())
+                .is_some_and(|one| staying.contains(&*one.without_entity()));
             let sender = self.id_of(&message.sender).filter(|_| !stays);
             self.id_of(&message.receiver).or(sender)
         };

@@ -408,6 +408,7 @@ async fn work(store: &Store) -> Result<Acknowledged, String> {
         persist(|| store.accept(agent(0), Arc::clone(&envelope))).await?;
         if number % 3 == 0 {
             let settlement = Settlement {
+                entity: None,
                 replies: Vec::new(),
                 agent: agent(0),
                 mark: Mark::Done(envelope.id),

@@ -1,6 +1,6 @@
 //! Keys of agents, as operators inspect and change them. Programs use the ledger.
 
-use caxton_actors::ports::{Digest, LedgerError};
+use caxton_actors::ports::{Digest, EntityRef, LedgerError};
 use caxton_capabilities::AgentId;
 use futures_util::future::BoxFuture;
 
@@ -60,6 +60,42 @@ impl StoredLedger {
         value: Option<Vec<u8>>,
         expected: KvExpected,
     ) -> BoxFuture<'static, Result<KvWritten, LedgerError>> {
+        self.write_key(
+            agent,
+            KeyRow {
+                entity: None,
+                key,
+                value,
+                expected,
+            },
+        )
+    }
+
+    /// The same for an entity. Fails with [`LedgerError::AgentRemoved`] if that does not exist.
+    pub fn entity_kv_write(
+        &self,
+        entity: EntityRef,
+        key: String,
+        value: Option<Vec<u8>>,
+        expected: KvExpected,
+    ) -> BoxFuture<'static, Result<KvWritten, LedgerError>> {
+        self.write_key(
+            entity.key(),
+            KeyRow {
+                entity: Some(entity),
+                key,
+                value,
+                expected,
+            },
+        )
+    }
+
+    fn write_key(
+        &self,
+        agent: AgentId,
+        row: KeyRow,
+    ) -> BoxFuture<'static, Result<KvWritten, LedgerError>> {
+        let KeyRow { key, value, .. } = &row;
         if key.len() > KEY_BYTES_MAX {
             let max = u64::try_from(KEY_BYTES_MAX).unwrap_or(u64::MAX);
             let what = "bytes in the name of a key";
@@ -67,11 +103,7 @@ impl StoredLedger {
         }
         let bytes = SMALL_BYTES + key.len() + value.as_ref().map_or(0, Vec::len);
         let agent = agent_key(agent);
-        let row = KeyRow {
-            key,
-            value,
-            expected,
-        };
+
         self.submit(bytes, WAITING_NEW_MAX, move |group| {
             group.write_key(&agent, &row)
         })

@@ -6,8 +6,9 @@ use caxton_actors::{
     envelope::Envelope,
     own_keys::Writes,
     ports::{
-        Acceptance, AgentRecord, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark,
-        Pending, Settlement, has_idempotency_key, remote::OutboxId,
+        Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
+        EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
+        Settlement, has_idempotency_key, remote::OutboxId,
     },
 };
 use caxton_capabilities::{AgentId, ConversationId, MessageId, Name};
@@ -151,7 +152,33 @@ impl Ledger for StoredLedger {
     }
 
     fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError> {
-        Ok(self.usage(agent)?.bytes)
+        Ok(self.usage(agent)?.bytes + self.entity_totals(agent)?.bytes)
+    }
+
+    fn entity(&self, entity: &EntityRef) -> Result<Option<EntityRecord>, LedgerError> {
+        self.read(|reader| reader.entity(entity))
+    }
+
+    fn entity_totals(&self, agent: AgentId) -> Result<EntityTotals, LedgerError> {
+        self.read(|reader| reader.entity_totals(agent))
+    }
+
+    fn find_entities(
+        &self,
+        agent: AgentId,
+        query: EntityQuery,
+        cursor: Option<&str>,
+        limit: usize,
+    ) -> Result<EntityPage, LedgerError> {
+        self.read(|reader| reader.find_entities(agent, query, cursor, limit))
+    }
+
+    fn delete_entity(
+        &self,
+        entity: EntityRef,
+        deletion: Deletion,
+    ) -> BoxFuture<'static, Result<bool, LedgerError>> {
+        Box::pin(self.clone().delete_entity_in_parts(entity, deletion))
     }
 
     fn kv_keys(
@@ -229,6 +256,7 @@ pub(super) fn new_message(
 ) -> Result<StoredMessage, LedgerError> {
     Ok(StoredMessage {
         agent: agent_key(agent),
+        entity: envelope.entity().cloned(),
         id: message_key(envelope.id),
         envelope: encode_sized(envelope, ENVELOPE_BYTES + envelope.content.len())?,
         request: has_idempotency_key(envelope.id).then(|| RequestRow::of(envelope)),
@@ -240,6 +268,7 @@ pub(super) fn settlement_row(
 ) -> Result<(usize, SettlementRow), LedgerError> {
     let Settlement {
         agent,
+        entity,
         mark,
         writes,
         outgoing,
@@ -274,6 +303,7 @@ pub(super) fn settlement_row(
         (refused.iter()).map(|letter| letter_row(message_key(letter.envelope.id), letter));
     let row = SettlementRow {
         agent: agent_key(agent),
+        entity,
         mark,
         writes,
         outgoing: outgoing?,

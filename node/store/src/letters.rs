@@ -141,8 +141,9 @@ impl Group<'_> {
         };
         let is_renamed = new_id != *id;
         let sequence = self.counters.next_sequence + u64::from(is_renamed);
+        let mailbox = Self::mailbox_of(agent, envelope.entity());
         let row = encode(&MessageRow::Pending {
-            agent: *agent,
+            agent: mailbox,
             sequence,
             // Not the first attempt: its conversation has ended, and its protocol would refuse it.
             attempts: 1,
@@ -154,7 +155,8 @@ impl Group<'_> {
             self.take_sequence();
         }
         self.messages.insert(&new_id, row.as_slice())?;
-        self.put_pending(&pending_key(agent, sequence), body.as_slice())?;
+        self.put_pending(&pending_key(&mailbox, sequence), body.as_slice())?;
+        self.create_receiver(agent, envelope.entity())?;
         self.take_sequence();
         self.forget_reply(id)?;
         let acceptance = Acceptance {
@@ -190,7 +192,10 @@ impl Group<'_> {
         };
         let envelope: Envelope = decode("pending", body.value())?;
         let id = *envelope.id.uuid().as_bytes();
-        let reason = "the agent was removed while the message waited for it".to_owned();
+        let cause = envelope
+            .entity()
+            .map_or("agent was removed", |_| "entity was deleted");
+        let reason = format!("the {cause} while the message waited for it");
         let letter = DeadLetter {
             envelope: Arc::new(envelope),
             at_ms,

@@ -10,6 +10,7 @@
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `letters`: the changes of each operation to them;
 //!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
+//! - `entities`: the records and indexes of entities.
 //! - `requests`: requests with an idempotency key and their replies; `outboxes`: messages for other ledgers; `arrivals`: the last
 //!   messages from those.
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has three versions.
@@ -46,6 +47,7 @@ pub mod copies;
 mod dead_letters;
 mod departure;
 mod early;
+mod entities;
 mod expiry;
 mod export;
 mod file;
@@ -100,6 +102,7 @@ pub use dead_letters::{
     DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed, ScanCursor,
 };
 pub use departure::Departure;
+pub use entities::EntityPart;
 pub use expiry::KEY_DISK_BYTES;
 pub use export::{ExportError, Row, export};
 pub use file::{DATABASE_FILE, OpenStoreError};

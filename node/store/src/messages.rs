@@ -4,7 +4,7 @@ use caxton_actors::ports::{Acceptance, LedgerError};
 
 use super::{
     removed::Diversion,
-    tables::{IdKey, MessageRow, decode, encode, pending_key},
+    tables::{IdKey, MessageRow, agent_key, decode, encode, pending_key},
     transaction::{Applied, Group, MarkRow, SettlementRow, StoredMessage},
 };
 
@@ -28,8 +28,9 @@ impl Group<'_> {
 
     pub(super) fn take_in(&mut self, new: &StoredMessage) -> Applied<Acceptance> {
         let sequence = self.counters.next_sequence;
+        let mailbox = Self::mailbox_of(&new.agent, new.entity.as_ref());
         let row = encode(&MessageRow::Pending {
-            agent: new.agent,
+            agent: mailbox,
             sequence,
             attempts: 0,
         })?;
@@ -42,7 +43,8 @@ impl Group<'_> {
                 duplicate: true,
             });
         }
-        self.put_pending(&pending_key(&new.agent, sequence), new.envelope.as_slice())?;
+        self.put_pending(&pending_key(&mailbox, sequence), new.envelope.as_slice())?;
+        self.create_receiver(&new.agent, new.entity.as_ref())?;
         self.take_sequence();
         if let Some(request) = &new.request {
             self.remember(&new.id, request)?;
@@ -57,7 +59,10 @@ impl Group<'_> {
     /// the outgoing messages are reported as duplicates.
     pub(super) fn settle(&mut self, settlement: &SettlementRow) -> Applied<Vec<Acceptance>> {
         self.refuse_on_full_disk()?;
-        self.refuse_removed(&settlement.agent)?;
+        let entity = settlement.entity.as_ref();
+        self.refuse_removed(
+            &entity.map_or(settlement.agent, |(entity, _)| agent_key(entity.agent)),
+        )?;
         match &settlement.mark {
             MarkRow::None => {}
             MarkRow::Done(id) | MarkRow::Retry { id, .. } => self.refuse_lost(id)?,
@@ -76,7 +81,12 @@ impl Group<'_> {
         if !self.mark(&settlement.agent, &settlement.mark)? {
             return Ok(vec![before; settlement.outgoing.len()]);
         }
-        self.write_keys(&settlement.agent, &settlement.writes, usage)?;
+        match entity {
+            Some((entity, event)) => {
+                self.update_entity(entity, *event, &settlement.writes, usage)?
+            }
+            None => self.write_keys(&settlement.agent, &settlement.writes, usage)?,
+        }
         for reply in &settlement.replies {
             self.put_reply(reply)?;
         }

@@ -362,15 +362,29 @@ impl Group<'_> {
         Ok(sequence)
     }
 
-    /// Deletes some of the messages and keys of an agent without a record. Returns whether none are left.
+    /// Deletes some of the messages, keys and entities of an agent without a record. Returns whether none are left.
     fn delete_part(&mut self, agent: &IdKey, remains: Remains) -> Applied<bool> {
         if self.agents.get(agent)?.is_some() {
             return Ok(true);
         }
+        let mut room = PART_BYTES;
+        Ok(self.delete_rows(agent, u64::MAX, remains, &mut room)?
+            && self.delete_entities(agent, remains, &mut room)?)
+    }
+
+    /// Deletes the keys of an agent or entity, and its messages up to `last`, until their bytes have used up `room`. Returns whether none
+    /// are left.
+    pub(super) fn delete_rows(
+        &mut self,
+        agent: &IdKey,
+        last: u64,
+        remains: Remains,
+        room: &mut usize,
+    ) -> Applied<bool> {
         let (mut waiting, mut keys, mut bytes) = (Vec::new(), Vec::new(), 0);
         for row in self
             .pending
-            .range(pending_key(agent, 0)..=pending_key(agent, u64::MAX))?
+            .range(pending_key(agent, 0)..=pending_key(agent, last))?
         {
             let (key, body) = row?;
             let envelope: Envelope = decode("pending", body.value())?;
@@ -380,13 +394,13 @@ impl Group<'_> {
             };
             waiting.push((key, message_key(envelope.id), attempts));
             bytes += ROW_BYTES + body.value().len();
-            if bytes >= PART_BYTES {
+            if bytes >= *room {
                 break;
             }
         }
         let end = after_agent(agent).map_or(Bound::Unbounded, |end| Bound::Excluded(end.to_vec()));
         for row in self.kv.range((Bound::Included(agent.to_vec()), end))? {
-            if bytes >= PART_BYTES {
+            if bytes >= *room {
                 break;
             }
             keys.push(row?.0);
@@ -404,7 +418,8 @@ impl Group<'_> {
         for key in keys {
             self.kv.remove(&key)?;
         }
-        let is_done = bytes < PART_BYTES;
+        *room = room.saturating_sub(bytes);
+        let is_done = *room > 0;
         // INVARIANT: last, because an agent with keys is found by it.
         if is_done {
             self.changed |= self.usage.remove(agent)?.is_some();
@@ -427,10 +442,9 @@ impl Group<'_> {
                 return Err(conflict(OTHER_ATTEMPT).into());
             }
             // Nearly always there are none.
-            let waiting = pending_key(agent, 0)..=pending_key(agent, u64::MAX);
-            return Ok(
-                self.usage.get(agent)?.is_none() && self.pending.range(waiting)?.next().is_none()
-            );
+            return Ok(self.usage.get(agent)?.is_none()
+                && !self.has_pending(agent)?
+                && self.entity_totals(agent_of(agent))?.count == 0);
         }
         self.require_staged(agent)?;
         if !is_same {

@@ -25,7 +25,7 @@ use super::{
 };
 
 /// The first fields of an envelope.
-type Head = (
+pub(super) type Head = (
     MessageId,
     Performative,
     Principal,
@@ -33,7 +33,7 @@ type Head = (
     ConversationId,
 );
 
-fn head(row: &[u8]) -> Option<Head> {
+pub(super) fn head(row: &[u8]) -> Option<Head> {
     Some(postcard::take_from_bytes(raw("pending", row).ok()?).ok()?.0)
 }
 
@@ -132,7 +132,9 @@ impl StoredLedger {
                 keys,
                 |key, row| {
                     if let Some((_, _, Principal::Agent(sender), ..)) = head(row) {
-                        let oldest = senders.entry(sender).or_insert(u64::MAX);
+                        let oldest = senders
+                            .entry(sender.without_entity().into_owned())
+                            .or_insert(u64::MAX);
                         *oldest = split_pending_key(&key).1.min(*oldest);
                     }
                     Ok::<_, LedgerError>(())

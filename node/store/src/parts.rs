@@ -131,39 +131,58 @@ impl StoredLedger {
         Departure::of(agents).export_all_requests(self, sink)
     }
 
-    /// Passes the keys and the waiting messages of an agent to `sink`, and returns the ids of those.
+    /// Passes the keys, the entities and the waiting messages of an agent to `sink`, and returns the ids of those.
     pub(super) fn export_state<E: From<LedgerError>>(
         &self,
         agent: AgentId,
         sink: PartSink<'_, E>,
     ) -> Result<Vec<MessageId>, E> {
-        self.export_keys(agent, sink)?;
-        let (mut messages, mut after, mut ids) = (Batches::new(AgentPart::Messages), 0, Vec::new());
-        while let Some(next) = self.pending(agent, after, 1)?.pop() {
+        let mut keys = Batches::new(AgentPart::Keys);
+        self.each_key(agent, |key, value| {
+            let bytes = value.len();
+            keys.add(agent, (key, value), bytes, sink)
+        })?;
+        keys.flush(sink)?;
+        let (mut messages, mut ids) = (Batches::new(AgentPart::Messages), Vec::new());
+        self.export_messages(agent, agent, &mut messages, &mut ids, sink)?;
+        messages.flush(sink)?;
+        self.export_entities(agent, &mut ids, sink).map(|()| ids)
+    }
+
+    /// Adds the messages in the `mailbox` of `agent`, or of one of its entities, to `messages`, and their ids to `ids`.
+    pub(super) fn export_messages<E: From<LedgerError>>(
+        &self,
+        agent: AgentId,
+        mailbox: AgentId,
+        messages: &mut Batches<(Arc<Envelope>, u32)>,
+        ids: &mut Vec<MessageId>,
+        sink: PartSink<'_, E>,
+    ) -> Result<(), E> {
+        let mut after = 0;
+        while let Some(next) = self.pending(mailbox, after, 1)?.pop() {
             let bytes = next.envelope.content.len();
             ids.push(next.envelope.id);
             messages.add(agent, (next.envelope, next.attempts), bytes, sink)?;
             after = next.sequence;
         }
-        messages.flush(sink).map(|()| ids)
+        Ok(())
     }
 
-    fn export_keys<E: From<LedgerError>>(
+    pub(super) fn each_key<E: From<LedgerError>>(
         &self,
         agent: AgentId,
-        sink: PartSink<'_, E>,
+        mut take: impl FnMut(String, Vec<u8>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (mut keys, mut after) = (Batches::new(AgentPart::Keys), None);
+        let mut after = None;
         loop {
             let page = self.kv_keys(agent, "", after.as_deref(), KEYS_PAGE)?;
-            after = page.last().cloned();
-            if after.is_none() {
-                return keys.flush(sink);
-            }
+            after = page.get(KEYS_PAGE - 1).cloned();
             for key in page {
                 let value = self.kv_get(agent, &key)?.unwrap_or_default();
-                let bytes = value.len();
-                keys.add(agent, (key, value), bytes, sink)?;
+                take(key, value)?;
+            }
+            if after.is_none() {
+                return Ok(());
             }
         }
     }

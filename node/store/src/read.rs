@@ -98,7 +98,7 @@ impl From<StorageError> for ReadError {
 /// Reads a store. Each row and each range is read as it was at one moment.
 pub(super) struct Reader<'store>(pub(super) &'store StoredLedger);
 
-fn lookup<K: TableKey>(table: &Table<K>, draft: Option<&Draft<K>>, key: K) -> Lookup<K> {
+pub(super) fn lookup<K: TableKey>(table: &Table<K>, draft: Option<&Draft<K>>, key: K) -> Lookup<K> {
     match draft {
         Some(draft) => draft.lookup(table, key),
         None => table.lookup(key),
@@ -132,8 +132,18 @@ impl Reader<'_> {
         agent: &IdKey,
         select: impl FnOnce(&Tables, Option<&Drafts>) -> T,
     ) -> Result<T, ReadError> {
-        let uncommitted = self.0.uncommitted().filter(|_| !is_outbox_key(agent));
-        let locked = uncommitted.map(|uncommitted| uncommitted.lock());
+        if is_outbox_key(agent) {
+            return self.select(|tables| select(tables, None));
+        }
+        self.select_uncommitted(select)
+    }
+
+    /// [`Self::select`] with the rows that are not committed.
+    pub(super) fn select_uncommitted<T>(
+        &self,
+        select: impl FnOnce(&Tables, Option<&Drafts>) -> T,
+    ) -> Result<T, ReadError> {
+        let locked = self.0.uncommitted().map(|uncommitted| uncommitted.lock());
         self.select(|tables| select(tables, locked.as_ref().and_then(|locked| locked.drafts())))
     }
 

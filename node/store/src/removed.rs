@@ -4,11 +4,11 @@
 //! between. After the removal the writer refuses new messages to the agent. Messages that another agent sent while it
 //! handled one become dead letters, because the result of that agent remains valid.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{DeadLetter, LedgerError, remote::OutboxId},
+    ports::{DeadLetter, EntityRef, LedgerError, remote::OutboxId},
 };
 
 use super::{
@@ -104,9 +104,9 @@ impl Group<'_> {
         outgoing.iter().map(letter).collect()
     }
 
-    /// The agents that have messages or keys, but no record, and are not moving.
+    /// The agents that have messages, keys or entities, but no record, and are not moving.
     pub(super) fn orphans(&self) -> Applied<Vec<IdKey>> {
-        let mut orphans = Vec::new();
+        let mut owners = BTreeSet::from_iter(self.agents_with_entities()?);
         let mut next = Some(IdKey::default());
         while let Some(from) = next {
             let waiting = self.pending.range(pending_key(&from, 0)..)?.next();
@@ -120,12 +120,22 @@ impl Group<'_> {
                 (Some(one), None) | (None, Some(one)) => one,
                 (None, None) => break,
             };
+            // Entities can be millions, and go with their agents.
+            if agent[0] == EntityRef::FIRST_BYTE {
+                next = Some((u128::from(EntityRef::FIRST_BYTE + 1) << 120).to_be_bytes());
+                continue;
+            }
             // Messages for other nodes wait under the id of an outbox, which has no record.
-            let is_outbox = is_outbox_key(&agent);
-            if !is_outbox && self.agents.get(&agent)?.is_none() && !self.is_staged(&agent)? {
-                orphans.push(agent);
+            if !is_outbox_key(&agent) {
+                owners.insert(agent);
             }
             next = after_agent(&agent);
+        }
+        let mut orphans = Vec::new();
+        for agent in owners {
+            if self.agents.get(&agent)?.is_none() && !self.is_staged(&agent)? {
+                orphans.push(agent);
+            }
         }
         Ok(orphans)
     }

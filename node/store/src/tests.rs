@@ -113,6 +113,7 @@ impl Clock for At {
 fn done(id: MessageId) -> SettlementRow {
     let mark = MarkRow::Done(message_key(id));
     SettlementRow {
+        entity: None,
         agent: agent_key(agent(0)),
         mark,
         writes: [].into(),
@@ -130,6 +131,7 @@ fn only_old_tombstones_are_deleted() {
         let envelope = encode(&waits).unwrap();
         group
             .accept(&StoredMessage {
+                entity: None,
                 agent: agent_key(agent(0)),
                 id: message_key(waits.id),
                 envelope,
@@ -167,6 +169,7 @@ fn damaged_row_of_a_sent_message_does_not_fail_a_settlement_after_its_first_writ
         let id = message_key(sent.id);
         group.messages.insert(&id, [0xff_u8].as_slice()).unwrap();
         let outgoing = StoredMessage {
+            entity: None,
             agent: removed,
             id,
             envelope: encode(&sent).unwrap(),

@@ -8,7 +8,8 @@
 
 use std::{collections::BTreeMap, mem};
 
-use caxton_actors::ports::LedgerError;
+use caxton_actors::ports::{EntityEvent, EntityRef, LedgerError};
+use caxton_capabilities::EntityId;
 use redb::StorageError;
 
 use super::{
@@ -58,6 +59,8 @@ pub(super) type Applied<T> = Result<T, Failure>;
 #[derive(Clone, Debug)]
 pub(super) struct StoredMessage {
     pub(super) agent: IdKey,
+    /// The entity that it is addressed to.
+    pub(super) entity: Option<EntityId>,
     pub(super) id: IdKey,
     pub(super) envelope: Vec<u8>,
     /// Its row in `requests`, if it has an idempotency key.
@@ -85,6 +88,7 @@ pub(super) struct LetterRow {
 #[derive(Debug)]
 pub(super) struct SettlementRow {
     pub(super) agent: IdKey,
+    pub(super) entity: Option<(EntityRef, EntityEvent)>,
     pub(super) mark: MarkRow,
     pub(super) writes: BTreeMap<String, Option<Vec<u8>>>,
     pub(super) outgoing: Vec<StoredMessage>,
@@ -95,6 +99,8 @@ pub(super) struct SettlementRow {
 /// A write of a single key.
 #[derive(Debug)]
 pub(super) struct KeyRow {
+    /// Set if the key is that of an entity.
+    pub(super) entity: Option<EntityRef>,
     pub(super) key: String,
     /// `None` deletes the key.
     pub(super) value: Option<Vec<u8>>,

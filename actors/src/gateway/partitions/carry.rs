@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use crate::{
     agent::Job,
+    entities::Activation,
     envelope::{Delivery, Envelope, Performative, Step},
     gateway::{
         Gateway, Home,
@@ -63,6 +64,13 @@ impl Gateway {
             let port = (envelope.receiver.as_agent()).and_then(|agent| self.0.routes.get(agent));
             let Some(port) = port.filter(|port| Arc::ptr_eq(&port.home, home)) else {
                 self.refuse_carried(&envelope, "the agent was removed");
+                continue;
+            };
+            // No entity is evicted before its home is open.
+            let entity =
+                (envelope.entity()).map(|id| port.with_entity(id, Activation::Urgent, Arc::clone));
+            let Ok(port) = entity.unwrap_or(Ok(port)) else {
+                self.refuse_carried(&envelope, "the entity cannot be activated");
                 continue;
             };
             if let Some((operator, node)) = &message.waiting {

@@ -450,6 +450,7 @@ impl Gateway {
         // As on one node, a reply to a request with an idempotency key is stored before it is delivered.
         let stored = self.0.parts.ledger.settle(Settlement {
             agent: AgentId::from_uuid(Uuid::nil()),
+            entity: None,
             mark: Mark::None,
             writes: BTreeMap::new(),
             outgoing: Vec::new(),

@@ -144,10 +144,10 @@ impl Gateway {
 
     /// Whether a durable message from the home `from` can be stored for the agent itself. Also in one ledger it cannot while earlier
     /// ones are in the channel: the agent was in another, or was about to leave.
-    fn takes_directly(&self, from: &Arc<Home>, port: &AgentPort) -> bool {
+    fn takes_directly(&self, from: &Arc<Home>, port: &AgentPort, receiver: &Address) -> bool {
         Arc::ptr_eq(from, &port.home)
-            && !self.0.remote.transits.has_any_for(&port.address)
-            && !(self.others().is_some() && from.may_have_unsent(&port.address))
+            && !self.0.remote.transits.has_any_for(receiver)
+            && !(self.others().is_some() && from.may_have_unsent(receiver))
     }
 
     /// The route on which a message from the home `from` overtakes no other of its conversation: rule 1.
@@ -165,7 +165,7 @@ impl Gateway {
             && Arc::ptr_eq(from, &port.home)
             && (is_reply
                 || envelope.sender.as_agent().is_none_or(|one| one == receiver)
-                || self.takes_directly(from, port))
+                || self.takes_directly(from, port, receiver))
         {
             return Ok(route);
         }
@@ -210,7 +210,9 @@ impl Gateway {
             .collect();
         let is_direct = |agent: &Address| {
             let port = self.0.routes.get(agent);
-            port.is_some_and(|port| !port.is_moving() && self.takes_directly(&from.home, &port))
+            port.is_some_and(|port| {
+                !port.is_moving() && self.takes_directly(&from.home, &port, agent)
+            })
         };
         for (position, one) in sent.iter_mut().enumerate() {
             if let Some(key) = conversation(one)
@@ -253,7 +255,8 @@ impl Gateway {
         let own = self.own_sealed(sender);
         let own = own.map_err(|why| denied(envelope, why))?;
         // Not by its ids: the agent's token may have been replaced since. Narrowing and delegating add blocks.
-        let is_own = token.issued_for() == Some(sender) && token.ids().len() == own.ids().len();
+        let is_own = token.issued_for() == Some(&*sender.without_entity())
+            && token.ids().len() == own.ids().len();
         if !is_own {
             path.stored = is_durable.then(|| with_token(envelope, &token));
             path.own = Some(own);

@@ -32,6 +32,7 @@ const FORGOTTEN: u16 = 17;
 const EARLY: u16 = 18;
 const KEYS_FULL: u16 = 19;
 const UNSIGNED: u16 = 20;
+const ENTITIES: u16 = 21;
 
 impl NotDelivered {
     /// The refusal as the gateway that sent the message receives it.
@@ -106,6 +107,7 @@ impl NotDelivered {
                     | RATE
                     | QUOTA
                     | RESTARTING
+                    | ENTITIES
                     | NOT_DURABLE
                     | UNAVAILABLE
                     | MOVED
@@ -165,6 +167,7 @@ impl Refusal {
                 BusyWith::Mailbox | BusyWith::Lane => MAILBOX,
                 BusyWith::TenantBytes => TENANT_BYTES,
                 BusyWith::Rate => RATE,
+                BusyWith::Entities => ENTITIES,
                 BusyWith::Quota => QUOTA,
                 BusyWith::Restarting => RESTARTING,
             },
@@ -215,6 +218,7 @@ impl Refusal {
             MAILBOX => busy(BusyWith::Mailbox),
             TENANT_BYTES => busy(BusyWith::TenantBytes),
             RATE => busy(BusyWith::Rate),
+            ENTITIES => busy(BusyWith::Entities),
             QUOTA => busy(BusyWith::Quota),
             RESTARTING => busy(BusyWith::Restarting),
             NOT_DURABLE => Self::NotDurable(LedgerError::Unwritable(text.into())),

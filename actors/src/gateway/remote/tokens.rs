@@ -35,7 +35,7 @@ impl ArrivedTokens<'_> {
             let token = current(by, token.ok_or(WhyDenied::NoToken)?)?;
             issued_by_its_node(self.agents, token)
         };
-        let token = valid(self.token)?;
+        let (token, sender) = (valid(self.token)?, &*sender.without_entity());
         // SECURITY: an agent that acts on behalf of another also needs a valid token of its own.
         if token.issued_for() != Some(sender) && valid(self.own)?.issued_for() != Some(sender) {
             return Err(WhyDenied::NoToken);

@@ -20,6 +20,7 @@ fn deployment(program: u8) -> Deployment {
         triggers: Triggers::default(),
         canary: None,
         force: false,
+        entities: None,
     }
 }
 

@@ -128,7 +128,7 @@ impl Index {
 
     /// Where an agent is.
     pub(super) fn place_of(&self, agent: &Address) -> Option<Place> {
-        self.nodes.get(&agent.agent, agent)
+        self.nodes.get(&agent.agent, &agent.without_entity())
     }
 
     /// All agents of a tenant on other nodes that offer a service.

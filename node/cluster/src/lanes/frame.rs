@@ -8,7 +8,7 @@ use caxton_actors::{
     ports::remote::{RepeatedRequest, WaitingOperator},
 };
 use caxton_capabilities::{
-    Address, ConversationId, Digest, MessageId, Name, ParseNameError, Principal, TraceId,
+    Address, ConversationId, Digest, EntityId, MessageId, Name, ParseNameError, Principal, TraceId,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -60,7 +60,7 @@ pub(super) struct Head<'a> {
 enum Attached<'a> {
     Nothing,
     Authority(&'a [u8]),
-    Call(#[serde(borrow)] Option<&'a [u8]>, Vec<(&'a str, &'a str)>),
+    Call(#[serde(borrow)] Option<&'a [u8]>, Vec<Actor<'a>>),
 }
 
 impl<'a> Attached<'a> {
@@ -70,25 +70,46 @@ impl<'a> Attached<'a> {
             return authority.map_or(Self::Nothing, Self::Authority);
         }
         let callers = envelope.callers.iter();
-        Self::Call(
-            authority,
-            callers
-                .map(|one| (one.tenant.as_str(), one.agent.as_str()))
-                .collect(),
-        )
+        Self::Call(authority, callers.map(Actor::of).collect())
+    }
+}
+
+/// The address of an agent, or of an entity.
+#[derive(Debug, Serialize, Deserialize)]
+struct Actor<'a> {
+    tenant: &'a str,
+    agent: &'a str,
+    #[serde(borrow)]
+    entity: Option<&'a str>,
+}
+
+impl<'a> Actor<'a> {
+    fn of(address: &'a Address) -> Self {
+        Self {
+            tenant: address.tenant.as_str(),
+            agent: address.agent.as_str(),
+            entity: address.entity.as_ref().map(EntityId::as_str),
+        }
+    }
+
+    fn address(&self) -> Result<Address, ParseNameError> {
+        Ok(Address {
+            tenant: self.tenant.parse()?,
+            agent: self.agent.parse()?,
+            entity: self.entity.map(str::parse).transpose()?,
+        })
     }
 }
 
 /// A sender or receiver.
 #[derive(Debug, Serialize, Deserialize)]
 enum Party<'a> {
-    Agent(&'a str, &'a str),
+    Agent(Actor<'a>),
     Operator(&'a str),
     Node,
     /// A sending agent, and the operator who waits in its conversation.
     AgentFor {
-        tenant: &'a str,
-        agent: &'a str,
+        agent: Actor<'a>,
         operator: &'a str,
         #[serde(borrow)]
         node: Option<&'a str>,
@@ -133,9 +154,7 @@ impl From<postcard::Error> for Malformed {
 impl<'a> Party<'a> {
     fn of(principal: &'a Principal) -> Self {
         match principal {
-            Principal::Agent(address) => {
-                Self::Agent(address.tenant.as_str(), address.agent.as_str())
-            }
+            Principal::Agent(address) => Self::Agent(Actor::of(address)),
             Principal::Operator(name) => Self::Operator(name.as_str()),
             Principal::Node => Self::Node,
         }
@@ -143,8 +162,7 @@ impl<'a> Party<'a> {
 
     fn with(self, waiting: Option<&'a WaitingOperator>) -> Self {
         match (self, waiting) {
-            (Self::Agent(tenant, agent), Some(waiting)) => Self::AgentFor {
-                tenant,
+            (Self::Agent(agent), Some(waiting)) => Self::AgentFor {
                 agent,
                 operator: waiting.name.as_str(),
                 node: waiting.node.as_ref().map(Name::as_str),
@@ -155,9 +173,7 @@ impl<'a> Party<'a> {
 
     fn principal(&self) -> Result<Principal, ParseNameError> {
         Ok(match self {
-            Self::Agent(tenant, agent) | Self::AgentFor { tenant, agent, .. } => {
-                Principal::Agent(Address::new(tenant.parse()?, agent.parse()?))
-            }
+            Self::Agent(agent) | Self::AgentFor { agent, .. } => Principal::Agent(agent.address()?),
             Self::Operator(name) => Principal::Operator(name.parse()?),
             Self::Node => Principal::Node,
         })
@@ -230,8 +246,7 @@ impl Head<'_> {
             Attached::Call(_, callers) if callers.len() > CALLERS_MAX => return Err(Malformed),
             Attached::Call(authority, callers) => (*authority, callers.as_slice()),
         };
-        let callers = (callers.iter())
-            .map(|(tenant, agent)| Ok(Address::new(tenant.parse()?, agent.parse()?)));
+        let callers = callers.iter().map(Actor::address);
         Ok(Envelope {
             id: MessageId::from_uuid(Uuid::from_bytes(self.id)),
             performative: self.performative,
@@ -248,7 +263,7 @@ impl Head<'_> {
             tokens: Vec::new(),
             behalf: Vec::new(),
             delegated_token: delegated_token.map(Arc::from),
-            callers: callers.collect::<Result<_, Malformed>>()?,
+            callers: callers.collect::<Result<_, _>>()?,
             trace: TraceParent {
                 trace: TraceId::from_u128(u128::from_be_bytes(self.trace)).ok_or(Malformed)?,
                 span: self.span,

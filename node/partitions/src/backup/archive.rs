@@ -12,7 +12,7 @@ use caxton_capabilities::{Address, AgentId};
 use caxton_files::DataFile;
 use caxton_metadata::Constraint;
 use caxton_store::{
-    AgentPart, StoredLedger,
+    AgentPart, EntityPart, StoredLedger,
     copies::{Copies, CopyError},
 };
 
@@ -204,6 +204,12 @@ impl Archive {
             };
             match &part {
                 AgentPart::Keys(keys) => contents.keys += keys.len(),
+                AgentPart::Entities(parts) => {
+                    let keys = parts
+                        .iter()
+                        .filter(|(_, part)| matches!(part, EntityPart::Key(..)));
+                    contents.keys += keys.count();
+                }
                 AgentPart::Messages(messages) => contents.messages += messages.len(),
                 AgentPart::Letters(letters) => contents.dead_letters += letters.len(),
                 AgentPart::Begin
@@ -270,13 +276,13 @@ impl Archive {
         }
         let by_address: BTreeMap<_, _> = agents
             .values()
-            .map(|(agent, ledger)| (&agent.address, (agent.id, &ledger.view)))
+            .map(|(agent, ledger)| (agent.address.clone(), (agent.id, &ledger.view)))
             .collect();
         // Behind the messages that their receivers have: an outbox sends in order.
         let unsent = |message: &caxton_actors::envelope::Envelope| match message
             .receiver
             .as_agent()
-            .and_then(|agent| by_address.get(agent))
+            .and_then(|agent| by_address.get(&*agent.without_entity()))
         {
             Some((id, view)) => Ok((!view.has_received(message.id)?).then_some(*id)),
             None => Ok(None),
@@ -284,7 +290,13 @@ impl Archive {
         for ledger in &self.ledgers {
             ledger.view.export_outboxes(&unsent, sink)?;
             ledger.view.export_letters(
-                &|message| Some(by_address.get(message.receiver.as_agent()?)?.0),
+                &|message| {
+                    Some(
+                        by_address
+                            .get(&*message.receiver.as_agent()?.without_entity())?
+                            .0,
+                    )
+                },
                 sink,
             )?;
         }

@@ -124,6 +124,7 @@ pub(crate) fn journal(ledger: &StoredLedger, agent: Agent) -> Option<Journal> {
 
 fn settlement(agent: AgentId, mark: Mark) -> Settlement {
     Settlement {
+        entity: None,
         agent,
         mark,
         writes: BTreeMap::new(),

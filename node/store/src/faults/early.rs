@@ -15,6 +15,7 @@ use crate::{KvExpected, MessageState};
 
 fn counted(message: &Envelope, count: u8) -> Settlement {
     Settlement {
+        entity: None,
         agent: agent(0),
         mark: Mark::Done(message.id),
         writes: [("count".to_owned(), Some(vec![count]))].into(),

@@ -10,6 +10,7 @@ mod arrivals;
 mod crash;
 mod dead_letters;
 mod encrypted;
+mod entities;
 mod files;
 mod full_disk;
 mod garbage;

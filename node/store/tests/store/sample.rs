@@ -88,6 +88,7 @@ pub(crate) fn letter(envelope: Arc<Envelope>, at_ms: u64, kind: &str) -> DeadLet
 
 pub(crate) fn settlement(of: u8, mark: Mark) -> Settlement {
     Settlement {
+        entity: None,
         replies: Vec::new(),
         agent: agent(of),
         mark,
@@ -112,6 +113,7 @@ pub(crate) fn writes(of: u8, writes: &[(&str, Option<&[u8]>)]) -> Settlement {
 pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
     let owner: Principal = "operator:alice".parse().unwrap();
     let version = Version {
+        entities: None,
         number: 1,
         program: Digest([7; 32]),
         source: "demo:echo".into(),

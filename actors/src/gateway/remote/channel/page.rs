@@ -122,6 +122,7 @@ impl<'a> Sending<'a> {
     ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
         self.home.ledger().settle(Settlement {
             agent: self.outbox.id,
+            entity: None,
             mark,
             writes: BTreeMap::new(),
             outgoing: Vec::from_iter(answer.and_then(FinalAnswer::outgoing)),
@@ -161,7 +162,7 @@ enum Verdict {
 
 impl Gateway {
     /// Whether the agent was revoked or its tenant is blocked. Accepted messages wait until that ends, as on one node.
-    pub(in crate::gateway) fn holds(&self, receiver: &Address) -> bool {
+    pub(crate) fn holds(&self, receiver: &Address) -> bool {
         let (trust, agent) = (
             self.0.parts.trust.now(),
             PrincipalId::Agent(receiver.clone()),

@@ -1,0 +1,292 @@
+//! The active entities of one agent.
+//!
+//! INVARIANT: an entity has at most one actor that can react. A sender takes its place in the mailbox under the lock of the table, and
+//! an entity is evicted under that lock, only with an empty mailbox. An actor that ends in any other way leaves the table after its
+//! last commit, and requests a search of the ledger for the work that it has left.
+
+use std::{
+    collections::{HashMap, HashSet},
+    fmt,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+};
+
+use caxton_capabilities::EntityId;
+use futures_util::future::join_all;
+use tokio::{
+    sync::{Notify, Semaphore, watch},
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{task, upkeep::Cursors};
+use crate::{
+    agent::{AgentArguments, AgentMessage},
+    gateway::{AgentPort, backlog::Backlog},
+    ports::{Desired, EntityRef, LedgerError},
+};
+
+/// Active entities of one tenant on a node, with or without an instance.
+pub(super) const ACTIVE_MAX: usize = 4_096;
+
+/// What the port of an entity has besides that of an agent.
+#[derive(Debug)]
+pub(crate) struct ActiveEntity {
+    pub(crate) agent: Arc<AgentPort>,
+    pub(crate) stored: EntityRef,
+    /// The last pending message at its activation. Later ones keep their place among those in the mailbox.
+    pub(crate) pending_at_start: u64,
+    /// When it is evicted, unless another message comes.
+    idle_at: Mutex<Instant>,
+    /// Whether an [`AgentMessage::Evict`] is in its mailbox.
+    pub(crate) has_evict_message: AtomicBool,
+    /// Set by a deletion: it begins no further message.
+    pub(crate) is_deleted: AtomicBool,
+    /// The depth of the deepest call that waits for it, and that of its instance: see `instances`.
+    pub(crate) called_at_depth: watch::Sender<usize>,
+    pub(super) instance_depth: AtomicUsize,
+    pub(super) stop: CancellationToken,
+    pub(super) ended: CancellationToken,
+}
+
+impl ActiveEntity {
+    pub(crate) fn idle_at(&self) -> MutexGuard<'_, Instant> {
+        self.idle_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Table {
+    pub(super) ports: HashMap<EntityId, Arc<AgentPort>>,
+    /// Those of them that had no record when they were activated.
+    new: HashSet<EntityId>,
+    /// Entities whose next actor must wait, because their rows are being changed.
+    pub(super) fenced: HashSet<EntityId>,
+    /// The arguments of the agent's actor, while it is to run. They refer to its port, so its supervisor owns them.
+    arguments: Weak<AgentArguments>,
+}
+
+/// The active entities of an agent.
+pub(crate) struct ActiveEntities {
+    table: Mutex<Table>,
+    /// Whether entities that are not active may have messages, or timers that no index has.
+    pub(super) needs_search: AtomicBool,
+    pub(super) cursors: Mutex<Cursors>,
+    /// The messages that were stored because no further entity could be activated.
+    pub(crate) backlog: Backlog,
+    /// Held by the one task that has fenced entities.
+    pub(super) fencing: Arc<Semaphore>,
+    pub(super) unfenced: Notify,
+}
+
+impl Default for ActiveEntities {
+    fn default() -> Self {
+        Self {
+            table: Mutex::default(),
+            needs_search: AtomicBool::new(true),
+            cursors: Mutex::default(),
+            backlog: Backlog::default(),
+            fencing: Arc::new(Semaphore::new(1)),
+            unfenced: Notify::new(),
+        }
+    }
+}
+
+impl fmt::Debug for ActiveEntities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ActiveEntities").finish_non_exhaustive()
+    }
+}
+
+impl ActiveEntities {
+    pub(super) fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lets entities be activated, for as long as the result exists. An agent that runs already keeps its arguments.
+    pub(crate) fn start(&self, arguments: Arc<AgentArguments>) -> Arc<AgentArguments> {
+        let mut table = self.table();
+        let arguments = table.arguments.upgrade().unwrap_or(arguments);
+        table.arguments = Arc::downgrade(&arguments);
+        arguments
+    }
+
+    /// Stops all entities as an agent is stopped, and activates no more.
+    ///
+    /// # Cancel safety
+    /// Safe: they go on stopping.
+    pub(crate) async fn stop(&self) {
+        self.table().arguments = Weak::new();
+        join_all(self.ports().iter().map(|port| task::stop(port))).await;
+    }
+
+    /// Their ports, in no particular order.
+    pub(crate) fn ports(&self) -> Vec<Arc<AgentPort>> {
+        self.table().ports.values().cloned().collect()
+    }
+
+    pub(super) fn request_search(&self) {
+        self.needs_search.store(true, Ordering::Release);
+    }
+}
+
+/// Why an entity is activated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Activation {
+    /// For a new message.
+    Message,
+    /// For a call, or a message of a former leader. Their number is limited elsewhere, and they cannot wait.
+    Urgent,
+    /// For work in the ledger.
+    Stored,
+}
+
+/// Why an entity was not activated.
+#[derive(Debug)]
+pub(crate) enum NotActivated {
+    /// Its agent has no entities.
+    Disabled,
+    /// It does not exist, and its agent has the most entities.
+    LimitReached,
+    /// Its agent does not run.
+    Stopped,
+    /// Its tenant has too many active entities.
+    NoRoom,
+    Ledger(LedgerError),
+}
+
+impl From<LedgerError> for NotActivated {
+    fn from(error: LedgerError) -> Self {
+        Self::Ledger(error)
+    }
+}
+
+impl AgentPort {
+    /// The number of this agent's entities in memory.
+    #[must_use]
+    pub fn active_entities(&self) -> usize {
+        self.entities.table().ports.len()
+    }
+
+    /// The port of one of them.
+    #[must_use]
+    pub fn active_entity(&self, id: &EntityId) -> Option<Arc<Self>> {
+        self.entities.table().ports.get(id).cloned()
+    }
+
+    pub(super) fn entity_ref(&self, id: &EntityId) -> EntityRef {
+        EntityRef {
+            agent: self.id,
+            id: id.clone(),
+        }
+    }
+
+    /// Calls `work` with the port of an entity of this agent, which is activated if necessary, and not evicted during the call.
+    pub(crate) fn with_entity<T>(
+        self: &Arc<Self>,
+        id: &EntityId,
+        activation: Activation,
+        work: impl FnOnce(&Arc<Self>) -> T,
+    ) -> Result<T, NotActivated> {
+        let mut table = self.entities.table();
+        if let Some(port) = table.ports.get(id) {
+            return Ok(work(port));
+        }
+        let terms = self.version().entities.ok_or(NotActivated::Disabled)?;
+        let is_new = activation != Activation::Stored && !self.has_record(id)?;
+        if is_new && !self.is_below(terms.max, &mut table.new)? {
+            return Err(NotActivated::LimitReached);
+        }
+        let arguments = table
+            .arguments
+            .upgrade()
+            .filter(|_| self.desired() == Desired::Running);
+        let arguments = arguments.ok_or(NotActivated::Stopped)?;
+        let active = &self.budget.entities.active;
+        if activation != Activation::Urgent && active.load(Ordering::Relaxed) >= ACTIVE_MAX {
+            return Err(NotActivated::NoRoom);
+        }
+        let port = self.new_entity(id)?;
+        active.fetch_add(1, Ordering::Relaxed);
+        table.ports.insert(id.clone(), Arc::clone(&port));
+        table.new.extend(is_new.then(|| id.clone()));
+        task::start(AgentArguments {
+            port: Arc::clone(&port),
+            ..AgentArguments::clone(&arguments)
+        });
+        Ok(work(&port))
+    }
+
+    /// The same for work in the ledger, which is found later if the entity cannot be activated now.
+    pub(crate) fn notify_entity(self: &Arc<Self>, id: &EntityId, work: impl FnOnce(&Arc<Self>)) {
+        if self.with_entity(id, Activation::Stored, work).is_err() {
+            self.entities.request_search();
+        }
+    }
+
+    fn has_record(&self, id: &EntityId) -> Result<bool, LedgerError> {
+        Ok(self.home.ledger().entity(&self.entity_ref(id))?.is_some())
+    }
+
+    /// Whether this agent has fewer than `max` entities, with those that are about to be stored.
+    fn is_below(&self, max: u64, new: &mut HashSet<EntityId>) -> Result<bool, LedgerError> {
+        let stored = || Ok::<_, LedgerError>(self.home.ledger().entity_totals(self.id)?.count);
+        if stored()? + (new.len() as u64) < max {
+            return Ok(true);
+        }
+        new.retain(|id| !self.has_record(id).unwrap_or(false));
+        Ok(stored()? + (new.len() as u64) < max)
+    }
+
+    /// A port without an actor for an entity of this agent.
+    pub(super) fn new_entity(self: &Arc<Self>, id: &EntityId) -> Result<Arc<Self>, LedgerError> {
+        let stored = self.entity_ref(id);
+        let key = stored.key();
+        let entity = ActiveEntity {
+            agent: Arc::clone(self),
+            stored,
+            pending_at_start: self.home.ledger().last_pending(key)?,
+            idle_at: Mutex::new(Instant::now() + super::upkeep::UNUSED_FOR),
+            has_evict_message: AtomicBool::new(false),
+            is_deleted: AtomicBool::new(false),
+            called_at_depth: watch::Sender::new(0),
+            instance_depth: AtomicUsize::new(0),
+            stop: CancellationToken::new(),
+            ended: CancellationToken::new(),
+        };
+        Ok(Arc::new(Self::of_entity(key, entity)))
+    }
+
+    /// Asks this entity to end its instance, and to leave memory if it has no work.
+    pub(crate) fn request_eviction(&self) {
+        if (self.entity.as_ref())
+            .is_some_and(|entity| !entity.has_evict_message.swap(true, Ordering::AcqRel))
+        {
+            let _ended = self.mailbox.send_unmetered(AgentMessage::Evict);
+        }
+    }
+
+    /// Removes this entity from the table if no message has a place in its mailbox. Then its actor MUST NOT do anything more.
+    pub(crate) fn try_evict(&self) -> bool {
+        self.leave_table(|| self.mailbox.queued() == 0)
+    }
+
+    /// Returns whether this call has removed the entity.
+    pub(super) fn leave_table(&self, may_leave: impl FnOnce() -> bool) -> bool {
+        let Some(entity) = &self.entity else {
+            return false;
+        };
+        let (mut table, id) = (entity.agent.entities.table(), &entity.stored.id);
+        let is_listed = (table.ports.get(id)).is_some_and(|port| std::ptr::eq(&**port, self));
+        if !is_listed || !may_leave() {
+            return false;
+        }
+        table.ports.remove(id);
+        table.new.remove(id);
+        self.budget.entities.active.fetch_sub(1, Ordering::Relaxed);
+        entity.stop.cancel();
+        true
+    }
+}

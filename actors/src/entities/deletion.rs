@@ -1,0 +1,185 @@
+//! Changes entities from outside their actors, which may be stuck, suspended or not in memory: deletes them, and cancels their timers.
+//!
+//! The entities are *fenced* meanwhile. They can be activated, so that no message is refused, but a new actor reads nothing until the
+//! change is committed. Each change runs in a task of the gateway, so that the fence outlasts a client that disconnects.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use caxton_capabilities::EntityId;
+use futures_util::{StreamExt, future::join_all, stream};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{ActiveEntity, task};
+use crate::{
+    gateway::{AgentPort, CancelError, Gateway},
+    ports::{Deletion, EntityRef, LedgerError},
+};
+
+/// Deletions that share a commit.
+const AT_ONCE: usize = 128;
+
+/// Ends the fence of an agent's entities when it is dropped.
+struct Fence {
+    agent: Arc<AgentPort>,
+    _only_one: OwnedSemaphorePermit,
+}
+
+impl Drop for Fence {
+    fn drop(&mut self) {
+        self.agent.entities.table().fenced.clear();
+        self.agent.entities.unfenced.notify_waiters();
+    }
+}
+
+impl Fence {
+    async fn new(agent: &Arc<AgentPort>) -> Self {
+        let permit = Arc::clone(&agent.entities.fencing).acquire_owned().await;
+        Self {
+            agent: Arc::clone(agent),
+            _only_one: permit.expect("this module never closes the semaphore"),
+        }
+    }
+
+    /// Fences an entity. Returns its port if it is active.
+    fn add(&self, id: &EntityId) -> Option<Arc<AgentPort>> {
+        let mut table = self.agent.entities.table();
+        table.fenced.insert(id.clone());
+        table.ports.get(id).cloned()
+    }
+
+    /// The deletion of a fenced entity whose last actor has ended. It spares the messages in the mailbox of the next one.
+    fn deletion(&self, id: &EntityId) -> Result<(EntityRef, Deletion), LedgerError> {
+        let (table, entity) = (self.agent.entities.table(), self.agent.entity_ref(id));
+        let last = match table.ports.get(id).and_then(|port| port.entity.as_ref()) {
+            Some(next) => next.pending_at_start,
+            None => self.agent.home.ledger().last_pending(entity.key())?,
+        };
+        Ok((entity, Deletion::Through(last)))
+    }
+}
+
+impl ActiveEntity {
+    /// Waits until the entity is not fenced. Returns `false` if it is stopped before.
+    pub(crate) async fn until_unfenced(&self) -> bool {
+        let entities = &self.agent.entities;
+        loop {
+            let unfenced = entities.unfenced.notified();
+            if !entities.table().fenced.contains(&self.stored.id) {
+                return true;
+            }
+            if self.stop.run_until_cancelled(unfenced).await.is_none() {
+                return false;
+            }
+        }
+    }
+}
+
+impl Gateway {
+    /// Deletes entities of an agent with their keys and timers. Their waiting messages become dead letters. Returns how many existed.
+    ///
+    /// # Errors
+    /// Some of them may be deleted. The call can be repeated.
+    pub async fn delete_entities(
+        &self,
+        agent: &Arc<AgentPort>,
+        ids: Vec<EntityId>,
+    ) -> Result<u64, LedgerError> {
+        let (gateway, fence) = (self.clone(), Fence::new(agent).await);
+        let deleted = self.spawn(async move {
+            let active: Vec<_> = ids.iter().filter_map(|id| fence.add(id)).collect();
+            for entity in active.iter().filter_map(|port| port.entity.as_ref()) {
+                entity.is_deleted.store(true, Ordering::Release);
+            }
+            join_all(active.iter().map(|port| task::stop(port))).await;
+            let deletions = ids
+                .iter()
+                .map(|id| fence.deletion(id))
+                .collect::<Result<_, _>>()?;
+            gateway.delete_fenced(fence, deletions).await
+        });
+        deleted.await.unwrap_or(Err(LedgerError::Closed))
+    }
+
+    /// Begins to delete those of these entities that are not active, and were not used since this time.
+    pub(super) fn expire_entities(
+        &self,
+        agent: &Arc<AgentPort>,
+        fencing: OwnedSemaphorePermit,
+        mut ids: Vec<EntityId>,
+        since_ms: u64,
+    ) {
+        let mut table = agent.entities.table();
+        ids.retain(|id| !table.ports.contains_key(id));
+        table.fenced.extend(ids.iter().cloned());
+        drop(table);
+        if ids.is_empty() {
+            return;
+        }
+        let (gateway, fence) = (
+            self.clone(),
+            Fence {
+                agent: Arc::clone(agent),
+                _only_one: fencing,
+            },
+        );
+        let deletions = ids
+            .iter()
+            .map(|id| (agent.entity_ref(id), Deletion::UnusedSince(since_ms)))
+            .collect();
+        // After a failure they are still in the index.
+        self.spawn(async move { gateway.delete_fenced(fence, deletions).await });
+    }
+
+    async fn delete_fenced(
+        &self,
+        fence: Fence,
+        deletions: Vec<(EntityRef, Deletion)>,
+    ) -> Result<u64, LedgerError> {
+        let home = &fence.agent.home;
+        let delete = |(entity, deletion): (EntityRef, Deletion)| async move {
+            let answers = match deletion {
+                Deletion::Through(last) => {
+                    self.answers_to_waiting(home, entity.key(), last, "the entity was deleted")
+                        .await
+                }
+                Deletion::UnusedSince(_) | Deletion::Begun => Vec::new(),
+            };
+            let existed = home.ledger().delete_entity(entity, deletion).await?;
+            self.store_and_deliver(&answers).await;
+            Ok(u64::from(existed))
+        };
+        // All are awaited, also after an error: the fence must not end before them.
+        let results: Vec<Result<u64, LedgerError>> = stream::iter(deletions)
+            .map(delete)
+            .buffer_unordered(AT_ONCE)
+            .collect()
+            .await;
+        let deleted: Result<u64, _> = results.into_iter().sum();
+        // The next actor of such an entity finishes its deletion.
+        deleted.inspect_err(|_| fence.agent.entities.request_search())
+    }
+
+    /// [`Self::cancel_timer`] for an entity of an agent.
+    ///
+    /// # Errors
+    /// See [`CancelError`].
+    pub async fn cancel_entity_timer(
+        &self,
+        agent: &Arc<AgentPort>,
+        id: EntityId,
+        name: &str,
+    ) -> Result<bool, CancelError> {
+        let (gateway, fence, name) = (self.clone(), Fence::new(agent).await, name.to_owned());
+        let cancelled = self.spawn(async move {
+            let port = match fence.add(&id) {
+                Some(active) => active,
+                None => fence.agent.new_entity(&id)?,
+            };
+            let cancelled = gateway.cancel_timer(&port, &name).await;
+            // Its actor finds the next timer.
+            fence.agent.notify_entity(&id, |_| {});
+            cancelled
+        });
+        cancelled.await.unwrap_or(Err(LedgerError::Closed.into()))
+    }
+}

@@ -1,0 +1,32 @@
+//! Entities: any number of actors of one agent, which are in memory only while they have work.
+//!
+//! An active entity has a port and an actor like those of an agent, and so the same guarantees. Its version, token, terms and counters
+//! are those of its agent. An idle one is only rows of the ledger.
+//!
+//! ```text
+//!            message, due timer             first reaction
+//!   stored ─────────────────────▶ active ───────────────────▶ active, with an instance
+//!      ▲                           │  ▲                          │
+//!      └───── has no more work ────┘  └── idle, or others wait ──┘
+//! ```
+//!
+//! Decision: entities are not children of the supervisor of agents. Its one mailbox would be on the path of each first message, and an
+//! entity needs no restart: after a crash it is activated again from the ledger. The price: `caxton node actors` does not list them.
+//!
+//! - `active`: the table of an agent's active entities; activation and eviction
+//! - `task`: owns the actor of one entity
+//! - `instances`: shares the node's instances among entities and tenants
+//! - `upkeep`: finds idle, due and expired entities
+//! - `deletion`: changes entities from outside their actors
+//!
+//! What the actor itself does differently is in `agent/entity.rs`.
+
+mod active;
+mod deletion;
+mod instances;
+mod task;
+mod upkeep;
+
+pub(crate) use active::{Activation, ActiveEntities, ActiveEntity, NotActivated};
+pub(crate) use instances::{InstancePermit, InstancePool, TenantInstances};
+pub(crate) use upkeep::{ACTIVATED_AHEAD_MS, use_stored_every_ms};

@@ -1,0 +1,136 @@
+//! The periodic work for an agent's entities: evicts idle ones, activates those with work in the ledger, and deletes expired ones.
+//! It reads only indexes, so idle entities cost nothing, also after a failover.
+
+use std::{
+    sync::{Arc, PoisonError, atomic::Ordering},
+    time::Duration,
+};
+
+use caxton_capabilities::{EntityId, EntityTerms};
+use tokio::time::Instant;
+
+use super::active::ACTIVE_MAX;
+use crate::{
+    gateway::{AgentPort, Gateway},
+    ports::{Desired, EntityQuery, EntityRecord, LedgerError, unix_ms},
+};
+
+/// An entity is activated so long before its timer, which then fires on time: two ticks of the gateway.
+pub(crate) const ACTIVATED_AHEAD_MS: u64 = 500;
+/// How long an entity stays active without a first message.
+pub(super) const UNUSED_FOR: Duration = Duration::from_millis(ACTIVATED_AHEAD_MS);
+/// Entities that one tick reads from an index.
+const PAGE: usize = 1_024;
+
+/// How often an entity that writes nothing else stores that it is in use. It expires that much later.
+pub(crate) fn use_stored_every_ms(terms: &EntityTerms) -> u64 {
+    const HOUR_MS: u64 = 3_600_000;
+    terms
+        .expire_after_ms
+        .map_or(HOUR_MS, |ms| HOUR_MS.min(ms / 16))
+}
+
+/// Where the next tick continues in each index. Entities that stay in one, such as revoked ones, do not hide those behind them.
+#[derive(Default)]
+pub(super) struct Cursors {
+    /// The index that a search reads now.
+    search: Option<EntityQuery>,
+    searched: Option<String>,
+    due: Option<String>,
+    unused: Option<String>,
+}
+
+impl Gateway {
+    /// Does the work of one tick for the entities of an agent.
+    pub(crate) fn maintain_entities(&self, agent: &Arc<AgentPort>) {
+        let now = Instant::now();
+        for port in agent.entities.ports() {
+            let is_idle = (port.entity.as_ref()).is_some_and(|entity| *entity.idle_at() <= now);
+            // A waiting entity has asked only one holder, which may have become busy.
+            if (is_idle && port.mailbox.queued() == 0) || self.instances().is_short_for(&port) {
+                port.request_eviction();
+            }
+        }
+        let runs = agent.desired() == Desired::Running
+            && agent.home.is_open()
+            && !agent.is_moving()
+            && !self.is_draining();
+        if let Some(terms) = agent.version().entities.filter(|_| runs)
+            && let Err(error) = self.read_indexes(agent, &terms)
+        {
+            // The ledger reports its failure, and the next tick reads the same pages.
+            tracing::debug!(agent = %agent.address, %error, "the indexes of entities were not read");
+        }
+    }
+
+    fn read_indexes(&self, agent: &Arc<AgentPort>, terms: &EntityTerms) -> Result<(), LedgerError> {
+        let (entities, now_ms) = (&agent.entities, unix_ms(self.now()));
+        let cursors = &mut *entities
+            .cursors
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        // The entities of a frozen or revoked agent can do nothing, and cannot be kept from expiring.
+        if (self.parts().trust.now().snapshot())
+            .stops(&agent.address, agent.version().number)
+            .is_some()
+        {
+            return Ok(());
+        }
+        let due = EntityQuery::DueBefore(now_ms + ACTIVATED_AHEAD_MS);
+        activate_page(agent, due, &mut cursors.due)?;
+        if cursors.search.is_none() {
+            if entities.needs_search.swap(false, Ordering::AcqRel) {
+                cursors.search = Some(EntityQuery::Pending);
+            } else {
+                entities.backlog.clear();
+            }
+        }
+        while let Some(query) = cursors.search
+            && activate_page(agent, query, &mut cursors.searched)?
+        {
+            cursors.search = (query == EntityQuery::Pending).then_some(EntityQuery::WakeUnknown);
+        }
+        if let Some(ms) = terms.expire_after_ms
+            && let Ok(fencing) = Arc::clone(&entities.fencing).try_acquire_owned()
+        {
+            let imprecision = use_stored_every_ms(terms) + EntityRecord::USED_PRECISION_MS;
+            let since_ms = now_ms.saturating_sub(ms).saturating_sub(imprecision);
+            let mut unused = next_page(
+                agent,
+                EntityQuery::UnusedSince(since_ms),
+                &mut cursors.unused,
+                PAGE,
+            )?;
+            unused.retain(|id| !self.holds(&agent.address.with_entity(id.clone())));
+            self.expire_entities(agent, fencing, unused, since_ms);
+        }
+        Ok(())
+    }
+}
+
+fn next_page(
+    agent: &AgentPort,
+    query: EntityQuery,
+    cursor: &mut Option<String>,
+    limit: usize,
+) -> Result<Vec<EntityId>, LedgerError> {
+    let page = (agent.home.ledger()).find_entities(agent.id, query, cursor.as_deref(), limit)?;
+    *cursor = page.next;
+    Ok(page.ids)
+}
+
+/// Activates the next entities of an index, in half of the tenant's room: the rest is for new messages. Returns whether they were the last.
+fn activate_page(
+    agent: &Arc<AgentPort>,
+    query: EntityQuery,
+    cursor: &mut Option<String>,
+) -> Result<bool, LedgerError> {
+    let room = ACTIVE_MAX.saturating_sub(agent.budget.entities.active.load(Ordering::Relaxed)) / 2;
+    if room == 0 {
+        return Ok(false);
+    }
+    for id in next_page(agent, query, cursor, room.min(PAGE))? {
+        agent.notify_entity(&id, |_| {});
+    }
+    Ok(cursor.is_none())
+}

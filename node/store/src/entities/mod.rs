@@ -1,0 +1,57 @@
+//! The entities of agents. Keys and messages of an entity are stored like those of an agent, under its [key](EntityRef::key). Its record
+//! and the indexes are rows of `meta`, which change in the same operation (docs/internals/formats/store.md, "Entities").
+//!
+//! - this file: the names of the rows
+//! - `records`: creates and updates records; `deletion`: deletes entities
+//! - `read`: lists entities, and reads the indexes
+//! - `parts`: entities on their way into another ledger
+
+mod deletion;
+mod parts;
+mod read;
+mod records;
+
+use std::ops::Bound;
+
+use caxton_actors::ports::{EntityRecord, EntityRef};
+use caxton_capabilities::AgentId;
+
+pub use parts::EntityPart;
+
+use super::recent::Keys;
+
+const RECORDS: &str = "entity/";
+const TOTALS: &str = "entity-totals/";
+/// The index of entities with a timer or a deadline.
+const BY_WAKE: &str = "entity-wake/";
+/// The index of all others, which can expire.
+const BY_USE: &str = "entity-used/";
+
+/// What the names of an agent's rows of one kind start with.
+fn prefix(kind: &str, agent: AgentId) -> String {
+    format!("{kind}{agent}/")
+}
+
+/// The same for one time in an index.
+fn time_prefix(index: &str, agent: AgentId, ms: u64) -> String {
+    format!("{index}{agent}/{ms:016x}/")
+}
+
+fn record_name(entity: &EntityRef) -> String {
+    prefix(RECORDS, entity.agent) + entity.id.as_str()
+}
+
+/// The one row that an entity has in the indexes.
+fn index_name(entity: &EntityRef, record: &EntityRecord) -> String {
+    let (index, ms) = record
+        .wake_ms
+        .map_or((BY_USE, record.used_ms), |ms| (BY_WAKE, ms));
+    time_prefix(index, entity.agent, ms) + entity.id.as_str()
+}
+
+/// All names that start with `prefix`, which ends with a slash.
+fn under(prefix: &str) -> Keys<String> {
+    // `0` is the character after `/`.
+    let end = format!("{}0", prefix.trim_end_matches('/'));
+    (Bound::Included(prefix.to_owned()), Bound::Excluded(end))
+}
