@@ -186,7 +186,7 @@ pub struct Bench {
     /// Duration of each part
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = crate::values::parse_duration)]
     pub time: Duration,
-    /// Numbers of agents that the part `agents` starts. `partitions` uses the least; `deployments`, and `access` for its tenants, the most
+    /// Numbers of agents that the part `agents` starts. `partitions` uses the least; `deployments`, `entities`, and `access` for its tenants, the most
     #[arg(long, value_name = "N,N", value_delimiter = ',', default_values_t = [1_000, 10_000])]
     pub agents: Vec<usize>,
     /// Number of remote agents that the part `sessions` connects
@@ -234,6 +234,8 @@ pub enum BenchPart {
     Fetch,
     /// A change of access with many tenants, keys and secrets, next to an empty cluster
     Access,
+    /// Entities on three nodes: creation, activation, and the cost of idle ones
+    Entities,
     /// Deploying many agents on three nodes, the last ones next to the first
     Deployments,
     /// Sessions of remote agents: load, connections, messages and revocations, next to bare QUIC

@@ -38,7 +38,7 @@ use crate::{
 pub(crate) use sessions::{BARE_SERVER, bare_server};
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 16] = [
+const ALL: [BenchPart; 17] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -51,6 +51,7 @@ const ALL: [BenchPart; 16] = [
     BenchPart::Neighbour,
     BenchPart::Cluster,
     BenchPart::Access,
+    BenchPart::Entities,
     BenchPart::Deployments,
     BenchPart::Partitions,
     BenchPart::Isolation,
@@ -150,6 +151,9 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
             BenchPart::Cluster => figures.extend(cluster(&args, &progress).await?),
             BenchPart::Access => {
                 figures.extend(inside(&args, &progress, Part::Access(most)).await?)
+            }
+            BenchPart::Entities => {
+                figures.extend(inside(&args, &progress, Part::Entities(most.max(2))).await?);
             }
             BenchPart::Deployments => {
                 progress.step("  deploying on three nodes …");
@@ -261,6 +265,7 @@ fn word(part: Part) -> String {
         Part::Throughput => "throughput".to_owned(),
         Part::Durable => "durable messages".to_owned(),
         Part::Fetch => "HTTP requests of agents".to_owned(),
+        Part::Entities(count) => format!("{count} entities"),
         Part::Access(_) => "changes of access".to_owned(),
         Part::Calls => "calls, timers and topics".to_owned(),
         Part::Neighbour => "neighbours".to_owned(),

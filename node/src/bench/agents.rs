@@ -113,6 +113,6 @@ fn all_run(rig: &Rig, count: usize) -> bool {
 }
 
 /// Resident memory of this process, in KiB.
-fn resident_kib() -> f64 {
+pub(super) fn resident_kib() -> f64 {
     caxton_http::resident_bytes() as f64 / 1_024.0
 }

@@ -11,6 +11,7 @@
 //! calls ........ calls between agents, timers, topics
 //! durable ...... durable messages beside the entries of a log
 //! partitions ... durable requests with three copies, and handovers
+//! entities ..... creating and activating entities, and the cost of idle ones
 //! isolation .... the cost of process isolation and of encryption
 //! neighbour .... a tenant beside another one that uses all the CPU time it gets
 //! ```
@@ -23,6 +24,7 @@ mod authority;
 mod calls;
 mod cluster;
 mod durable;
+mod entities;
 mod fetch;
 mod figure;
 mod isolation;
@@ -72,6 +74,8 @@ pub enum Part {
     Fetch,
     /// Changes of access with this number of tenants.
     Access(usize),
+    /// This number of entities on three nodes.
+    Entities(usize),
 }
 
 /// A measurement could not be taken.
@@ -168,6 +172,7 @@ async fn measure(
         Part::Partitions => partitions::measure(&rig, &config).await,
         Part::Isolation => isolation::measure(&rig, &config, time).await,
         Part::Calls => calls::measure(&rig, &config, time).await,
+        Part::Entities(count) => entities::measure(&rig, &config, count).await,
         Part::Fetch => fetch::measure(&rig, time).await,
         Part::Access(tenants) => access::measure(&rig, &config, tenants, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,

@@ -28,11 +28,11 @@ const DRAINS: usize = 9;
 /// How long the cluster may take to become healthy.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
-fn failed(error: impl ToString) -> BenchError {
+pub(super) fn failed(error: impl ToString) -> BenchError {
     BenchError::Demo(error.to_string())
 }
 
-fn partitions(rig: &Rig) -> Result<&Arc<Partitions>, BenchError> {
+pub(super) fn partitions(rig: &Rig) -> Result<&Arc<Partitions>, BenchError> {
     rig.node()
         .app
         .partitions
@@ -42,6 +42,14 @@ fn partitions(rig: &Rig) -> Result<&Arc<Partitions>, BenchError> {
 
 /// Measures the node of `first` with two others.
 pub(super) async fn measure(first: &Rig, config: &Config) -> Result<Vec<Figure>, BenchError> {
+    let [second, third] = join_two(first, config).await?;
+    let measured = on_three(first, &[first, &second, &third]).await;
+    tokio::join!(second.stop(), third.stop());
+    measured
+}
+
+/// Starts two further nodes in the cluster of `first`.
+pub(super) async fn join_two(first: &Rig, config: &Config) -> Result<[Rig; 2], BenchError> {
     let cluster = first
         .node()
         .app
@@ -50,12 +58,10 @@ pub(super) async fn measure(first: &Rig, config: &Config) -> Result<Vec<Figure>,
         .ok_or_else(|| failed("the node has no cluster"))?;
     let second = Rig::start(joining(config, &cluster, "node-2")?).await?;
     let third = Rig::start(joining(config, &cluster, "node-3")?).await?;
-    let measured = on_three(first, &[first, &second, &third]).await;
-    tokio::join!(second.stop(), third.stop());
-    measured
+    Ok([second, third])
 }
 
-async fn until_healthy(partitions: &Partitions) -> Result<(), BenchError> {
+pub(super) async fn until_healthy(partitions: &Partitions) -> Result<(), BenchError> {
     let deadline = Instant::now() + HEALTHY_WITHIN;
     while !partitions.is_default().await
         || !partitions.health().await.iter().all(Health::is_complete)
@@ -69,7 +75,10 @@ async fn until_healthy(partitions: &Partitions) -> Result<(), BenchError> {
 }
 
 /// The node that leads a partition.
-async fn leader<'a>(rigs: &[&'a Rig], partition: PartitionId) -> Result<&'a Rig, BenchError> {
+pub(super) async fn leader<'a>(
+    rigs: &[&'a Rig],
+    partition: PartitionId,
+) -> Result<&'a Rig, BenchError> {
     let deadline = Instant::now() + HEALTHY_WITHIN;
     while Instant::now() < deadline {
         if let Some(rig) = rigs
