@@ -8,6 +8,6 @@ mod clients;
 mod fault;
 mod site;
 
-pub use clients::{Clients, PAIRS, deploy_recorders, journal};
+pub use clients::{Clients, PAIRS, deploy_recorders, deploy_recording_entities, journal};
 pub use fault::Fault;
 pub use site::{Site, name};

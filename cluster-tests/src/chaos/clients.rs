@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, ensure};
 use caxton_api::{
     paths::{self, fill},
-    types::{Deployment, SendMessage, Sent, StoredKey, StoredValue},
+    types::{Deployment, EntitySettings, SendMessage, Sent, StoredKey, StoredValue},
 };
 use caxton_cli::client::Request;
 use caxton_history::{History, Journal, Message, Outcome};
@@ -77,23 +77,57 @@ pub async fn deploy_recorders(operator: &Operator) -> Result<()> {
     Ok(())
 }
 
-/// The state of a recorder. It may have changed while it was read.
+/// The id of the entities that record. It must be escaped in a query.
+const ENTITY: &str = "ann@example.com/a b&c";
+
+/// Deploys the recorders again, with entities that leave memory whenever they are idle.
+///
+/// # Errors
+/// A deployment fails.
+pub async fn deploy_recording_entities(operator: &Operator) -> Result<()> {
+    for pair in 0..PAIRS {
+        let second = format!("default/second-{pair}/{ENTITY}");
+        let next = if pair == 1 {
+            Next::Ask(&second)
+        } else {
+            Next::Send(&second)
+        };
+        for (role, next) in [("second", None), ("first", Some(next))] {
+            let deployment = Deployment {
+                program: operator.upload(recorder(next)?).await?,
+                entities: Some(EntitySettings {
+                    idle_after_ms: Some(1),
+                    ..EntitySettings::default()
+                }),
+                ..Deployment::default()
+            };
+            operator
+                .deploy(&format!("{role}-{pair}"), &deployment)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// The state of a recorder, `AGENT` or `AGENT/ENTITY`. It may have changed while it was read.
 ///
 /// # Errors
 /// Its keys cannot be read.
 pub async fn journal(operator: &Operator, agent: &str) -> Result<Journal> {
+    let get = |path| match agent.split_once('/') {
+        Some((agent, entity)) => {
+            Request::get(fill(path, &["default", agent])).query("entity", entity)
+        }
+        None => Request::get(fill(path, &["default", agent])),
+    };
     let keys: Vec<StoredKey> = operator
         .client
-        .list(
-            Request::get(fill(paths::AGENT_KEYS, &["default", agent])),
-            usize::MAX,
-        )
+        .list(get(paths::AGENT_KEYS), usize::MAX)
         .await?;
     let mut journal = Journal::default();
     for StoredKey { key, .. } in keys {
         if key == "count" {
-            let request =
-                Request::get(fill(paths::AGENT_KEY, &["default", agent])).query("key", key);
+            let request = get(paths::AGENT_KEY).query("key", key);
             journal.count = operator
                 .client
                 .call::<StoredValue>(request)
@@ -120,6 +154,8 @@ struct Shared {
     /// The nodes that clients use.
     nodes: Mutex<Vec<Operator>>,
     has_enough: AtomicBool,
+    /// What follows the name of a recorder in its address.
+    suffix: String,
 }
 
 /// Two clients for each pair of agents, on their own thread.
@@ -166,7 +202,7 @@ async fn send_all(shared: &Shared, conversation: u32, mut seed: Seed) -> Records
             conversation: id.clone(),
             wait_ms: (number % 3 > 0).then_some(3_000),
             ..durable(
-                &format!("default/first-{}", conversation % PAIRS),
+                &format!("default/first-{}{}", conversation % PAIRS, shared.suffix),
                 "request",
                 &content,
             )
@@ -196,7 +232,22 @@ impl Clients {
     /// # Errors
     /// A node has never run.
     pub fn start(site: &Site, seed: u64) -> Result<Self> {
-        let shared = Arc::<Shared>::default();
+        Self::with_suffix(site, seed, String::new())
+    }
+
+    /// The same for the entities of [`deploy_recording_entities`].
+    ///
+    /// # Errors
+    /// A node has never run.
+    pub fn of_entities(site: &Site, seed: u64) -> Result<Self> {
+        Self::with_suffix(site, seed, format!("/{ENTITY}"))
+    }
+
+    fn with_suffix(site: &Site, seed: u64, suffix: String) -> Result<Self> {
+        let shared = Arc::new(Shared {
+            suffix,
+            ..Shared::default()
+        });
         let own = Arc::clone(&shared);
         let thread = thread::spawn(move || {
             let clients = (0..2 * PAIRS).map(|conversation| {
@@ -266,7 +317,7 @@ impl Clients {
     /// # Errors
     /// The history is not allowed after a minute.
     pub async fn check(self, operator: &Operator) -> Result<usize> {
-        let mut acknowledged = 0;
+        let (mut acknowledged, suffix) = (0, self.shared.suffix.clone());
         for (pair, sent) in self.stop()?.into_iter().enumerate() {
             let (mut history, mut found) = (
                 History {
@@ -277,8 +328,8 @@ impl Clients {
             );
             let allowed = until("an allowed history", async || {
                 match (
-                    journal(operator, &format!("first-{pair}")).await,
-                    journal(operator, &format!("second-{pair}")).await,
+                    journal(operator, &format!("first-{pair}{suffix}")).await,
+                    journal(operator, &format!("second-{pair}{suffix}")).await,
                 ) {
                     (Ok(first), Ok(second)) => (history.first, history.second) = (first, second),
                     (Err(error), _) | (_, Err(error)) => {

@@ -1,4 +1,4 @@
-//! Kills and random faults, judged by the history checker.
+//! Kills and random faults, judged by the history checker. Odd seeds use entities.
 //!
 //! `CAXTON_SEED` replays one seed: the same faults, but not the same packets. `CAXTON_SEEDS` and `CAXTON_KILLS` make a longer run.
 
@@ -6,14 +6,15 @@ use std::{sync::Mutex, thread, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
-    chaos::{Clients, Fault, name},
+    chaos::{Clients, Fault, deploy_recording_entities, name},
     network::Seed,
     operator::durable,
 };
 use caxton_testing::rounds;
+use futures_util::future::OptionFuture;
 use tokio::time::Instant;
 
-use crate::partitions::on_site;
+use crate::partitions::{entities::Churn, on_site};
 
 /// Faults of one seed.
 const FAULTS: usize = 3;
@@ -73,20 +74,32 @@ fn histories_under_random_faults_are_allowed() -> Result<()> {
     let seeds = rounds::seeds();
     let acknowledged = for_each(seeds.clone(), |seed| {
         let run = on_site(async |site| {
-            let clients = Clients::start(site, seed)?;
+            let has_entities = seed % 2 == 1;
+            let (clients, churn) = if has_entities {
+                deploy_recording_entities(&site.operator(0)?).await?;
+                let churn = Churn::deploy(site).await?;
+                (Clients::of_entities(site, seed)?, Some(churn))
+            } else {
+                (Clients::start(site, seed)?, None)
+            };
             // Each kind is the first fault of some seed.
             let first = Fault::ALL
                 .into_iter()
                 .cycle()
                 .nth(usize::try_from(seed % Fault::ALL.len() as u64)?)
                 .context("no faults")?;
-            let steps = site
-                .shake(&mut Seed::new(seed), first, FAULTS, &clients)
-                .await?;
+            let mut chance = Seed::new(seed);
+            let steps = tokio::select! {
+                steps = site.shake(&mut chance, first, FAULTS, &clients) => steps?,
+                Some(Err(error)) = OptionFuture::from(churn.as_ref().map(Churn::run)) => return Err(error),
+            };
             let acknowledged = clients
                 .check(&site.operator(site.other(usize::MAX)?)?)
                 .await
                 .with_context(|| format!("after {steps:?}"))?;
+            if has_entities {
+                Churn::until_expired(&site.operator(site.other(usize::MAX)?)?).await?;
+            }
             ensure!(
                 !site.has_logged("the leader lacks"),
                 "a leader took the control group for restored after {steps:?}"

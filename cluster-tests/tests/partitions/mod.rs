@@ -2,6 +2,7 @@
 
 mod advice;
 mod backups;
+mod entities;
 mod faults;
 mod operations;
 mod reports;
