@@ -3,7 +3,7 @@
 use aws_lc_rs::rand;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use caxton_api::types::SendMessage;
-use caxton_capabilities::{Moment, SignedMessage};
+use caxton_capabilities::{Address, Moment, SignedMessage};
 use jiff::Timestamp;
 
 use crate::{
@@ -43,7 +43,7 @@ fn signer(client: &Client) -> Result<Signer<'_>, CliError> {
 pub async fn signed(client: &Client, message: &SendMessage) -> Result<SendMessage, CliError> {
     let signer = signer(client)?;
     let sender = signer.caller(client).await?;
-    let receiver = message.to.parse();
+    let receiver = Address::parse_actor(&message.to);
     let receiver = receiver.map_err(|error| invalid("the receiver", &error))?;
     let content = match (&message.content, &message.content_base64) {
         (Some(text), _) => text.clone().into_bytes(),
