@@ -228,7 +228,7 @@ pub trait RemoteGateways: Send + Sync + 'static {
     /// reached.
     fn ask_again(&self, node: &Name, repeated: RepeatedRequest);
 
-    /// Sends durable messages in order, and waits until each was stored or refused. Returns as many results, in order.
+    /// Sends durable messages for one receiver in order, and waits until each was stored or refused. Returns as many results, in order.
     ///
     /// # Cancel safety
     /// A dropped call may have delivered some of the messages: send them again, because each is stored once.

@@ -130,7 +130,7 @@ async fn message_is_refused_if_the_one_before_it_turns_out_not_to_be_stored() {
         .fails_next_late
         .store(true, Ordering::Relaxed);
     for is_stored in [false, true] {
-        inbound_order.begin(&RECORDER.parse().unwrap());
+        inbound_order.begin();
         let store = |message| inbound_order.store(gateway, &name("node-1"), message);
         for storing in messages.clone().map(store) {
             let result = storing.unwrap().stored().await.deliver();
@@ -159,24 +159,21 @@ async fn messages_after_a_refused_one_are_refused_until_the_sender_begins_again(
     let node = Receiver::new().await;
     let (gateway, from) = (&node.stage.tree.gateway, name("node-1"));
     let next = node.message(node.stage.world.conversation(), "next");
-    let (receiver, mut inbound_order) = (&next.envelope.receiver, InboundOrder::default());
+    let mut inbound_order = InboundOrder::default();
     let denied = NotDelivered::denied(&"the token is revoked");
-    assert_eq!(inbound_order.refuse(receiver, denied.clone()), denied);
+    assert_eq!(inbound_order.refuse(denied.clone()), denied);
     let refused = inbound_order.store(gateway, &from, next.clone());
     assert_eq!(refused.unwrap_err(), NotDelivered::overtaking());
-    assert_eq!(
-        inbound_order.refuse(receiver, denied),
-        NotDelivered::overtaking()
-    );
+    assert_eq!(inbound_order.refuse(denied), NotDelivered::overtaking());
 
-    inbound_order.begin(receiver);
+    inbound_order.begin();
     let too_large = node.message(next.envelope.conversation, &"x".repeat(2 << 20));
     let refused = inbound_order.store(gateway, &from, too_large);
     assert_ne!(refused.unwrap_err(), NotDelivered::overtaking());
     let refused = inbound_order.store(gateway, &from, next.clone());
     assert_eq!(refused.unwrap_err(), NotDelivered::overtaking());
 
-    inbound_order.begin(receiver);
+    inbound_order.begin();
     let storing = inbound_order.store(gateway, &from, next.clone());
     storing.unwrap().stored().await.deliver().unwrap();
     node.expect(&["next"]).await;

@@ -1,9 +1,7 @@
-//! Keeps the order of durable messages that are sent without waiting for each other: after one was not stored, later ones to the
-//! same receiver are refused too, until the sender begins again.
+//! Keeps the order of durable messages that are sent without waiting for each other: after one was not stored, later ones of
+//! its page are refused too. A page has one receiver, and the pages on a lane do not overlap.
 
-use std::collections::HashMap;
-
-use caxton_capabilities::{MessageId, Name, Principal};
+use caxton_capabilities::{MessageId, Name};
 
 use super::Storing;
 use crate::{
@@ -18,19 +16,19 @@ enum Last {
     Refused,
 }
 
-/// The last durable message to each receiver, of those that come from one node.
+/// The last durable message of the page that a node is sending.
 #[derive(Debug, Default)]
-pub struct InboundOrder(HashMap<Principal, Last>);
+pub struct InboundOrder(Option<Last>);
 
 impl InboundOrder {
-    /// The next message to `receiver` is the oldest that its sender has.
-    pub fn begin(&mut self, receiver: &Principal) {
-        self.0.remove(receiver);
+    /// The next message begins a page: it is the oldest that its sender has for its receiver.
+    pub const fn begin(&mut self) {
+        self.0 = None;
     }
 
-    /// Refuses the next message to `receiver` for `reason`. Returns the refusal, as its sender receives it.
-    pub fn refuse(&mut self, receiver: &Principal, reason: NotDelivered) -> NotDelivered {
-        match self.0.insert(receiver.clone(), Last::Refused) {
+    /// Refuses the next message for `reason`. Returns the refusal, as its sender receives it.
+    pub fn refuse(&mut self, reason: NotDelivered) -> NotDelivered {
+        match self.0.replace(Last::Refused) {
             Some(Last::Refused) => NotDelivered::overtaking(),
             Some(Last::Submitted(_)) | None => reason,
         }
@@ -50,17 +48,17 @@ impl InboundOrder {
         if message.envelope.answered_call().is_some() {
             return gateway.store(from, message, None);
         }
-        let (receiver, id) = (message.envelope.receiver.clone(), message.envelope.id);
-        let follows = match self.0.get(&receiver) {
+        let id = message.envelope.id;
+        let follows = match self.0 {
             Some(Last::Refused) => return Err(NotDelivered::overtaking()),
-            Some(Last::Submitted(before)) => Some(*before),
+            Some(Last::Submitted(before)) => Some(before),
             None => None,
         };
         let storing = gateway.store(from, message, follows);
         let last = storing
             .as_ref()
             .map_or(Last::Refused, |_| Last::Submitted(id));
-        self.0.insert(receiver, last);
+        self.0 = Some(last);
         storing
     }
 }

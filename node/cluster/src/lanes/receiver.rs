@@ -215,13 +215,12 @@ impl LaneService {
             tokens,
             begins,
         } = self.message(from, message, received).await?;
-        let receiver = &message.envelope.receiver;
         if begins {
-            inbound_order.begin(receiver);
+            inbound_order.begin();
         }
         match tokens {
             Ok(()) => inbound_order.store(&self.gateway, from, message),
-            Err(error) => Err(inbound_order.refuse(receiver, error)),
+            Err(error) => Err(inbound_order.refuse(error)),
         }
     }
 
@@ -241,13 +240,13 @@ impl LaneService {
         let envelope = head.envelope(content)?;
         // The gateway refuses the message if the other node does not run its sender.
         if let Principal::Agent(sender) = &envelope.sender
-            && !strangers.contains(sender)
+            && !strangers.contains(&*sender.without_entity())
             && !self.directory.runs(from, sender).await
         {
             if strangers.len() >= STRANGERS_MAX {
                 strangers.clear();
             }
-            strangers.insert(sender.clone());
+            strangers.insert(sender.without_entity().into_owned());
         }
         let verified = token.and_then(|token| Ok((token, own?)));
         let (tokens, (token, own)) = match verified {

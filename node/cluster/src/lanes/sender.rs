@@ -1,7 +1,7 @@
 //! Sends messages to the gateways of other nodes.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     fmt,
     sync::{Arc, Weak},
     time::Duration,
@@ -226,10 +226,10 @@ impl Lanes {
         let Some(OpenLane { lane, tokens }) = open.as_mut() else {
             return messages.iter().map(gone).collect();
         };
-        let (mut begun, mut queued) = (HashSet::new(), Vec::with_capacity(messages.len()));
+        let mut queued = Vec::with_capacity(messages.len());
         for message in messages {
             tokens.begin();
-            let begins = begun.insert(&message.envelope.receiver);
+            let begins = queued.is_empty();
             let sent = match encode(message, tokens, begins) {
                 Ok(bytes) => queue(lane, bytes).await.map_err(not_delivered),
                 Err(error) => Err(unreachable(&error.to_string())),

@@ -123,6 +123,13 @@ impl Outboxes {
         self.change(outbox, |known| known.has_news = true);
     }
 
+    /// The longest pause. Each entity has its own outbox, so a node that is down can block any number of them.
+    fn pause_max(&self) -> Duration {
+        /// Attempts of all outboxes in the usual pause.
+        const ATTEMPTS_MAX: usize = 10_000;
+        PAUSES.1 * u32::try_from(1 + self.state().known.len() / ATTEMPTS_MAX).unwrap_or(u32::MAX)
+    }
+
     fn set_listed(&self, outboxes: &[OutboxId]) {
         outboxes.iter().for_each(|outbox| self.wake(outbox));
         let mut state = self.state();
@@ -320,7 +327,7 @@ impl Gateway {
             };
             pause = match timeout(pause, leaders.changed()).await {
                 Ok(_changed) => PAUSES.0,
-                Err(_same) => PAUSES.1.min(pause * 2),
+                Err(_same) => home.outboxes.pause_max().min(pause * 2),
             };
         }
     }
