@@ -410,6 +410,13 @@ impl Core {
             .sum()
     }
 
+    /// The messages that wait for their own retry.
+    pub(crate) fn retried(&self) -> impl Iterator<Item = &Envelope> {
+        self.parked
+            .values()
+            .filter_map(|parked| Some(&*parked.head.as_ref()?.envelope))
+    }
+
     /// Whether any message waits for a retry.
     pub(crate) fn has_parked(&self) -> bool {
         !self.parked.is_empty()

@@ -14,6 +14,7 @@ use super::{
     actor::{AgentArguments, AgentState},
     core::Job,
     held::{held, may_keep},
+    order::PAGE,
     run::Role,
     trial::Trial,
 };
@@ -24,6 +25,7 @@ use crate::{
     new_message::NewMessage,
     own_keys::Writes,
     ports::{Deletion, EntityEvent, LedgerError, Mark, ProgramFailure, Settlement, StateFormat},
+    timers::cancellation,
 };
 
 /// Content type of the message to the node with which an entity deletes itself.
@@ -116,6 +118,19 @@ impl AgentState {
                 .entities
                 .weight(programs.memory_limit(self.version_of(role)), quota)
         });
+        // Calls from before its activation have not passed the gateway since. A failure of the ledger fails the reaction.
+        if job
+            .sequence
+            .is_some_and(|sequence| sequence < entity.pending_at_start)
+        {
+            let behind =
+                port.home
+                    .ledger()
+                    .pending(port.id, job.sequence.unwrap_or_default(), PAGE);
+            for pending in behind.iter().flatten() {
+                entity.note_call(gateway.routes(), &pending.envelope);
+            }
+        }
         let obtained = async {
             let pool = gateway.instances();
             let permit = pool
@@ -244,6 +259,15 @@ impl AgentState {
             (port.home.ledger())
                 .delete_entity(entity.stored.clone(), Deletion::Begun)
                 .await?;
+        }
+        // The message of a timer that waits for a retry would create the entity again.
+        let timers = self
+            .core
+            .retried()
+            .filter(|message| message.timer().is_some());
+        let writes: Writes = timers.map(|message| cancellation(message.id)).collect();
+        if !writes.is_empty() {
+            self.write(port.settlement(Mark::None, writes)).await?;
         }
         Ok(())
     }

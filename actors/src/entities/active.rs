@@ -28,8 +28,8 @@ use crate::{
     ports::{Desired, EntityRef, LedgerError},
 };
 
-/// Active entities of one tenant on a node, with or without an instance.
-pub(super) const ACTIVE_MAX: usize = 4_096;
+/// Active entities of one tenant on a node, with or without an instance, beyond which a new message activates none.
+const ACTIVE_MAX: usize = 4_096;
 
 /// What the port of an entity has besides that of an agent.
 #[derive(Debug)]
@@ -64,6 +64,8 @@ pub(super) struct Table {
     new: HashSet<EntityId>,
     /// Entities whose next actor must wait, because their rows are being changed.
     pub(super) fenced: HashSet<EntityId>,
+    /// The first and the last of the recent failures of their actors.
+    pub(super) failures: Option<(Instant, Instant)>,
     /// The arguments of the agent's actor, while it is to run. They refer to its port, so its supervisor owns them.
     arguments: Weak<AgentArguments>,
 }
@@ -137,10 +139,22 @@ impl ActiveEntities {
 pub(crate) enum Activation {
     /// For a new message.
     Message,
-    /// For a call, or a message of a former leader. Their number is limited elsewhere, and they cannot wait.
+    /// For a call, or a message of a former leader. They cannot wait.
     Urgent,
     /// For work in the ledger.
     Stored,
+}
+
+impl Activation {
+    /// How many more entities of the agent's tenant it may activate. New messages leave room for acknowledged work, and both for calls.
+    pub(super) fn room(self, agent: &AgentPort) -> usize {
+        let max = match self {
+            Self::Message => ACTIVE_MAX,
+            Self::Stored => ACTIVE_MAX + ACTIVE_MAX / 4,
+            Self::Urgent => 2 * ACTIVE_MAX,
+        };
+        max.saturating_sub(agent.budget.entities.active.load(Ordering::Relaxed))
+    }
 }
 
 /// Why an entity was not activated.
@@ -204,12 +218,11 @@ impl AgentPort {
             .upgrade()
             .filter(|_| self.desired() == Desired::Running);
         let arguments = arguments.ok_or(NotActivated::Stopped)?;
-        let active = &self.budget.entities.active;
-        if activation != Activation::Urgent && active.load(Ordering::Relaxed) >= ACTIVE_MAX {
+        if activation.room(self) == 0 {
             return Err(NotActivated::NoRoom);
         }
         let port = self.new_entity(id)?;
-        active.fetch_add(1, Ordering::Relaxed);
+        self.budget.entities.active.fetch_add(1, Ordering::Relaxed);
         table.ports.insert(id.clone(), Arc::clone(&port));
         table.new.extend(is_new.then(|| id.clone()));
         task::start(AgentArguments {
@@ -226,7 +239,7 @@ impl AgentPort {
         }
     }
 
-    fn has_record(&self, id: &EntityId) -> Result<bool, LedgerError> {
+    pub(super) fn has_record(&self, id: &EntityId) -> Result<bool, LedgerError> {
         Ok(self.home.ledger().entity(&self.entity_ref(id))?.is_some())
     }
 

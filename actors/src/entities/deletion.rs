@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use caxton_capabilities::EntityId;
+use caxton_capabilities::{EntityId, Principal};
 use futures_util::{StreamExt, future::join_all, stream};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -45,6 +45,18 @@ impl Fence {
         let mut table = self.agent.entities.table();
         table.fenced.insert(id.clone());
         table.ports.get(id).cloned()
+    }
+
+    /// Whether this is an entity of the agent that an answer would create again.
+    fn is_deleted(&self, receiver: &Principal) -> bool {
+        let own = receiver
+            .as_agent()
+            .filter(|address| self.agent.address.covers(address));
+        own.and_then(|address| address.entity.as_ref())
+            .is_some_and(|id| {
+                self.agent.entities.table().fenced.contains(id)
+                    || !self.agent.has_record(id).unwrap_or(true)
+            })
     }
 
     /// The deletion of a fenced entity whose last actor has ended. It spares the messages in the mailbox of the next one.
@@ -135,9 +147,9 @@ impl Gateway {
         fence: Fence,
         deletions: Vec<(EntityRef, Deletion)>,
     ) -> Result<u64, LedgerError> {
-        let home = &fence.agent.home;
+        let (fence, home) = (&fence, &fence.agent.home);
         let delete = |(entity, deletion): (EntityRef, Deletion)| async move {
-            let answers = match deletion {
+            let mut answers = match deletion {
                 Deletion::Through(last) => {
                     self.answers_to_waiting(home, entity.key(), last, "the entity was deleted")
                         .await
@@ -145,6 +157,7 @@ impl Gateway {
                 Deletion::UnusedSince(_) | Deletion::Begun => Vec::new(),
             };
             let existed = home.ledger().delete_entity(entity, deletion).await?;
+            answers.retain(|answer| !fence.is_deleted(answer.receiver()));
             self.store_and_deliver(&answers).await;
             Ok(u64::from(existed))
         };

@@ -152,7 +152,7 @@ impl InstancePool {
     }
 
     /// Whether another entity waits for the permit that `port` may have.
-    pub(super) fn is_short_for(&self, port: &AgentPort) -> bool {
+    fn is_short_for(&self, port: &AgentPort) -> bool {
         self.shared.are_awaited() || port.budget.entities.shared.are_awaited()
     }
 
@@ -165,6 +165,19 @@ impl InstancePool {
             .next();
         if let Some((_, port)) = oldest {
             port.request_eviction();
+        }
+    }
+
+    /// Asks further holders if entities still wait: the one that each has asked may have become busy, or have had too few permits.
+    pub(super) fn reclaim_again(&self, tenant: &Arc<TenantInstances>) {
+        const AT_ONCE: usize = 16;
+        for _ in 0..AT_ONCE {
+            if self.shared.are_awaited() {
+                self.reclaim(|_| true);
+            }
+            if tenant.shared.are_awaited() {
+                self.reclaim(|port| Arc::ptr_eq(&port.budget.entities, tenant));
+            }
         }
     }
 

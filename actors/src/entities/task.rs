@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use ractor::ActorRuntime;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     agent::{AGENT_DRAIN, AgentActor, AgentArguments},
@@ -12,8 +12,20 @@ use crate::{
     ports::{Desired, Mark},
 };
 
-/// How long an entity whose actor has failed is not activated again. The usual cause is a ledger that cannot be written.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
+/// How long an entity whose actor has failed is not activated again: as long as those of its agent have been failing, within these
+/// bounds. The usual cause is a ledger that cannot be written.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+/// Notes a failure, and returns the pause after it.
+fn pause_after_failure(agent: &AgentPort) -> Duration {
+    let (mut table, now) = (agent.entities.table(), Instant::now());
+    let recent = table
+        .failures
+        .filter(|(_, last)| now - *last < 6 * PAUSES.1);
+    let first = recent.map_or(now, |(first, _)| first);
+    table.failures = Some((first, now));
+    (now - first).clamp(PAUSES.0, PAUSES.1)
+}
 
 /// Starts the actor. Its mailbox accepts messages at once.
 pub(super) fn start(arguments: AgentArguments) {
@@ -48,10 +60,12 @@ pub(super) fn start(arguments: AgentArguments) {
             }
         }
         drop(port.between_reactions().await);
-        entity
-            .stop
-            .run_until_cancelled(sleep(PAUSE_AFTER_FAILURE))
-            .await;
+        if !entity.stop.is_cancelled() {
+            entity
+                .stop
+                .run_until_cancelled(sleep(pause_after_failure(&entity.agent)))
+                .await;
+        }
         if port.leave_table(|| true) {
             entity.agent.entities.request_search();
         }
@@ -61,9 +75,15 @@ pub(super) fn start(arguments: AgentArguments) {
 
 /// Stops an entity, and waits until it has left the table.
 pub(super) async fn stop(port: &AgentPort) {
+    begin_stop(port);
+    if let Some(entity) = &port.entity {
+        entity.ended.cancelled().await;
+    }
+}
+
+pub(super) fn begin_stop(port: &AgentPort) {
     if let Some(entity) = &port.entity {
         port.set_desired(Desired::Stopped);
         entity.stop.cancel();
-        entity.ended.cancelled().await;
     }
 }

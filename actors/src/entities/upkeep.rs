@@ -2,6 +2,7 @@
 //! It reads only indexes, so idle entities cost nothing, also after a failover.
 
 use std::{
+    mem,
     sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
@@ -9,7 +10,7 @@ use std::{
 use caxton_capabilities::{EntityId, EntityTerms};
 use tokio::time::Instant;
 
-use super::active::ACTIVE_MAX;
+use super::{Activation, task};
 use crate::{
     gateway::{AgentPort, Gateway},
     ports::{Desired, EntityQuery, EntityRecord, LedgerError, unix_ms},
@@ -21,13 +22,14 @@ pub(crate) const ACTIVATED_AHEAD_MS: u64 = 500;
 pub(super) const UNUSED_FOR: Duration = Duration::from_millis(ACTIVATED_AHEAD_MS);
 /// Entities that one tick reads from an index.
 const PAGE: usize = 1_024;
+/// The most that [`use_stored_every_ms`] returns: an hour.
+const USE_STORED_WITHIN_MS: u64 = 3_600_000;
 
 /// How often an entity that writes nothing else stores that it is in use. It expires that much later.
 pub(crate) fn use_stored_every_ms(terms: &EntityTerms) -> u64 {
-    const HOUR_MS: u64 = 3_600_000;
     terms
         .expire_after_ms
-        .map_or(HOUR_MS, |ms| HOUR_MS.min(ms / 16))
+        .map_or(USE_STORED_WITHIN_MS, |ms| USE_STORED_WITHIN_MS.min(ms / 16))
 }
 
 /// Where the next tick continues in each index. Entities that stay in one, such as revoked ones, do not hide those behind them.
@@ -38,16 +40,26 @@ pub(super) struct Cursors {
     searched: Option<String>,
     due: Option<String>,
     unused: Option<String>,
+    /// The epoch of the trust at the last tick. Another one may have reinstated entities.
+    epoch: u64,
+    /// The version at the last tick, and since when it is current.
+    version: Option<(u64, u64)>,
 }
 
 impl Gateway {
     /// Does the work of one tick for the entities of an agent.
     pub(crate) fn maintain_entities(&self, agent: &Arc<AgentPort>) {
         let now = Instant::now();
-        for port in agent.entities.ports() {
+        let ports = agent.entities.ports();
+        if !ports.is_empty() {
+            self.instances().reclaim_again(&agent.budget.entities);
+        }
+        for port in ports {
             let is_idle = (port.entity.as_ref()).is_some_and(|entity| *entity.idle_at() <= now);
-            // A waiting entity has asked only one holder, which may have become busy.
-            if (is_idle && port.mailbox.queued() == 0) || self.instances().is_short_for(&port) {
+            if self.holds(&port.address) {
+                // It would take the room of another until it is reinstated. Its durable messages wait in the ledger.
+                task::begin_stop(&port);
+            } else if is_idle && port.mailbox.queued() == 0 {
                 port.request_eviction();
             }
         }
@@ -76,8 +88,18 @@ impl Gateway {
         {
             return Ok(());
         }
+        if mem::replace(&mut cursors.epoch, self.epoch()) != cursors.epoch {
+            entities.request_search();
+        }
+        let version = agent.version();
+        let current_since_ms = match cursors.version {
+            Some((number, ms)) if number == version.number => ms,
+            Some(_) => now_ms,
+            None => version.deployed_ms,
+        };
+        cursors.version = Some((version.number, current_since_ms));
         let due = EntityQuery::DueBefore(now_ms + ACTIVATED_AHEAD_MS);
-        activate_page(agent, due, &mut cursors.due)?;
+        self.activate_page(agent, due, &mut cursors.due)?;
         if cursors.search.is_none() {
             if entities.needs_search.swap(false, Ordering::AcqRel) {
                 cursors.search = Some(EntityQuery::Pending);
@@ -86,51 +108,63 @@ impl Gateway {
             }
         }
         while let Some(query) = cursors.search
-            && activate_page(agent, query, &mut cursors.searched)?
+            && self.activate_page(agent, query, &mut cursors.searched)?
         {
             cursors.search = (query == EntityQuery::Pending).then_some(EntityQuery::WakeUnknown);
         }
         if let Some(ms) = terms.expire_after_ms
             && let Ok(fencing) = Arc::clone(&entities.fencing).try_acquire_owned()
         {
-            let imprecision = use_stored_every_ms(terms) + EntityRecord::USED_PRECISION_MS;
+            // Under the version before, entities may have stored their use less often.
+            let every_ms = if now_ms < current_since_ms.saturating_add(ms) {
+                USE_STORED_WITHIN_MS
+            } else {
+                use_stored_every_ms(terms)
+            };
+            let imprecision = every_ms + EntityRecord::USED_PRECISION_MS;
             let since_ms = now_ms.saturating_sub(ms).saturating_sub(imprecision);
-            let mut unused = next_page(
+            let unused = self.next_page(
                 agent,
                 EntityQuery::UnusedSince(since_ms),
                 &mut cursors.unused,
                 PAGE,
             )?;
-            unused.retain(|id| !self.holds(&agent.address.with_entity(id.clone())));
+
             self.expire_entities(agent, fencing, unused, since_ms);
         }
         Ok(())
     }
-}
 
-fn next_page(
-    agent: &AgentPort,
-    query: EntityQuery,
-    cursor: &mut Option<String>,
-    limit: usize,
-) -> Result<Vec<EntityId>, LedgerError> {
-    let page = (agent.home.ledger()).find_entities(agent.id, query, cursor.as_deref(), limit)?;
-    *cursor = page.next;
-    Ok(page.ids)
-}
+    /// The next entities of an index that are not revoked.
+    fn next_page(
+        &self,
+        agent: &AgentPort,
+        query: EntityQuery,
+        cursor: &mut Option<String>,
+        limit: usize,
+    ) -> Result<Vec<EntityId>, LedgerError> {
+        let mut page =
+            (agent.home.ledger()).find_entities(agent.id, query, cursor.as_deref(), limit)?;
+        *cursor = page.next;
+        page.ids
+            .retain(|id| !self.holds(&agent.address.with_entity(id.clone())));
+        Ok(page.ids)
+    }
 
-/// Activates the next entities of an index, in half of the tenant's room: the rest is for new messages. Returns whether they were the last.
-fn activate_page(
-    agent: &Arc<AgentPort>,
-    query: EntityQuery,
-    cursor: &mut Option<String>,
-) -> Result<bool, LedgerError> {
-    let room = ACTIVE_MAX.saturating_sub(agent.budget.entities.active.load(Ordering::Relaxed)) / 2;
-    if room == 0 {
-        return Ok(false);
+    /// Activates them, in a quarter of the room that is left, so that new messages find some too. Returns whether they were the last.
+    fn activate_page(
+        &self,
+        agent: &Arc<AgentPort>,
+        query: EntityQuery,
+        cursor: &mut Option<String>,
+    ) -> Result<bool, LedgerError> {
+        let room = Activation::Stored.room(agent) / 4;
+        if room == 0 {
+            return Ok(false);
+        }
+        for id in self.next_page(agent, query, cursor, room.min(PAGE))? {
+            agent.notify_entity(&id, |_| {});
+        }
+        Ok(cursor.is_none())
     }
-    for id in next_page(agent, query, cursor, room.min(PAGE))? {
-        agent.notify_entity(&id, |_| {});
-    }
-    Ok(cursor.is_none())
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Address, AgentId, MessageId};
+use caxton_capabilities::{Address, AgentId, MessageId, Principal};
 use futures_util::future::join_all;
 
 use super::{Home, core::RouteRequest, handle::Gateway, repeated::replied};
@@ -32,6 +32,10 @@ pub(crate) struct FinalAnswer {
 }
 
 impl FinalAnswer {
+    pub(crate) fn receiver(&self) -> &Principal {
+        &self.envelope.receiver
+    }
+
     /// The answer as an outgoing message of a settlement.
     pub(crate) fn outgoing(&self) -> Option<(AgentId, Arc<Envelope>)> {
         Some((self.stored_under?, Arc::clone(&self.envelope)))
@@ -117,11 +121,9 @@ impl Gateway {
             after = end.sequence;
             let (act, kind) = (Performative::Failure, "agent-removed");
             let waiting = page.iter().filter(|asked| asked.sequence <= last);
-            // An answer to its own message would create an entity again.
-            let of_others =
-                waiting.filter(|asked| asked.envelope.sender != asked.envelope.receiver);
+
             answers.extend(
-                of_others.filter_map(|asked| {
+                waiting.filter_map(|asked| {
                     self.final_answer(home, &asked.envelope, act, kind, reason)
                 }),
             );

@@ -12,5 +12,5 @@ mod schedules;
 mod stored;
 
 pub use cron::{ScheduleError, next_occurrence};
-pub(crate) use stored::{Cause, Moment};
+pub(crate) use stored::{Cause, Moment, cancellation};
 pub use stored::{DUE_MS_MAX, Due, NewTimer, StoredTimers, TIMER_NAME_BYTES_MAX, TimerChanges};

@@ -235,6 +235,11 @@ impl<'a> StoredTimers<'a> {
     }
 }
 
+/// The write that keeps the message of a timer from being delivered.
+pub(crate) fn cancellation(message: MessageId) -> (String, Option<Vec<u8>>) {
+    (format!("{CANCELLED}{message}"), encoded(&()))
+}
+
 /// Changes of timers, as writes of keys.
 pub(crate) struct TimerEdit<'a> {
     stored: StoredTimers<'a>,
@@ -261,12 +266,9 @@ impl TimerEdit<'_> {
         let Some(timer) = timer.filter(|_| !self.writes.contains_key(&key)) else {
             return Ok(false);
         };
-        match timer.message {
-            Some(message) => self
-                .writes
-                .insert(format!("{CANCELLED}{message}"), encoded(&())),
-            None => self.writes.insert(timer.set.due.key(name), None),
-        };
+        let unfired = || (timer.set.due.key(name), None);
+        self.writes
+            .extend([timer.message.map_or_else(unfired, cancellation)]);
         self.writes.insert(key, None);
         self.count = self.count.saturating_sub(1);
         Ok(true)

@@ -267,7 +267,7 @@ async fn lists_logs_and_deletions_leave_out_denied_entities() -> Result<()> {
     }
     script(&operator, "one", "log agent").await?;
     caxton(&home, "operator set staff --role administrator")?;
-    let policy = r#"@id("al") forbid (principal == Operator::"staff", action in [Action::"read", Action::"logs", Action::"remove"], resource)
+    let policy = r#"@id("not-al") forbid (principal == Operator::"staff", action in [Action::"read", Action::"logs", Action::"remove"], resource)
         when { context has entity && context.entity == "al" };"#;
     call(
         &operator.client,

@@ -192,3 +192,60 @@ async fn removed_agent_takes_its_entities_along() {
     site.deploy_with(CHAT, 1, Some(LASTING)).await;
     assert_eq!(site.count("ann").await, "1");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_expiry_spares_an_entity_whose_last_use_is_not_stored() {
+    let site = Site::new(BRIEF).await;
+    site.count("old").await;
+    site.advance_clock(7_200);
+    site.count("read").await;
+    site.advance_clock(3_000);
+    site.run("chat/read", &[], AtMostOnce).await;
+    site.all_evicted().await;
+    site.deploy_with(
+        CHAT,
+        1,
+        Some(EntityTerms {
+            expire_after_ms: Some(600_000),
+            ..BRIEF
+        }),
+    )
+    .await;
+    until("one expires", || site.key("old", "n").is_empty()).await;
+    assert_eq!(site.count("read").await, "2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn answer_to_a_deleted_sender_does_not_create_it_again() {
+    let site = Site::new(BRIEF).await;
+    site.cast.hold(&format!("{CHAT}/bob"));
+    site.run(
+        "chat/ann",
+        &[Do::Send("chat/bob".into(), vec![])],
+        AtLeastOnce,
+    )
+    .await;
+    assert_eq!([site.delete("ann").await, site.delete("bob").await], [1, 1]);
+    site.assert_nothing_is_left_of("ann").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_of_a_timer_does_not_create_its_deleted_entity_again() {
+    let site = Site::new(BRIEF).await;
+    // In two conversations. Both fire at once, and are handled before the retry.
+    let due_ms = site.world.now_ms() + 3_600_000;
+    for (name, step) in [("a", Do::TrapOnce("a".into())), ("b", Do::DeleteEntity)] {
+        site.run(
+            "chat/ann",
+            &[Do::At(due_ms, name.into(), vec![step, add("n")])],
+            AtLeastOnce,
+        )
+        .await;
+    }
+    site.advance_clock(3_600);
+    until("it has failed", || {
+        site.port().status.last_error().is_some()
+    })
+    .await;
+    site.assert_nothing_is_left_of("ann").await;
+}

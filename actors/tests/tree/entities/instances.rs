@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use caxton_actors::{
     envelope::Delivery::{AtLeastOnce, AtMostOnce},
     gateway::{BusyWith, Refusal},
-    ports::Reaction,
+    ports::{Desired, Reaction},
 };
 use caxton_capabilities::{Address, Quota};
 use futures_util::future::join_all;
@@ -162,6 +162,10 @@ async fn entity_that_is_revoked_while_it_waits_does_not_run_and_has_no_instance(
     .await;
     gates.iter().for_each(|gate| gate.add_permits(1));
     assert_eq!(site.count("ann").await, "1");
+    until("the revoked ones have left", || {
+        site.port().active_entities() <= 1
+    })
+    .await;
     assert_eq!(site.key("a", "n"), "");
     site.change_snapshot(|access| access.revoked_agents = Default::default())
         .await;
@@ -191,4 +195,26 @@ async fn tenant_has_a_limit_of_active_entities() {
         ),
         "{refusal:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn call_from_before_an_activation_is_answered_without_a_shared_instance() {
+    let site = Site::new(LASTING).await;
+    site.deploy_with("acme/plain", 1, Some(LASTING)).await;
+    site.set(Desired::Stopped).await;
+    site.tell("chat/bob", &[]).await;
+    let steps = ["a", "b"].map(|key| [ask("chat/bob", [add(key)])]);
+    let starting = async {
+        until("both have called", || {
+            site.store.waiting_count(site.entity("bob").key()).unwrap() == 3
+        })
+        .await;
+        site.set(Desired::Running).await;
+    };
+    let (a, b) = (
+        site.run("plain/a", &steps[0], AtLeastOnce),
+        site.run("plain/b", &steps[1], AtLeastOnce),
+    );
+    let (a, b, ()) = tokio::join!(a, b, starting);
+    assert_eq!([a, b], ["1", "1"]);
 }
