@@ -24,7 +24,7 @@ use super::{
     journal::Journal,
     message::AgentMessage,
     order::Reading,
-    run::Role,
+    run::{MemoryShare, Role},
     shared::OwnedState,
     subscriptions,
     timer_queue::TimerQueue,
@@ -93,6 +93,7 @@ pub(crate) struct AgentState {
     /// Conversations whose last durable message was checked against its protocol, and then left to the next leader.
     pub(super) interrupted: HashSet<ConversationId>,
     alarm: Alarm,
+    pub(super) memory: MemoryShare,
     /// After the instances, which are dropped before their permit.
     pub(super) entity: EntityState,
 }
@@ -216,6 +217,7 @@ impl AgentState {
             reading: Reading::new(at_start),
             interrupted: HashSet::new(),
             alarm: Alarm::default(),
+            memory: MemoryShare::new(&port.status),
             arguments,
         })
     }

@@ -24,7 +24,10 @@ use crate::{
     gateway::AgentPort,
     new_message::NewMessage,
     own_keys::Writes,
-    ports::{Deletion, EntityEvent, LedgerError, Mark, ProgramFailure, Settlement, StateFormat},
+    ports::{
+        Deletion, EntityEvent, EntityRecord, LedgerError, Mark, ProgramFailure, Settlement,
+        StateFormat,
+    },
     timers::cancellation,
 };
 
@@ -94,6 +97,7 @@ impl AgentState {
     pub(super) fn end_instances(&mut self) {
         (self.instance, self.canary_instance) = (None, None);
         self.entity.permit = None;
+        self.memory.set(0);
     }
 
     /// Whether this is an entity that must call [`Self::obtain_instance`].
@@ -168,7 +172,10 @@ impl AgentState {
         if port.mailbox.queued() == 0 {
             entity.called_at_depth.send_replace(0);
         }
-        if (self.entity.permit.as_ref()).is_some_and(|permit| !permit.is_needed_back(port)) {
+        // One whose first message has failed does not exist, but counts towards the limit while it is active.
+        if self.entity.format.is_some()
+            && (self.entity.permit.as_ref()).is_some_and(|permit| !permit.is_needed_back(port))
+        {
             *entity.idle_at() = Instant::now() + Duration::from_millis(idle_ms);
             return;
         }
@@ -177,6 +184,12 @@ impl AgentState {
             port.request_eviction();
         }
         self.end_instances();
+    }
+
+    /// The storage that the next reaction needs besides its keys and timers.
+    pub(super) fn new_record_bytes(&self) -> usize {
+        let is_new = self.arguments.port.entity.is_some() && self.entity.format.is_none();
+        usize::try_from(u64::from(is_new) * EntityRecord::BYTES).unwrap_or(usize::MAX)
     }
 
     /// The format from which the keys must be migrated before the next reaction, if any.

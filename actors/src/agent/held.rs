@@ -110,14 +110,14 @@ impl AgentState {
     }
 }
 
-/// Checks that `writes` and so many bytes of timers fit into the tenant's storage quota.
+/// Checks that `writes` and so many bytes of timers and records fit into the tenant's storage quota.
 pub(crate) fn may_keep(
     gateway: &Gateway,
     tenant: &TenantId,
     writes: &Writes,
-    timer_bytes: usize,
+    other_bytes: usize,
 ) -> Result<(), ProgramFailure> {
-    if writes.is_empty() && timer_bytes == 0 {
+    if writes.is_empty() && other_bytes == 0 {
         return Ok(());
     }
     let Some(most) = gateway
@@ -133,7 +133,7 @@ pub(crate) fn may_keep(
     let more = writes
         .iter()
         .filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len()));
-    let more = u64::try_from(more.sum::<usize>() + timer_bytes).unwrap_or(u64::MAX);
+    let more = u64::try_from(more.sum::<usize>() + other_bytes).unwrap_or(u64::MAX);
     if more == 0 {
         return Ok(());
     }

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     envelope::{Performative, Step},
+    gateway::PortStatus,
     ports::{
         Delivered, Instance, LedgerError, ProgramFailure, Progress, StartOrder, Usage, Version,
     },
@@ -38,6 +39,37 @@ enum Attempt {
     Ended(Delivered, u32),
     /// The program must not run now. `true` if it has made a call.
     Interrupted(bool),
+}
+
+/// The part of its agent's memory that one actor has.
+pub(super) struct MemoryShare {
+    status: Arc<PortStatus>,
+    bytes: u64,
+}
+
+impl MemoryShare {
+    pub(super) fn new(status: &Arc<PortStatus>) -> Self {
+        Self {
+            status: Arc::clone(status),
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn set(&mut self, bytes: u64) {
+        if bytes != self.bytes {
+            // The sum wraps around too, so this also subtracts.
+            self.status
+                .memory_bytes
+                .fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
+            self.bytes = bytes;
+        }
+    }
+}
+
+impl Drop for MemoryShare {
+    fn drop(&mut self) {
+        self.set(0);
+    }
 }
 
 fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered {
@@ -189,7 +221,7 @@ impl AgentState {
                 &self.arguments.gateway,
                 &port.address.tenant,
                 &reaction.writes,
-                timers.sum(),
+                timers.sum::<usize>() + self.new_record_bytes(),
             )
             .inspect_err(discarded)?;
             Ok(reaction)
@@ -218,15 +250,13 @@ impl AgentState {
         Ok(self.has_journal && journal.has_calls(job.envelope.id)?)
     }
 
-    fn count_usage(&self, usage: Usage) {
+    fn count_usage(&mut self, usage: Usage) {
         let status = &self.arguments.port.status;
         status.add_cpu(usage.cpu);
         status
             .recent
             .add_cpu(self.arguments.gateway.now(), usage.cpu);
-        status
-            .memory_bytes
-            .store(usage.memory_peak, Ordering::Relaxed);
+        self.memory.set(usage.memory_peak);
         self.used(usage.cpu);
     }
 

@@ -72,7 +72,7 @@ pub struct PortStatus {
     pub instances: AtomicU64,
     /// CPU time in microseconds.
     pub cpu_us: AtomicU64,
-    /// Memory of the instance after its last message, in bytes.
+    /// Memory of the instances, each after its last message, in bytes.
     pub memory_bytes: AtomicU64,
     /// The messages of the last seconds.
     pub recent: RecentMessages,

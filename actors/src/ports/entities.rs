@@ -65,6 +65,8 @@ pub struct EntityRecord {
 impl EntityRecord {
     /// The timers have changed since the entity was last evicted. If its actor is lost, it must be activated to find the next one.
     pub const WAKE_UNKNOWN: u64 = 0;
+    /// What an entity counts towards storage quotas besides its keys: about its record and its index, with the longest id.
+    pub const BYTES: u64 = 768;
     /// A busy entity writes its record only this often.
     pub const USED_PRECISION_MS: u64 = 1_000;
 }

@@ -335,7 +335,7 @@ pub trait Ledger: Send + Sync + 'static {
     /// The store cannot be read.
     fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, LedgerError>;
 
-    /// Total size of all keys and values of `agent` and its entities, in bytes.
+    /// Total size of all keys and values of `agent` and its entities, and of their records, in bytes.
     ///
     /// # Errors
     /// The store cannot be read.

@@ -187,7 +187,10 @@ impl Playing {
             Move::End(result) => Progress::Done(Delivered {
                 instance: Some(self as Box<dyn Instance>),
                 result,
-                usage: Usage::default(),
+                usage: Usage {
+                    memory_peak: 100,
+                    ..Usage::default()
+                },
             }),
             Move::Ask(request) => Progress::Asks(Box::new(Call {
                 request,

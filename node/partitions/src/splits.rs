@@ -218,7 +218,7 @@ impl Partitions {
             let is_blocked = oldest.is_some() && oldest == before.get(&record.address);
             // Replicas are worth a longer pause.
             let is_small = ledger.partition().is_none()
-                || (moved_bytes(ledger, &record)? <= MOVABLE_MAX.0
+                || (ledger.kept_bytes(record.id)? <= MOVABLE_MAX.0
                     && ledger.waiting_count(record.id)? <= MOVABLE_MAX.1);
             if idle.is_some() && !is_blocked && is_small {
                 movable.push(record);
@@ -228,13 +228,6 @@ impl Partitions {
     }
 }
 
-/// The size of an agent's keys and entities.
-fn moved_bytes(ledger: &StoredLedger, agent: &AgentRecord) -> Result<u64, LedgerError> {
-    /// The rows of an entity take as long to send as so many bytes of keys.
-    const ENTITY_BYTES: u64 = 1_024;
-    Ok(ledger.kept_bytes(agent.id)? + ENTITY_BYTES * ledger.entity_totals(agent.id)?.count)
-}
-
 /// Takes agents that pause together, at least one.
 fn next_batch(
     ledger: &StoredLedger,
@@ -242,7 +235,7 @@ fn next_batch(
 ) -> Result<Vec<AgentRecord>, LedgerError> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while let Some(next) = waiting.last() {
-        bytes += moved_bytes(ledger, next)?;
+        bytes += ledger.kept_bytes(next.id)?;
         if !batch.is_empty() && (batch.len() >= BATCH.0 || bytes > BATCH.1) {
             break;
         }

@@ -152,7 +152,8 @@ impl Ledger for StoredLedger {
     }
 
     fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError> {
-        Ok(self.usage(agent)?.bytes + self.entity_totals(agent)?.bytes)
+        let entities = self.entity_totals(agent)?;
+        Ok(self.usage(agent)?.bytes + entities.bytes + entities.count * EntityRecord::BYTES)
     }
 
     fn entity(&self, entity: &EntityRef) -> Result<Option<EntityRecord>, LedgerError> {

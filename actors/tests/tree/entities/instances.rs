@@ -218,3 +218,30 @@ async fn call_from_before_an_activation_is_answered_without_a_shared_instance() 
     let (a, b, ()) = tokio::join!(a, b, starting);
     assert_eq!([a, b], ["1", "1"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entities_count_towards_the_memory_of_their_agent_and_the_storage_quota() {
+    let site = Site::new(LASTING).await;
+    let quota = Quota {
+        storage_bytes: Some(2_000),
+        ..Quota::default()
+    };
+    site.change_snapshot(|access| {
+        access.quotas.insert("acme".parse().unwrap(), quota);
+    })
+    .await;
+    let memory = || site.port().status.memory_bytes.load(Ordering::Relaxed);
+    for id in ["chat/ann", "chat/bob"] {
+        site.run(id, &[], AtMostOnce).await;
+    }
+    assert_eq!(memory(), 200);
+    site.tell("chat/eve", &[]).await;
+    let eve = site.entity("eve").id;
+    until("the third has failed and left", || {
+        site.port().active_entity(&eve).is_none()
+    })
+    .await;
+    assert_eq!(site.ids(), ["ann", "bob"]);
+    site.set(Desired::Stopped).await;
+    assert_eq!(memory(), 0);
+}

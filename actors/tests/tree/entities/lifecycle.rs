@@ -41,7 +41,7 @@ async fn each_entity_keeps_its_own_keys_while_it_is_not_in_memory() {
     site.restart().await;
     assert_eq!(site.count("bob").await, "2");
     assert_eq!(site.ids(), ["ann", "bob", "reader"]);
-    assert_eq!(site.store.kept_bytes(site.port().id).unwrap(), 6);
+    assert_eq!(site.store.kept_bytes(site.port().id).unwrap(), 6 + 3 * 768);
 }
 
 #[tokio::test(flavor = "multi_thread")]
