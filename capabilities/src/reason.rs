@@ -45,6 +45,7 @@ reasons! {
     CertificateRevoked = "certificate-revoked", "the certificate was revoked";
     OperatorRevoked = "operator-revoked", "the operator was revoked";
     AgentRevoked = "agent-revoked", "the agent was revoked";
+    EntityRevoked = "entity-revoked", "the entity was revoked";
     VersionRevoked = "version-revoked", "the version was revoked";
     TokenRevoked = "token-revoked", "the agent's capability token was revoked";
     EnrollmentTokenRevoked = "enrollment-token-revoked", "the enrolment token was revoked";
@@ -68,6 +69,8 @@ reasons! {
     UnknownKey = "unknown-key", "the agent has no such key";
     UnknownTimer = "unknown-timer", "the agent has no such timer";
     UnknownSubscription = "unknown-subscription", "the agent has no such subscription";
+    NoEntities = "no-entities", "the agent is deployed without entities";
+    EntityLimit = "entity-limit", "the agent has reached its limit of entities";
     AmbiguousId = "ambiguous-id", "several ids have this prefix";
     IdempotencyKeyReused = "idempotency-key-reused", "the idempotency key was used for another message";
     NoReply = "no-reply", "the message was accepted, but no reply arrived in time";
@@ -85,6 +88,7 @@ impl Reason {
                 | Self::CertificateRevoked
                 | Self::OperatorRevoked
                 | Self::AgentRevoked
+                | Self::EntityRevoked
                 | Self::VersionRevoked
                 | Self::TokenRevoked
                 | Self::EnrollmentTokenRevoked

@@ -143,16 +143,16 @@ impl AccessSnapshot {
         if self.blocked_tenants.contains(&address.tenant) {
             return Some(Reason::TenantBlocked);
         }
-        if self.revoked_agents.contains(&*address.without_entity())
-            || self.is_revoked_entity(address)
-        {
+        if self.revoked_agents.contains(&*address.without_entity()) {
             return Some(Reason::AgentRevoked);
         }
-        None
+        self.is_revoked_entity(address)
+            .then_some(Reason::EntityRevoked)
     }
 
     /// Whether `address` is that of an entity with a revocation of its own.
-    pub(crate) fn is_revoked_entity(&self, address: &Address) -> bool {
+    #[must_use]
+    pub fn is_revoked_entity(&self, address: &Address) -> bool {
         address.entity.is_some() && self.revoked_agents.contains(address)
     }
 

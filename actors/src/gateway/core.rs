@@ -13,9 +13,6 @@ use crate::{
     ports::{Desired, remote::RemoteAgents},
 };
 
-/// The reason for refusing a message to an entity of an agent that has none.
-pub(super) const NO_ENTITIES: &str = "the agent has no entities: deploy it with --entities";
-
 /// Where a permitted message goes.
 #[derive(Debug)]
 pub(super) enum Route {
@@ -37,6 +34,7 @@ pub(super) enum NoRoute {
     NotAccepted(&'static str),
     /// They need a signature.
     Unsigned,
+    NoEntities,
     UnknownReceiver,
     Stopped,
 }
@@ -180,7 +178,7 @@ fn accepted_by(
     }
     let is_for_entity = (route_request.receiver.as_agent()).is_some_and(|to| to.entity.is_some());
     if is_for_entity && !route_request.answers_call && port.version().entities.is_none() {
-        return Err(NoRoute::NotAccepted(NO_ENTITIES));
+        return Err(NoRoute::NoEntities);
     }
     if !route_request.is_signed && !terms.takes_unsigned(route_request.sender) {
         return Err(NoRoute::Unsigned);

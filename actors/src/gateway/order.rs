@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_capabilities::{ConversationId, Denied, MessageId, Name, Principal, TraceId};
+use caxton_capabilities::{ConversationId, Denied, MessageId, Name, Principal, Reason, TraceId};
 use serde::{Deserialize, Serialize};
 
 use super::{accepts::UNSIGNED, admission::BusyWith, core::NoRoute};
@@ -42,6 +42,12 @@ pub enum Refusal {
     /// The receiver accepts only signed messages.
     #[error("`{0}`: {UNSIGNED}")]
     Unsigned(Principal),
+    /// The receiver is an entity of an agent that has none.
+    #[error("`{0}`: {reason}", reason = Reason::NoEntities)]
+    NoEntities(Principal),
+    /// The receiver would be one entity too many.
+    #[error("`{0}`: {reason}", reason = Reason::EntityLimit)]
+    EntityLimit(Principal),
     /// The receiver does not exist.
     #[error("unknown agent `{0}`")]
     UnknownReceiver(Principal),
@@ -146,7 +152,10 @@ impl Refusal {
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Denied(_) | Self::DeniedRemotely(_) | Self::KeyReused => "denied",
-            Self::NotAccepted { .. } | Self::Unsigned(_) => "not-accepted",
+            Self::NotAccepted { .. }
+            | Self::Unsigned(_)
+            | Self::NoEntities(_)
+            | Self::EntityLimit(_) => "not-accepted",
             Self::UnknownReceiver(_) => "unknown-receiver",
             Self::Stopped(_) => "stopped",
             Self::Busy { .. } => Self::BUSY,
@@ -203,6 +212,7 @@ impl Refusal {
                 receiver: receiver.clone(),
                 reason,
             },
+            NoRoute::NoEntities => Self::NoEntities(receiver.clone()),
             NoRoute::UnknownReceiver => Self::UnknownReceiver(receiver.clone()),
             NoRoute::Stopped => Self::Stopped(receiver.clone()),
         }

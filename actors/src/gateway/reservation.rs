@@ -8,7 +8,7 @@ use super::{
     Home,
     admission::{BusyWith, ReservedBytes},
     backlog::Backlog,
-    core::{NO_ENTITIES, Route},
+    core::Route,
     handle::Gateway,
     order::Refusal,
     port::AgentPort,
@@ -179,10 +179,6 @@ impl Gateway {
             receiver: receiver(),
             with,
         };
-        let not_accepted = |reason| Refusal::NotAccepted {
-            receiver: receiver(),
-            reason,
-        };
         let in_backlog = |backlog: &Backlog, with| {
             if !self.may_wait(agent, envelope) || !backlog.has_room() {
                 return Err(busy(with));
@@ -225,10 +221,8 @@ impl Gateway {
                 }
             }
             Err(NotActivated::Stopped) => Err(Refusal::Stopped(receiver())),
-            Err(NotActivated::Disabled) => Err(not_accepted(NO_ENTITIES)),
-            Err(NotActivated::LimitReached) => Err(not_accepted(
-                "the agent has reached its limit of entities: delete some, or deploy it with a higher --entities-max",
-            )),
+            Err(NotActivated::Disabled) => Err(Refusal::NoEntities(receiver())),
+            Err(NotActivated::LimitReached) => Err(Refusal::EntityLimit(receiver())),
             Err(NotActivated::Ledger(error)) => Err(Refusal::NotDurable(error)),
         }
     }

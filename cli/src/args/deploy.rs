@@ -1,10 +1,11 @@
 //! `caxton agent deploy` and `caxton agent dev`, with the settings of a deployment as flags.
 
-use std::{fmt, path::PathBuf, time::Duration};
+use std::{fmt, ops::RangeInclusive, path::PathBuf, time::Duration};
 
+use caxton_capabilities::EntityTerms;
 use clap::Args;
 
-use crate::values::{parse_duration, parse_pair};
+use crate::values::{millis, parse_duration, parse_pair};
 
 /// `caxton agent deploy`.
 #[derive(Args, Clone, Debug, Default)]
@@ -112,7 +113,7 @@ pub struct SettingFlags {
     #[arg(long, value_name = "N", help_heading = "Entities")]
     pub entities_max: Option<u64>,
     /// An entity leaves memory after this time without a message; by default 30s
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Entities")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_idle_time, help_heading = "Entities")]
     pub idle_after: Option<Duration>,
     /// An entity without timers is deleted after this time without a message, such as 30d; by default `never`
     #[arg(long, value_name = "DURATION", value_parser = parse_expiry, help_heading = "Entities")]
@@ -123,9 +124,29 @@ pub struct SettingFlags {
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry(pub Option<Duration>);
 
+fn parse_idle_time(text: &str) -> Result<Duration, String> {
+    duration_in(text, &EntityTerms::IDLE_AFTER_MS, "1ms to 1d")
+}
+
+fn duration_in(
+    text: &str,
+    range_ms: &RangeInclusive<u64>,
+    bounds: &str,
+) -> Result<Duration, String> {
+    Some(parse_duration(text)?)
+        .filter(|time| range_ms.contains(&millis(*time)))
+        .ok_or_else(|| format!("it must be {bounds}"))
+}
+
 fn parse_expiry(text: &str) -> Result<Expiry, String> {
     (text != "never")
-        .then(|| parse_duration(text))
+        .then(|| {
+            duration_in(
+                text,
+                &EntityTerms::EXPIRE_AFTER_MS,
+                "1s to 3650d, or `never`",
+            )
+        })
         .transpose()
         .map(Expiry)
 }

@@ -65,7 +65,7 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
 async fn delete(app: &App, args: &Delete) -> Result<Exit, CliError> {
     let (client, name) = (app.client()?, &args.agent.name);
     let request = Request::new(Method::DELETE, path_of(&client, &args.agent, paths::AGENT)?);
-    let effect = format!("deletes agent {name} with its versions and stored keys");
+    let effect = format!("deletes agent {name} with its versions, stored keys and entities");
     let question = Question {
         effect: &effect,
         answer: name,

@@ -84,6 +84,9 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
     }
     drop(progress);
     show(&app.terminal, &done)?;
+    for deployed in &done {
+        warn_about_entities(&app.terminal, deployed);
+    }
     if let Some(error) = failure {
         return Err(error);
     }
@@ -104,11 +107,41 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
                 .hint(&format!("  next  caxton agent show {to} --watch"));
             return Ok(Exit::Ok);
         }
+        let entities = done
+            .first()
+            .and_then(|first| first.agent.settings.as_ref()?.entities);
+        let to = entities.map_or(to, |_| format!("{}/alice", one.agent));
         app.terminal.hint(&format!(
             "  next  caxton message send --to {to} --content '{{\"say\":\"hello\"}}' --wait --trace"
         ));
     }
     Ok(Exit::Ok)
+}
+
+/// Warns of changes that delete existing entities, or refuse their messages.
+fn warn_about_entities(terminal: &Terminal, deployed: &Deployed) {
+    if deployed.outcome == "created" {
+        return;
+    }
+    let name = values::sanitize(
+        &agent_name(&deployed.agent.tenant, &deployed.agent.name),
+        false,
+    );
+    for change in &deployed.changes {
+        let [from, to] = [&change.from, &change.to].map(|side| side.as_ref()?.parse::<u64>().ok());
+        match (change.field.as_str(), to) {
+            ("entities.max", None) => terminal.hint(&format!(
+                "warning: this version of {name} refuses messages to its entities; their data is kept"
+            )),
+            ("entities.expire_after_ms", Some(to)) if from.is_none_or(|from| to < from) => {
+                let time = readable(&change.field, change.to.as_deref());
+                terminal.hint(&format!(
+                    "warning: this version of {name} also deletes existing entities that have been unused for {time}"
+                ));
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Whether rights for external calls have replaced the default right to send.

@@ -94,13 +94,25 @@ pub(super) fn filter(
     Ok((agents, entity))
 }
 
+/// The form of an entity's address, with the one that `text` may mean.
+pub(super) fn address_hint(tenant: &str, text: &str) -> String {
+    let form = "an entity is TENANT/AGENT/ID";
+    match Address::parse_actor(&format!("{tenant}/{text}")) {
+        Ok(meant) if meant.entity.is_some() && meant.agent.as_str() != tenant => {
+            format!("{form}, such as `{meant}`")
+        }
+        _ => form.to_owned(),
+    }
+}
+
 /// The id in an address that must be that of an entity.
 fn id_in(client: &Client, name: &str) -> Result<EntityId, CliError> {
     agent_or_entity(&client.target().tenant, name)?
         .entity
         .ok_or_else(|| {
-            let what = format!("`{name}` is the address of an agent, not of an entity");
-            CliError::new(&explain::INPUT, Exit::Usage, what).fix("an entity is TENANT/AGENT/ID")
+            let what = format!("`{name}` is not the address of an entity");
+            CliError::new(&explain::INPUT, Exit::Usage, what)
+                .fix(address_hint(&client.target().tenant, name))
         })
 }
 
@@ -134,7 +146,8 @@ async fn delete_many(app: &App, client: &Client, args: &DeleteEntities) -> Resul
         paths::AGENT_ENTITIES,
     )?;
     let request = Request::delete(path)
-        .query("prefix", args.prefix.as_deref().unwrap_or_default())
+        .query_if("prefix", args.prefix.as_deref())
+        .query_if("all", args.all.then_some(true))
         .timeout(DEPLOY_TIMEOUT);
     let effect = match &args.prefix {
         Some(prefix) => format!("deletes the entities of {name} with the prefix `{prefix}`"),

@@ -65,7 +65,10 @@ use caxton_api::{
     paths,
     types::{Agent, Whoami},
 };
-use caxton_capabilities::id::{Address, TenantId};
+use caxton_capabilities::{
+    ParseNameError,
+    id::{Address, TenantId},
+};
 use futures_util::future::LocalBoxFuture;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -233,11 +236,24 @@ fn agent_or_entity(tenant: &str, text: &str) -> Result<Address, CliError> {
         let what = format!("invalid agent name `{text}`");
         CliError::new(&explain::INPUT, Exit::Usage, what)
             .because(error)
-            .fix("use agent or tenant/agent; an entity is tenant/agent/ID")
+            .fix(format!(
+                "use agent or tenant/agent; {}",
+                entity::address_hint(tenant, text)
+            ))
             .command("caxton agent list")
     };
     let home: TenantId = tenant.parse().map_err(|error| wrong(&error))?;
-    Address::parse_actor_in(&home, text).map_err(|error| wrong(&error))
+    Address::parse_actor_in(&home, text).map_err(|error| match error {
+        ParseNameError::EntityLength(_)
+        | ParseNameError::EntityCharacter
+        | ParseNameError::EntityWildcard => {
+            CliError::new(&explain::INPUT, Exit::Usage, "invalid entity id")
+                .because(&error)
+                .fix("correct the ID in TENANT/AGENT/ID")
+                .command("caxton entity --help")
+        }
+        _ => wrong(&error),
+    })
 }
 
 /// Adds the most similar agent name to an error if the agent was not found.

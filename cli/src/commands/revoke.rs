@@ -162,7 +162,10 @@ async fn operator(app: &App, name: &str, options: RevokeOptions) -> Result<Exit,
 pub(super) async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
     let agent = agent_or_entity(&client.target().tenant, name)?.to_string();
-    let effect = format!("revokes agent {agent}: it neither sends nor receives");
+    let effect = format!(
+        "revokes {} {agent}: it neither sends nor receives",
+        noun("agent", &agent)
+    );
     let question = Question {
         effect: &effect,
         answer: &agent,
@@ -282,8 +285,21 @@ fn row(revoked: &AccessRevocation) -> Value {
     })
 }
 
+/// The word for what is revoked. In the API an entity has the kind `agent`.
+fn noun<'a>(kind: &'a str, id: &str) -> &'a str {
+    if kind == "agent" && id.matches('/').count() > 1 {
+        "entity"
+    } else {
+        kind
+    }
+}
+
 fn summary(revoked: &AccessRevocation) -> String {
-    let text = line(&format!("✓ {} {} revoked", revoked.kind, revoked.id));
+    let text = line(&format!(
+        "✓ {} {} revoked",
+        noun(&revoked.kind, &revoked.id),
+        revoked.id
+    ));
     text + &members(&revoked.effective_on, &revoked.awaited)
 }
 

@@ -209,9 +209,12 @@ fn row(line: &Line<'_>) -> [String; 9] {
     .map(|cell| sanitize(&cell, false))
 }
 
-/// Omits the tenant `default`.
+/// Omits the tenant `default`, except for an entity: commands need all three parts.
 fn short(principal: &str) -> &str {
-    principal.strip_prefix("default/").unwrap_or(principal)
+    principal
+        .strip_prefix("default/")
+        .filter(|rest| !rest.contains('/'))
+        .unwrap_or(principal)
 }
 
 fn summary(trace: &Trace, lines: &[Line<'_>], room: usize) -> String {

@@ -33,7 +33,7 @@ fn caxton(home: &Home, line: &str) -> Result<String> {
 }
 
 /// Runs a command that must end with this code, and print this text.
-fn expect(home: &Home, line: &str, code: i32, part: &str) -> Result<()> {
+pub(super) fn expect(home: &Home, line: &str, code: i32, part: &str) -> Result<()> {
     let ran = run(home, &format!("caxton {line} 2>&1"))?;
     let printed = Vec::from_iter(ran.text().split_whitespace()).join(" ");
     ensure!(
@@ -72,10 +72,34 @@ async fn settings_of_entities_are_kept_until_they_are_turned_off() -> Result<()>
     )?;
     let project = "name = 'one'\nprogram = 'demo:script'\nentities = true\nentities_max = 1\nexpire_after = '1d'";
     std::fs::write(home.path().join("caxton.toml"), project)?;
-    caxton(&home, "agent deploy")?;
+    expect(&home, "agent deploy", 0, "--to default/one/alice")?;
+    for (flags, code, part) in [
+        ("--idle-after 2d", 2, "1ms to 1d"),
+        ("--expire-after 1ms", 2, "1s to 3650d"),
+        (
+            "--expire-after 1h --dry-run",
+            8,
+            "deletes existing entities",
+        ),
+        ("--no-entities --dry-run", 8, "refuses messages"),
+    ] {
+        expect(&home, &format!("{deploy} {flags}"), code, part)?;
+    }
+    let longer = run(
+        &home,
+        &format!("caxton {deploy} --expire-after 2d --dry-run 2>&1"),
+    )?;
+    ensure!(longer.code == 8 && !longer.text().contains("warning"));
+    let refusal = async |to| {
+        let error = operator
+            .send(&message(to, "inform", ""), None)
+            .await
+            .unwrap_err();
+        (error.status, json!(error.reason))
+    };
     caxton(&home, &format!("{deploy} --idle-after 1h"))?;
     assert_eq!(script(&operator, ADA, "add n").await?, "1");
-    ensure!(script(&operator, BOB, "add n").await.is_err());
+    assert_eq!(refusal(BOB).await, (Some(409), json!("entity-limit")));
     let shown: Value = serde_json::from_str(&caxton(&home, "agent show one -o json")?)?;
     assert_eq!([&shown["entities"], &shown["active_entities"]], [1, 1]);
     let mut settings = shown["settings"].clone();
@@ -94,8 +118,14 @@ async fn settings_of_entities_are_kept_until_they_are_turned_off() -> Result<()>
     )?;
 
     caxton(&home, &format!("{deploy} --no-entities"))?;
-    ensure!(script(&operator, ADA, "add n").await.is_err());
-    expect(&home, "agent delete one --dry-run", 0, "1 entity")?;
+    assert_eq!(refusal(ADA).await, (Some(409), json!("no-entities")));
+    expect(
+        &home,
+        "agent delete one --dry-run",
+        0,
+        "1 entity including all data",
+    )?;
+    expect(&home, "agent delete one", 2, "entit")?;
     caxton(&home, &format!("{deploy} --entities"))?;
     assert_eq!(script(&operator, ADA, "add n").await?, "2");
     Ok(())
@@ -188,6 +218,23 @@ async fn commands_about_an_entity_leave_its_agent_and_other_entities_alone() -> 
         ("entity delete one --yes", 2, "--prefix or --all"),
         ("entity delete one --prefix '' --yes", 2, "--prefix"),
         ("message send --to one/ada --content x", 3, ADA),
+        (
+            "message send --to one/a@b --content x",
+            2,
+            "default/one/a@b",
+        ),
+        (
+            "message send --to ID --content 'get n' --wait --trace",
+            0,
+            "→ default/one/ada",
+        ),
+        ("entity show one/ada", 2, ADA),
+        (
+            &format!("entity show ID{}", "a".repeat(254)),
+            2,
+            "invalid entity id",
+        ),
+        ("entity delete one --prefix=-x --dry-run", 0, "`-x`"),
         ("entity delete ID", 2, "not confirmed"),
         ("entity delete ID --dry-run", 0, "deletes entity"),
         ("entity delete ID --yes", 0, "deleted"),
@@ -195,6 +242,14 @@ async fn commands_about_an_entity_leave_its_agent_and_other_entities_alone() -> 
         ("agent kv set ID n 1", 3, "unknown entity"),
     ] {
         expect(&home, &line.replace("ID", ADA), code, part)?;
+    }
+    for query in ["limit=1", "prefix=", "all=false", "prefix=b&all=true"] {
+        let request = Request::delete(path(paths::AGENT_ENTITIES, query));
+        assert_eq!(
+            operator.client.send(request).await?.status(),
+            422,
+            "{query}"
+        );
     }
     for address in ["one", BOB] {
         assert_eq!(script(&operator, address, "get n\ntimers").await?, "1\nfar");

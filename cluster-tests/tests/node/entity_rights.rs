@@ -13,6 +13,7 @@ use caxton_cluster_tests::{
 };
 
 use crate::node::{
+    entities::expect,
     jwt::{JWT, configured, login},
     node,
     permissions::callers::with_key,
@@ -78,7 +79,18 @@ async fn entity_is_revoked_and_reinstated_without_the_others() -> Result<()> {
     let (ann, bob) = ("default/chat/é #1/ann@2", "default/chat/bob");
     operator.deploy("chat", &with_entities("demo:echo")).await?;
     assert_answers(&operator, ann).await?;
-    home.run(["revoke", "agent", ann, "--yes"])?.expect(0)?;
+    for (line, code, part) in [
+        ("revoke agent 'ID' --yes", 0, "entity default/chat/"),
+        (
+            "message send --to 'ID' --content x",
+            4,
+            "the entity was revoked",
+        ),
+        ("entity show 'ID' --jq .revoked", 0, "true"),
+        ("entity list chat --jq '.items[].revoked'", 0, "true"),
+    ] {
+        expect(&home, &line.replace("ID", ann), code, part)?;
+    }
     assert_answers(&operator, bob).await?;
     assert_answers(&operator, "chat").await?;
     assert_denied(&operator, ann).await;

@@ -197,8 +197,12 @@ pub struct ReinstateQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct DeletedEntitiesQuery {
-    /// The start of their ids; empty: all entities.
+    /// The start of their ids. Without `all` it is required, and must not be empty.
+    #[serde(default)]
     pub prefix: String,
+    /// Delete all entities, instead of those with a prefix; absent: `false`.
+    #[serde(default)]
+    pub all: bool,
     /// Maximum number of entities in this part, 1 to 1,000; absent: 1,000.
     #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
     pub limit: Option<usize>,

@@ -214,11 +214,12 @@ fn removal(node: &Permitted, record: &AgentRecord) -> Answer<String> {
     let ledger = node.ledger(record.partition)?;
     let entities = match ledger.entity_totals(record.id)?.count {
         0 => String::new(),
-        entities => format!(", {}", counted(entities, "entity")),
+        entities => format!(", {} including all data,", counted(entities, "entity")),
     };
+    let own = if entities.is_empty() { "" } else { "its own " };
     let (address, lost) = (&record.address, lost_data(&ledger, record.id)?);
     Ok(format!(
-        "deletes agent {address} with {versions}{entities} and {lost}"
+        "deletes agent {address} with {versions}{entities} and {own}{lost}"
     ))
 }
 

@@ -86,10 +86,12 @@ fn unknown(address: &Address) -> Failure {
         .command(format!("caxton entity list {}", address.without_entity()))
 }
 
-fn entity(port: &AgentPort, id: &EntityId, record: &EntityRecord) -> Entity {
+fn entity(node: &Permitted, port: &AgentPort, id: &EntityId, record: &EntityRecord) -> Entity {
+    let address = port.address.with_entity(id.clone());
     Entity {
         id: id.to_string(),
-        address: port.address.with_entity(id.clone()).to_string(),
+        address: address.to_string(),
+        revoked: node.tree.trust.now().snapshot().is_revoked_entity(&address),
         created_at: rfc3339_ms(record.created_ms),
         used_at: rfc3339_ms(record.used_ms),
         active: port.active_entity(id).is_some(),
@@ -153,13 +155,14 @@ async fn select(
 pub(crate) async fn list_entities(call: &Call) -> Answer<Json<Page<Entity>>> {
     let query: EntitiesQuery = call.query()?;
     let (limit, prefix) = (limit(query.limit)?, query.prefix.unwrap_or_default());
-    let port = port(call.node()?, &call.address("agent")?).await?;
+    let node = call.node()?;
+    let port = port(node, &call.address("agent")?).await?;
     let Selection {
         permitted, next, ..
     } = select(call, &port, prefix, query.cursor, limit).await?;
     let items = permitted
         .iter()
-        .map(|(id, record)| entity(&port, id, record));
+        .map(|(id, record)| entity(node, &port, id, record));
     Ok(Json(Page {
         next,
         ..whole(items.collect())
@@ -193,7 +196,7 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
                 .waiting_count(storage.id)?
                 .max(count(mailbox)),
         ),
-        ..entity(&port, &id, &record)
+        ..entity(node, &port, &id, &record)
     }))
 }
 
@@ -224,9 +227,15 @@ pub(crate) async fn delete_entities(call: &Call) -> Answer<Plan<'_>> {
     let query: DeletedEntitiesQuery = call.query()?;
     let limit = limit(query.limit.or(Some(LIMIT_MAX)))?;
     let limit = if call.is_dry_run { EXAMINED_MAX } else { limit };
-    let scope = match query.prefix.as_str() {
-        "" => format!("of {address}"),
-        prefix => format!("of {address} with the prefix `{}`", shown(prefix)),
+    let scope = match (query.prefix.as_str(), query.all) {
+        ("", true) => format!("of {address}"),
+        // An empty prefix may be a variable that a script has not set.
+        ("", false) | (_, true) => {
+            return Err(Failure::invalid(
+                "give either a `prefix` that is not empty, or `all=true`",
+            ));
+        }
+        (prefix, false) => format!("of {address} with the prefix `{}`", shown(prefix)),
     };
     let port = port(node, &address).await?;
     let selection = select(call, &port, query.prefix, query.cursor, limit).await?;

@@ -39,11 +39,9 @@ pub(super) fn command_for(refusal: &WhyDenied, resource: &PolicyResource) -> Opt
         (WhyDenied::Restricted(Reason::TenantBlocked), _) => {
             Some(format!("caxton tenant block {} --undo", resource.tenant()?))
         }
-        // For an entity the reason does not say whether it or its agent was revoked.
-        (WhyDenied::Restricted(Reason::AgentRevoked), ResourceId::Agent(agent))
-            if agent.entity.is_none() =>
-        {
-            Some(format!("caxton agent reinstate {agent}"))
+        (WhyDenied::Restricted(Reason::EntityRevoked), _) => Some("caxton revoke list".to_owned()),
+        (WhyDenied::Restricted(Reason::AgentRevoked), ResourceId::Agent(agent)) => {
+            Some(format!("caxton agent reinstate {}", agent.without_entity()))
         }
         _ => None,
     }
@@ -57,6 +55,7 @@ pub(super) fn forbidden(detail: String, refusal: &WhyDenied) -> Failure {
         }
         Reason::TenantBlocked => "caxton tenant block NAME --undo ends the block",
         Reason::AgentRevoked => "caxton agent reinstate NAME ends the revocation",
+        Reason::EntityRevoked => "caxton agent reinstate TENANT/AGENT/ID ends the revocation",
         Reason::OperatorRevoked => "ask an administrator to run caxton operator reinstate NAME",
         Reason::VersionRevoked => "deploy another version",
         Reason::OutOfDate | Reason::Isolated => {
@@ -133,6 +132,14 @@ impl From<Refusal> for Failure {
             Refusal::NotAccepted { .. } | Refusal::Unsigned(_) | Refusal::DeniedRemotely(_) => {
                 Self::new(codes::FORBIDDEN, text)
             }
+            Refusal::NoEntities(entity) => Self::new(codes::CONFLICT, text)
+                .reason(Reason::NoEntities)
+                .remedy("deploy the agent with --entities, or send to its address without an id")
+                .command(format!("caxton agent show {}", entity.without_entity())),
+            Refusal::EntityLimit(entity) => Self::new(codes::CONFLICT, text)
+                .reason(Reason::EntityLimit)
+                .remedy("delete entities, or deploy the agent with a higher --entities-max")
+                .command(format!("caxton entity list {}", entity.without_entity())),
             Refusal::UnknownReceiver(_) => Self::not_found(text),
             Refusal::Stopped(agent) => {
                 let agent = agent.without_entity();

@@ -561,6 +561,8 @@ fn refused(refusal: Refusal) -> AgentError {
         Refusal::Denied(_)
         | Refusal::DeniedRemotely(_)
         | Refusal::NotAccepted { .. }
+        | Refusal::NoEntities(_)
+        | Refusal::EntityLimit(_)
         | Refusal::Unsigned(_) => AgentError::Denied(text),
         Refusal::UnknownReceiver(_) => AgentError::NotFound(text),
         Refusal::TooLarge { .. } | Refusal::TooLargeForReceiver(_) => AgentError::Quota(text),

@@ -33,6 +33,8 @@ const EARLY: u16 = 18;
 const KEYS_FULL: u16 = 19;
 const UNSIGNED: u16 = 20;
 const ENTITIES: u16 = 21;
+const NO_ENTITIES: u16 = 22;
+const ENTITY_LIMIT: u16 = 23;
 
 impl NotDelivered {
     /// The refusal as the gateway that sent the message receives it.
@@ -156,6 +158,8 @@ impl Refusal {
             Self::Denied(denied) if is_about_issuer(&denied.refusal) => UNKNOWN_ISSUER,
             Self::Denied(_) | Self::DeniedRemotely(_) | Self::NotAccepted { .. } => DENIED,
             Self::Unsigned(_) => UNSIGNED,
+            Self::NoEntities(_) => NO_ENTITIES,
+            Self::EntityLimit(_) => ENTITY_LIMIT,
             Self::Moved(_) => MOVED,
             Self::KeyReused => KEY_REUSED,
             Self::Forgotten => FORGOTTEN,
@@ -223,6 +227,8 @@ impl Refusal {
             RESTARTING => busy(BusyWith::Restarting),
             NOT_DURABLE => Self::NotDurable(LedgerError::Unwritable(text.into())),
             UNSIGNED => Self::Unsigned(receiver.clone()),
+            NO_ENTITIES => Self::NoEntities(receiver.clone()),
+            ENTITY_LIMIT => Self::EntityLimit(receiver.clone()),
             MOVED => Self::Moved(receiver.clone()),
             KEY_REUSED => Self::KeyReused,
             FORGOTTEN => Self::Forgotten,
@@ -254,6 +260,8 @@ mod tests {
     fn refusals_keep_their_kind_and_text_between_nodes() {
         let receiver: Principal = "acme/one".parse().unwrap();
         check(&Refusal::UnknownReceiver(receiver.clone()), true);
+        check(&Refusal::NoEntities(receiver.clone()), true);
+        check(&Refusal::EntityLimit(receiver.clone()), true);
         check(&Refusal::Stopped(receiver.clone()), false);
         check(&Refusal::DeniedRemotely("denied by policy".into()), true);
         for with in [

@@ -56,7 +56,7 @@ async fn agent_without_entities_refuses_their_messages_and_keeps_their_keys() {
             .send(site.script(receiver, &[], AtLeastOnce))
             .await;
         assert!(
-            matches!(refusal, Err(Refusal::NotAccepted { .. })),
+            matches!(refusal, Err(Refusal::NoEntities(_))),
             "{refusal:?}"
         );
     }
@@ -75,7 +75,7 @@ async fn simultaneous_first_messages_do_not_exceed_the_limit() {
     let accepted = join_all((0..50).map(send)).await;
     assert_eq!(accepted.iter().flatten().count(), 5);
     site.all_evicted().await;
-    assert!(matches!(send(7).await, Err(Refusal::NotAccepted { .. })));
+    assert!(matches!(send(7).await, Err(Refusal::EntityLimit(_))));
     assert_eq!(site.count("0").await, "1");
     site.delete("0").await;
     assert_eq!(site.count("7").await, "1");

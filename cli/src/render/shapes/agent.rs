@@ -52,6 +52,7 @@ pub const ENTITY: Shape = Shape {
     columns: &[
         column("ENTITY", "id", Id),
         column("ACTIVE", "active", Text),
+        column("REVOKED", "revoked", Text),
         column("CREATED", "created_at", Time).dropped(1),
         column("USED", "used_at", Time),
         wide("ADDRESS", "address", Id),

@@ -248,7 +248,7 @@ fn entities() -> Vec<Operation> {
             .page::<Entity>("A page of entities"),
         delete("delete_entities", AGENT_ENTITIES)
             .doc(
-                "Deletes the entities whose ids have a prefix, at most 1,000 at once. Repeat the \
+                "Deletes the entities whose ids have a prefix, or all, at most 1,000 at once. Repeat the \
                  request with `cursor` for the others.\n\n\
                  Entities that the caller may not delete remain. A dry run counts up to 10,000.",
             )

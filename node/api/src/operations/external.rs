@@ -241,7 +241,10 @@ fn hooks() -> Vec<Operation> {
                 "The content of the agent's reply, if the webhook waits for it",
             )
             .json::<HookAccepted>(202, "The delivery was accepted")
-            .status(409, "The agent is stopped")
+            .status(
+                409,
+                "The agent is stopped, has no entities, or has reached their limit",
+            )
             .status(413, "The body is too large"),
     ]
 }

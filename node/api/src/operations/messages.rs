@@ -78,7 +78,10 @@ fn messages() -> Vec<Operation> {
             .body::<SendMessage>()
             .stream::<ReplyEvent>("Server-sent events")
             .status(404, "The agent does not exist")
-            .status(409, "The agent is stopped")
+            .status(
+                409,
+                "The agent is stopped, has no entities, or has reached their limit",
+            )
             .status(413, "The body or the content is too large")
             .status(422, OUT_OF_BOUNDS)
             .status(
@@ -102,7 +105,10 @@ fn messages() -> Vec<Operation> {
             .json::<Sent>(200, "The message was answered")
             .json::<Sent>(202, "The message was accepted")
             .status(404, "The agent does not exist")
-            .status(409, "The agent is stopped")
+            .status(
+                409,
+                "The agent is stopped, has no entities, or has reached their limit",
+            )
             .status(413, "The body or the content is too large")
             .status(422, OUT_OF_BOUNDS)
             .status(

@@ -92,6 +92,8 @@ pub struct Entity {
     pub used_at: String,
     /// Whether it is in memory.
     pub active: bool,
+    /// Whether it has a revocation of its own.
+    pub revoked: bool,
     /// Its stored keys, with those for timers and conversations; only in the response for a single entity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,

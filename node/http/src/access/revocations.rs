@@ -16,6 +16,7 @@ use crate::{
     app::App,
     call::Call,
     convert::{rfc3339_ms, words},
+    entities::described,
     extract::{name, shown},
     page::{limit, page},
     plan::{Done, Edit, Plan},
@@ -121,7 +122,10 @@ impl Revoked {
                 format!("revokes operator {name}: {keys}, and all their certificates and tokens")
             }
             Self::Agent(address) => {
-                format!("revokes agent {address}: it neither sends nor receives")
+                format!(
+                    "revokes {}: it neither sends nor receives",
+                    described(address)
+                )
             }
             Self::Deployment(address, number) => {
                 format!("revokes version {number} of {address}: it never runs again")

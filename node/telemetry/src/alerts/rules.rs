@@ -63,7 +63,7 @@ impl Rules {
             let is_open_page = action == SESSION_CHECK && code != Some(Reason::CertificateRevoked);
             // A revoked agent does not run, so the actor has only addressed one.
             let is_of_receiver = event.event_type == EventType::AuthorizationDeny
-                && code == Some(Reason::AgentRevoked)
+                && matches!(code, Some(Reason::AgentRevoked | Reason::EntityRevoked))
                 && actor != resource;
             if code.is_some_and(Reason::is_revocation) && !is_open_page && !is_of_receiver {
                 self.count(REVOKED_CREDENTIAL, event, 1, 1)?;
@@ -252,6 +252,7 @@ mod tests {
         let mut rules = Rules::new(10, 300_000);
         let mut alert = |reason| raised(&mut rules, &denial("acme/one", 0, "").because(reason));
         assert_eq!(alert(Reason::AgentRevoked), None);
+        assert_eq!(alert(Reason::EntityRevoked), None);
         assert_eq!(
             alert(Reason::TokenRevoked).as_deref(),
             Some(REVOKED_CREDENTIAL)
