@@ -73,6 +73,11 @@ async fn on_three(rigs: [&Rig; 3], count: usize) -> Result<Vec<Figure>, BenchErr
     for number in 0..IN_FLIGHT {
         site.deploy(&agent(number)?, "tally").await?;
     }
+    // Before any drain, after which the partition changes its leader again.
+    let mut figures = Vec::new();
+    for (demo, language, added_us_max) in LANGUAGES {
+        figures.push(site.activations(demo, language, added_us_max).await?);
+    }
     let new = {
         let users = users.clone();
         move |number| entity(&users, number)
@@ -95,18 +100,16 @@ async fn on_three(rigs: [&Rig; 3], count: usize) -> Result<Vec<Figure>, BenchErr
         "requests/s",
         created,
     );
-    let mut figures = vec![
+    figures.push(
         creation
             .beside("durable requests to active agents", asked)
             .held_to(Target::AtLeast(asked / 2.0)),
-    ];
+    );
     for (many, few) in site.idle_costs(&users).await?.into_iter().zip(with_few) {
         let name = format!("{count} idle entities: {}", many.name);
         figures.push(Figure { name, ..many }.beside("with at most 1,000", few.p50));
     }
-    for (demo, language, added_us_max) in LANGUAGES {
-        figures.push(site.activations(demo, language, added_us_max).await?);
-    }
+
     Ok(figures)
 }
 
@@ -122,6 +125,18 @@ impl Site<'_> {
             expire_after_ms: None,
         };
         let rig = self.leader().await?;
+        // Otherwise the other nodes would compile it during a measurement.
+        let program = rig
+            .node()
+            .app
+            .wasm
+            .resolve(&format!("demo:{demo}"))
+            .await?
+            .digest;
+        partitions(rig)?
+            .distribute(self.partition, program)
+            .await
+            .map_err(failed)?;
         rig.deploy_with(Some(self.partition), agent, demo, |new| {
             new.entities = Some(terms)
         })
