@@ -50,6 +50,13 @@ async fn agent_without_entities_refuses_their_messages_and_keeps_their_keys() {
     site.count("ann").await;
     site.deploy_with(CHAT, 1, None).await;
     for receiver in ["plain/ann", "chat/ann"] {
+        // A dry run and the `send` of a program activate nothing.
+        assert!(
+            site.tree
+                .gateway
+                .rule_for(&site.script(receiver, &[], AtLeastOnce))
+                .is_err()
+        );
         let refusal = site
             .tree
             .gateway
