@@ -147,7 +147,7 @@ pub(crate) fn may_keep(
         return Ok(());
     }
     let reason = format!(
-        "storage quota of tenant `{tenant}` reached: {most} bytes; delete keys or raise it: caxton tenant quota {tenant}"
+        "storage quota of tenant `{tenant}` reached: {most} bytes; delete keys or entities, or raise it: caxton tenant quota {tenant}"
     );
     Err(ProgramFailure::lasting("quota", reason))
 }

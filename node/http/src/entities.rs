@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::{Json, http::StatusCode};
 use caxton_actors::{
+    conversation::RESERVED,
     gateway::AgentPort,
     ports::{AgentRecord, EntityRecord, EntityRef, Ledger as _},
     timers::StoredTimers,
@@ -183,11 +184,17 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
     );
     let (id, record) = storage.entity.ok_or_else(|| unknown(&address))?;
     let usage = storage.ledger.usage(storage.id)?;
+    // Timers and conversations are keys too. The entity's storage limit bounds them.
+    let (ledger, key) = (storage.ledger.clone(), storage.id);
+    let read = move || ledger.kv_keys(key, &RESERVED.to_string(), None, usize::MAX);
+    let of_runtime = tokio::task::spawn_blocking(read)
+        .await
+        .map_err(|error| Failure::internal("reading the store was interrupted", &error))??;
     let mailbox = port
         .active_entity(&id)
         .map_or(0, |active| active.queued().0);
     Ok(Json(Entity {
-        keys: Some(usage.keys),
+        keys: Some(usage.keys.saturating_sub(count(of_runtime.len()))),
         stored_bytes: Some(usage.bytes),
         timers: Some(StoredTimers::of(&storage.ledger, storage.id).count()?),
         waiting: Some(

@@ -94,7 +94,7 @@ pub struct Entity {
     pub active: bool,
     /// Whether it has a revocation of its own.
     pub revoked: bool,
-    /// Its stored keys, with those for timers and conversations; only in the response for a single entity.
+    /// The keys that its program has stored; only in the response for a single entity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
     /// The size of these keys and their values; only in that response.
