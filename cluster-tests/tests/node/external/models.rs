@@ -267,7 +267,7 @@ async fn users_of_a_chat_wait_for_the_model_at_the_same_time() -> Result<()> {
             .await
     };
     let users = ["alice", "bruno", "carol", "dmitri", "emily"];
-    // The model answers nobody until it has the requests of all.
+    // The model replies only when all requests have arrived.
     let barrier = async {
         site.server.until_waiting(users.len()).await?;
         site.server.release();
