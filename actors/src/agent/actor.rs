@@ -143,6 +143,7 @@ impl Actor for AgentActor {
         }
         state.set_alarm();
         let port = Arc::clone(&state.arguments.port);
+        port.idle.note_use();
         owned.put(state, handling);
         port.share(owned.shared());
         Ok(())
@@ -230,7 +231,11 @@ impl AgentState {
         if self.entity.is_evicted {
             return Ok(());
         }
-        if let (AgentMessage::Evict, Some(entity)) = (&message, &self.arguments.port.entity) {
+        if matches!(message, AgentMessage::Evict) {
+            let Some(entity) = &self.arguments.port.entity else {
+                self.evict_instance();
+                return Ok(());
+            };
             entity.has_evict_message.store(false, Ordering::Release);
             // Before the wait for its commits: another entity may need it.
             self.end_instances();
@@ -337,6 +342,7 @@ impl AgentState {
             if handover.instance.is_some() || handover.version.number != self.version.number {
                 self.instance = handover.instance;
             }
+            self.arguments.port.idle.note_use();
             self.version = handover.version;
             (self.canary, self.canary_instance) = (self.arguments.port.canary(), None);
         }
@@ -408,6 +414,7 @@ impl AgentState {
         match decision {
             ArrivalDecision::Run(job) => {
                 self.run(job).await?;
+                self.arguments.port.idle.note_use();
                 self.share_instance();
                 Ok(())
             }

@@ -22,7 +22,7 @@ pub(crate) enum AgentMessage {
     Adopt,
     /// The device of a remote agent receives messages again.
     Online,
-    /// An entity is idle, or another one needs its instance.
+    /// An agent or entity is idle, or another entity needs its instance.
     Evict,
     /// The node drains.
     Drain,

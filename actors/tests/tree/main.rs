@@ -10,6 +10,7 @@ mod crashes;
 mod denied;
 mod drain;
 mod entities;
+mod eviction;
 mod faults;
 mod given_up;
 mod held;
