@@ -103,18 +103,19 @@ pub struct SettingFlags {
     /// File with variables of the program's environment, one NAME=VALUE a line; repeatable, later files and --env replace earlier values
     #[arg(long = "env-file", value_name = "FILE", value_hint = clap::ValueHint::FilePath, help_heading = "Program")]
     pub variable_files: Vec<PathBuf>,
+    /// The agent and each of its entities leave memory after this time without a message; by default 10m for a new agent and 30s for
+    /// entities. `never` applies only to the agent
+    #[arg(long, value_name = "DURATION", value_parser = SettingFlags::parse_idle_ms, help_heading = "Program")]
+    pub idle_after: Option<u64>,
     /// Serve entities, TENANT/AGENT/ID: each exists from its first message, with its own keys, mailbox and timers
     #[arg(long, help_heading = "Entities")]
     pub entities: bool,
     /// Refuse messages to entities; their data is kept
-    #[arg(long, conflicts_with_all = ["entities", "entities_max", "idle_after", "expire_after"], help_heading = "Entities")]
+    #[arg(long, conflicts_with_all = ["entities", "entities_max", "expire_after"], help_heading = "Entities")]
     pub no_entities: bool,
     /// Maximum number of entities; by default 1000000
     #[arg(long, value_name = "N", help_heading = "Entities")]
     pub entities_max: Option<u64>,
-    /// An entity leaves memory after this time without a message; by default 30s
-    #[arg(long, value_name = "DURATION", value_parser = parse_idle_time, help_heading = "Entities")]
-    pub idle_after: Option<Duration>,
     /// An entity without timers is deleted after this time without a message, such as 30d; by default `never`
     #[arg(long, value_name = "DURATION", value_parser = parse_expiry, help_heading = "Entities")]
     pub expire_after: Option<Expiry>,
@@ -124,8 +125,14 @@ pub struct SettingFlags {
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry(pub Option<Duration>);
 
-fn parse_idle_time(text: &str) -> Result<Duration, String> {
-    duration_in(text, &EntityTerms::IDLE_AFTER_MS, "1ms to 1d")
+impl SettingFlags {
+    /// The value of `--idle-after` as the API takes it: milliseconds, and 0 for `never`.
+    pub(crate) fn parse_idle_ms(text: &str) -> Result<u64, String> {
+        if text == "never" {
+            return Ok(0);
+        }
+        duration_in(text, &EntityTerms::IDLE_AFTER_MS, "1ms to 1d, or `never`").map(millis)
+    }
 }
 
 fn duration_in(

@@ -97,6 +97,7 @@ pub(super) async fn checked(
     let environment = environment(body.environment.clone())?;
     let triggers = triggers(&body, unix_ms(context.now()))?;
     let canary = body.canary.map(canary).transpose()?;
+    let idle_after_ms = body.idle_after_ms.map(idle_time).transpose()?;
     let entities = body
         .entities
         .map(types::EntitySettings::terms)
@@ -149,6 +150,7 @@ pub(super) async fn checked(
         if_version: body.if_version,
         triggers,
         entities,
+        idle_after_ms,
         canary,
         force: body.force,
     };
@@ -356,6 +358,17 @@ fn canary(
     }
 }
 
+/// The idle time is not signed: it gives no authority, and a node may replace an instance between any two messages.
+fn idle_time(ms: u64) -> Answer<u64> {
+    let max = *EntityTerms::IDLE_AFTER_MS.end();
+    if ms > max {
+        return Err(Failure::invalid(format!(
+            "idle_after_ms is {ms}, but must be 1 to {max}, or 0 for never"
+        )));
+    }
+    Ok(ms)
+}
+
 /// The variables of a deployment. Values that look like keys are refused.
 fn environment(variables: Option<BTreeMap<String, String>>) -> Answer<Environment> {
     Environment::try_new(variables.unwrap_or_default())
@@ -397,6 +410,12 @@ mod tests {
         let shown = format!("{failure:?}");
         assert!(shown.contains("`DB`"), "{shown}");
         assert!(!shown.contains("hunter2"), "{shown}");
+    }
+
+    #[test]
+    fn idle_time_is_never_or_at_most_a_day() {
+        assert!(idle_time(0).is_ok() && idle_time(86_400_000).is_ok());
+        assert!(idle_time(86_400_001).is_err());
     }
 
     #[test]

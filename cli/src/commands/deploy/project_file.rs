@@ -10,6 +10,7 @@ use toml_edit::{Document, Item, TableLike};
 
 use super::env_file;
 use crate::{
+    args::SettingFlags,
     suggest,
     values::{millis, parse_duration},
 };
@@ -53,6 +54,8 @@ pub(crate) struct ProjectFile {
     pub(super) topics: Vec<String>,
     pub(super) schedules: BTreeMap<String, Schedule>,
     pub(super) entities: Option<EntitySettings>,
+    /// 0 for `never`. If it is absent, the agent keeps that of its current version.
+    pub(super) idle_after_ms: Option<u64>,
 }
 
 /// A problem and its line, from 1.
@@ -105,6 +108,7 @@ impl Reader<'_> {
                 "`program` is missing: the file that the build creates, such as \"my-agent.wasm\"";
             self.report(None, missing.to_owned());
         }
+        let idle_after_ms = self.idle_after_ms(table);
         ProjectFile {
             name: self.text(table, "name"),
             program: program.unwrap_or_default(),
@@ -117,11 +121,28 @@ impl Reader<'_> {
             accepts: self.accepts(table),
             topics: self.list(table, "topics").unwrap_or_default(),
             schedules: self.schedules(table),
-            entities: self.entities(table),
+            entities: self.entities(table, idle_after_ms),
+            idle_after_ms,
         }
     }
 
-    fn entities(&mut self, project: &dyn TableLike) -> Option<EntitySettings> {
+    fn idle_after_ms(&mut self, project: &dyn TableLike) -> Option<u64> {
+        let item = project.get("idle_after")?;
+        let ms = item
+            .as_str()
+            .and_then(|text| SettingFlags::parse_idle_ms(text).ok());
+        if ms.is_none() {
+            let expected = "`idle_after` must be a duration of \"1ms\" to \"1d\", or \"never\"";
+            self.report(item.span(), expected.to_owned());
+        }
+        ms
+    }
+
+    fn entities(
+        &mut self,
+        project: &dyn TableLike,
+        idle_after_ms: Option<u64>,
+    ) -> Option<EntitySettings> {
         let has_entities = self.is_true(project, "entities");
         let mut read = |name: &str, parse: fn(&Item) -> Option<u64>, expected: &str| {
             let item = project.get(name)?;
@@ -137,7 +158,7 @@ impl Reader<'_> {
         let duration = |item: &Item| parse_duration(item.as_str()?).ok().map(millis);
         let settings = EntitySettings {
             max: read("entities_max", number, "a positive whole number"),
-            idle_after_ms: read("idle_after", duration, "a duration such as \"30s\""),
+            idle_after_ms: idle_after_ms.filter(|ms| *ms > 0),
             expire_after_ms: read("expire_after", duration, "a duration such as \"30d\""),
         };
         if let Err(why) = settings.terms() {
@@ -389,6 +410,20 @@ signed = true
     }
 
     #[test]
+    fn idle_time_also_applies_to_entities_unless_it_is_never() {
+        for (text, entities, expected) in [
+            ("2s", false, (Some(2_000), None)),
+            ("2s", true, (Some(2_000), Some(2_000))),
+            ("never", true, (Some(0), None)),
+        ] {
+            let text = format!("program = 'a'\nidle_after = '{text}'\nentities = {entities}");
+            let file = ProjectFile::parse(&text).unwrap();
+            let of_entities = file.entities.and_then(|settings| settings.idle_after_ms);
+            assert_eq!((file.idle_after_ms, of_entities), expected);
+        }
+    }
+
+    #[test]
     fn every_problem_is_reported_with_its_line() {
         for (text, expected) in [
             (
@@ -411,8 +446,8 @@ signed = true
                 &[(3, "`senders` is empty"), (4, "`performatives` is empty")],
             ),
             (
-                "program = 'a'\nidle_after = '1s'",
-                &[(2, "needs `entities = true`")],
+                "program = 'a'\nexpire_after = '1s'\nidle_after = '0s'",
+                &[(2, "needs `entities = true`"), (3, "or \"never\"")],
             ),
             (
                 "program = 'a'\nentities = true\nentities_max = 0\nexpire_after = 30",

@@ -1,7 +1,7 @@
 //! The settings of a deployment: those of the current version or of a project file, with the changes that flags name.
 //!
 //! The API is declarative: an absent field means its default. So this command reads the settings of the current version and
-//! sends them again.
+//! sends them again. Only the idle time is kept by the node.
 
 use std::collections::BTreeMap;
 
@@ -129,6 +129,7 @@ impl Overrides {
             topics: replaced(Some(base.topics), &flags.topics).unwrap_or_default(),
             schedules: self.schedules.clone().unwrap_or(base.schedules),
             entities: entities(base.entities, flags)?,
+            idle_after_ms: flags.idle_after.or(base.idle_after_ms),
             rights: replaced(base.rights, &flags.rights),
             accepts: (accepts != Accepts::default()).then_some(accepts),
             environment: (!environment.is_empty()).then_some(environment),
@@ -144,19 +145,18 @@ fn entities(
 ) -> Result<Option<EntitySettings>, CliError> {
     let enabled = before.or_else(|| flags.entities.then(EntitySettings::default));
     let Some(before) = enabled.filter(|_| !flags.no_entities) else {
-        if flags.entities_max.is_some()
-            || flags.idle_after.is_some()
-            || flags.expire_after.is_some()
-        {
-            let what =
-                "--entities-max, --idle-after and --expire-after need an agent with entities";
+        if flags.entities_max.is_some() || flags.expire_after.is_some() {
+            let what = "--entities-max and --expire-after need an agent with entities";
             return Err(CliError::new(&explain::USAGE, Exit::Usage, what).repeat_with("--entities"));
         }
         return Ok(None);
     };
     Ok(Some(EntitySettings {
         max: flags.entities_max.or(before.max),
-        idle_after_ms: flags.idle_after.map(millis).or(before.idle_after_ms),
+        idle_after_ms: flags
+            .idle_after
+            .filter(|ms| *ms > 0)
+            .or(before.idle_after_ms),
         expire_after_ms: flags
             .expire_after
             .map_or(before.expire_after_ms, |Expiry(after)| after.map(millis)),
@@ -230,6 +230,7 @@ pub(super) async fn of_project(
         topics: file.topics.clone(),
         schedules: file.schedules.clone(),
         entities: file.entities,
+        idle_after_ms: file.idle_after_ms,
         accepts: Some(file.accepts.clone()),
         environment: Some(file.environment.clone()),
         ..Deployment::default()
@@ -375,7 +376,9 @@ pub(super) async fn deploy_keeping(
 
 /// Whether a change removed a setting that no flag names.
 fn is_lost(change: &Change, flags: &SettingFlags) -> bool {
-    if flags.no_entities && change.field.starts_with("entities.") {
+    if change.field == "idle_after_ms"
+        || (flags.no_entities && change.field.starts_with("entities."))
+    {
         return false;
     }
     let is_reset = change.from.is_some() && change.to.is_none();
@@ -454,6 +457,26 @@ mod tests {
         assert_eq!(sent.rights, Some(current.rights));
         assert_eq!(sent.accepts, current.accepts);
         assert_eq!(sent.environment, Some(current.environment));
+    }
+
+    #[test]
+    fn idle_time_also_applies_to_entities_unless_it_is_never() {
+        for (text, entities, expected) in [
+            (None, false, (None, None)),
+            (Some("2s"), false, (Some(2_000), None)),
+            (Some("2s"), true, (Some(2_000), Some(2_000))),
+            (Some("never"), true, (Some(0), None)),
+        ] {
+            let flags = SettingFlags {
+                idle_after: text.map(|text| SettingFlags::parse_idle_ms(text).unwrap()),
+                entities,
+                ..SettingFlags::default()
+            };
+            let overrides = Overrides::read(&flags).unwrap();
+            let sent = overrides.apply(repeated(current(), &agent())).unwrap();
+            let of_entities = sent.entities.and_then(|settings| settings.idle_after_ms);
+            assert_eq!((sent.idle_after_ms, of_entities), expected);
+        }
     }
 
     #[test]
@@ -573,6 +596,7 @@ mod tests {
         };
         let none = SettingFlags::default();
         assert!(lost("services", None, &none));
+        assert!(!lost("idle_after_ms", None, &none));
         assert!(lost("rights", Some("send acme/*"), &none));
         assert!(!lost("program", Some("sha256:b"), &none));
         assert!(!lost("services", Some("money"), &none));
