@@ -41,7 +41,8 @@ const char *fake_log(void);
 // The ids of the existing entities, sorted. A NULL follows the last one. A message with the receiver `acme/agent/ID`
 // creates one. Unlike on a node, entities share the program's static variables.
 const char *const *fake_entities(void);
-// Selects the entity of `fake_keys`, `fake_value`, `fake_set_value` and `fake_timers`. NULL is the agent itself.
+// Selects the entity of `fake_keys`, `fake_value`, `fake_set_value`, `fake_timers` and `fake_subscriptions`.
+// NULL is the agent itself.
 void fake_select_entity(const char *id);
 
 // Adds an agent that offers a service.
@@ -82,7 +83,7 @@ caxton_message_t fake_schedule(const char *name);
 caxton_message_t fake_publication(const char *topic, const char *content);
 // Subscribes the agent as `topics` in caxton.toml does. The agent cannot unsubscribe.
 void fake_declare_topic(const char *topic);
-// The agent's topics with those of the deployment, sorted. A NULL follows the last one.
+// The agent's topics with those of the deployment, or the selected entity's, sorted. A NULL follows the last one.
 const char *const *fake_subscriptions(void);
 
 // Writes a key outside any reaction, as an earlier version of the agent left it.

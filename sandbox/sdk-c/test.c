@@ -574,14 +574,35 @@ static fake_response_t names_entity(const caxton_message_t *asked) {
 static void calls_entity(const caxton_message_t *message) {
   assert(is(caxton_ask("acme/agent/urn:7", "")->content, "urn:7"));
   assert(!caxton_ask(message->receiver, "") && is(caxton_take_call_error()->kind, "cycle"));
-  assert(!caxton_subscribe("news") && strstr(caxton_take_error(), "an entity cannot subscribe"));
 }
 
-static void entity_has_calls_and_conversations_but_no_subscriptions(void) {
+static void entity_has_calls_and_conversations(void) {
   program = calls_entity;
   fake_declare("request");
   fake_on_ask("agent", names_entity);
   assert(deliver_to("a", "") && deliver_to("b", "") && !deliver_to("a", ""));
+}
+
+static void subscribes_entity(const caxton_message_t *message) {
+  assert(message->content_bytes > 0 ? caxton_unsubscribe("news") : caxton_subscribe("news"));
+  counts(message);
+}
+
+static void entity_has_its_own_subscriptions_until_it_deletes_itself(void) {
+  program = subscribes_entity;
+  fake_declare_topic("news");
+  fake_select_entity("a");
+  assert(deliver_to("b", "") && !fake_subscriptions()[0]);
+  assert(deliver_to("a", "") && !deliver_to("a", "fail") && is(fake_subscriptions()[0], "news"));
+  assert(deliver_to("a", "unsubscribe") && !fake_subscriptions()[0]);
+  program = counts_or_deletes;
+  fake_select_entity("b");
+  assert(fake_subscriptions()[0] && deliver_to("b", "delete") && !fake_subscriptions()[0]);
+}
+
+static void entity_whose_first_reaction_fails_is_not_kept(void) {
+  program = counts;
+  assert(!deliver_to("a", "fail") && !fake_entities()[0]);
 }
 
 int main(void) {
@@ -617,7 +638,9 @@ int main(void) {
       another_agent_cannot_start_a_migration,
       entity_ids_are_checked_as_on_a_node,
       entity_has_its_own_keys_and_timers_until_it_deletes_itself,
-      entity_has_calls_and_conversations_but_no_subscriptions,
+      entity_has_calls_and_conversations,
+      entity_has_its_own_subscriptions_until_it_deletes_itself,
+      entity_whose_first_reaction_fails_is_not_kept,
   };
   for (size_t at = 0; at < sizeof tests / sizeof *tests; at++) {
     fake_reset();

@@ -203,7 +203,6 @@ bool run_reaction(caxton_message_t message) {
   reaction.error = entity_id_error(caxton_entity(message.receiver));
   if (reaction.error) return false;
   actor_t *actor = reaction.actor = actor_of(caxton_entity(message.receiver));
-  actor->exists = true;
   if (!has_prefix(message.reply_with, "caxton:topic:") && !is_part(message.performative, message.reply_with))
     reaction.error = conversation_record(message.conversation, message.sender, protocol_of(message.protocol),
                                          message.performative, false, false);
@@ -211,20 +210,21 @@ bool run_reaction(caxton_message_t message) {
   if (message.content_bytes > node.received_bytes_max) node.received_bytes_max = message.content_bytes;
   drop_unanswered_calls();
   // Timers are copied at their first change, because there may be many.
-  table_t keys = table_copy(&actor->keys), topics = table_copy(&node.topics), timers = actor->timers;
+  table_t keys = table_copy(&actor->keys), topics = table_copy(&actor->topics), timers = actor->timers;
   bool is_ok = react(&message);
   // A node ends the program for these two errors, so it cannot clear them.
   const char *fatal = calls_error();
   if (!fatal) fatal = settle_calls(is_ok);
   if (fatal) reaction.error = fatal;
   if (is_ok && !fatal) {
+    actor->exists = true;
     send_legal_messages();
     if (reaction.deletes_entity) *actor = (actor_t){.id = actor->id};
     return true;
   }
   conversation_end(reaction.message.conversation, reaction.message.sender);
   actor->keys = keys;
-  node.topics = topics;
+  actor->topics = topics;
   actor->timers = timers;
   return false;
 }

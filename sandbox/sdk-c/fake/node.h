@@ -34,7 +34,7 @@ typedef struct {
 typedef struct {
   const char *id; // NULL for the agent.
   bool exists;
-  table_t keys, timers;
+  table_t keys, timers, topics;
   conversation_t *conversations;
   size_t conversations_len;
 } actor_t;
@@ -43,7 +43,7 @@ typedef struct {
   records_t actors;
   const char *selected_entity;
   table_t services, environment;
-  table_t topics, declared_topics;
+  table_t declared_topics;
   table_t responders;   // By receiver, as the test named it.
   table_t stored_calls; // By the id of a durable message whose reaction has not succeeded yet.
   table_t secrets, tools, models;

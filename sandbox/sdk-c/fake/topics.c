@@ -1,4 +1,4 @@
-// The subscriptions and publications of the agent.
+// The subscriptions and publications of the agent and its entities.
 #include <string.h>
 
 #include "../fake.h"
@@ -16,22 +16,23 @@ bool check_topic(const char *name, host_error_t *error) {
   return is_topic(name) || host_fail(error, CAXTON_INVALID, MALFORMED);
 }
 
+// The topics of the deployment belong only to the agent itself.
+static bool is_declared(const char *topic) { return !reaction.actor->id && table_find(&node.declared_topics, topic); }
+
 bool host_subscribe(const char *topic, host_error_t *error) {
   if (!may_have_effect(error) || !check_topic(topic, error)) return false;
-  if (reaction.actor->id)
-    return host_fail(error, CAXTON_INVALID, "an entity cannot subscribe to topics: subscribe its agent");
-  if (table_find(&node.topics, topic) || table_find(&node.declared_topics, topic)) return true;
-  if (!is_within("topics", node.topics.len + 1, TOPICS_MAX, error)) return false;
-  table_put(&node.topics, (entry_t){.name = keep_text(topic)});
+  table_t *topics = &reaction.actor->topics;
+  if (table_find(topics, topic) || is_declared(topic)) return true;
+  if (!is_within("topics", topics->len + 1, TOPICS_MAX, error)) return false;
+  table_put(topics, (entry_t){.name = keep_text(topic)});
   return true;
 }
 
 bool host_unsubscribe(const char *topic, host_error_t *error) {
   if (!may_have_effect(error) || !check_topic(topic, error)) return false;
-  if (reaction.actor->id) return true; // An entity has no subscriptions.
-  if (table_find(&node.declared_topics, topic))
+  if (is_declared(topic))
     return host_fail(error, CAXTON_INVALID, keep_format("topic `%s` is a subscription of the deployment", topic));
-  table_drop(&node.topics, topic);
+  table_drop(&reaction.actor->topics, topic);
   return true;
 }
 
@@ -41,8 +42,10 @@ void fake_declare_topic(const char *topic) {
 }
 
 const char *const *fake_subscriptions(void) {
+  const table_t *topics = &actor_of(node.selected_entity)->topics;
+  if (node.selected_entity) return table_names(topics);
   table_t all = table_copy(&node.declared_topics);
-  for (size_t at = 0; at < node.topics.len; at++) table_put(&all, node.topics.entries[at]);
+  for (size_t at = 0; at < topics->len; at++) table_put(&all, topics->entries[at]);
   return table_names(&all);
 }
 

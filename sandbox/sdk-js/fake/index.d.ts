@@ -120,6 +120,8 @@ export interface Entity {
   kv: Map<string, Uint8Array>;
   /** Its timers, sorted by name. */
   readonly timers: Timer[];
+  /** Its topics, sorted. Those of the deployment belong only to the agent itself. */
+  readonly subscriptions: string[];
 }
 
 /** A node with one agent in memory. */

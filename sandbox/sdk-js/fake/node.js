@@ -28,11 +28,12 @@ const STEPS_MAX = 10_000;
  * @typedef {import('./calls.js').StoredCall} StoredCall
  */
 
-/** The keys, timers and conversations of the agent itself, or of one entity. */
+/** The keys, timers, subscriptions and conversations of the agent itself, or of one entity. */
 class Actor {
   /** @type {Map<string, Uint8Array>} */
   kv = new Map();
   pending = new Timers();
+  topics = new Topics([]);
 
   /** @param {string[]} protocols */
   constructor(protocols) {
@@ -42,13 +43,16 @@ class Actor {
   get timers() {
     return this.pending.list('', undefined, TIMERS_MAX).map(({ name, dueMs }) => ({ name, due: new Date(dueMs) }));
   }
+
+  get subscriptions() {
+    return this.topics.list();
+  }
 }
 
 export class Node {
   /** @type {Map<string, Actor>} */
   entities = new Map();
   #agent;
-  #topics;
   #nowMs;
   /** @type {import('./external.js').Outside} */
   #outside;
@@ -82,7 +86,7 @@ export class Node {
     this.prompted = this.#outside.models.prompts;
     this.sentParts = this.#outside.parts;
     this.#agent = new Actor(protocols);
-    this.#topics = new Topics(topics);
+    this.#agent.topics = new Topics(topics);
     this.#nowMs = now.getTime();
   }
 
@@ -103,7 +107,7 @@ export class Node {
   }
 
   get subscriptions() {
-    return this.#topics.list();
+    return this.#agent.subscriptions;
   }
 
   get published() {
@@ -156,6 +160,18 @@ export class Node {
 
   /** @param {Program} program @param {Message} received @param {{ delegated?: boolean }} [options] */
   deliver(program, received, { delegated = false } = {}) {
+    const { entity } = received;
+    const isNew = entity !== undefined && !this.entities.has(entity);
+    try {
+      return this.#react(program, received, delegated);
+    } catch (exception) {
+      if (isNew) this.entities.delete(entity);
+      throw exception;
+    }
+  }
+
+  /** @param {Program} program @param {Message} received @param {boolean} delegated */
+  #react(program, received, delegated) {
     const actor = this.#receiverOf(received);
     const conversations = actor.conversations.copy();
     const { conversationId: conversation, sender: peer, protocol, performative: act } = received;
@@ -182,10 +198,10 @@ export class Node {
     }
     actor.kv = reaction.kv;
     actor.pending = reaction.timers;
+    actor.topics = reaction.topics;
     actor.conversations = conversations;
     const sent = reaction.sent.filter((message) => !isDeletion(message) && this.#route(message, received));
-    if (received.entity === undefined) this.#topics = reaction.topics;
-    else if (reaction.sent.some(isDeletion)) this.entities.delete(received.entity);
+    if (received.entity !== undefined && reaction.sent.some(isDeletion)) this.entities.delete(received.entity);
     this.sent.push(...sent);
     return sent;
   }
@@ -258,7 +274,7 @@ export class Node {
     const draft = {
       kv: new Map(kv),
       timers: this.#receiverOf(received).pending.without(received),
-      topics: this.#topics.copy(),
+      topics: this.#receiverOf(received).topics.copy(),
       calls: new Calls(this.#responders, this.asked, received, stored),
       authority: new Authority(this.calls, this.rule, delegated),
       outside: this.#outside,

@@ -2,13 +2,13 @@
 
 import { promiseHooks } from 'node:v8';
 
-import { Denied, Invalid, Quota } from '../src/errors.js';
+import { Denied, Quota } from '../src/errors.js';
 import { Message, YEAR_MS } from '../src/messages.js';
 import { agentOf, react, refusePromise } from '../src/program.js';
 import { encode, toBytes, wellFormed } from '../src/text.js';
 import { External } from './external.js';
 import { CALLS_MAX, MESSAGES_MAX, SENT_BYTES_MAX, VALUE_BYTES_MAX, WRITE_BYTES_MAX } from './limits.js';
-import { checkKey, checkLimit, checkMessage, checkTopic, isDeletion, pageOf, sorted } from './limits.js';
+import { checkKey, checkLimit, checkMessage, isDeletion, pageOf, sorted } from './limits.js';
 import { copyOf } from './messages.js';
 
 const ONLY_KEYS = 'a migration may change only keys';
@@ -180,15 +180,13 @@ export class Reaction {
   /** @param {string} topic */
   subscribe(topic) {
     this.#countEffect();
-    if (this.received.entity) throw new Invalid('an entity cannot subscribe to topics: subscribe its agent');
     this.topics.subscribe(topic);
   }
 
   /** @param {string} topic */
   unsubscribe(topic) {
     this.#countEffect();
-    if (this.received.entity) checkTopic(topic);
-    else this.topics.unsubscribe(topic);
+    this.topics.unsubscribe(topic);
   }
 
   /** @param {string} service */

@@ -3,7 +3,20 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { Denied, Failed, Invalid, Outgoing, after, ask, decode, deleteEntity, encode, kv, subscribe } from 'caxton';
+import {
+  Denied,
+  Failed,
+  Invalid,
+  Outgoing,
+  after,
+  ask,
+  decode,
+  deleteEntity,
+  encode,
+  kv,
+  subscribe,
+  unsubscribe,
+} from 'caxton';
 import { Node, Refused, message } from 'caxton/fake';
 
 const to = (/** @type {string} */ id) => message('', 'request', { receiver: `acme/agent/${id}` });
@@ -57,14 +70,30 @@ test('an entity has its own conversations', () => {
   assert.throws(() => node.deliver(counts, to('a')), Refused);
 });
 
-test('an entity calls others, but cannot subscribe', () => {
+test('an entity calls others', () => {
   const node = new Node();
   node.onAsk('agent', 'yes');
   node.deliver(() => {
     assert.equal(ask('acme/agent/urn:7').senderEntity, 'urn:7');
     assert.throws(() => ask('acme/agent/a'), { kind: 'cycle' });
-    assert.throws(() => subscribe('news'), Invalid);
   }, to('a'));
+});
+
+test('an entity has its own subscriptions until it deletes itself', () => {
+  const node = new Node({ topics: ['news', 'sport'] });
+  const ids = ['a', 'b', 'c'];
+  for (const id of ids) node.deliver(() => subscribe('news'), to(id));
+  assert.throws(() => node.deliver(() => ['news', '!'].forEach(unsubscribe), to('a')), Invalid);
+  node.deliver(() => unsubscribe('news'), to('b'));
+  node.deliver(deletes, to('c'));
+  const topics = ids.map((id) => node.entity(id).subscriptions);
+  assert.deepEqual([node.subscriptions, ...topics], [['news', 'sport'], ['news'], [], []]);
+});
+
+test('an entity whose first reaction fails is not kept', () => {
+  const node = new Node();
+  assert.throws(() => node.deliver(() => subscribe('!'), to('a')), Invalid);
+  assert.equal(node.entities.size, 0);
 });
 
 test('a migration covers entities and cannot delete them', () => {

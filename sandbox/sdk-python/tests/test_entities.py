@@ -68,17 +68,38 @@ def test_entity_has_its_own_conversations() -> None:
         node.deliver(counts, to("a"))
 
 
-def test_entity_calls_others_but_cannot_subscribe() -> None:
+def test_entity_calls_others() -> None:
     def calls(received: caxton.Message) -> None:
         assert caxton.ask("acme/agent/urn:7").sender_entity == "urn:7"
         with pytest.raises(caxton.CallError, match="cycle"):
             caxton.ask(received.receiver)
-        with pytest.raises(caxton.Invalid):
-            caxton.subscribe("news")
 
     node = Node()
     node.on_ask("agent", "yes")
     node.deliver(calls, to("a"))
+
+
+def test_entity_has_its_own_subscriptions_until_it_deletes_itself() -> None:
+    def fails(_: caxton.Message) -> None:
+        caxton.unsubscribe("news")
+        raise caxton.Failed("no")
+
+    node = Node(topics=["news", "sport"])
+    for id in "abc":
+        node.deliver(lambda _: caxton.subscribe("news"), to(id))
+    with pytest.raises(caxton.Failed):
+        node.deliver(fails, to("a"))
+    node.deliver(lambda _: caxton.unsubscribe("news"), to("b"))
+    node.deliver(deletes, to("c"))
+    assert [node.entity(id).subscriptions for id in "abc"] == [["news"], [], []]
+    assert node.subscriptions == ["news", "sport"]
+
+
+def test_entity_whose_first_reaction_fails_is_not_kept() -> None:
+    node = Node()
+    with pytest.raises(caxton.Invalid):
+        node.deliver(lambda _: caxton.subscribe("!"), to("a"))
+    assert node.entities == {}
 
 
 def test_migration_covers_entities_and_cannot_delete_them() -> None:

@@ -70,6 +70,8 @@ struct State {
     timers: timers::Timers,
     #[cfg(feature = "calls")]
     topics: topics::Topics,
+    #[cfg(feature = "calls")]
+    entity_topics: BTreeMap<String, topics::Topics>,
 }
 
 /// What the feature `wasi` offers to an agent.
@@ -159,8 +161,8 @@ impl Node {
     /// Runs one reaction and returns all sent messages. If the reaction fails, its writes, timers and subscriptions
     /// are undone and the conversation with the sender ends.
     ///
-    /// With the receiver `acme/agent/ID` the reaction has the keys, timers and conversations of that entity. A node gives
-    /// each entity its own memory, so pass another `agent` for each.
+    /// With the receiver `acme/agent/ID` the reaction has the keys, timers, subscriptions and conversations of that
+    /// entity. A node gives each entity its own memory, so pass another `agent` for each.
     ///
     /// A message that violates a declared protocol is not sent: it is missing here, and the log has the reason.
     ///
@@ -191,10 +193,10 @@ impl Node {
             #[cfg(feature = "calls")]
             {
                 state.timers.roll_back();
-                state.topics.roll_back();
+                state.own_topics().roll_back();
             }
             state.sent.clear();
-            state.leave_entity();
+            state.entities.roll_back();
             return Err(error);
         }
         state.enforce_protocols(&handled);
@@ -239,13 +241,13 @@ impl Node {
             recorded.map_err(Error::Invalid)?;
         }
         state.limits.received(message);
+        state.entities.begin(message.entity());
         #[cfg(feature = "calls")]
         {
             state.calls.begin(message);
             state.timers.begin(message);
-            state.topics.begin();
+            state.own_topics().begin();
         }
-        state.entities.current = message.entity().map(str::to_owned);
         Ok(state.own_keys().clone())
     }
 

@@ -1,5 +1,5 @@
-//! The entities of the agent. A message whose receiver is `tenant/agent/ID` runs with that entity's keys, timers and
-//! conversations.
+//! The entities of the agent. A message whose receiver is `tenant/agent/ID` runs with that entity's keys, timers,
+//! subscriptions and conversations.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,22 @@ pub(super) struct Entities {
     pub(super) keys: BTreeMap<String, Keys>,
     /// The entity of the running reaction.
     pub(super) current: Option<String>,
+    /// Whether that reaction creates it.
+    is_new: bool,
+}
+
+impl Entities {
+    pub(super) fn begin(&mut self, id: Option<&str>) {
+        self.is_new = id.is_some_and(|id| !self.keys.contains_key(id));
+        self.current = id.map(str::to_owned);
+    }
+
+    /// Ends a failed reaction. An entity that it has created is not kept.
+    pub(super) fn roll_back(&mut self) {
+        if let Some(id) = self.current.take().filter(|_| self.is_new) {
+            self.keys.remove(&id);
+        }
+    }
 }
 
 impl Node {
@@ -77,7 +93,10 @@ impl State {
             self.entities.keys.remove(&id);
             self.conversations.end_all();
             #[cfg(feature = "calls")]
-            self.timers.cancel_all();
+            {
+                self.timers.cancel_all();
+                self.entity_topics.remove(&id);
+            }
         }
     }
 }

@@ -147,18 +147,11 @@ impl Host for Node {
     #[cfg(feature = "calls")]
     fn subscribe(&self, topic: &str) -> Result<(), Error> {
         self.admit_effect()?;
-        if self.state.borrow().entities.current.is_some() {
-            let text = "an entity cannot subscribe to topics: subscribe its agent";
-            return Err(Error::Invalid(text.to_owned()));
-        }
-        self.state.borrow_mut().topics.subscribe(topic)
+        self.state.borrow_mut().own_topics().subscribe(topic)
     }
     #[cfg(feature = "calls")]
     fn unsubscribe(&self, topic: &str) -> Result<(), Error> {
         self.admit_effect()?;
-        if self.state.borrow().entities.current.is_some() {
-            return super::limits::check_topic(topic); // An entity has no subscriptions.
-        }
-        self.state.borrow_mut().topics.unsubscribe(topic)
+        self.state.borrow_mut().own_topics().unsubscribe(topic)
     }
 }

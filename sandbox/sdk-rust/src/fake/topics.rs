@@ -1,9 +1,9 @@
-//! The subscriptions of the agent.
+//! The subscriptions of the agent and its entities.
 
 use std::collections::BTreeSet;
 
-use super::Node;
 use super::limits::{check_topic, within};
+use super::{Node, State};
 use crate::Error;
 
 /// Subscriptions that a program makes, as on a node.
@@ -34,6 +34,24 @@ impl Node {
         let topics = &self.state.borrow().topics;
         let all = topics.of_deployment.union(&topics.of_program);
         all.cloned().collect()
+    }
+
+    /// The topics of an entity, sorted. Those of the deployment belong only to the agent itself.
+    #[must_use]
+    pub fn entity_subscriptions(&self, id: &str) -> Vec<String> {
+        let state = self.state.borrow();
+        let topics = state.entity_topics.get(id).into_iter();
+        topics.flat_map(|own| &own.of_program).cloned().collect()
+    }
+}
+
+impl State {
+    /// The subscriptions of the running reaction: those of its entity, or of the agent itself.
+    pub(super) fn own_topics(&mut self) -> &mut Topics {
+        match &self.entities.current {
+            Some(id) => self.entity_topics.entry(id.clone()).or_default(),
+            None => &mut self.topics,
+        }
     }
 }
 

@@ -32,18 +32,24 @@ class _Attempt:
 
 
 class Actor:
-    """The keys, timers and conversations of the agent itself, or of one entity."""
+    """The keys, timers, subscriptions and conversations of the agent itself, or of one entity."""
 
     def __init__(self, protocols: tuple[str, ...]) -> None:
         self.kv: dict[str, bytes] = {}
         """Its keys. A test may set them."""
         self.pending = Timers({})
+        self.topics = Topics(frozenset())
         self.conversations = Conversations(protocols)
 
     @property
     def timers(self) -> list[Timer]:
         """Its timers, sorted by name."""
         return self.pending.page("", None, TIMERS_MAX)
+
+    @property
+    def subscriptions(self) -> list[str]:
+        """Its topics, sorted. Those of the deployment belong only to the agent itself."""
+        return sorted(self.topics.subscribed)
 
 
 class Node(Outside):
@@ -83,7 +89,7 @@ class Node(Outside):
         """The requests of `ask` in all reactions, failed ones included. One with a stored reply is not sent again."""
         self._protocols = tuple(protocols)
         self._agent = Actor(self._protocols)
-        self._topics = Topics(frozenset(topics))
+        self._agent.topics = Topics(frozenset(topics))
         self._now_ms = epoch_ms_of(now or datetime.now(UTC))
         self._responders: dict[str, Responder] = {}
         self._failed: list[_Attempt] = []
@@ -111,7 +117,7 @@ class Node(Outside):
     @property
     def subscriptions(self) -> list[str]:
         """The subscribed topics with those of the deployment, sorted."""
-        return sorted(self._topics.subscribed)
+        return self._agent.subscriptions
 
     @property
     def published(self) -> list[Outgoing]:
@@ -140,6 +146,15 @@ class Node(Outside):
         With `delegated` the agent may act for the sender. A class is instantiated for each message: an agent's memory
         may be discarded between two.
         """
+        new_entity = None if received.entity in self.entities else received.entity
+        try:
+            return self._react(program, received, delegated=delegated)
+        except (Exception, SystemExit):
+            if new_entity is not None:
+                self.entities.pop(new_entity, None)
+            raise
+
+    def _react(self, program: Program, received: Message, *, delegated: bool) -> list[Outgoing]:
         actor = self._receiver_of(received)
         conversations = actor.conversations.copy()
         if not is_part(received) and received.topic is None:
@@ -164,11 +179,9 @@ class Node(Outside):
                 actor.conversations.end(received.conversation_id, received.sender)
                 actor.pending = actor.pending.without(received)
             raise
-        actor.kv, actor.pending, actor.conversations = draft.kv, draft.timers, conversations
+        actor.kv, actor.pending, actor.topics, actor.conversations = draft.kv, draft.timers, draft.topics, conversations
         sent = [message for message in reaction.sent if not is_deletion(message) and self._route(message, received)]
-        if received.entity is None:
-            self._topics = draft.topics
-        elif any(map(is_deletion, reaction.sent)):
+        if received.entity is not None and any(map(is_deletion, reaction.sent)):
             del self.entities[received.entity]
         self.sent += sent
         return sent
@@ -235,10 +248,11 @@ class Node(Outside):
 
     def _draft(self, attempt: _Attempt, kv: Mapping[str, bytes]) -> Draft:
         self.calls = []
+        actor = self._receiver_of(attempt.received)
         return Draft(
             kv=dict(kv),
-            timers=self._receiver_of(attempt.received).pending.without(attempt.received),
-            topics=self._topics.copy(),
+            timers=actor.pending.without(attempt.received),
+            topics=actor.topics.copy(),
             calls=Calls(self._responders, self.asked, attempt.received, attempt.stored),
             authority=Authority(self.calls, self.rule, attempt.delegated),
         )

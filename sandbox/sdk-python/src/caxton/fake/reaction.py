@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from ..authority import Narrowing
-from ..errors import Denied, Invalid, Quota
+from ..errors import Denied, Quota
 from ..host import Due, Timer, epoch_ms_of
 from ..messages import YEAR_MS, Message, Outgoing, to_bytes
 from ..program import Instance, Program, react
@@ -22,7 +22,6 @@ from .limits import (
     check_key,
     check_limit,
     check_message,
-    check_topic,
     is_deletion,
     page_of,
 )
@@ -152,16 +151,11 @@ class Reaction:
 
     def subscribe(self, topic: str) -> None:
         self._count_effect()
-        if self._received.entity:
-            raise Invalid("an entity cannot subscribe to topics: subscribe its agent")
         self._draft.topics.subscribe(topic)
 
     def unsubscribe(self, topic: str) -> None:
         self._count_effect()
-        if self._received.entity:
-            check_topic(topic)
-        else:
-            self._draft.topics.unsubscribe(topic)
+        self._draft.topics.unsubscribe(topic)
 
     def find(self, service: str) -> list[str]:
         self._count()

@@ -69,6 +69,13 @@ fn entity_has_its_own_keys_until_it_deletes_itself() {
 }
 
 #[test]
+fn entity_whose_first_reaction_fails_is_not_kept() {
+    let node = Node::default();
+    react_to(&node, to("a"), |_, _| Err(Error::Failed(String::new()))).unwrap_err();
+    assert!(node.entities().is_empty());
+}
+
+#[test]
 fn entity_has_its_own_conversations() {
     let node = Node::default();
     node.declare("request");
@@ -106,13 +113,33 @@ fn migration_covers_entities_and_cannot_delete_them() {
 
 #[cfg(feature = "calls")]
 #[test]
-fn entities_have_timers_and_calls_but_no_subscriptions() {
+fn entity_has_its_own_subscriptions_until_it_deletes_itself() {
+    let (node, ids) = (Node::default(), ["a", "b", "c"]);
+    node.declare_topic("news");
+    let subscribes = |_: &Message, ctx: &Context| ctx.subscribe("news").map(|()| vec![]);
+    let unsubscribes = |_: &Message, ctx: &Context| ctx.unsubscribe("news").map(|()| vec![]);
+    let fails = |message: &Message, ctx: &Context| {
+        unsubscribes(message, ctx).and(Err(Error::Failed(String::new())))
+    };
+    for id in ids {
+        react_to(&node, to(id), subscribes).unwrap();
+    }
+    react_to(&node, to("a"), fails).unwrap_err();
+    react_to(&node, to("b"), unsubscribes).unwrap();
+    react_to(&node, to("c"), deletes).unwrap();
+    let topics = ids.map(|id| node.entity_subscriptions(id).concat());
+    assert_eq!(topics, ["news", "", ""]);
+    assert_eq!(node.subscriptions(), ["news"]);
+}
+
+#[cfg(feature = "calls")]
+#[test]
+fn entities_have_timers_and_calls() {
     let (node, second) = (Node::default(), std::time::Duration::from_secs(1));
     node.on_ask("agent", |request| {
         Ok(request.reply(Performative::Inform, ""))
     });
     let does = |message: &Message, ctx: &Context| {
-        assert!(matches!(ctx.subscribe("news"), Err(Error::Invalid(_))));
         assert_eq!(
             ctx.ask("acme/agent/urn:7", "")?.sender_entity(),
             Some("urn:7")
