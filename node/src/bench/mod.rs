@@ -39,7 +39,7 @@ use std::{io, time::Duration};
 
 use caxton_actors::{gateway::RequestError, registry::RegistryError};
 use futures_util::future::BoxFuture;
-use tokio::task::JoinSet;
+use tokio::{sync::mpsc, task::JoinSet};
 
 pub use self::figure::{Figure, Limit, Target};
 use self::rig::Rig;
@@ -102,6 +102,9 @@ pub enum BenchError {
     /// The server of a measurement cannot be used.
     #[error("cannot use a socket on loopback")]
     Socket(#[source] io::Error),
+    /// The process of a node cannot be started, killed or inspected.
+    #[error("cannot control the process of a node")]
+    Process(#[source] io::Error),
     /// A task of the measurement panicked.
     #[error("the measurement failed: {0}")]
     Task(#[from] tokio::task::JoinError),
@@ -130,17 +133,18 @@ pub fn bench(
     time: Duration,
 ) -> BoxFuture<'static, Result<Vec<Figure>, BenchError>> {
     // Boxed for the same reason as `caxton_node::run`.
-    Box::pin(on_a_worker(config, part, time))
+    Box::pin(on_a_worker(config, part, time, mpsc::channel(1).0))
 }
 
 async fn on_a_worker(
     config: Config,
     part: Part,
     time: Duration,
+    progress: mpsc::Sender<Figure>,
 ) -> Result<Vec<Figure>, BenchError> {
     // On a worker thread of the runtime, like requests of the management API.
     let mut task = JoinSet::new();
-    task.spawn(measure(config, part, time));
+    task.spawn(measure(config, part, time, progress));
     match task.join_next().await {
         Some(measured) => measured?,
         None => Ok(Vec::new()),
@@ -151,6 +155,7 @@ async fn measure(
     mut config: Config,
     part: Part,
     time: Duration,
+    progress: mpsc::Sender<Figure>,
 ) -> Result<Vec<Figure>, BenchError> {
     let network = std::net::IpAddr::from([127, 0, 0, 1]).into();
     config.egress.allow_private = vec![caxton_config::AllowedAddresses {
@@ -160,6 +165,9 @@ async fn measure(
     if matches!(part, Part::Neighbour) {
         // As on a production node.
         config.agents.long_reaction_priority = caxton_config::LongReactionPriority::Idle;
+    }
+    if matches!(part, Part::Entities(_)) {
+        config.agents.max = caxton_config::AgentsMax::Count(entities::AGENTS_MAX);
     }
     let rig = Rig::start(config.clone()).await?;
     let figures = match part {
@@ -172,7 +180,7 @@ async fn measure(
         Part::Partitions => partitions::measure(&rig, &config).await,
         Part::Isolation => isolation::measure(&rig, &config, time).await,
         Part::Calls => calls::measure(&rig, &config, time).await,
-        Part::Entities(count) => entities::measure(&rig, &config, count).await,
+        Part::Entities(count) => entities::measure(&rig, &config, count, progress).await,
         Part::Fetch => fetch::measure(&rig, time).await,
         Part::Access(tenants) => access::measure(&rig, &config, tenants, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,

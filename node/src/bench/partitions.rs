@@ -49,7 +49,7 @@ pub(super) async fn measure(first: &Rig, config: &Config) -> Result<Vec<Figure>,
 }
 
 /// Starts two further nodes in the cluster of `first`.
-pub(super) async fn join_two(first: &Rig, config: &Config) -> Result<[Rig; 2], BenchError> {
+async fn join_two(first: &Rig, config: &Config) -> Result<[Rig; 2], BenchError> {
     let cluster = first
         .node()
         .app

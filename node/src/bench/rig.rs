@@ -101,6 +101,7 @@ impl Rig {
             if_version: None,
             triggers: Triggers::default(),
             entities: None,
+            idle_after_ms: None,
             canary: None,
             force: false,
         };
