@@ -18,7 +18,10 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use nfq::{Message, Queue, Verdict};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use rustix::{
+    process::{Pid, setpriority_process},
+    thread::{LinkNameSpaceType, gettid, move_into_link_name_space},
+};
 use tokio::time::Instant;
 
 use crate::network::Seed;
@@ -83,6 +86,8 @@ impl DelayQueue {
         let (stopped, machine) = (Arc::clone(&stop), machine.to_owned());
         let thread = thread::spawn(move || match open(&machine) {
             Ok(queue) => {
+                // Otherwise the load of other tests would add to each delay.
+                raise_priority(gettid());
                 let _started = ready.send(Ok(()));
                 delay_packets(queue, latency, &mut Seed::new(seed), &stopped);
             }
@@ -106,6 +111,13 @@ impl Drop for DelayQueue {
             let _panicked = thread.join();
         }
     }
+}
+
+/// Lets a thread, and those that it starts, run before those of other tests.
+pub(crate) fn raise_priority(thread: Pid) {
+    /// Nine times the usual share of a busy core.
+    const NICENESS: i32 = -10;
+    let _ended_or_denied = setpriority_process(Some(thread), NICENESS);
 }
 
 /// Moves the current thread into a network namespace: sockets that it opens belong there.

@@ -5,13 +5,13 @@ use std::{fmt, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_testing::needs;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use serde_json::Value;
 
 use crate::{
     Home, NodeProcess,
     clock::faketime,
-    latency::Latency,
+    latency::{Latency, raise_priority},
     network::{Network, NetworkFault, Seed},
     polls,
 };
@@ -50,6 +50,8 @@ pub enum Step {
     ExpectState(usize, &'static str),
     /// Polls a machine this many times: every partition must have a leader.
     ExpectLeaders(usize, usize),
+    /// Lets a machine's node run before the processes of other tests.
+    RaisePriority(usize),
     /// Runs an operator's command on a machine, which must succeed.
     Run(usize, Vec<&'static str>),
 }
@@ -379,8 +381,19 @@ impl Cluster {
                 ensure!(leaderless == 0, "{} reports {status}", name(*machine));
                 Ok(())
             }),
+            Step::RaisePriority(machine) => self.raise_priority(*machine),
             Step::Run(machine, words) => self.run(*machine, words).map(|_outcome| ()),
         }
+    }
+
+    fn raise_priority(&mut self, machine: usize) -> Result<()> {
+        let node = self.machine(machine)?.node.as_ref();
+        let process = node.context("the node is not running")?.id();
+        for thread in fs::read_dir(format!("/proc/{process}/task"))? {
+            let id = thread?.file_name().to_string_lossy().parse()?;
+            raise_priority(Pid::from_raw(id).context("a thread without an id")?);
+        }
+        Ok(())
     }
 
     fn signal(&mut self, machine: usize, signal: Signal) -> Result<()> {

@@ -13,8 +13,8 @@ use caxton_cluster_tests::{
     scenario::{
         SLOW, Scenario,
         Step::{
-            ExpectLeaders, ExpectMembers, ExpectNoneDown, ExpectState, Faults, Kill, Pause, Resume,
-            Run, ShiftClock, Start,
+            ExpectLeaders, ExpectMembers, ExpectNoneDown, ExpectState, Faults, Kill, Pause,
+            RaisePriority, Resume, Run, ShiftClock, Start,
         },
     },
 };
@@ -124,6 +124,8 @@ fn cluster_works_at_a_round_trip_of_300_ms() -> Result<()> {
         Run(0, vec!["agent", "deploy", "demo:echo"]),
         ExpectState(0, "healthy"),
     ];
+    // A lease of 1 s must last for two round trips, which leaves 200 ms in each for waiting for a core.
+    steps.extend((0..3).map(RaisePriority));
     steps.extend((0..3).map(|machine| Faults(machine, vec![NetworkFault::Delay(latency)])));
     steps.extend([
         ExpectLeaders(0, 20),
