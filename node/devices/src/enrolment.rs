@@ -468,7 +468,7 @@ impl Devices {
         Ok(EnrollAnswer::Certificate {
             agent,
             chain: pem::encode_certificates(&chain),
-            trust: update.trust.unwrap_or_default(),
+            trust: update.trust.unwrap_or_default().into(),
             gateways: update.gateways.into(),
         })
     }

@@ -126,7 +126,7 @@ impl Applicant<'_> {
                     return Ok(Some(Granted {
                         agent,
                         chain,
-                        trust,
+                        trust: trust.into(),
                         gateways: gateways.into(),
                     }));
                 }

@@ -177,7 +177,7 @@ pub enum EnrollAnswer {
     Certificate {
         agent: Address,
         chain: String,
-        trust: String,
+        trust: Box<str>,
         gateways: Box<[String]>,
     },
     Unenrolled,
