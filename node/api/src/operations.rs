@@ -195,6 +195,8 @@ pub enum List {
     Traces,
     /// The oldest first.
     LogLines,
+    /// By topic and address.
+    EntitySubscriptions,
 }
 
 /// The rate limit that a request counts for.

@@ -261,6 +261,8 @@ pub struct LoadQuery {
     pub filter: Option<String>,
     /// List only agents that are down, fail or are behind; absent: `false`.
     pub troubled: Option<bool>,
+    /// Also list active entities, to which `filter`, `order` and `agents` apply too; absent: `false`.
+    pub entities: Option<bool>,
     /// The order of the agents; absent: `mailbox`.
     #[cfg_attr(test, param(inline))]
     pub order: Option<LoadOrder>,
@@ -439,6 +441,20 @@ pub struct SessionsQuery {
 pub struct SubscriptionQuery {
     /// The name of the topic.
     pub topic: String,
+}
+
+/// A page of the subscriptions of entities.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct EntitySubscriptionsQuery {
+    /// Only subscriptions to this topic.
+    pub topic: Option<String>,
+    /// Maximum number of subscriptions on the page, 1 to 1,000; absent: 100.
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
+    pub limit: Option<usize>,
+    /// `next` of the previous page.
+    pub cursor: Option<String>,
 }
 
 /// A timer to cancel.

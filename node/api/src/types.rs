@@ -42,7 +42,7 @@ pub use cluster::{
     ClusterStatus, JoinToken, Member, NewJoinToken, Partition, PartitionCopy, Recovery,
 };
 pub use console::{ConsoleLink, NewConsoleLink, NewPassword, SecondFactor};
-pub use entities::{DeletedEntities, Entity, EntitySettings};
+pub use entities::{DeletedEntities, Entity, EntitySettings, EntitySubscription};
 pub use external::{
     Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,
     Secret, SecretRotation, SecretText, Tool, ToolApproval, ToolServer, TracedCall,
@@ -55,8 +55,8 @@ pub use messages::{
 };
 pub use observation::{AgentChange, Alert, Flow, NodeAlerts, NodeHistory, NodeTraffic, Sample};
 pub use operations::{
-    AgentLoad, DryRun, LatencyBucket, LoadOrder, NodeChecks, NodeLoad, PlannedHop, Reloaded,
-    counted,
+    AgentLoad, DryRun, EntityLoad, LatencyBucket, LoadOrder, NodeChecks, NodeLoad, PlannedHop,
+    Reloaded, counted,
 };
 pub use problems::{Finding, FindingReason};
 pub use questions::{AccessAnswer, AccessAnswers, AccessQuestion, AccessQuestions, Recording};

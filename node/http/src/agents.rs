@@ -2,7 +2,7 @@
 
 use axum::Json;
 use caxton_actors::{
-    ports::{AgentRecord, Desired, Ledger as _},
+    ports::{AgentRecord, Desired},
     registry::{PageOf, PlanResult, RegistryError},
     timers::StoredTimers,
 };
@@ -22,6 +22,7 @@ use super::{
     call::Call,
     convert,
     deploy::committed,
+    entities,
     error_codes::nearest,
     extract::{name, shown},
     page::{limit, page},
@@ -93,7 +94,16 @@ pub(crate) async fn get_agent(call: &Call) -> Answer<Json<Agent>> {
     let address = call.address("agent")?;
     let node = call.node()?;
     let record = agent_record(node, &address).await?;
-    Ok(Json(convert::whole_agent(node, &record)))
+    Ok(Json(current(node, &record).await))
+}
+
+/// An agent with the figures that its entities have on all nodes now.
+async fn current(node: &Permitted, record: &AgentRecord) -> Agent {
+    let gateway = &node.tree.gateway;
+    if let Some(port) = gateway.routes().get(&record.address) {
+        gateway.refresh_shards(&port).await;
+    }
+    convert::whole_agent(node, record)
 }
 
 pub(crate) async fn start_agent(call: &Call) -> Answer<Plan<'_>> {
@@ -176,8 +186,9 @@ pub(crate) async fn roll_back_agent(call: &Call) -> Answer<Plan<'_>> {
 pub(crate) async fn remove_agent(call: &Call) -> Answer<Plan<'_>> {
     let (node, address) = (call.node()?, call.address("agent")?);
     let record = agent_record(node, &address).await?;
-    let before = convert::whole_agent(node, &record);
-    let preview = async move { Ok(Json(DryRun::new(removal(node, &record)?))) };
+    let before = current(node, &record).await;
+    let entities = lost_entities(&before);
+    let preview = async move { Ok(Json(DryRun::new(removal(node, &record, &entities)?))) };
     Ok(Plan::with_preview(preview, async move {
         let record = remove(node, address)
             .await
@@ -208,14 +219,22 @@ pub(crate) async fn remove(
     Ok(record)
 }
 
+/// The entities of an agent, for the effect of its removal; empty if it has none.
+fn lost_entities(agent: &Agent) -> String {
+    let bound = agent.outdated_shards.map_or("", |_| "at least ");
+    match agent.entities.unwrap_or(0) {
+        0 if bound.is_empty() => String::new(),
+        entities => format!(
+            ", {bound}{} including all data,",
+            counted(entities, "entity")
+        ),
+    }
+}
+
 /// The effect of removing an agent.
-fn removal(node: &Permitted, record: &AgentRecord) -> Answer<String> {
+fn removal(node: &Permitted, record: &AgentRecord, entities: &str) -> Answer<String> {
     let versions = counted(record.versions.len(), "version");
     let ledger = node.ledger(record.partition)?;
-    let entities = match ledger.entity_totals(record.id)?.count {
-        0 => String::new(),
-        entities => format!(", {} including all data,", counted(entities, "entity")),
-    };
     let own = if entities.is_empty() { "" } else { "its own " };
     let (address, lost) = (&record.address, lost_data(&ledger, record.id)?);
     Ok(format!(
@@ -238,36 +257,37 @@ pub(super) fn lost_data(ledger: &StoredLedger, id: AgentId) -> Answer<String> {
     Ok(format!("{keys}; {waiting}"))
 }
 
-/// The record of an agent, or of an entity's agent. For an unknown one the error suggests a similar name that the caller may see.
+/// The record of an agent, or of an entity's shard. For an unknown one the error suggests a similar name that the caller may see.
 pub(super) async fn agent_record(node: &Permitted, address: &Address) -> Answer<AgentRecord> {
-    let found = node
-        .tree
-        .registry
-        .get(address.without_entity().into_owned())
-        .await;
-    found.map_err(|error| unknown(node, error))
+    match node.tree.registry.get(address.clone()).await {
+        Err(RegistryError::Unknown(_)) => Err(missing(node, address)),
+        found => Ok(found?),
+    }
 }
 
 /// The failure for an error of the registry, with a suggestion for an unknown agent.
 fn unknown(node: &Permitted, error: RegistryError) -> Failure {
-    let RegistryError::Unknown(address) = &error else {
-        return error.into();
-    };
+    match error {
+        RegistryError::Unknown(address) => missing(node, &address),
+        error => error.into(),
+    }
+}
+
+/// The failure for an agent or entity that this node does not run.
+fn missing(node: &Permitted, address: &Address) -> Failure {
     let is_led = |partition| {
         node.partitions
             .as_ref()
             .is_some_and(|all| all.leads(partition) && !all.is_moving(address))
     };
-    if let Some(partition) = node
-        .tree
-        .gateway
-        .partition_of(address)
-        .filter(|partition| !is_led(*partition))
-    {
+    let (gateway, agent) = (&node.tree.gateway, address.without_entity().into_owned());
+    if let Some(partition) = gateway.partition_of(address).filter(|id| !is_led(*id)) {
         return RegistryError::NotLeader(partition).into();
     }
-    let similar = suggestion(node, address);
-    Failure::from(error).similar(similar)
+    if address.entity.is_some() && gateway.exists(&agent) {
+        return entities::unknown(address);
+    }
+    Failure::from(RegistryError::Unknown(agent)).similar(suggestion(node, address))
 }
 
 /// The agent of the same tenant with the most similar name, if the caller may see it.

@@ -22,7 +22,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
     dry_run,
-    entities::entity_id,
+    entities::entity_in,
     extract::{self, Caller, RequestTrace, name},
     permit::{HandlerContext, Permitted, RequestedAction},
     problem::{Answer, Failure},
@@ -127,13 +127,8 @@ impl Call {
 
     /// The agent in the path, or its `entity` in the query.
     pub(crate) fn agent_or_entity(&self) -> Answer<Address> {
-        #[derive(Deserialize)]
-        struct Named {
-            entity: Option<String>,
-        }
-        let Named { entity } = extract::query(self.uri())?;
         Ok(Address {
-            entity: entity_id(entity.as_deref())?,
+            entity: entity_in(self.uri())?,
             ..self.address("agent")?
         })
     }

@@ -11,8 +11,9 @@ use caxton_actors::{
     canary::Sample,
     envelope::Envelope,
     gateway::AgentPort,
-    ports::{Accepts, AgentRecord, DeadLetter, Desired, Ledger as _, Version},
+    ports::{Accepts, AgentRecord, DeadLetter, Desired, Version},
     registry,
+    shards::EntitySummary,
     supervision::ChildState,
 };
 use caxton_api::types;
@@ -84,8 +85,33 @@ pub(super) fn agent_state(
     }
 }
 
-/// An agent without its versions.
+/// The entities of an agent that runs on this node.
+fn entity_summary(app: &App, record: &AgentRecord) -> Option<EntitySummary> {
+    let gateway = &app.tree.gateway;
+    let port = gateway.routes().get(&record.address)?;
+    (port.address.shard.is_none()).then(|| gateway.entity_summary(&port))
+}
+
+/// An agent without its versions. Its counters include its entities on all nodes.
 pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
+    let mut agent = local_agent(app, record);
+    if let Some(EntitySummary { elsewhere, .. }) = entity_summary(app, record) {
+        for (sum, more) in [
+            (&mut agent.handled, elsewhere.handled),
+            (&mut agent.failed, elsewhere.failed),
+            (&mut agent.instances, elsewhere.instances),
+            (&mut agent.memory_bytes, elsewhere.memory_bytes),
+            (&mut agent.cpu_us, elsewhere.cpu_us),
+        ] {
+            *sum = sum.saturating_add(more);
+        }
+        agent.last_error = agent.last_error.or(elsewhere.last_error);
+    }
+    agent
+}
+
+/// The same with the counters of this node.
+fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
     let port = app.tree.gateway.routes().get(&record.address);
     let state = agent_state(app, record, port.as_deref());
     let read = |counter: fn(&AgentPort) -> u64| port.as_deref().map_or(0, counter);
@@ -94,7 +120,9 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
     let version = record.current_version();
     let nothing = BTreeMap::new();
     let trust = app.tree.trust.now();
-    let suspended = trust.snapshot().stops(&record.address, record.current);
+    let suspended = trust
+        .snapshot()
+        .stops(&record.address.without_entity(), record.current);
     let suspended = suspended.or_else(|| app.access.frozen_here().map(|_| Reason::NodeFrozen));
     types::Agent {
         id: record.id.to_string(),
@@ -149,6 +177,10 @@ pub(super) fn agent(app: &App, record: &AgentRecord) -> types::Agent {
         remote: device_of(app, record),
         entities: None,
         active_entities: None,
+        entity_bytes: None,
+        entities_by_node: BTreeMap::new(),
+        outdated_shards: None,
+        idle_after_ms: version.and_then(|version| version.idle_after_ms),
     }
 }
 
@@ -230,15 +262,21 @@ pub(super) fn whole_agent(app: &App, record: &AgentRecord) -> types::Agent {
     let has_entities = record
         .current_version()
         .is_some_and(|version| version.entities.is_some());
-    let ledger = app.ledger(record.partition).ok();
-    let entities = ledger
-        .and_then(|ledger| Some(ledger.entity_totals(record.id).ok()?.count))
-        .filter(|entities| has_entities || *entities > 0);
-    let port = app.tree.gateway.routes().get(&record.address);
+    let summary = entity_summary(app, record);
+    let entities =
+        (summary.as_ref()).filter(|all| has_entities || all.count > 0 || all.outdated > 0);
+    let by_node = entities.into_iter().flat_map(|all| &all.nodes);
     types::Agent {
         versions: versions.collect(),
-        entities,
-        active_entities: entities.and(port).map(|port| count(port.active_entities())),
+        entities: entities.map(|all| all.count).or(has_entities.then_some(0)),
+        active_entities: entities.map(|all| all.active),
+        entity_bytes: entities.map(|all| all.bytes),
+        entities_by_node: by_node
+            .map(|(node, count)| (node.to_string(), *count))
+            .collect(),
+        outdated_shards: entities
+            .map(|all| all.outdated)
+            .filter(|shards| *shards > 0),
         settings: record.current_version().map(settings),
         ..agent(app, record)
     }

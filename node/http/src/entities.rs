@@ -1,14 +1,20 @@
 //! Entities: list, show and delete. Reading one does not activate it.
 //!
 //! An id is a query parameter, because clients and proxies normalize paths, and an id can be any text.
+//!
+//! A request about one entity runs on the node of its shard. One about several runs on the agent's node, whose gateway asks the others.
 
 use std::sync::Arc;
 
-use axum::{Json, http::StatusCode};
+use axum::{
+    Json,
+    http::{StatusCode, Uri},
+};
 use caxton_actors::{
     conversation::RESERVED,
     gateway::AgentPort,
     ports::{AgentRecord, EntityRecord, EntityRef, Ledger as _},
+    shards::ListedEntity,
     timers::StoredTimers,
 };
 use caxton_api::{
@@ -17,12 +23,14 @@ use caxton_api::{
 };
 use caxton_capabilities::{Address, AgentId, EntityId, ResourceId};
 use caxton_store::StoredLedger;
+use serde::Deserialize;
 
 use super::{
     agents::{agent_record, lost_data},
     call::Call,
     convert::{count, rfc3339_ms},
-    extract::{name, shown},
+    extract::{self, name, shown},
+    ledgers::number,
     page::{LIMIT_MAX, limit, whole},
     permit::Permitted,
     plan::{Done, Plan},
@@ -31,10 +39,11 @@ use super::{
 };
 
 /// Most entities that one request examines. Each costs a decision of the policies.
-const EXAMINED_MAX: usize = 10_000;
+pub(super) const EXAMINED_MAX: usize = 10_000;
 
 /// Where an agent or an entity has its keys, timers and messages.
 pub(super) struct Storage {
+    /// For an entity, the record of its shard.
     pub(super) agent: AgentRecord,
     pub(super) entity: Option<(EntityId, EntityRecord)>,
     pub(super) ledger: StoredLedger,
@@ -76,18 +85,28 @@ pub(super) fn entity_id(text: Option<&str>) -> Answer<Option<EntityId>> {
     text.map(|text| name("entity", text)).transpose()
 }
 
+/// The parameter `entity` of a request.
+pub(super) fn entity_in(uri: &Uri) -> Answer<Option<EntityId>> {
+    #[derive(Deserialize)]
+    struct Named {
+        entity: Option<String>,
+    }
+    entity_id(extract::query::<Named>(uri)?.entity.as_deref())
+}
+
 /// `agent ADDRESS` or `entity ADDRESS`.
 pub(super) fn described(address: &Address) -> String {
     let kind = address.entity.as_ref().map_or("agent", |_| "entity");
     format!("{kind} {address}")
 }
 
-fn unknown(address: &Address) -> Failure {
+pub(super) fn unknown(address: &Address) -> Failure {
     Failure::not_found(format!("unknown entity `{address}`"))
         .command(format!("caxton entity list {}", address.without_entity()))
 }
 
-fn entity(node: &Permitted, port: &AgentPort, id: &EntityId, record: &EntityRecord) -> Entity {
+fn entity(node: &Permitted, port: &AgentPort, listed: &ListedEntity) -> Entity {
+    let (id, record) = (&listed.id, &listed.record);
     let address = port.address.with_entity(id.clone());
     Entity {
         id: id.to_string(),
@@ -95,7 +114,7 @@ fn entity(node: &Permitted, port: &AgentPort, id: &EntityId, record: &EntityReco
         revoked: node.tree.trust.now().snapshot().is_revoked_entity(&address),
         created_at: rfc3339_ms(record.created_ms),
         used_at: rfc3339_ms(record.used_ms),
-        active: port.active_entity(id).is_some(),
+        active: listed.is_active,
         ..Entity::default()
     }
 }
@@ -104,7 +123,7 @@ fn entity(node: &Permitted, port: &AgentPort, id: &EntityId, record: &EntityReco
 #[derive(Default)]
 struct Selection {
     /// Those to which the caller may do the action of the request.
-    permitted: Vec<(EntityId, EntityRecord)>,
+    permitted: Vec<ListedEntity>,
     denied: u64,
     /// The last id that was examined, if more follow.
     next: Option<String>,
@@ -118,39 +137,40 @@ async fn select(
     mut after: Option<String>,
     limit: usize,
 ) -> Answer<Selection> {
-    let (node, port) = (call.node()?, Arc::clone(port));
-    let (ledger, action) = (node.ledger(port.home.partition())?, node.requested().action);
-    let (context, caller) = (Arc::clone(&call.context), call.caller.clone());
-    let read = move || {
-        let (mut selection, mut examined) = (Selection::default(), 0);
-        loop {
-            let rows = ledger.entities(port.id, &prefix, after.as_deref(), limit + 1)?;
-            let is_last = rows.len() <= limit;
-            for (id, record) in rows {
-                if selection.permitted.len() == limit || examined == EXAMINED_MAX {
-                    selection.next = after;
-                    return Ok(selection);
-                }
-                (after, examined) = (Some(id.to_string()), examined + 1);
-                if record.deletion.is_some() {
-                    continue;
-                }
-                // SECURITY: a policy can deny single entities to callers whom it permits their agent.
-                let resource = ResourceId::Agent(port.address.with_entity(id.clone()));
-                if context.may_on(&caller, action, resource) {
-                    selection.permitted.push((id, record));
-                } else {
-                    selection.denied += 1;
-                }
-            }
-            if is_last {
+    let node = call.node()?;
+    let (gateway, action) = (&node.tree.gateway, node.requested().action);
+    let (mut selection, mut examined) = (Selection::default(), 0);
+    // One more shows whether there is another page.
+    let mut batch = limit.min(LIMIT_MAX) + 1;
+    loop {
+        let rows = gateway
+            .list_entities(port, &prefix, after.as_deref(), batch)
+            .await?;
+        let is_last = rows.len() < batch;
+        for row in rows {
+            if selection.permitted.len() == limit || examined == EXAMINED_MAX {
+                selection.next = after;
                 return Ok(selection);
             }
+            (after, examined) = (Some(row.id.to_string()), examined + 1);
+            if row.record.deletion.is_some() {
+                continue;
+            }
+            // SECURITY: a policy can deny single entities to callers whom it permits their agent.
+            let resource = ResourceId::Agent(port.address.with_entity(row.id.clone()));
+            if call.context.may_on(&call.caller, action, resource) {
+                selection.permitted.push(row);
+            } else {
+                selection.denied += 1;
+            }
+            tokio::task::coop::consume_budget().await;
         }
-    };
-    tokio::task::spawn_blocking(read)
-        .await
-        .map_err(|error| Failure::internal("reading the store was interrupted", &error))?
+        if is_last {
+            return Ok(selection);
+        }
+        // Each batch is a request to all nodes, and many entities may be denied.
+        batch = LIMIT_MAX;
+    }
 }
 
 pub(crate) async fn list_entities(call: &Call) -> Answer<Json<Page<Entity>>> {
@@ -161,9 +181,7 @@ pub(crate) async fn list_entities(call: &Call) -> Answer<Json<Page<Entity>>> {
     let Selection {
         permitted, next, ..
     } = select(call, &port, prefix, query.cursor, limit).await?;
-    let items = permitted
-        .iter()
-        .map(|(id, record)| entity(node, &port, id, record));
+    let items = permitted.iter().map(|listed| entity(node, &port, listed));
     Ok(Json(Page {
         next,
         ..whole(items.collect())
@@ -190,10 +208,18 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
     let of_runtime = tokio::task::spawn_blocking(read)
         .await
         .map_err(|error| Failure::internal("reading the store was interrupted", &error))??;
-    let mailbox = port
-        .active_entity(&id)
-        .map_or(0, |active| active.queued().0);
+    let active = port.active_entity(&id);
+    let mailbox = active.as_ref().map_or(0, |active| active.queued().0);
+    let listed = ListedEntity {
+        id,
+        record,
+        is_active: active.is_some(),
+    };
+    let topics = (storage.agent.entity_topics.iter()).filter(|(_, id)| *id == listed.id);
     Ok(Json(Entity {
+        node: Some(node.about.name.to_string()),
+        partition: number(storage.agent.partition),
+        topics: topics.map(|(topic, _)| topic.to_string()).collect(),
         keys: Some(usage.keys.saturating_sub(count(of_runtime.len()))),
         stored_bytes: Some(usage.bytes),
         timers: Some(StoredTimers::of(&storage.ledger, storage.id).count()?),
@@ -203,7 +229,7 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
                 .waiting_count(storage.id)?
                 .max(count(mailbox)),
         ),
-        ..entity(node, &port, &id, &record)
+        ..entity(node, &port, &listed)
     }))
 }
 
@@ -252,7 +278,7 @@ pub(crate) async fn delete_entities(call: &Call) -> Answer<Plan<'_>> {
             denied,
             next,
         } = selection;
-        let ids = permitted.into_iter().map(|(id, _)| id).collect();
+        let ids = permitted.into_iter().map(|listed| listed.id).collect();
         let deleted = node.tree.gateway.delete_entities(&port, ids).await?;
         let response = Json(DeletedEntities {
             deleted,

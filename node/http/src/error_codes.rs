@@ -235,7 +235,7 @@ impl From<RegistryError> for Failure {
             }
             RegistryError::Ledger(error) => error.into(),
             RegistryError::NotStarted(_) => Self::new(codes::INTERNAL, text),
-            RegistryError::NotRunning => {
+            RegistryError::NotRunning | RegistryError::Shards(_) => {
                 Self::new(codes::NOT_READY, text).retry_after(RETRY_AFTER_S)
             }
             // A handover takes milliseconds. The node that was asked repeats the request: see `at_leader`.

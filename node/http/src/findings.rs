@@ -95,6 +95,8 @@ pub(crate) fn of(state: State<'_>) -> Vec<Finding> {
     let agents = state.loads.iter().flat_map(|node| &node.busiest);
     let mut agents = Vec::from_iter(agents.filter_map(of_agent));
     agents.sort_by_key(|finding| (!finding.is_critical, finding.subject.clone()));
+    // Each node reports the failures of an agent's entities.
+    agents.dedup_by(|one, other| one.subject == other.subject);
     if agents.len() > NAMED_MAX {
         agents.truncate(NAMED_MAX);
         agents.push(warning(

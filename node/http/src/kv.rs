@@ -247,7 +247,7 @@ fn check_quota(node: &Permitted, tenant: &TenantId, more: u64) -> Answer<()> {
     let Some(most) = trust.snapshot().quota(tenant).storage_bytes else {
         return Ok(());
     };
-    let ports = node.tree.gateway.routes().all();
+    let ports = node.tree.gateway.routes().units();
     let mut kept = more;
     for port in ports.iter().filter(|port| port.address.tenant == *tenant) {
         kept = kept.saturating_add(node.stored_bytes(port)?);

@@ -75,7 +75,7 @@ impl App {
             .unwrap_or(0)
     }
 
-    /// The size of an agent's keys and values, with those of its entities.
+    /// The size of the keys and values of an agent, or of the entities in a shard.
     pub(crate) fn stored_bytes(&self, port: &AgentPort) -> Answer<u64> {
         let Ok(ledger) = self.ledger(port.home.partition()) else {
             return Ok(0);

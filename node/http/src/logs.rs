@@ -1,4 +1,4 @@
-//! An agent's log: stored lines, and a live stream.
+//! The log of an agent or entity on its node: stored lines, and a live stream. `log_search` covers all nodes.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -63,7 +63,7 @@ pub(crate) async fn list_log(call: &Call) -> Answer<Json<Page<LogLine>>> {
     let limit = limit(query.limit)?;
     let after = query.cursor.as_deref().map(number).transpose()?;
     let node = call.node()?;
-    let agent = agent_record(node, &address).await?.id;
+    let agent = agent_record(node, &address).await?.agent_id();
     let behind = after.and_then(|after| node.logs.behind(agent, &after.into()));
     let (all, is_visible) = (
         node.logs.tail(agent, behind, usize::MAX),
@@ -82,7 +82,7 @@ pub(crate) async fn stream_log(call: &Call) -> Answer<Response> {
     let query: LogStreamQuery = call.query()?;
     let headers = call.headers();
     let node = call.node()?;
-    let agent = agent_record(node, &address).await?.id;
+    let agent = agent_record(node, &address).await?.agent_id();
     // Clients return the id that they received (HTML standard, server-sent events); other values are ignored.
     let seen = headers
         .get(LAST_EVENT_ID)

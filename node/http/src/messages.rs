@@ -162,10 +162,7 @@ pub(super) async fn send_here(
         outgoing.is_signed = true;
     }
     outgoing.id = outgoing.id.or(id);
-    node.tree
-        .gateway
-        .until_known(&receiver.without_entity())
-        .await;
+    node.tree.gateway.until_known(&receiver).await;
     let begun = Instant::now();
     let keyed = key.map(|_| KeyedMessage::of(&outgoing));
     if let (Some(keyed), Some(id)) = (&keyed, outgoing.id) {
@@ -199,8 +196,7 @@ pub(super) async fn send_here(
     };
     let is_removed = || {
         let gateway = &node.tree.gateway;
-        gateway.routes().get(&receiver).is_none()
-            && !gateway.is_on_running_node(&receiver.without_entity())
+        gateway.routes().get(&receiver).is_none() && !gateway.is_on_running_node(&receiver)
     };
     match node.tree.gateway.request(outgoing, wait).await {
         Ok((accepted, answer)) => {

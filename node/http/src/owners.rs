@@ -10,7 +10,7 @@ impl HandlerContext {
     pub(super) fn resource(&self, id: ResourceId) -> PolicyResource {
         let (owner, of_tenant) = match &id {
             ResourceId::Agent(address) | ResourceId::Deployment(address) => {
-                let port = self.routes().get(address);
+                let port = self.routes().any_of(address);
                 (port.and_then(|port| operator(&port.owner)), None)
             }
             ResourceId::ApiKey(name) => key(&self.access(), name),
@@ -34,7 +34,8 @@ impl HandlerContext {
             let token = Token::from_bytes(bytes);
             token.is_ok_and(|token| token.ids().contains(&id))
         };
-        let holder = (self.routes().all().into_iter()).find(|port| holds(&port.version().token));
+        let holder =
+            (self.routes().one_per_agent().into_iter()).find(|port| holds(&port.version().token));
         holder.map_or((None, None), |port| {
             let tenant = port.address.tenant.clone();
             (operator(&port.owner), Some(tenant))

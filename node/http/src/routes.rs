@@ -88,6 +88,7 @@ pub(super) fn respond(call: &Call) -> BoxFuture<'_, Answer<Response>> {
         "get_key" => read(call, kv::get_key),
         "list_timers" => read(call, timers::list_timers),
         "list_entities" => read(call, entities::list_entities),
+        "list_entity_subscriptions" => read(call, subscriptions::list_entity_subscriptions),
         "get_entity" => read(call, entities::get_entity),
         "publish" => read(call, topics::publish),
         "subscribe" => read(call, topics::subscribe),

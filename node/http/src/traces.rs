@@ -153,11 +153,12 @@ async fn readable_contents(
     for agent in agents.into_iter().take(CONTENT_AGENTS_MAX) {
         let node = context.agent(caller, action, &agent).await?;
         // SECURITY: who deploys an agent under the name of a removed one owns only the new one's messages.
-        let since_us = match agent_record(&node, &agent).await {
-            Ok(record) if record.owner == caller.principal => {
+        let since_us = match context.routes().any_of(&agent) {
+            Some(port) if port.owner == caller.principal => {
+                let record = agent_record(&node, &port.address).await?;
                 record.created_ms.saturating_mul(1_000)
             }
-            Ok(_) | Err(_) => 0,
+            Some(_) | None => 0,
         };
         let mut own = messages_of(&parties, &BTreeSet::from([agent]));
         for hop in hops.iter().filter(|hop| hop.at_us < since_us) {

@@ -237,8 +237,8 @@ fn of_logs(parts: &ExportParts<'_>, dropped: Arc<AtomicU64>) -> Source {
                 record = own.recv() => record,
                 line = of_agents.recv() => line.map(|(agent, line)| {
                     if !names.contains_key(&agent) {
-                        let ports = tree.gateway.routes().all();
-                        names = ports.iter().map(|port| (port.id, port.address.to_string())).collect();
+                        let ports = tree.gateway.routes().one_per_agent();
+                        names = ports.iter().map(|port| (port.agent_id(), port.address.without_entity().to_string())).collect();
                     }
                     logs::of_agent(names.entry(agent).or_insert_with(|| agent.to_string()), &line)
                 }),

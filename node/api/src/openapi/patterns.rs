@@ -192,6 +192,12 @@ const NUMBERS: &[(&str, &str, u64, u64)] = &[
     ("NewModel", "max_tokens", 1, 10_000_000),
     ("NewHook", "wait_ms", 1, 60_000),
     (
+        "Deployment",
+        "idle_after_ms",
+        0,
+        *EntityTerms::IDLE_AFTER_MS.end(),
+    ),
+    (
         "EntitySettings",
         "max",
         *EntityTerms::MAX.start(),

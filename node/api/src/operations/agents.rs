@@ -15,11 +15,12 @@ use super::{
 use crate::{
     queries::{
         AgentsQuery, ChangedKeyQuery, ChangesQuery, DeletedEntitiesQuery, EntitiesQuery,
-        EntityQuery, KeyQuery, KeysQuery, PageQuery, ProgramQuery, SubscriptionQuery, TimerQuery,
+        EntityQuery, EntitySubscriptionsQuery, KeyQuery, KeysQuery, PageQuery, ProgramQuery,
+        SubscriptionQuery, TimerQuery,
     },
     types::{
-        Agent, AgentChange, DeletedEntities, Deployed, Deployment, Entity, NewValue, Program,
-        Rollback, StoredKey, StoredValue, Timer, Unpin,
+        Agent, AgentChange, DeletedEntities, Deployed, Deployment, Entity, EntitySubscription,
+        NewValue, Program, Rollback, StoredKey, StoredValue, Timer, Unpin,
     },
 };
 
@@ -38,6 +39,7 @@ pub const AGENT_ENTITIES: &str = "/api/v1/tenants/{tenant}/agents/{agent}/entiti
 pub const AGENT_ENTITY: &str = "/api/v1/tenants/{tenant}/agents/{agent}/entity";
 pub const AGENT_TIMERS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/timers";
 pub const AGENT_SUBSCRIPTIONS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/subscriptions";
+pub const ENTITY_SUBSCRIPTIONS: &str = "/api/v1/tenants/{tenant}/entity-subscriptions";
 
 pub(super) fn sections() -> Vec<Vec<Operation>> {
     vec![
@@ -276,6 +278,15 @@ fn entities() -> Vec<Operation> {
             .timeout(Timeout::Work)
             .query::<EntityQuery>()
             .status(204, "The entity was deleted"),
+        get("list_entity_subscriptions", ENTITY_SUBSCRIPTIONS)
+            .doc(
+                "Lists the subscriptions of a tenant's entities, by topic and address.\n\n\
+                 Entities that a policy denies to the caller are left out.",
+            )
+            .needs(Read, Target::Tenant)
+            .merged_list(List::EntitySubscriptions)
+            .query::<EntitySubscriptionsQuery>()
+            .page::<EntitySubscription>("A page of subscriptions"),
     ]
 }
 

@@ -44,7 +44,11 @@ pub(super) fn sections() -> Vec<Vec<Operation>> {
 fn logs() -> Vec<Operation> {
     vec![
         get("list_log", AGENT_LOGS)
-            .doc("Lists the stored lines of an agent's log, oldest first.")
+            .doc(
+                "Lists the stored lines of an agent's log, oldest first.\n\n\
+                 These are the lines on the node that runs the agent, or the named entity. \
+                 `/api/v1/logs` has those of all nodes, and so of all entities.",
+            )
             .needs(Logs, Target::AgentOrEntity)
             .at(Responder::Agent)
             .query::<LogQuery>()
@@ -55,7 +59,8 @@ fn logs() -> Vec<Operation> {
                  Events are named `log`, and their ids start with the sequence number of the line. \
                  With `Last-Event-ID` the stream continues after that line; if the agent was \
                  created again in the meantime, it starts with the first line of the new agent. A \
-                 client that falls behind by 256 lines gets a last event `lagged`.",
+                 client that falls behind by 256 lines gets a last event `lagged`.\n\n\
+                 `/api/v1/logs/stream` also has the lines of entities on other nodes.",
             )
             .needs(Logs, Target::AgentOrEntity)
             .at(Responder::Agent)

@@ -367,6 +367,18 @@ pub struct AccessRevocation {
     pub awaited: Vec<String>,
 }
 
+impl AccessRevocation {
+    /// The word for what is revoked. An entity has the kind `agent`.
+    #[must_use]
+    pub fn noun(&self) -> &str {
+        if self.kind == "agent" && self.id.matches('/').count() > 1 {
+            "entity"
+        } else {
+            &self.kind
+        }
+    }
+}
+
 /// Whether the programs of all tenants are frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]

@@ -71,6 +71,14 @@ pub struct Deployment {
     /// Serve entities, `tenant/agent/ID`; `{}` has the defaults. Absent: messages to entities are refused, and their data is kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entities: Option<EntitySettings>,
+    /// The agent leaves memory after this time without a message, at most a day; 0: never. Absent: as in its current version, and
+    /// 10 minutes for a new agent.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "whole::option"
+    )]
+    pub idle_after_ms: Option<u64>,
     /// Run the new version beside the current one at first. Absent: it replaces the current one, also if it is the canary now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryShare>,
@@ -344,6 +352,18 @@ pub struct Agent {
     /// Those of them that are in memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_entities: Option<u64>,
+    /// The size of their keys and values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entity_bytes: Option<u64>,
+    /// Their number on each node of a cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub entities_by_node: BTreeMap<String, u64>,
+    /// How many of the 16 shards of its entities cannot be reached, or do not have its current deployment yet; absent: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated_shards: Option<u64>,
+    /// It leaves memory after this time without a message; absent: it stays in memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_after_ms: Option<u64>,
 }
 
 /// What a version was deployed with. A deployment with the same program and settings changes nothing.

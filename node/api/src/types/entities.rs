@@ -106,6 +106,25 @@ pub struct Entity {
     /// Messages that it has not handled yet; only in that response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting: Option<u64>,
+    /// The node on which it runs; only in that response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// Its partition, unless it is pinned to that node; only in that response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<u64>,
+    /// The topics to which it is subscribed; only in that response.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+}
+
+/// The subscription of an entity to a topic.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct EntitySubscription {
+    /// The name of the topic.
+    pub topic: String,
+    /// `tenant/agent/ID`.
+    pub entity: String,
 }
 
 /// The result of deleting a part of the entities with a prefix.

@@ -96,6 +96,9 @@ pub struct NodeLoad {
     pub problems: Vec<HealthCheck>,
     /// The first of the agents in the requested order.
     pub busiest: Vec<AgentLoad>,
+    /// With `entities=true`, the first of the active entities that the caller may read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub entities: Vec<EntityLoad>,
 }
 
 /// Messages that took about the same time.
@@ -125,7 +128,7 @@ impl LatencyBucket {
     }
 }
 
-/// The work of one agent in the last 5 to 10 seconds.
+/// The work of one agent and its entities on one node, in the last 5 to 10 seconds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct AgentLoad {
@@ -155,6 +158,59 @@ pub struct AgentLoad {
     pub failures_per_s: f64,
     /// Messages that failed since the agent started.
     pub failed: u64,
+    /// Whether `node` runs only entities of the agent, and another node the agent itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_entities: bool,
+}
+
+impl AgentLoad {
+    /// The agents of these nodes by name, each with the work of its entities on all of them. Its latency is that of the slowest node.
+    #[must_use]
+    pub fn of_cluster(nodes: Vec<NodeLoad>) -> Vec<Self> {
+        let mut all = Vec::from_iter(nodes.into_iter().flat_map(|node| node.busiest));
+        all.sort_by(|one, other| {
+            (&one.agent, one.only_entities).cmp(&(&other.agent, other.only_entities))
+        });
+        all.dedup_by(|part, sum| {
+            let is_part = part.only_entities && part.agent == sum.agent;
+            if is_part {
+                sum.add_entities(part);
+            }
+            is_part
+        });
+        all
+    }
+
+    fn add_entities(&mut self, part: &Self) {
+        self.messages_per_s += part.messages_per_s;
+        self.failures_per_s += part.failures_per_s;
+        self.cpu_percent += part.cpu_percent;
+        self.p99_us = self.p99_us.max(part.p99_us);
+        self.memory_bytes = self.memory_bytes.saturating_add(part.memory_bytes);
+        self.failed = self.failed.saturating_add(part.failed);
+    }
+}
+
+/// The work of an active entity since its activation.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct EntityLoad {
+    /// `tenant/agent/ID`.
+    pub entity: String,
+    /// The node on which it runs.
+    pub node: String,
+    /// `running`, `stopped`, `frozen`, or `suspended` if it or its agent is revoked or its tenant is blocked.
+    pub state: String,
+    /// Messages in its mailbox.
+    pub mailbox: u64,
+    /// Messages that it has handled.
+    pub handled: u64,
+    /// Messages that failed.
+    pub failed: u64,
+    /// Their processor time.
+    pub cpu_us: u64,
+    /// Memory of its instance.
+    pub memory_bytes: u64,
 }
 
 /// An order of agents: the largest figure first, or by name.
@@ -180,6 +236,22 @@ pub enum LoadOrder {
 }
 
 impl LoadOrder {
+    /// Sorts entities. They have only totals: handled messages stand for the rate, and the processor time of each for the latency.
+    pub fn sort_entities(self, entities: &mut [EntityLoad]) {
+        let figures = |load: &EntityLoad| match self {
+            Self::Mailbox => (load.mailbox, load.handled),
+            Self::Rate => (load.handled, 0),
+            Self::Latency => (load.cpu_us / load.handled.max(1), load.handled),
+            Self::Cpu => (load.cpu_us, load.handled),
+            Self::Memory => (load.memory_bytes, load.handled),
+            Self::Failed => (load.failed, load.handled),
+            Self::Name => (0, 0),
+        };
+        entities.sort_unstable_by(|one, other| {
+            (figures(other), &one.entity).cmp(&(figures(one), &other.entity))
+        });
+    }
+
     /// Sorts agents. Among equal ones the busier comes first.
     pub fn sort(self, agents: &mut [AgentLoad]) {
         agents.sort_unstable_by(|one, other| {

@@ -150,6 +150,8 @@ impl Devices {
                 ..Triggers::default()
             },
             entities: None,
+            // Remote agents are never evicted.
+            idle_after_ms: Some(0),
             canary: None,
             force: false,
         };

@@ -271,7 +271,10 @@ pub(crate) async fn reinstate_agent(call: &Call) -> Answer<Plan<'_>> {
     let agent = address.clone();
     let change = move |access: &mut Access| access.reinstate_agent(&agent);
     let Some(devices) = enrolled else {
-        let effect = format!("reinstates agent {address}: it sends and receives again");
+        let effect = format!(
+            "reinstates {}: it sends and receives again",
+            described(&address)
+        );
         return Ok(Edit::new(effect, change).respond(|| Ok(StatusCode::NO_CONTENT)));
     };
     if !call.context.access().agents.contains_key(&address) {

@@ -234,6 +234,7 @@ fn shape(
 struct AgentsByTenant {
     begun: BTreeMap<TenantId, u64>,
     in_cluster: BTreeMap<TenantId, u64>,
+    /// Agents and shards.
     on_node: BTreeMap<TenantId, Vec<Arc<AgentPort>>>,
 }
 
@@ -247,7 +248,7 @@ impl AgentsByTenant {
         for (agent, _) in dry_run::all_agents(node) {
             *all.in_cluster.entry(agent.tenant).or_default() += 1;
         }
-        for port in node.tree.gateway.routes().all() {
+        for port in node.tree.gateway.routes().units() {
             let tenant = port.address.tenant.clone();
             all.on_node.entry(tenant).or_default().push(port);
         }
@@ -258,7 +259,11 @@ impl AgentsByTenant {
     fn usage(&self, tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
         let own = || self.on_node.get(tenant).into_iter().flatten();
         let agents = self.in_cluster.get(tenant).copied().unwrap_or(0);
-        let memory = own().map(|port| port.status.memory_bytes.load(Ordering::Relaxed));
+        // An agent and its shards share their counters.
+        let statuses: BTreeMap<_, _> = own()
+            .map(|port| (&port.address.agent, &port.status))
+            .collect();
+        let memory = (statuses.values()).map(|status| status.memory_bytes.load(Ordering::Relaxed));
         let stored = own().map(|port| node.stored_bytes(port).unwrap_or(0));
         BTreeMap::from([
             ("agents".to_owned(), agents),
@@ -278,6 +283,8 @@ mod tests {
     #[test]
     fn a_tenant_is_as_old_as_its_first_agent() {
         let agent = |address: &str, created_ms: u64| AgentRecord {
+            entity_topics: BTreeSet::new(),
+            is_sharded: false,
             id: AgentId::from_uuid(uuid::Uuid::from_u128(created_ms.into())),
             address: address.parse().unwrap(),
             created_ms,

@@ -169,7 +169,7 @@ impl Forwarding {
         if *request.method() == Method::HEAD || (asked.is_empty() && missing.is_empty()) {
             return Ok(next.run(request).await);
         }
-        if let Merge::List(List::Agents | List::Tokens) = merge {
+        if let Merge::List(List::Agents | List::Tokens | List::EntitySubscriptions) = merge {
             missing.retain(|node| self.locations().may_have_agents(node));
         }
         match merge {

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     body::RequestBody,
+    deployments::until_routed,
     locations::{Leader, Locations},
     peers::{Outgoing, Peers, SendError, no_leader},
     routes,
@@ -129,7 +130,7 @@ impl Forwarding {
         Some(Arc::clone(&member.name))
     }
 
-    /// The other node that runs the agent.
+    /// The other node that runs the agent or entity.
     pub(crate) fn node_of(&self, agent: &Address) -> Option<PeerName> {
         self.locations.elsewhere(agent)
     }
@@ -161,6 +162,27 @@ impl Forwarding {
         if outgoing.proof != Proof::Header {
             self.locations.until_authority().await;
         }
+    }
+
+    /// Runs a request on the node of the agent or entity that it names.
+    async fn to_agent(&self, request: Request, next: Next) -> Answer<Response> {
+        let Some(address) = routes::agent_or_entity(request.uri()) else {
+            return Ok(next.run(request).await);
+        };
+        let address = self.locations.responder(address);
+        let operation = request.extensions().get::<&Operation>();
+        let is_deployment = operation.is_some_and(|operation| operation.id == "deploy_agent");
+        let response = match self.locations.partition_of(&address) {
+            Some((all, id)) => {
+                self.to_partition(all, (&address, id), request, next)
+                    .await?
+            }
+            None => self.to_node(self.node_of(&address), request, next).await?,
+        };
+        if is_deployment {
+            return until_routed(&self.locations, &address, response).await;
+        }
+        Ok(response)
     }
 
     /// Sends a request to another node; without one, runs it here.
@@ -379,22 +401,7 @@ pub(crate) async fn pass(
     };
     let answered = match place {
         Responder::Here => Ok(next.run(request).await),
-        Responder::Agent => {
-            let agent = routes::agent(request.uri().path());
-            match agent
-                .as_ref()
-                .and_then(|agent| Some((agent, forwarding.locations.partition_of(agent)?)))
-            {
-                Some((agent, (partitions, partition))) => {
-                    Box::pin(forwarding.to_partition(partitions, (agent, partition), request, next))
-                        .await
-                }
-                None => {
-                    let node = agent.and_then(|agent| forwarding.node_of(&agent));
-                    forwarding.to_node(node, request, next).await
-                }
-            }
-        }
+        Responder::Agent => Box::pin(forwarding.to_agent(request, next)).await,
         Responder::Leader => {
             forwarding
                 .to_leader(forwarding.outgoing_of(&request), request, next)

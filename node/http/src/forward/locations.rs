@@ -13,6 +13,7 @@ use caxton_cluster::{
 use caxton_mesh::PeerName;
 use caxton_metadata::{ControlState, Role};
 use caxton_partitions::Partitions;
+use futures_util::future::join_all;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout, timeout_at},
@@ -74,9 +75,23 @@ impl Locations {
         &self.own
     }
 
-    /// The node that runs the agent, if it is another one.
-    pub(super) fn elsewhere(&self, agent: &Address) -> Option<PeerName> {
-        let agent = &*agent.without_entity();
+    /// The address whose node answers for an agent or entity. An agent that never had entities answers for them.
+    pub(super) fn responder(&self, address: Address) -> Address {
+        if address.entity.is_none() || self.gateway.exists(&address) {
+            return address;
+        }
+        address.without_entity().into_owned()
+    }
+
+    /// Waits some seconds until this node knows all shards of an agent.
+    pub(super) async fn until_shards_found(&self, agent: &Address) {
+        let shards = Vec::from_iter(agent.shards());
+        join_all(shards.iter().map(|shard| self.gateway.until_found(shard))).await;
+    }
+
+    /// The node that runs the agent or entity, if it is another one.
+    pub(super) fn elsewhere(&self, address: &Address) -> Option<PeerName> {
+        let agent = &self.responder(address.clone());
         // In a cluster of an earlier version, several nodes could have an agent of this name. This node's own comes first.
         if self.gateway.open_port(agent).is_some() {
             return None;
@@ -88,7 +103,7 @@ impl Locations {
         (node != self.own).then(|| node.as_str().into())
     }
 
-    /// The partition of an agent, unless this node has a pinned one with its name.
+    /// The partition of an agent or entity, unless this node has a pinned one with its name.
     pub(super) fn partition_of(&self, agent: &Address) -> Option<(&Partitions, PartitionId)> {
         let partition = match self.gateway.routes().get(agent) {
             Some(port) => port.home.partition(),

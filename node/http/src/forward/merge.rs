@@ -37,7 +37,7 @@ impl Order for List {
     /// The text by which a cursor is sorted; none for a cursor that the list cannot have.
     fn key(self, cursor: &str) -> Option<String> {
         match self {
-            Self::Nodes => Some(cursor.to_owned()),
+            Self::Nodes | Self::EntitySubscriptions => Some(cursor.to_owned()),
             Self::Agents | Self::Tokens => Some(agent_key(cursor)),
             Self::DeadLetters | Self::Traces => {
                 let (at, id) = cursor.split_once('-')?;
@@ -58,6 +58,7 @@ impl Order for List {
         match self {
             Self::Nodes => text("name").map(str::to_owned),
             Self::Agents => Some(format!("{}/{}", text("tenant")?, text("name")?)),
+            Self::EntitySubscriptions => Some(format!("{} {}", text("topic")?, text("entity")?)),
             Self::Tokens => text("agent").map(str::to_owned),
             Self::DeadLetters => {
                 let at_ms = time("at")?.as_millisecond();

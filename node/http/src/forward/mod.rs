@@ -5,13 +5,14 @@
 //! a node's data folder. The node accepts them only from control nodes that can act as the certificate authority, and so
 //! could issue a certificate for any operator anyway.
 //!
-//! - `routes`: the node or agent that a path names
+//! - `routes`: the node, agent or entity that a request names
 //! - `locations`: the node that leads, and those that run agents
 //! - `forwarding`: decides for one request, and waits for the end of an election
 //! - `peers`: sends a request to another node and receives its response
 //! - `serve`: requests that other nodes forwarded to this one
 //! - `everywhere`: asks all nodes; `merge`, `trace_parts`, `streams`: make one response of theirs
 //! - `agent_list`: asks again while a partition is handed over
+//! - `deployments`: waits until this node can reach the entities of a deployed agent
 //! - `trace_list`: searches traces whose parts are on several nodes
 //! - `other_streams`: keeps the streams of the other nodes open
 //! - `batches`: actions on the dead letters of one node after the other
@@ -20,6 +21,7 @@
 mod agent_list;
 mod batches;
 mod body;
+mod deployments;
 mod everywhere;
 mod forwarding;
 mod leaders;

@@ -1,7 +1,10 @@
-//! The node or the agent that a path names.
+//! The node, agent or entity that a request names.
 
+use axum::http::Uri;
 use caxton_api::paths;
 use caxton_capabilities::{Address, Name};
+
+use crate::entities::entity_in;
 
 /// The node in the path of a request.
 pub(super) fn node(path: &str) -> Option<Name> {
@@ -9,8 +12,14 @@ pub(super) fn node(path: &str) -> Option<Name> {
     rest.split('/').next()?.parse().ok()
 }
 
-/// The agent in the path of a request.
-pub(super) fn agent(path: &str) -> Option<Address> {
+/// The agent in the path of a request, or its entity in the query. The handler refuses an invalid id.
+pub(super) fn agent_or_entity(uri: &Uri) -> Option<Address> {
+    let agent = agent(uri.path())?;
+    let entity = entity_in(uri).unwrap_or_default();
+    Some(Address { entity, ..agent })
+}
+
+fn agent(path: &str) -> Option<Address> {
     let mut parts = path.strip_prefix(paths::PREFIX)?.split('/').skip(1);
     let (tenants, tenant) = (parts.next()?, parts.next()?);
     let (agents, agent) = (parts.next()?, parts.next()?);
@@ -24,6 +33,20 @@ mod tests {
     use caxton_api::operations::{self, Responder};
 
     use super::*;
+
+    #[test]
+    fn entity_is_found_in_the_query() {
+        for (query, address) in [
+            ("key=n&entity=a%2Fb+c", "acme/one/a/b c"),
+            ("key=entity", "acme/one"),
+            ("entity=*", "acme/one"),
+            ("entity=a&entity=b", "acme/one"),
+        ] {
+            let uri = format!("/api/v1/tenants/acme/agents/one/kv?{query}");
+            let found = agent_or_entity(&uri.parse().unwrap());
+            assert_eq!(found.unwrap().to_string(), address);
+        }
+    }
 
     #[test]
     fn the_node_or_agent_that_answers_is_found_in_the_path() {

@@ -81,8 +81,10 @@ impl ApiService {
 
     /// Whether the request is for a leader that this node is not.
     fn is_misdirected(&self, head: &RequestHead) -> bool {
-        let agent = super::routes::agent(head.path.split('?').next().unwrap_or_default());
+        let uri = head.path.parse().ok();
+        let agent = uri.as_ref().and_then(super::routes::agent_or_entity);
         let is_of_other_leader = agent.is_some_and(|agent| {
+            let agent = self.locations.responder(agent);
             let place = self.locations.partition_of(&agent);
             place.is_some_and(|(all, partition)| !all.leads(partition) || all.is_moving(&agent))
         });

@@ -135,8 +135,10 @@ impl ReadableAgents {
 
     /// Those that exist now.
     pub(super) fn known(&self) -> Vec<NamedAgent> {
-        let ports = self.context.routes().all();
-        let own = ports.iter().map(|port| (port.id, port.address.clone()));
+        let ports = self.context.routes().one_per_agent();
+        let own = ports
+            .iter()
+            .map(|port| (port.agent_id(), port.address.without_entity().into_owned()));
         let all: std::collections::BTreeMap<_, _> =
             own.chain(self.context.partition_agents()).collect();
         let readable = all.into_iter().filter(|(_, agent)| self.contains(agent));

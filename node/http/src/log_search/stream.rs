@@ -114,10 +114,11 @@ impl Lines {
             return Some(known.clone());
         }
         // A new agent has no port during the trial of its first version. Its later lines are sent.
-        let ports = self.readable.context.routes().all();
-        let port = ports.iter().find(|port| port.id == agent)?;
-        self.names.insert(agent, port.address.clone());
-        Some(port.address.clone())
+        let ports = self.readable.context.routes().one_per_agent();
+        let port = ports.iter().find(|port| port.agent_id() == agent)?;
+        let address = port.address.without_entity().into_owned();
+        self.names.insert(agent, address.clone());
+        Some(address)
     }
 
     /// The line as it is sent; `None` if it is not requested or was sent already.

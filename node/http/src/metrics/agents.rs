@@ -2,11 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
-use caxton_actors::{ports::Desired, supervision::ChildStatus};
+use caxton_actors::{gateway::AgentPort, ports::Desired, supervision::ChildStatus};
 use caxton_api::types::LatencyBucket;
 use caxton_store::StoredLedger;
 use prometheus_client::{
@@ -31,9 +34,19 @@ pub(super) fn register(app: &App, registry: &mut Registry) {
     restarts(app, registry);
 }
 
+/// The ports of the agents and the active entities.
+fn actors(app: &App) -> Vec<Arc<AgentPort>> {
+    let routes = app.tree.gateway.routes();
+    let entities = routes
+        .units()
+        .into_iter()
+        .flat_map(|unit| unit.active_entity_ports());
+    entities.chain(routes.all()).collect()
+}
+
 fn agents(app: &App, registry: &mut Registry) {
     let mut states: BTreeMap<&str, u64> = [("running", 0), ("stopped", 0), ("down", 0)].into();
-    let mut queued = 0_usize;
+    let queued: usize = actors(app).iter().map(|port| port.queued().0).sum();
     for port in app.tree.gateway.routes().all() {
         let state = match (port.desired(), port.is_up()) {
             (Desired::Stopped, _) => "stopped",
@@ -41,7 +54,6 @@ fn agents(app: &App, registry: &mut Registry) {
             (Desired::Running, false) => "down",
         };
         *states.entry(state).or_default() += 1;
-        queued = queued.saturating_add(port.queued().0);
     }
     let family = Family::<StateLabel, Gauge>::default();
     for (state, number) in states {
@@ -174,7 +186,10 @@ fn messages(app: &App, registry: &mut Registry) {
 
 /// From the figures that agents keep for `caxton top`: a histogram of the node would be shared by all threads.
 fn latency(app: &App, registry: &mut Registry) {
-    let (ports, now) = (app.tree.gateway.routes().all(), app.environment.now());
+    let (ports, now) = (
+        app.tree.gateway.routes().one_per_agent(),
+        app.environment.now(),
+    );
     let buckets = ports
         .iter()
         .flat_map(|port| port.status.recent.read(now).latencies);
@@ -190,7 +205,9 @@ fn latency(app: &App, registry: &mut Registry) {
 /// Calls, timers and canaries.
 fn calls(app: &App, registry: &mut Registry) {
     let (ports, totals) = (app.tree.gateway.routes().all(), app.tree.gateway.totals());
-    let waiting = ports.iter().filter(|port| port.waits_for().is_some());
+    let waiting = actors(app)
+        .into_iter()
+        .filter(|port| port.waits_for().is_some());
     let canaries = ports.iter().filter(|port| port.canary().is_some());
     for (name, help, number) in [
         (
