@@ -17,7 +17,10 @@ pub struct Top {
     /// Order of the agents
     #[arg(long, value_name = "FIGURE", default_value = "mailbox")]
     pub sort: SortBy,
-    /// Show only agents whose tenant/name contains this text, or whose id begins with it
+    /// Show the active entities instead of the agents, with their work since their activation
+    #[arg(long)]
+    pub entities: bool,
+    /// Show only agents whose tenant/name contains this text, or whose id begins with it; TENANT/AGENT/ID shows entities
     #[arg(
         long,
         value_name = "TEXT",

@@ -119,6 +119,10 @@ fn plan_lists_the_changes() {
     let agent = Agent {
         entities: None,
         active_entities: None,
+        entity_bytes: None,
+        entities_by_node: [].into(),
+        outdated_shards: None,
+        idle_after_ms: None,
         remote: None,
         suspended_code: None,
         waiting: 0,

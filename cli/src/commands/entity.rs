@@ -2,7 +2,7 @@
 
 use caxton_api::{
     paths,
-    types::{DeletedEntities, Entity, counted},
+    types::{Agent, DeletedEntities, Entity, counted},
 };
 use caxton_capabilities::{Address, EntityId};
 use reqwest::Method;
@@ -35,7 +35,14 @@ pub(super) async fn run(app: &App, command: EntityCommand) -> Result<Exit, CliEr
             let draw = async |app: &App| {
                 let entities: Vec<Entity> =
                     client.list_limited(request.clone(), paging.limit).await?;
-                app.terminal.list(&shapes::ENTITY, &entities)
+                app.terminal.list(&shapes::ENTITY, &entities)?;
+                if entities.is_empty() {
+                    let agent = Request::get(path_of(&client, &agent, paths::AGENT)?);
+                    if let Ok(agent) = client.call(agent).await {
+                        hint_without_entities(app, &agent);
+                    }
+                }
+                Ok(())
             };
             (watched(app, watching, draw).await, agent.name)
         }
@@ -59,6 +66,14 @@ pub(super) async fn run(app: &App, command: EntityCommand) -> Result<Exit, CliEr
     }
 }
 
+/// Prints a hint if the agent refuses messages to entities.
+pub(super) fn hint_without_entities(app: &App, agent: &Agent) {
+    if (agent.settings.as_ref()).is_some_and(|settings| settings.entities.is_none()) {
+        app.terminal
+            .hint("  this agent refuses messages to entities until it is deployed with --entities");
+    }
+}
+
 /// The request for a path of an agent, about the agent or the entity that `name` addresses.
 pub(super) fn request(
     client: &Client,
@@ -70,6 +85,7 @@ pub(super) fn request(
         tenant,
         agent,
         entity,
+        ..
     } = agent_or_entity(&client.target().tenant, name)?;
     let path = paths::fill(path, &[tenant.as_str(), agent.as_str()]);
     Ok(Request::new(method, path).query_if("entity", entity))

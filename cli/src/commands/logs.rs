@@ -72,7 +72,7 @@ fn is_search(args: &Logs) -> bool {
             .any(|filter| filter.is_some())
 }
 
-/// Whether the named agent is in a partition. Its lines are then on each node that has run it.
+/// Whether the named agent may be in a partition. Its lines are then on each node that has run it or its entities.
 async fn can_move(client: &Client, args: &Logs) -> bool {
     let named = args.agents.first();
     let Some(Ok(agent)) = named.map(|name| agent_or_entity(&client.target().tenant, name)) else {
@@ -83,8 +83,10 @@ async fn can_move(client: &Client, args: &Logs) -> bool {
         return true;
     }
     let path = paths::fill(paths::AGENT, &[agent.tenant.as_str(), agent.agent.as_str()]);
-    let agent = client.call::<Agent>(Request::get(path)).await;
-    agent.is_ok_and(|agent| agent.partition.is_some())
+    match client.call::<Agent>(Request::get(path)).await {
+        Ok(agent) => agent.partition.is_some(),
+        Err(error) => error.exit == Exit::Denied,
+    }
 }
 
 fn request(

@@ -161,11 +161,12 @@ async fn operator(app: &App, name: &str, options: RevokeOptions) -> Result<Exit,
 /// Revokes an agent or an entity.
 pub(super) async fn agent(app: &App, name: &str, options: RevokeOptions) -> Result<Exit, CliError> {
     let client = app.client()?;
-    let agent = agent_or_entity(&client.target().tenant, name)?.to_string();
-    let effect = format!(
-        "revokes {} {agent}: it neither sends nor receives",
-        noun("agent", &agent)
+    let address = agent_or_entity(&client.target().tenant, name)?;
+    let (agent, noun) = (
+        address.to_string(),
+        address.entity.map_or("agent", |_| "entity"),
     );
+    let effect = format!("revokes {noun} {agent}: it neither sends nor receives");
     let question = Question {
         effect: &effect,
         answer: &agent,
@@ -275,7 +276,7 @@ async fn revoke(
 /// The fields of the output. `kind` is renamed to `what`, because documents have their own `kind`.
 fn row(revoked: &AccessRevocation) -> Value {
     json!({
-        "what": revoked.kind,
+        "what": revoked.noun(),
         "id": revoked.id,
         "revoked_at": revoked.revoked_at,
         "revoked_by": revoked.revoked_by,
@@ -285,21 +286,8 @@ fn row(revoked: &AccessRevocation) -> Value {
     })
 }
 
-/// The word for what is revoked. In the API an entity has the kind `agent`.
-fn noun<'a>(kind: &'a str, id: &str) -> &'a str {
-    if kind == "agent" && id.matches('/').count() > 1 {
-        "entity"
-    } else {
-        kind
-    }
-}
-
 fn summary(revoked: &AccessRevocation) -> String {
-    let text = line(&format!(
-        "✓ {} {} revoked",
-        noun(&revoked.kind, &revoked.id),
-        revoked.id
-    ));
+    let text = line(&format!("✓ {} {} revoked", revoked.noun(), revoked.id));
     text + &members(&revoked.effective_on, &revoked.awaited)
 }
 

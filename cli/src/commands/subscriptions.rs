@@ -1,6 +1,9 @@
 //! `caxton agent subscriptions …`: the subscribers of each topic.
 
-use caxton_api::{paths, types::Agent};
+use caxton_api::{
+    paths,
+    types::{Agent, EntitySubscription},
+};
 use caxton_capabilities::{Reason, Topic};
 use reqwest::Method;
 use serde::Serialize;
@@ -14,6 +17,7 @@ use crate::{
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
 struct Subscription<'a> {
     topic: &'a str,
+    /// The name of an agent, or the address of an entity.
     agent: &'a str,
     /// The state of the agent.
     state: &'a str,
@@ -28,9 +32,22 @@ pub(super) async fn run(app: &App, command: SubscriptionCommand) -> Result<Exit,
             watching,
         } => {
             let request = Request::get(paths::AGENTS).query("tenant", &client.target().tenant);
+            let of_entities = Request::get(paths::fill(
+                paths::ENTITY_SUBSCRIPTIONS,
+                &[&client.target().tenant],
+            ))
+            .query_if("topic", topic.as_ref());
             watched(app, watching, async |app| {
                 let agents: Vec<Agent> = client.list(request.clone(), usize::MAX).await?;
-                let mut found = subscriptions(&agents, topic.as_ref());
+                let entities = match client
+                    .list(of_entities.clone(), paging.limit.saturating_add(1))
+                    .await
+                {
+                    // A node of an earlier version has no entities.
+                    Err(error) if error.exit == Exit::NotFound => Vec::new(),
+                    listed => listed?,
+                };
+                let mut found = subscriptions(&agents, &entities, topic.as_ref());
                 if found.len() > paging.limit {
                     app.terminal.truncated_list();
                     found.truncate(paging.limit);
@@ -66,7 +83,11 @@ pub(super) async fn run(app: &App, command: SubscriptionCommand) -> Result<Exit,
 }
 
 /// Sorted by topic, then by agent.
-fn subscriptions<'a>(agents: &'a [Agent], only: Option<&Topic>) -> Vec<Subscription<'a>> {
+fn subscriptions<'a>(
+    agents: &'a [Agent],
+    entities: &'a [EntitySubscription],
+    only: Option<&Topic>,
+) -> Vec<Subscription<'a>> {
     let all = agents.iter().flat_map(|agent| {
         agent.topics.iter().map(|topic| Subscription {
             topic,
@@ -74,7 +95,16 @@ fn subscriptions<'a>(agents: &'a [Agent], only: Option<&Topic>) -> Vec<Subscript
             state: &agent.state,
         })
     });
+    let of_entities = entities.iter().filter_map(|one| {
+        let name = one.entity.split('/').nth(1)?;
+        Some(Subscription {
+            topic: &one.topic,
+            agent: &one.entity,
+            state: &agents.iter().find(|agent| agent.name == name)?.state,
+        })
+    });
     let mut found: Vec<_> = all
+        .chain(of_entities)
         .filter(|one| only.is_none_or(|topic| topic.as_str() == one.topic))
         .collect();
     found.sort_unstable();

@@ -36,7 +36,7 @@ pub use message::{
     DEAD_LETTER, MESSAGE_EVENT, PART, PUBLICATION, PUBLISHED, SENT, STATUS, TRACE, TRACE_SUMMARY,
 };
 pub use node::{ACTOR, LIMIT, NODE, NODE_READY};
-pub use operations::{AGENT_LOAD, BUNDLE_FILE, DRY_RUN, OVERVIEW, RELOADED};
+pub use operations::{AGENT_LOAD, BUNDLE_FILE, DRY_RUN, ENTITY_LOAD, OVERVIEW, RELOADED};
 pub use policy::{APPLIED, CASE, CHANGED_DECISION, CONSIDERED, LINT, POLICY, RULING};
 pub use remote::{ENROLLMENT_TOKEN, REINSTATED, SESSION, TERMINATED};
 pub use token::{CAPABILITY_TOKEN, TOKEN_BLOCK, TOKEN_VERDICT};
@@ -124,6 +124,7 @@ mod tests {
             DRY_RUN,
             OVERVIEW,
             AGENT_LOAD,
+            ENTITY_LOAD,
         ] {
             for column in shape.columns {
                 let field = format!("pub {}:", column.field);

@@ -108,7 +108,12 @@
           // One stop of the tab key for all lines of a trace.
           if (log.lastElementChild?.lastElementChild.href === row.lastElementChild.href) row.lastElementChild.tabIndex = -1;
         }
-        log.append(row);
+        // The lines of several nodes arrive in any order.
+        row.dataset.at = line.at;
+        let earlier = log.lastElementChild;
+        while (earlier && earlier.dataset.at > line.at) earlier = earlier.previousElementSibling;
+        if (earlier) earlier.after(row);
+        else log.prepend(row);
         if (log.childElementCount > LOG_LINES_MAX) log.firstElementChild.remove();
         if (isAtEnd) log.scrollTop = log.scrollHeight;
       },

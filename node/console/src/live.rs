@@ -30,10 +30,18 @@ pub(crate) async fn respond(visit: Visit) -> Response {
     if let [first, tenant, agent, last] = visit.segments.as_slice()
         && (first.as_str(), last.as_str()) == ("agents", "log")
     {
-        let path = url(
-            &paths::fill(paths::AGENT_LOGS_STREAM, &[tenant, agent]),
-            &[("tail", LOG_TAIL)],
-        );
+        let tail = ("tail", LOG_TAIL);
+        let path = if visit.fields.get("nodes") == "all" {
+            url(
+                paths::LOGS_STREAM,
+                &[("tenant", tenant.as_str()), ("agent", agent.as_str()), tail],
+            )
+        } else {
+            url(
+                &paths::fill(paths::AGENT_LOGS_STREAM, &[tenant, agent]),
+                &[tail],
+            )
+        };
         let (head, body) = match visit.api().open(Method::GET, &path, &Value::Null).await {
             Ok(response) => response.into_parts(),
             Err(trouble) => {

@@ -6,13 +6,12 @@ use caxton_api::{
     types::{Hook, NewHook},
 };
 use reqwest::Method;
-use serde_json::Value;
 
 use super::rows::{beside, request};
 use crate::{
     args::HookCommand,
     client::Request,
-    commands::{App, agent_or_entity, plain},
+    commands::{App, agent_or_entity, entity::hint_without_entities, plain},
     error::CliError,
     exit::Exit,
     render::shapes,
@@ -57,10 +56,12 @@ pub(in crate::commands) async fn run(app: &App, command: HookCommand) -> Result<
             app.terminal
                 .item_as(&shapes::HOOK, &hook, |_| format!("{done}\n"))?;
             let agent = paths::fill(paths::AGENT, &[name.tenant.as_str(), &new.to]);
-            let found = client.call::<Value>(Request::get(agent)).await;
-            if found.is_err_and(|error| error.exit == Exit::NotFound) {
-                app.terminal
-                    .hint("  this agent does not exist: deliveries get 404 until it is deployed");
+            match client.call(Request::get(agent)).await {
+                Ok(agent) if new.entity.is_some() => hint_without_entities(app, &agent),
+                Err(error) if error.exit == Exit::NotFound => app
+                    .terminal
+                    .hint("  this agent does not exist: deliveries get 404 until it is deployed"),
+                Ok(_) | Err(_) => {}
             }
             Ok(Exit::Ok)
         }

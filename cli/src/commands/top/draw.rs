@@ -7,7 +7,7 @@ use serde_json::Value;
 use unicode_width::UnicodeWidthStr as _;
 
 use super::{
-    overview::Overview,
+    overview::{Overview, is_entity},
     view::{Page, View},
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
         Shape, document, shapes,
         table::{self, Line, Tone},
     },
-    values::{micros, number, sanitize},
+    values::{micros, number, sanitize, shell_word},
 };
 
 /// From this width on, the nodes stand next to the agents.
@@ -29,7 +29,8 @@ const HELP: &str = "\
 ↑ ↓ j k    mark an agent, or scroll; Page Up and Page Down move by ten
 /          show only agents whose name contains a text; Esc shows all again
 s          sort by mailbox, rate, latency, CPU, memory, failures or name
-Enter      details of the marked agent
+e          active entities instead of agents, and back
+Enter      details of the marked agent or entity
 l          its log
 t          its recent traces
 d          dead letters
@@ -37,7 +38,8 @@ p          all problems
 space      pause, and continue
 q, Esc     back; q on the first page quits, as does Ctrl-C
 
-Rates and latencies are those of the last 5 to 10 seconds.";
+Rates and latencies are those of the last 5 to 10 seconds.
+The figures of an entity count from its activation.";
 
 /// The lines of the screen, and which of them is marked.
 #[derive(Debug)]
@@ -69,6 +71,14 @@ fn rows<T: Serialize>(
 ) -> Vec<Line> {
     let items: Vec<Value> = items.iter().flat_map(document::value).collect();
     table::lines(shape.columns, &items, false, width, now)
+}
+
+/// The table of the agents, or of the entities.
+fn busiest(overview: &Overview, width: Option<usize>, now: Timestamp) -> Vec<Line> {
+    match &overview.entities {
+        Some(entities) => rows(&shapes::ENTITY_LOAD, entities, width, now),
+        None => rows(&shapes::AGENT_LOAD, &overview.agents, width, now),
+    }
 }
 
 fn header(overview: &Overview, is_current: bool) -> Line {
@@ -123,7 +133,7 @@ pub(super) fn report(overview: &Overview, width: Option<usize>, now: Timestamp) 
     lines.push(Line::new());
     lines.extend(rows(&shapes::OVERVIEW, &overview.nodes, width, now));
     lines.push(Line::new());
-    lines.extend(rows(&shapes::AGENT_LOAD, &overview.agents, width, now));
+    lines.extend(busiest(overview, width, now));
     lines
 }
 
@@ -190,8 +200,11 @@ fn title(view: &View) -> Line {
     let title = match &view.page {
         Page::Cluster if filter.is_empty() => format!("by {order}"),
         Page::Cluster => format!("by {order}, only `{filter}`"),
+        Page::Agent(entity) if is_entity(entity) => {
+            format!("caxton entity show {}", shell_word(entity))
+        }
         Page::Agent(agent) => format!("caxton agent show {agent}"),
-        Page::Log(agent) => format!("caxton agent logs {agent}"),
+        Page::Log(agent) => format!("caxton agent logs {}", shell_word(agent)),
         Page::Traces(agent) => format!("traces of {agent}"),
         Page::DeadLetters => "caxton message dead-letters list".to_owned(),
         Page::Problems => "problems; caxton doctor has their fixes".to_owned(),
@@ -221,14 +234,10 @@ fn tables(
     let mut lines = rows(&shapes::OVERVIEW, &overview.nodes, Some(nodes_width), now);
     lines.truncate(if is_beside { room } else { room / 3 });
     let first = if is_beside { 0 } else { lines.len() + 1 };
-    let mut agents = rows(
-        &shapes::AGENT_LOAD,
-        &overview.agents,
-        Some(width - column),
-        now,
-    );
+    let mut agents = busiest(overview, Some(width - column), now);
+    let listed = overview.addresses().len();
     let (at, visible) = (view.position(overview), room.saturating_sub(first + 1));
-    let skipped = (at + 1).saturating_sub(visible).min(overview.agents.len());
+    let skipped = (at + 1).saturating_sub(visible).min(listed);
     agents.drain(1..=skipped);
     lines.resize(room, Line::new());
     for (line, agent) in lines.iter_mut().skip(first).zip(agents) {
@@ -236,7 +245,7 @@ fn tables(
         line.push((" ".repeat(column.saturating_sub(used)), Tone::Plain));
         line.extend(agent);
     }
-    let has_mark = visible > 0 && !overview.agents.is_empty();
+    let has_mark = visible > 0 && listed > 0;
     let mark = has_mark.then(|| (first + 1 + at - skipped, column));
     Screen { lines, mark }
 }

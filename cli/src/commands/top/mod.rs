@@ -26,6 +26,7 @@ pub(super) async fn run(app: &App, args: &Top) -> Result<Exit, CliError> {
     let selection = Selection {
         tenant: app.global.tenant.clone(),
         filter: args.filter.clone(),
+        has_entities: args.entities,
         order: order(args.sort),
         agents: args.limit.into(),
     };

@@ -2,7 +2,7 @@
 
 use caxton_api::{
     paths,
-    types::{AgentLoad, ClusterStatus, Finding, LatencyBucket, LoadOrder, NodeLoad},
+    types::{AgentLoad, ClusterStatus, EntityLoad, Finding, LatencyBucket, LoadOrder, NodeLoad},
 };
 use jiff::Timestamp;
 use serde::Serialize;
@@ -20,14 +20,25 @@ const NODES_MAX: usize = 10_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Selection {
     pub(super) tenant: Option<String>,
-    /// A part of `tenant/agent`.
+    /// A part of their addresses.
     pub(super) filter: String,
+    /// Whether their entities are shown instead, whatever the filter.
+    pub(super) has_entities: bool,
     pub(super) order: LoadOrder,
     /// Their maximum number.
     pub(super) agents: usize,
 }
 
+/// Whether an address, or a part of one, can only be that of an entity.
+pub(super) fn is_entity(address: &str) -> bool {
+    address.matches('/').count() > 1
+}
+
 impl Selection {
+    fn is_of_entities(&self) -> bool {
+        self.has_entities || is_entity(&self.filter)
+    }
+
     /// The order, as the API and `--sort` name it.
     pub(super) fn order_word(&self) -> String {
         document::value(&self.order)
@@ -53,6 +64,9 @@ pub(super) struct Overview {
     pub(super) nodes: Vec<NodeRow>,
     /// The first agents in the selected order.
     pub(super) agents: Vec<AgentLoad>,
+    /// The first active entities, if they are selected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) entities: Option<Vec<EntityLoad>>,
 }
 
 /// A node; only its name and state are known if it did not answer.
@@ -69,10 +83,19 @@ pub(super) struct NodeRow {
 }
 
 impl Overview {
+    /// The addresses in the table, of agents or of entities.
+    pub(super) fn addresses(&self) -> Vec<&String> {
+        match &self.entities {
+            Some(entities) => entities.iter().map(|load| &load.entity).collect(),
+            None => self.agents.iter().map(|load| &load.agent).collect(),
+        }
+    }
+
     pub(super) async fn fetch(client: &Client, selection: &Selection) -> Result<Self, CliError> {
         let request = Request::get(paths::LOAD)
             .query_if("tenant", selection.tenant.as_deref())
             .query("filter", &selection.filter)
+            .query_if("entities", selection.is_of_entities().then_some(true))
             .query("order", selection.order_word())
             .query("agents", selection.agents);
         let listed = client.list_with_missing(request, NODES_MAX).await;
@@ -116,6 +139,9 @@ impl Overview {
             .iter()
             .all(|node| matches!(node.state, "ready" | "drained"));
         let of_nodes = if are_all_ready { "healthy" } else { "degraded" };
+        let mut entities = Vec::from_iter(loads.iter().flat_map(|load| load.entities.clone()));
+        selection.order.sort_entities(&mut entities);
+        entities.truncate(selection.agents);
         let mut overview = Self {
             at: Timestamp::now(),
             cluster: status.map(|status| status.name.clone()),
@@ -134,7 +160,8 @@ impl Overview {
                 .reduce(u64::saturating_add),
             problems: Vec::new(),
             nodes,
-            agents: loads.into_iter().flat_map(|load| load.busiest).collect(),
+            agents: AgentLoad::of_cluster(loads),
+            entities: selection.is_of_entities().then_some(entities),
         };
         selection.order.sort(&mut overview.agents);
         overview.agents.truncate(selection.agents);

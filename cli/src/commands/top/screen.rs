@@ -18,6 +18,7 @@ use ratatui::{
     style::Style,
     text::{Line, Span, Text},
 };
+use reqwest::Method;
 use rustix::process::{Signal, kill_current_process_group};
 use serde_json::Value;
 use tokio::{
@@ -26,9 +27,9 @@ use tokio::{
 };
 
 use super::{
-    super::address,
+    super::entity,
     draw::{self, Data},
-    overview::{Overview, Selection},
+    overview::{Overview, Selection, is_entity},
     view::{Effect, Page, View},
 };
 use crate::{
@@ -157,23 +158,27 @@ async fn suspend() -> io::Result<()> {
 
 /// The figures, and the items of the view's page.
 async fn fetch(client: &Client, view: View) -> Fetched {
-    let of_agent = |path: &str, agent: &str| {
-        let address = address(&client.target().tenant, agent)?;
-        Ok::<_, CliError>(Request::get(paths::fill(
-            path,
-            &[address.tenant.as_str(), address.agent.as_str()],
-        )))
-    };
     let items = match &view.page {
         Page::Cluster | Page::Problems | Page::Help => Vec::new(),
-        Page::Agent(agent) => vec![client.call(of_agent(paths::AGENT, agent)?).await?],
-        Page::Log(agent) => {
-            client
-                .list(
-                    of_agent(paths::AGENT_LOGS, agent)?.query("tail", ITEMS),
-                    ITEMS,
-                )
-                .await?
+        Page::Agent(address) => {
+            let path = if is_entity(address) {
+                paths::AGENT_ENTITY
+            } else {
+                paths::AGENT
+            };
+            vec![
+                client
+                    .call(entity::request(client, Method::GET, address, path)?)
+                    .await?,
+            ]
+        }
+        Page::Log(address) => {
+            let (agent, id) =
+                entity::filter(&client.target().tenant, std::slice::from_ref(address))?;
+            let request = Request::get(paths::LOGS)
+                .query("agent", agent.concat())
+                .query_if("entity", id);
+            client.list(request.query("tail", ITEMS), ITEMS).await?
         }
         Page::Traces(agent) => {
             client

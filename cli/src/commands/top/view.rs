@@ -17,8 +17,8 @@ const ORDERS: [LoadOrder; 7] = [
 ];
 /// Lines that Page Up and Page Down move.
 const PAGE: isize = 10;
-/// Longer than any `tenant/agent`.
-const FILTER_CHARS_MAX: usize = 130;
+/// Longer than any `tenant/agent/ID`.
+const FILTER_CHARS_MAX: usize = 390;
 
 /// What the screen shows below its header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(super) enum Page {
     /// Nodes and agents.
     #[default]
     Cluster,
-    /// The details of an agent.
+    /// The details of an agent or entity.
     Agent(String),
     /// The last lines of an agent's log.
     Log(String),
@@ -70,9 +70,12 @@ impl View {
 
     /// The position of the marked agent.
     pub(super) fn position(&self, overview: &Overview) -> usize {
-        let is_marked =
-            |agent: &caxton_api::types::AgentLoad| Some(&agent.agent) == self.marked.as_ref();
-        overview.agents.iter().position(is_marked).unwrap_or(0)
+        let is_marked = |address| Some(address) == self.marked.as_ref();
+        overview
+            .addresses()
+            .into_iter()
+            .position(is_marked)
+            .unwrap_or(0)
     }
 
     pub(super) fn handle(&mut self, key: KeyEvent, overview: &Overview) -> Effect {
@@ -89,9 +92,10 @@ impl View {
         let agent = match &self.page {
             Page::Agent(agent) | Page::Log(agent) | Page::Traces(agent) => Some(agent.clone()),
             _ => overview
-                .agents
+                .addresses()
                 .get(self.position(overview))
-                .map(|load| load.agent.clone()),
+                .copied()
+                .cloned(),
         };
         let page = match key.code {
             KeyCode::Char('q') if self.page == Page::Cluster => return Effect::Quit,
@@ -128,6 +132,11 @@ impl View {
                 self.selection.order = later.nth(1).unwrap_or_default();
                 return Effect::Fetch;
             }
+            KeyCode::Char('e') => {
+                self.page = Page::Cluster;
+                self.selection.has_entities = !self.selection.has_entities;
+                return Effect::Fetch;
+            }
             KeyCode::Char(' ') => self.is_paused = !self.is_paused,
             KeyCode::Up | KeyCode::Char('k') => self.move_by(-1, overview),
             KeyCode::Down | KeyCode::Char('j') => self.move_by(1, overview),
@@ -142,8 +151,8 @@ impl View {
         match self.page {
             Page::Cluster => {
                 let at = self.position(overview).saturating_add_signed(lines);
-                let agent = overview.agents.get(at).or(overview.agents.last());
-                self.marked = agent.map(|load| load.agent.clone());
+                let addresses = overview.addresses();
+                self.marked = addresses.get(at).or(addresses.last()).copied().cloned();
             }
             Page::Log(_) => self.scroll = self.scroll.saturating_add_signed(-lines),
             _ => self.scroll = self.scroll.saturating_add_signed(lines),
@@ -195,6 +204,25 @@ mod tests {
         press(&mut view, "qjjjjj\n");
         assert_eq!(view.page, Page::Agent("acme/node-3-1".to_owned()));
         assert_eq!(press(&mut view, "qq"), Some(Effect::Quit));
+    }
+
+    #[test]
+    fn keys_open_the_pages_of_the_marked_entity() {
+        let mut view = View::default();
+        assert_eq!(press(&mut view, "e"), Some(Effect::Fetch));
+        assert!(view.selection.has_entities);
+        let load = |id| caxton_api::types::EntityLoad {
+            entity: format!("acme/chat/{id}"),
+            ..Default::default()
+        };
+        let overview = Overview {
+            entities: Some(vec![load("ann"), load("bob")]),
+            ..example(2)
+        };
+        for key in "jjl".chars() {
+            view.handle(KeyCode::Char(key).into(), &overview);
+        }
+        assert_eq!(view.page, Page::Log("acme/chat/bob".to_owned()));
     }
 
     #[test]

@@ -60,6 +60,23 @@ pub const AGENT_LOAD: Shape = Shape {
     ],
 };
 
+/// The work of active entities.
+pub const ENTITY_LOAD: Shape = Shape {
+    kind: "EntityLoad",
+    plural: "entities",
+    name: |value| text(value, "entity"),
+    columns: &[
+        column("ENTITY", "entity", Id),
+        column("STATE", "state", State),
+        column("NODE", "node", Id).dropped(3),
+        column("MAILBOX", "mailbox", Count),
+        column("HANDLED", "handled", Count),
+        column("CPU", "cpu_us", Micros).dropped(2),
+        column("MEMORY", "memory_bytes", Bytes).dropped(1),
+        column("FAILED", "failed", Count).dropped(4),
+    ],
+};
+
 /// The files of a debug bundle.
 pub const BUNDLE_FILE: Shape = Shape {
     kind: "BundleFile",

@@ -2,7 +2,9 @@
 
 use caxton_api::{
     paths::{self, fill},
-    types::{Agent, Canary, CanarySample, DeadLetter, Entity, NodeLoad, Page as List, Reason},
+    types::{
+        Agent, AgentLoad, Canary, CanarySample, DeadLetter, Entity, NodeLoad, Page as List, Reason,
+    },
 };
 
 use super::{ALL, agents::mailbox, conversations::letter_table};
@@ -57,14 +59,13 @@ pub(super) async fn page(visit: &Visit, tenant: &str, name: &str) -> Fetched<Pag
                 .with(letter_table(&letters.items))
         },
     );
+    let mut lines = fill("/console/agents/{}/{}/log", &[tenant, name]);
+    lines.extend(agent.entities.map(|_| "?nodes=all"));
     let mut sections = vec![
         load,
         about(&agent, &address, visit.home_tenant().is_empty()).live(),
         limits(&agent, &word).live(),
-        log.with(Block::Log(fill(
-            "/console/agents/{}/{}/log",
-            &[tenant, name],
-        ))),
+        log.with(Block::Log(lines)),
         versions(&agent, &address).live(),
         letters.live(),
     ];
@@ -153,12 +154,8 @@ async fn load(visit: &Visit, tenant: &str, address: &str) -> (Section, String) {
     let section = section.show(
         visit.get::<List<NodeLoad>>(&path).await,
         |section, nodes| {
-            let Some(load) = nodes
-                .items
-                .iter()
-                .flat_map(|node| &node.busiest)
-                .find(|load| load.agent == address)
-            else {
+            let agents = AgentLoad::of_cluster(nodes.items);
+            let Some(load) = agents.iter().find(|load| load.agent == address) else {
                 return section
                     .with(Block::Note(
                         Tone::Warning,
@@ -189,7 +186,7 @@ async fn load(visit: &Visit, tenant: &str, address: &str) -> (Section, String) {
                         ..mailbox(load)
                     },
                 ),
-                ("Failures on this node", Cell::faults(load.failed)),
+                ("Failures so far", Cell::faults(load.failed)),
             ]))
         },
     );
@@ -239,6 +236,12 @@ fn about(agent: &Agent, address: &str, sees_cluster: bool) -> Section {
             .active_entities
             .map(|active| ("Active entities", Cell::count(active))),
     );
+    let by_node = (agent.entities_by_node.iter())
+        .map(|(node, count)| format!("{node}: {}", format::count(*count)));
+    if !agent.entities_by_node.is_empty() {
+        facts.push(("Entities by node", Cell::list(&Vec::from_iter(by_node))));
+    }
+    facts.extend((agent.outdated_shards).map(|shards| ("Outdated shards", Cell::faults(shards))));
     if let Some(settings) = &agent.settings {
         let variables = settings
             .environment

@@ -75,7 +75,7 @@ pub(super) async fn busiest(visit: &Visit) -> Fetched<Page> {
     }
     let list = list.show(loads, |section, loads| {
         let total: u64 = loads.items.iter().map(|node| node.agents).sum();
-        let mut agents = Vec::from_iter(loads.items.into_iter().flat_map(|node| node.busiest));
+        let mut agents = AgentLoad::of_cluster(loads.items);
         order.sort(&mut agents);
         agents.truncate(SHOWN_MAX);
         let rows = agents.iter().map(|load| {

@@ -275,7 +275,7 @@ pub(super) async fn emergency(visit: &Visit) -> Fetched<Page> {
         let rows = items.iter().take(REVOCATIONS_MAX).map(|one| {
             vec![
                 Cell::time(&one.revoked_at),
-                Cell::text(format!("{} {}", one.kind, one.id)),
+                Cell::text(format!("{} {}", one.noun(), one.id)),
                 Cell::text(&one.revoked_by),
                 Cell::optional(Some(&one.reason)),
             ]

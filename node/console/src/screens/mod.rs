@@ -17,7 +17,7 @@ mod trust;
 use caxton_api::{
     codes,
     paths::{self, fill},
-    types::{Node, NodeLoad, Page as List},
+    types::{AgentLoad, Node, NodeLoad, Page as List},
 };
 use futures_util::future::{BoxFuture, FutureExt as _};
 
@@ -84,10 +84,8 @@ async fn agents_like(visit: &Visit, id: &str) -> Vec<String> {
         .await
         .unwrap_or_default();
     let mut found = Vec::from_iter(
-        loads
-            .items
+        AgentLoad::of_cluster(loads.items)
             .into_iter()
-            .flat_map(|node| node.busiest)
             .map(|load| load.agent),
     );
     let is_exact =
