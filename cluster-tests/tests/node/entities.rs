@@ -312,12 +312,12 @@ async fn waiting_messages_of_deleted_entities_can_be_replayed() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_logs_and_deletions_leave_out_denied_entities() -> Result<()> {
     let (home, _node, operator) = node()?;
-    deploy_scripts(&home, &["one"], "--entities")?;
+    deploy_scripts(&home, &["one"], "--entities --idle-after 1h")?;
     for id in ["ada", "al", "amy", "bob"] {
         script(
             &operator,
             &format!("default/one/{id}"),
-            &format!("log {id}"),
+            &format!("log {id}\nsubscribe news"),
         )
         .await?;
     }
@@ -362,6 +362,18 @@ async fn lists_logs_and_deletions_leave_out_denied_entities() -> Result<()> {
             assert_eq!(ada.send(of(other)).await?.status(), 403);
         }
     }
+    let permitted = json!([ADA, "default/one/amy", BOB]);
+    let load = Request::get(paths::LOAD)
+        .query("entities", true)
+        .query("order", "name");
+    let load: Value = staff.call(load).await?;
+    let active = json!({"items": load["items"][0]["entities"]});
+    assert_eq!(fields(&active, "entity"), permitted);
+    until("the permitted subscriptions", async || {
+        let request = Request::get(fill(paths::ENTITY_SUBSCRIPTIONS, &["default"]));
+        Ok((fields(&staff.call(request).await?, "entity") == permitted).then_some(()))
+    })
+    .await?;
     let mut streams = Vec::new();
     for stream in [
         path(paths::AGENT_LOGS_STREAM, "tail=0"),

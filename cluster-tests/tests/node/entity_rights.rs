@@ -86,6 +86,7 @@ async fn entity_is_revoked_and_reinstated_without_the_others() -> Result<()> {
             4,
             "the entity was revoked",
         ),
+        ("revoke list --jq '.items[].what'", 0, "entity"),
         ("entity show 'ID' --jq .revoked", 0, "true"),
         ("entity list chat --jq '.items[].revoked'", 0, "true"),
     ] {

@@ -191,6 +191,15 @@ async fn delivery_that_the_agent_does_not_understand_is_in_its_log() -> Result<(
 async fn webhook_reaches_an_entity() -> Result<()> {
     needs!(Curl);
     let (site, entity) = (with_hook("").await?, "default/one/shop #1");
+    for line in [
+        "hook add shop --to default/one/a --secret key",
+        "entity list one",
+    ] {
+        let printed = site.sh(&format!("caxton {line} 2>&1"))?;
+        assert!(printed.contains("--entities"), "{printed}");
+    }
+    let shown = site.sh("caxton entity show default/one/a 2>&1 || true")?;
+    assert!(shown.contains("unknown entity"), "{shown}");
     site.sh("caxton agent deploy demo:script --name one --entities")?;
     site.sh(&format!(
         "caxton hook add shop --to '{entity}' --secret key --wait 20s"

@@ -322,6 +322,7 @@ fn access() -> Vec<Row> {
         row("GET", paths::API_KEYS, Whole, Allowed::Authenticated),
         row("GET", paths::TENANTS, Whole, Allowed::Authenticated),
         row("GET", paths::TOKENS, Whole, Allowed::Authenticated),
+        row("GET", paths::ENTITY_SUBSCRIPTIONS, Tenant, Allowed::Roles("apov")).observed(),
         row("GET", paths::TENANT, Tenant, Allowed::Roles("apov")).observed(),
         row("GET", paths::POLICIES, Whole, looks),
         row("GET", paths::POLICY, policy, all),
