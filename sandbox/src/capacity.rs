@@ -4,6 +4,7 @@
 //! linear memory), and Linux gives a process 65,530 of them unless `vm.max_map_count` is raised. The second
 //! is address space: each linear memory reserves 4 GiB, which makes its bounds checks free.
 
+use std::any::Any;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
@@ -198,6 +199,14 @@ impl Drop for AgentPermit {
             room.used = room.used.saturating_sub(more);
         }
     }
+}
+
+/// The resources for one instance of a program at a time. They stay reserved between two instances.
+#[derive(Debug)]
+pub struct Reservation {
+    pub(crate) permit: Arc<AgentPermit>,
+    /// Makes new workers of the tenant load the program, so that the next instance does not replace the worker.
+    pub(crate) _in_workers: Option<Box<dyn Any + Send + Sync>>,
 }
 
 /// The reserved slot of one program.

@@ -79,11 +79,11 @@ pub(crate) struct Live {
     store: Store<State>,
     agent: Agent,
     // Last: resources are released after the store is dropped.
-    _permit: AgentPermit,
+    _permit: Arc<AgentPermit>,
 }
 
 impl Live {
-    pub(crate) fn new(store: Store<State>, agent: Agent, permit: AgentPermit) -> Self {
+    pub(crate) fn new(store: Store<State>, agent: Agent, permit: Arc<AgentPermit>) -> Self {
         Self {
             store,
             agent,

@@ -58,7 +58,7 @@ pub use bindings::{
     AgentError, CallError, Completion, Delivery, Due, HttpRequest, HttpResponse, Level, Message,
     Narrowing, Outgoing, Performative, Prompt, Role, Timer, Tool, ToolCall, Turn,
 };
-pub use capacity::{Capacity, Needs, Room, agents_by_map_count};
+pub use capacity::{Capacity, Needs, Reservation, Room, agents_by_map_count};
 pub use caxton_capabilities::Digest;
 pub use compile::{
     CompileError, CompileLimits, Compiled, Compiler, CompilerConfig, Confined, OpenCompilerError,

@@ -9,7 +9,7 @@ use wasmtime::component::Component;
 
 use crate::artifact::{Artifact, ReadError};
 use crate::bindings::AgentPre;
-use crate::capacity::{Needs, ProgramPermit};
+use crate::capacity::{Needs, ProgramPermit, Reservation};
 use crate::engine::Engine;
 use crate::fault::Fault;
 use crate::host::Host;
@@ -160,8 +160,35 @@ impl Program {
         environment: Arc<BTreeMap<String, String>>,
         host: Arc<dyn Host>,
     ) -> Result<Instance, Fault> {
+        let reservation = self.reserve()?;
+        self.start_in(&reservation, limits, environment, host).await
+    }
+
+    /// Reserves the resources of one instance.
+    ///
+    /// # Errors
+    /// The node has no capacity.
+    pub fn reserve(&self) -> Result<Reservation, Fault> {
+        let permit = self.shared.engine.inner.rooms.enter(&self.shared.needs)?;
+        Ok(Reservation {
+            permit: Arc::new(permit),
+            _in_workers: None,
+        })
+    }
+
+    /// As [`Self::start`], in a reservation of this program whose last instance MUST have ended.
+    ///
+    /// # Errors
+    /// The program did not start.
+    pub async fn start_in(
+        &self,
+        reservation: &Reservation,
+        limits: Arc<Limits>,
+        environment: Arc<BTreeMap<String, String>>,
+        host: Arc<dyn Host>,
+    ) -> Result<Instance, Fault> {
         let engine = &self.shared.engine.inner;
-        let permit = engine.rooms.enter(&self.shared.needs)?;
+        let permit = Arc::clone(&reservation.permit);
         let running = engine.ticker.enter().ok_or(Fault::Stopped)?;
         let mut store = Store::new(&engine.wasm, State::new(host, limits, environment));
         guard(&mut store);

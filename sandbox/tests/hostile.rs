@@ -485,5 +485,18 @@ async fn full_engine_names_the_exhausted_resource_at_once() {
         }
     );
     drop(first);
+    // A reservation outlasts its instances.
+    let reservation = program.reserve().unwrap();
+    for _ in 0..2 {
+        let started = program.start_in(
+            &reservation,
+            Arc::default(),
+            Arc::default(),
+            Arc::clone(&host),
+        );
+        answers(started.await.unwrap()).await;
+        assert_eq!(start().await.unwrap_err(), full);
+    }
+    drop(reservation);
     answers(start().await.unwrap()).await;
 }

@@ -35,7 +35,7 @@ use crate::{
     envelope::Performative,
     gateway::{AgentPort, Gateway},
     outage::outage,
-    ports::{Instance, LedgerError, Programs, Version, unix_ms},
+    ports::{Instance, InstanceSlot, LedgerError, Programs, Version, unix_ms},
     registry::Registry,
     supervision::Admitted,
 };
@@ -78,6 +78,8 @@ pub(crate) struct AgentState {
     pub(super) core: Core,
     pub(super) version: Arc<Version>,
     pub(super) instance: Option<Box<dyn Instance>>,
+    /// The slot of an evicted instance, in which the next one starts.
+    pub(super) slot: Option<Arc<dyn InstanceSlot>>,
     pub(super) canary: Option<Arc<RunningCanary>>,
     pub(super) canary_instance: Option<Box<dyn Instance>>,
     /// Whether the journal may have entries. Otherwise it is not read.
@@ -207,6 +209,7 @@ impl AgentState {
             core: restored(&arguments, &version)?,
             version,
             instance: None,
+            slot: None,
             canary: port.canary(),
             canary_instance: None,
             has_journal: !Journal(port.own_keys()).is_empty()?,
@@ -340,7 +343,7 @@ impl AgentState {
             }
             // The current version keeps its instance when a canary begins or is rolled back.
             if handover.instance.is_some() || handover.version.number != self.version.number {
-                self.instance = handover.instance;
+                (self.instance, self.slot) = (handover.instance, None);
             }
             self.arguments.port.idle.note_use();
             self.version = handover.version;

@@ -71,6 +71,10 @@ impl AgentState {
         if self.canary.is_some() || self.arguments.port.idle.was_used_after_request() {
             return;
         }
+        // Otherwise deployments and entities could fill the sandbox before the next message.
+        if let Some(instance) = self.instance.take() {
+            self.slot = instance.into_slot();
+        }
         self.end_instances();
     }
 }

@@ -78,6 +78,15 @@ async fn new_agent_has_the_default_and_later_versions_keep_never() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn evicted_agent_starts_in_its_slot_while_no_other_is_free() {
+    let stage = stage().await;
+    let _full = stage.cast.hold(AGENT);
+    for _ in 0..2 {
+        assert!(is_evicted_within(&stage, 11).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn timer_of_an_evicted_agent_fires() {
     let stage = stage().await;
     let timer = Do::After(20_000, "tick".into(), vec![add("ticks")]);

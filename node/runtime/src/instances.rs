@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::{Delivery, Envelope, Performative},
-    ports::{Delivered, Instance, ProgramFailure, Programs, Progress, StartOrder, Usage, Version},
+    ports::{
+        Delivered, Instance, InstanceSlot, ProgramFailure, Programs, Progress, StartOrder, Usage,
+        Version,
+    },
 };
-use caxton_sandbox::Host;
+use caxton_sandbox::{Host, Reservation};
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -14,7 +17,7 @@ use crate::{
     host::ProgramHost,
     imports::AgentHost,
     messages::message_of,
-    runnable::Started,
+    runnable::{Runnable, Started},
 };
 
 impl Programs for ProgramHost {
@@ -26,13 +29,43 @@ impl Programs for ProgramHost {
         &self,
         order: StartOrder,
     ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>> {
+        self.start_in(None, order)
+    }
+}
+
+/// A reservation in the sandbox, with its program, which stays loaded.
+struct Reserved {
+    node: ProgramHost,
+    program: Runnable,
+    reservation: Reservation,
+}
+
+impl InstanceSlot for Reserved {
+    fn start(
+        self: Arc<Self>,
+        order: StartOrder,
+    ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>> {
+        self.node.start_in(Some(Arc::clone(&self)), order)
+    }
+}
+
+impl ProgramHost {
+    /// Starts an instance in `slot`, or else in a new one.
+    fn start_in(
+        &self,
+        slot: Option<Arc<Reserved>>,
+        order: StartOrder,
+    ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>> {
         let (node, agent) = (self.clone(), order.address.without_entity().into_owned());
         Box::pin(async move {
-            let program = node
-                .wasm
-                .program(order.version.program)
-                .await
-                .map_err(unloaded)?;
+            let program = match &slot {
+                Some(slot) => slot.program.clone(),
+                None => node
+                    .wasm
+                    .program(order.version.program)
+                    .await
+                    .map_err(unloaded)?,
+            };
             // SECURITY: at each start the stored version is compared with the signed manifest.
             let signed = node
                 .manifests
@@ -65,22 +98,31 @@ impl Programs for ProgramHost {
             if let Some(reason) = Box::pin(node.external.still_lacks_secret(&agent)).await {
                 return Err(ProgramFailure::unavailable(reason));
             }
+            let tenant = order.address.tenant.as_str();
+            let slot = match slot {
+                Some(slot) => slot,
+                None => Arc::new(Reserved {
+                    reservation: program.reserve(tenant).map_err(|fault| fault_of(&fault))?,
+                    node: node.clone(),
+                    program,
+                }),
+            };
             let limits = Arc::new(limits);
             let environment = Arc::new(order.version.environment.clone());
             let host = Arc::new(AgentHost::new(&order, node, Arc::clone(&limits)));
             let host_again: Arc<dyn Host> = Arc::clone(&host) as Arc<dyn Host>;
-            let instance = program
-                .start(
-                    order.address.tenant.as_str(),
-                    limits,
-                    environment,
-                    host_again,
-                )
+            let instance = slot
+                .program
+                .start(&slot.reservation, tenant, limits, environment, host_again)
                 .await
                 .map_err(|fault| fault_of(&fault))?;
             // What a start function has done has no effect.
             host.take_triggers();
-            Ok(Box::new(Running { instance, host }) as Box<dyn Instance>)
+            Ok(Box::new(Running {
+                instance,
+                host,
+                slot,
+            }) as Box<dyn Instance>)
         })
     }
 }
@@ -89,17 +131,26 @@ impl Programs for ProgramHost {
 struct Running {
     instance: Started,
     host: Arc<AgentHost>,
+    slot: Arc<Reserved>,
 }
 
 impl Instance for Running {
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
         Arc::clone(&self.host.requests).drive(Box::pin(self.react(envelope)))
     }
+
+    fn into_slot(self: Box<Self>) -> Option<Arc<dyn InstanceSlot>> {
+        Some(self.slot)
+    }
 }
 
 impl Running {
     async fn react(self: Box<Self>, envelope: Arc<Envelope>) -> Delivered {
-        let Self { instance, host } = *self;
+        let Self {
+            instance,
+            host,
+            slot,
+        } = *self;
         let message = message_of(&envelope);
         let is_acknowledged_hook =
             envelope.performative == Performative::Inform && envelope.is_hook();
@@ -134,7 +185,13 @@ impl Running {
         let instance = delivered
             .instance
             .filter(|_| !delivered.recycle)
-            .map(|instance| Box::new(Self { instance, host }) as Box<dyn Instance>);
+            .map(|instance| {
+                Box::new(Self {
+                    instance,
+                    host,
+                    slot,
+                }) as Box<dyn Instance>
+            });
         let usage = Usage {
             cpu: delivered.usage.cpu,
             wall: delivered.usage.wall,

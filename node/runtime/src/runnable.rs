@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use caxton_sandbox::{
     Compiled, Delivered, Fault, Host, Instance, IsolatedInstance, IsolatedStart, Limits, Message,
-    Program, Workers,
+    Program, Reservation, Workers,
 };
 
 /// A program that is ready to start. Cheap to clone.
@@ -25,17 +25,29 @@ impl Runnable {
         }
     }
 
+    pub(crate) fn reserve(&self, tenant: &str) -> Result<Reservation, Fault> {
+        match self {
+            Self::Loaded(program) => program.reserve(),
+            Self::Isolated(compiled, workers) => {
+                workers.reserve(tenant, compiled.digest, &compiled.needs)
+            }
+        }
+    }
+
     pub(crate) async fn start(
         &self,
+        reservation: &Reservation,
         tenant: &str,
         limits: Arc<Limits>,
         environment: Arc<BTreeMap<String, String>>,
         host: Arc<dyn Host>,
     ) -> Result<Started, Fault> {
         Ok(match self {
-            Self::Loaded(program) => {
-                Started::Loaded(program.start(limits, environment, host).await?)
-            }
+            Self::Loaded(program) => Started::Loaded(
+                program
+                    .start_in(reservation, limits, environment, host)
+                    .await?,
+            ),
             Self::Isolated(compiled, workers) => {
                 let start = IsolatedStart {
                     tenant,
@@ -45,7 +57,7 @@ impl Runnable {
                     environment,
                     host,
                 };
-                Started::Isolated(Box::new(workers.start(start).await?))
+                Started::Isolated(Box::new(workers.start_in(reservation, start).await?))
             }
         })
     }

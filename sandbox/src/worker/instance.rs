@@ -40,7 +40,7 @@ pub struct IsolatedInstance {
     environment: Arc<BTreeMap<String, String>>,
     session: Arc<Mutex<Session>>,
     placed: Option<Placed>,
-    _permit: AgentPermit,
+    _permit: Arc<AgentPermit>,
 }
 
 impl fmt::Debug for IsolatedInstance {
@@ -56,7 +56,7 @@ impl IsolatedInstance {
         id: u64,
         tenant: Arc<Tenant>,
         start: IsolatedStart<'_>,
-        permit: AgentPermit,
+        permit: Arc<AgentPermit>,
     ) -> Result<Self, Fault> {
         let session = Session::new(start.host, Arc::clone(&start.limits));
         let mut instance = Self {

@@ -15,7 +15,7 @@ use super::cgroup::Cgroup;
 use super::channel::lock;
 use super::instance::IsolatedInstance;
 use super::process::{Process, Worker};
-use crate::{Engine, Fault, Host, Limits, Needs};
+use crate::{Engine, Fault, Host, Limits, Needs, Reservation};
 
 /// How workers are started.
 #[derive(Clone, Debug)]
@@ -111,7 +111,39 @@ impl Workers {
     /// # Cancel safety
     /// Dropping the future removes the instance.
     pub async fn start(&self, start: IsolatedStart<'_>) -> Result<IsolatedInstance, Fault> {
-        let permit = self.engine.inner.rooms.enter(&start.needs)?;
+        let reservation = self.reserve(start.tenant, start.program, &start.needs)?;
+        self.start_in(&reservation, start).await
+    }
+
+    /// Reserves the resources of one instance of a tenant's program.
+    ///
+    /// # Errors
+    /// The node has no capacity.
+    pub fn reserve(
+        &self,
+        tenant: &str,
+        program: Digest,
+        needs: &Needs,
+    ) -> Result<Reservation, Fault> {
+        let permit = Arc::new(self.engine.inner.rooms.enter(needs)?);
+        let tenant = self.tenant(tenant);
+        let program = tenant.use_program(program);
+        Ok(Reservation {
+            permit,
+            _in_workers: Some(Box::new((tenant, program))),
+        })
+    }
+
+    /// As [`Self::start`], in a reservation of this program whose last instance MUST have ended.
+    ///
+    /// # Errors
+    /// No worker can be started, or the program did not start.
+    pub async fn start_in(
+        &self,
+        reservation: &Reservation,
+        start: IsolatedStart<'_>,
+    ) -> Result<IsolatedInstance, Fault> {
+        let permit = Arc::clone(&reservation.permit);
         let tenant = self.tenant(start.tenant);
         let id = self.next_instance.fetch_add(1, Ordering::Relaxed);
         IsolatedInstance::start(id, tenant, start, permit).await
