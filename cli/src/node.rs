@@ -367,7 +367,12 @@ fn failed(error: &dyn Error) -> CliError {
 ///
 /// # Errors
 /// The node does not start, or a message fails.
-pub async fn bench(folder: &Path, part: Part, time: Duration) -> Result<Vec<Figure>, CliError> {
+pub async fn bench(
+    folder: &Path,
+    part: Part,
+    time: Duration,
+    progress: tokio::sync::mpsc::Sender<Figure>,
+) -> Result<Vec<Figure>, CliError> {
     let flags = config::Flags {
         data: Some(folder.to_owned()),
         listen: Some("127.0.0.1:0".to_owned()),
@@ -376,7 +381,7 @@ pub async fn bench(folder: &Path, part: Part, time: Duration) -> Result<Vec<Figu
     // Ignores configuration files of this machine, so that the defaults are measured.
     let only_home = |name: &str| (name == "HOME").then(|| folder.display().to_string());
     let loaded = config::load(&flags, &only_home).map_err(|error| refused(&error))?;
-    caxton_node::bench::bench(loaded.config, part, time)
+    caxton_node::bench::bench(loaded.config, part, time, progress)
         .await
         .map_err(|error| failed(&error))
 }

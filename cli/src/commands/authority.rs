@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use caxton_api::{
-    paths,
+    codes, paths,
     types::{
         Authority, NewRevocation, NewRotation, RevocationListTerms, RevocationReason,
         RevokedCertificate, RotationKind,
@@ -60,6 +60,11 @@ async fn look(client: &Client) -> Result<Authority, CliError> {
     client.call(Request::get(paths::AUTHORITY)).await
 }
 
+/// A rotation replaces the connections between nodes, so the leader can be without its lease, and without the CA, for a moment.
+fn is_transient(error: &CliError) -> bool {
+    error.exit == Exit::Unreachable || error.code == codes::NOT_READY.code
+}
+
 /// Counts the renewals of a rotation until `is_done`.
 async fn await_renewals(
     app: &App,
@@ -95,7 +100,7 @@ async fn await_renewals(
         tokio::time::sleep(LOOK_EVERY).await;
         match look(client).await {
             Ok(seen) => now = seen,
-            Err(error) if error.exit == Exit::Unreachable => {}
+            Err(error) if is_transient(&error) => {}
             Err(error) => return Err(error),
         }
     }
@@ -209,6 +214,13 @@ mod tests {
     use clap::ValueEnum as _;
 
     use super::*;
+
+    #[test]
+    fn wait_for_a_rotation_outlasts_a_node_that_is_not_ready() {
+        let error = |code| CliError::new(code, Exit::Failed, "refused");
+        assert!(is_transient(&error(&codes::NOT_READY)));
+        assert!(!is_transient(&error(&codes::NOT_DURABLE)));
+    }
 
     #[test]
     fn revocation_reasons_have_the_same_words_in_cli_and_api() {

@@ -63,6 +63,8 @@ const STARTS: usize = 7;
 const DEPLOYMENTS: usize = 50;
 /// How many times longer revocations and an idle node are measured: they are rare events.
 const PROCESS_TIMES: u32 = 3;
+/// Figures of a running part that wait to be shown.
+const UNSHOWN_MAX: usize = 32;
 /// The context that a measured node writes.
 const CONTEXT: &str = "bench";
 /// Timeout of a request.
@@ -205,9 +207,18 @@ async fn inside(args: &Bench, progress: &Progress, part: Part) -> Result<Vec<Fig
         None => builder.tempdir(),
     };
     let folder = folder.map_err(|error| cannot("no temporary folder can be created", &error))?;
-    let figures = node::bench(folder.path(), part, args.time)
-        .await
-        .map_err(|error| error.about(format!("the benchmark of {} failed", word(part))))?;
+    let (sender, mut early) = tokio::sync::mpsc::channel::<Figure>(UNSHOWN_MAX);
+    let show = async {
+        while let Some(figure) = early.recv().await {
+            let (value, unit) = (values::number(figure.p50), figure.unit);
+            let ratio = figure.ratio.map(|ratio| format!(", ratio {ratio:.2}"));
+            let ratio = ratio.unwrap_or_default();
+            progress.done(&format!("    {}: {value} {unit}{ratio}", figure.name));
+        }
+    };
+    let (measured, ()) = tokio::join!(node::bench(folder.path(), part, args.time, sender), show);
+    let figures =
+        measured.map_err(|error| error.about(format!("the benchmark of {} failed", word(part))))?;
     progress.done(&format!("✓ {}", word(part)));
     Ok(figures)
 }

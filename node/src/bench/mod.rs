@@ -123,7 +123,7 @@ impl From<ResolveError> for BenchError {
 }
 
 /// Runs a part of the measurement for about `time`, with a node that keeps its data in `config.node.data`. The caller
-/// creates that folder.
+/// creates that folder. A part that takes minutes sends figures to `progress` as they come.
 ///
 /// # Errors
 /// The node did not start, or a message got no answer.
@@ -131,9 +131,10 @@ pub fn bench(
     config: Config,
     part: Part,
     time: Duration,
+    progress: mpsc::Sender<Figure>,
 ) -> BoxFuture<'static, Result<Vec<Figure>, BenchError>> {
     // Boxed for the same reason as `caxton_node::run`.
-    Box::pin(on_a_worker(config, part, time, mpsc::channel(1).0))
+    Box::pin(on_a_worker(config, part, time, progress))
 }
 
 async fn on_a_worker(
