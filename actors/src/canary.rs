@@ -3,10 +3,13 @@
 //! The comparison is in memory. After a restart or a failover it begins again, for the whole duration.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
+use caxton_capabilities::Name;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{
@@ -51,14 +54,14 @@ impl Served {
 }
 
 /// The first attempts of one version.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Sample {
     /// Messages.
     pub messages: u64,
     /// Those that failed.
     pub failures: u64,
     unanswered: u64,
-    latencies: [u64; BUCKETS],
+    latencies: Vec<u64>,
 }
 
 impl Default for Sample {
@@ -67,7 +70,7 @@ impl Default for Sample {
             messages: 0,
             failures: 0,
             unanswered: 0,
-            latencies: [0; BUCKETS],
+            latencies: vec![0; BUCKETS],
         }
     }
 }
@@ -81,6 +84,21 @@ impl Sample {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.latencies.get_mut(bucket(us).min(BUCKETS - 1)) {
             *count += 1;
+        }
+    }
+
+    fn merge(&mut self, other: &Self) {
+        let counts = [
+            (&mut self.messages, &other.messages),
+            (&mut self.failures, &other.failures),
+            (&mut self.unanswered, &other.unanswered),
+        ];
+        for (own, more) in counts
+            .into_iter()
+            .chain(self.latencies.iter_mut().zip(&other.latencies))
+        {
+            // No figure of another node can make a later sum overflow.
+            *own += (*more).min(1 << 40);
         }
     }
 
@@ -106,7 +124,7 @@ impl Sample {
 }
 
 /// Both samples.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Comparison {
     /// Of the new version.
     pub canary: Sample,
@@ -158,13 +176,23 @@ pub(crate) enum Verdict {
     RollBack(String),
 }
 
-/// A canary on the node that runs its agent.
+/// What a node with shards has seen of a canary.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CanaryReport {
+    terms: Canary,
+    comparison: Comparison,
+    regression: Option<String>,
+}
+
+/// A canary on one node. That of its agent decides about it.
 #[derive(Debug)]
 pub struct RunningCanary {
     pub(crate) terms: Canary,
     pub(crate) version: Arc<Version>,
     begun: Instant,
     comparison: Mutex<Comparison>,
+    /// The samples of other nodes.
+    reported: Mutex<BTreeMap<Name, Comparison>>,
     /// Once set, it receives no more messages.
     regression: OnceLock<String>,
 }
@@ -176,6 +204,7 @@ impl RunningCanary {
             version,
             begun: Instant::now(),
             comparison: Mutex::default(),
+            reported: Mutex::default(),
             regression: OnceLock::new(),
         }
     }
@@ -183,7 +212,40 @@ impl RunningCanary {
     /// The samples so far.
     #[must_use]
     pub fn comparison(&self) -> Comparison {
-        self.locked().clone()
+        let mut all = self.locked().clone();
+        for other in self
+            .reported
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .values()
+        {
+            all.canary.merge(&other.canary);
+            all.current.merge(&other.current);
+        }
+        all
+    }
+
+    pub(crate) fn report(&self) -> CanaryReport {
+        CanaryReport {
+            terms: self.terms,
+            comparison: self.locked().clone(),
+            regression: self.regression.get().cloned(),
+        }
+    }
+
+    /// Replaces the samples of another node.
+    pub(crate) fn add_report(&self, node: &Name, report: &CanaryReport) {
+        if report.terms != self.terms {
+            return;
+        }
+        self.reported
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(node.clone(), report.comparison.clone());
+        if let Some(reason) = &report.regression {
+            self.regression
+                .get_or_init(|| format!("on node `{node}`, {reason}"));
+        }
     }
 
     /// The rest of its duration.
@@ -240,7 +302,7 @@ impl RunningCanary {
 
     /// The decision; `None` while it continues. A version that has handled nothing is not promoted.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
-        let comparison = self.locked();
+        let comparison = self.comparison();
         let is_over = self.left().is_zero() && comparison.canary.messages > 0;
         if let Some(reason) = comparison.regression(is_over) {
             self.regression.get_or_init(|| reason);

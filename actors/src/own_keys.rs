@@ -10,6 +10,9 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::ports::{Ledger, LedgerError};
 
+/// The key of a subscription is this and its topic.
+pub const TOPICS: &str = "\u{1}topic/";
+
 /// Keys to set (`Some`) and to delete (`None`).
 pub type Writes = BTreeMap<String, Option<Vec<u8>>>;
 

@@ -31,8 +31,8 @@ pub use ledger::{
 };
 pub use partitions::{Carried, CarriedMessage, Leaders, PartitionId, Submission};
 pub use programs::{
-    Authorship, Call, CallFailure, CallResult, Delivered, Instance, ProgramFailure, Programs,
-    Progress, Reaction, Rest, StartOrder, Usage,
+    Authorship, Call, CallFailure, CallResult, Delivered, Instance, InstanceSlot, ProgramFailure,
+    Programs, Progress, Reaction, Rest, StartOrder, Usage,
 };
 
 use crate::envelope::{Envelope, Hop};

@@ -21,6 +21,7 @@ use crate::{
     agent::RetryPolicy,
     auth::{AuthActor, AuthArguments, AuthMessage, PublishedTrust, TrustPublisher},
     ca::{CaActor, CaArguments, CaMessage, Certificates},
+    entities::ActorParts,
     gateway::{AdmissionLimits, Gateway, GatewayActor, GatewayMessage, GatewayParts, Routes},
     policy::{PolicyActor, PolicyMessage},
     ports::{Clock, Denials, Hops, Ids, Ledger, Programs, Refusals, TokenAuthority},
@@ -202,7 +203,7 @@ impl Tree {
 
     /// Stops all actors in reverse order.
     pub async fn stop(&self, grace: Duration) -> StopReport {
-        let (agents, begun) = (self.gateway.routes().all(), tokio::time::Instant::now());
+        let (agents, begun) = (self.gateway.routes().units(), tokio::time::Instant::now());
         let entities = join_all(agents.iter().map(|agent| agent.entities.stop()));
         let _still_stopping = tokio::time::timeout(grace / 2, entities).await;
         let report = self.root.stop(grace.saturating_sub(begun.elapsed())).await;
@@ -299,11 +300,16 @@ fn registry_child(
     let runner = Runner {
         home: Arc::clone(gateway.node_home()),
         registry: Registry(mailbox.clone()),
+        actors: Arc::new(ActorParts {
+            gateway: gateway.clone(),
+            registry: Registry(mailbox.clone()),
+            programs: Arc::clone(&programs),
+            retry: parts.retry,
+            conversations_max: parts.conversations_max,
+        }),
         gateway,
         programs,
         agents,
-        retry: parts.retry,
-        conversations_max: parts.conversations_max,
     };
     let arguments = RegistryArguments {
         runner,

@@ -7,6 +7,7 @@
 mod address;
 mod entity;
 mod name;
+mod shard;
 
 use std::{fmt, str::FromStr};
 
@@ -16,6 +17,7 @@ use uuid::Uuid;
 pub use address::{Address, Principal};
 pub use entity::{ENTITY_BYTES_MAX, EntityId};
 pub use name::{NAME_BYTES_MAX, NAME_BYTES_MIN, Name, ParseNameError, TenantId};
+pub use shard::Shard;
 
 macro_rules! serde_as_text {
     ($($type:ty),*) => {$(
@@ -33,7 +35,7 @@ macro_rules! serde_as_text {
     )*};
 }
 
-serde_as_text!(Name, TenantId, EntityId, Principal);
+serde_as_text!(Name, TenantId, EntityId, Principal, Shard);
 
 impl Serialize for Address {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -44,7 +46,9 @@ impl Serialize for Address {
 impl<'de> Deserialize<'de> for Address {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = std::borrow::Cow::<'_, str>::deserialize(deserializer)?;
-        Self::parse_actor(&text).map_err(de::Error::custom)
+        Self::parse_actor(&text)
+            .or_else(|error| Self::parse_unit(&text).map_err(|_no_shard| error))
+            .map_err(de::Error::custom)
     }
 }
 

@@ -72,7 +72,7 @@ pub use extend::{ExtendError, Narrowing, Next};
 pub use grant::{Grant, Pattern, Prefix};
 pub use id::{
     Address, AgentId, ConversationId, EntityId, MessageId, Name, ParseIdError, ParseNameError,
-    Principal, SessionId, TenantId, TokenId, TraceId,
+    Principal, SessionId, Shard, TenantId, TokenId, TraceId,
 };
 pub use issuers::{Issuer, Issuers, IssuersError, Revoked};
 pub use key::{HolderKey, HolderPublic, IssuerKey, IssuerPublic, KeyError, KeyId, SignError};

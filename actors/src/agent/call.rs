@@ -239,8 +239,14 @@ impl<'a> Caller<'a> {
         let own = &self.arguments.port.address;
         let callers: Vec<Address> = self.handled.callers.iter().chain([own]).cloned().collect();
         if let Some(first) = callers.iter().position(|caller| caller == receiver) {
-            let path = callers.iter().skip(first).chain([receiver]);
-            let path: Vec<String> = path.map(ToString::to_string).collect();
+            let mut path: Vec<String> = callers
+                .iter()
+                .skip(first)
+                .map(ToString::to_string)
+                .collect();
+            // An entity can be there several times in a row.
+            path.dedup();
+            path.push(receiver.to_string());
             return Err(failed("cycle", path.join(" → ")));
         }
         if callers.len() > CALLERS_MAX {

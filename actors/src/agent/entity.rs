@@ -132,7 +132,7 @@ impl AgentState {
                     .ledger()
                     .pending(port.id, job.sequence.unwrap_or_default(), PAGE);
             for pending in behind.iter().flatten() {
-                entity.note_call(gateway.routes(), &pending.envelope);
+                entity.note_call(&pending.envelope);
             }
         }
         let obtained = async {
@@ -166,6 +166,7 @@ impl AgentState {
     pub(super) fn share_instance(&mut self) {
         let port = &self.arguments.port;
         let Some(entity) = &port.entity else { return };
+
         let terms = self.version.entities.unwrap_or_default();
         let idle_ms = (terms.idle_after_ms).min(terms.expire_after_ms.unwrap_or(u64::MAX));
         let is_last = port.mailbox.occupied() <= 1;
@@ -281,6 +282,9 @@ impl AgentState {
         let writes: Writes = timers.map(|message| cancellation(message.id)).collect();
         if !writes.is_empty() {
             self.write(port.settlement(Mark::None, writes)).await?;
+        }
+        if !self.arguments.port.subscribed().is_empty() {
+            self.list_subscriptions().await?;
         }
         Ok(())
     }

@@ -30,6 +30,7 @@ impl AgentState {
     ) {
         let AgentArguments { gateway, port, .. } = &self.arguments;
         port.status.failed.fetch_add(1, Ordering::Relaxed);
+        port.count_for_entity(|counters| &counters.failed, 1);
         port.status.recent.add_failure(gateway.now(), waited);
         port.status
             .set_error(&format!("{}: {}", fault.kind, fault.reason));

@@ -137,7 +137,7 @@ pub(crate) fn may_keep(
     if more == 0 {
         return Ok(());
     }
-    let ports = gateway.routes().all();
+    let ports = gateway.routes().units();
     let own = ports.iter().filter(|port| port.address.tenant == *tenant);
     let kept = own.map(|port| match port.home.ledger().kept_bytes(port.id) {
         Err(LedgerError::Deposed) => 0,

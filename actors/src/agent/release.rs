@@ -69,6 +69,7 @@ impl Reacted {
         };
         gateway.record_at(now, &job.envelope, handled);
         port.status.handled.fetch_add(1, Ordering::Relaxed);
+        port.count_for_entity(|counters| &counters.handled, 1);
         port.status.recent.add(now, job.since.elapsed());
         let cause = job.envelope.id;
         drop(job); // Frees its capacity before the messages it caused are delivered.
@@ -111,7 +112,7 @@ fn report_refused(gateway: &Gateway, port: &AgentPort, messages: &[RefusedMessag
     let (receiver, kind, reason) = (&last.envelope.receiver, last.kind, &last.reason);
     port.status
         .set_error(&format!("{kind}: message to {receiver} refused: {reason}"));
-    gateway.parts().refusals.refused(port.agent().id, messages);
+    gateway.parts().refusals.refused(port.agent_id(), messages);
 }
 
 /// Reports a reaction that the ledger has not committed, and that therefore has no effect. The next incarnation retries a durable

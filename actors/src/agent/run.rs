@@ -206,7 +206,7 @@ impl AgentState {
         let (usage, port) = (delivered.usage, &self.arguments.port);
         let refusals = &self.arguments.gateway.parts().refusals;
         let discarded =
-            |fault: &ProgramFailure| refusals.discarded(port.agent().id, &job.envelope, fault);
+            |fault: &ProgramFailure| refusals.discarded(port.agent_id(), &job.envelope, fault);
         if let Err(fault) = &delivered.result
             && fault.kind == DIVERGED
         {
@@ -226,10 +226,14 @@ impl AgentState {
             .inspect_err(discarded)?;
             Ok(reaction)
         });
-        match kept {
+        let ended = match kept {
             Ok(reaction) => self.finish(job, reaction, usage).await,
             Err(fault) => Box::pin(self.fail(job, fault)).await,
+        };
+        if let Some(entity) = &self.arguments.port.entity {
+            entity.release_subscriptions();
         }
+        ended
     }
 
     /// Whether this is the message of a timer that was cancelled after it had fired, or deleted with its entity.
@@ -257,6 +261,15 @@ impl AgentState {
             .recent
             .add_cpu(self.arguments.gateway.now(), usage.cpu);
         self.memory.set(usage.memory_peak);
+        if let Some(counters) = self.arguments.port.entity_counters() {
+            counters.cpu_us.fetch_add(
+                u64::try_from(usage.cpu.as_micros()).unwrap_or(0),
+                Ordering::Relaxed,
+            );
+            counters
+                .memory_bytes
+                .store(usage.memory_peak, Ordering::Relaxed);
+        }
         self.used(usage.cpu);
     }
 
@@ -295,7 +308,7 @@ impl AgentState {
     pub(super) fn start_order(&self, role: Role) -> StartOrder {
         let port = &self.arguments.port;
         StartOrder {
-            agent: port.agent().id,
+            agent: port.agent_id(),
             address: port.address.clone(),
             version: Arc::clone(self.version_of(role)),
             home: Arc::clone(&port.home),
@@ -309,7 +322,14 @@ impl AgentState {
     ) -> Result<Box<dyn Instance>, ProgramFailure> {
         let order = self.start_order(role);
         let AgentArguments { port, programs, .. } = &self.arguments;
-        let instance = programs.start(order).await?;
+        let instance = match self.slot.clone().filter(|_| role == Role::Current) {
+            Some(slot) => {
+                let instance = slot.start(order).await?;
+                self.slot = None;
+                instance
+            }
+            None => programs.start(order).await?,
+        };
         port.status.instances.fetch_add(1, Ordering::Relaxed);
         Ok(instance)
     }

@@ -8,16 +8,16 @@ use std::{
 };
 
 use caxton_capabilities::{Topic, triggers::TOPICS_MAX};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::actor::{AgentArguments, AgentState};
 use crate::{
     gateway::{AgentPort, Gateway},
-    own_keys::{Writes, encoded},
-    ports::LedgerError,
+    own_keys::{TOPICS, Writes, encoded},
+    ports::{Desired, LedgerError},
+    registry::RegistryError,
 };
 
-const TOPICS: &str = "\u{1}topic/";
 /// How long the messages of a reaction wait for the directory to have its subscriptions. The registry repeats a change that failed.
 const LISTED_WITHIN: Duration = Duration::from_secs(2);
 
@@ -31,8 +31,11 @@ pub(crate) fn write(changes: &BTreeMap<Topic, bool>, writes: &mut Writes) {
     }
 }
 
-/// Makes the routes of this node follow the committed keys. Returns whether they have changed.
+/// Makes the routes of this node follow the committed keys. Returns whether they may have changed.
 pub(crate) fn load(gateway: &Gateway, port: &Arc<AgentPort>) -> Result<bool, LedgerError> {
+    if let Some(entity) = &port.entity {
+        return gateway.load_entity_topics(&entity.shard).map(|()| true);
+    }
     let keys = port.own_keys().list(TOPICS, TOPICS_MAX)?;
     let topics = keys
         .iter()
@@ -51,11 +54,18 @@ impl AgentState {
     pub(super) async fn list_subscriptions(&mut self) -> Result<(), LedgerError> {
         if load(&self.arguments.gateway, &self.arguments.port)? {
             let AgentArguments { registry, port, .. } = &self.arguments;
-            let _later = timeout(
-                LISTED_WITHIN,
-                registry.list_subscriptions(port.address.clone()),
-            )
-            .await;
+            let listed = async {
+                // Other entities of the shard subscribe at the same time.
+                while let Err(RegistryError::UnderWay(_) | RegistryError::NotRunning) = registry
+                    .list_subscriptions(port.unit().address.clone())
+                    .await
+                    && port.entity.is_some()
+                    && port.desired() == Desired::Running
+                {
+                    sleep(LISTED_WITHIN / 100).await;
+                }
+            };
+            let _later = timeout(LISTED_WITHIN, listed).await;
         }
         Ok(())
     }

@@ -193,7 +193,7 @@ impl AgentState {
         }
         let settlement = Settlement {
             outgoing: (messages.iter())
-                .map(|(message, _)| (port.agent().id, Arc::clone(message)))
+                .map(|(message, _)| (port.unit().id, Arc::clone(message)))
                 .collect(),
             ..port.settlement(Mark::None, schedules.writes)
         };

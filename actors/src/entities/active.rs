@@ -1,4 +1,4 @@
-//! The active entities of one agent.
+//! The active entities of one shard.
 //!
 //! INVARIANT: an entity has at most one actor that can react. A sender takes its place in the mailbox under the lock of the table, and
 //! an entity is evicted under that lock, only with an empty mailbox. An actor that ends in any other way leaves the table after its
@@ -9,6 +9,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::AtomicU64,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
@@ -21,21 +22,58 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{task, upkeep::Cursors};
+use super::{task, topics::Subscriptions, upkeep::Cursors};
 use crate::{
-    agent::{AgentArguments, AgentMessage},
-    gateway::{AgentPort, backlog::Backlog},
-    ports::{Desired, EntityRef, LedgerError},
+    agent::{AgentArguments, AgentMessage, RetryPolicy},
+    gateway::{AgentPort, Gateway, backlog::Backlog},
+    ports::{Desired, EntityRef, LedgerError, Programs},
+    registry::Registry,
 };
 
 /// Active entities of one tenant on a node, with or without an instance, beyond which a new message activates none.
 const ACTIVE_MAX: usize = 4_096;
 
+/// What the actors of all agents and entities of a node need.
+pub(crate) struct ActorParts {
+    pub(crate) gateway: Gateway,
+    pub(crate) registry: Registry,
+    pub(crate) programs: Arc<dyn Programs>,
+    pub(crate) retry: RetryPolicy,
+    pub(crate) conversations_max: usize,
+}
+
+impl ActorParts {
+    pub(crate) fn for_port(&self, port: &Arc<AgentPort>) -> AgentArguments {
+        AgentArguments {
+            port: Arc::clone(port),
+            gateway: self.gateway.clone(),
+            registry: self.registry.clone(),
+            programs: Arc::clone(&self.programs),
+            retry: self.retry,
+            conversations_max: self.conversations_max,
+        }
+    }
+}
+
+/// Counters of one entity since its activation.
+#[derive(Debug, Default)]
+pub struct EntityCounters {
+    /// Messages handled.
+    pub handled: AtomicU64,
+    /// Attempts that failed.
+    pub failed: AtomicU64,
+    /// CPU time in microseconds.
+    pub cpu_us: AtomicU64,
+    /// Memory of its instance after the last message.
+    pub memory_bytes: AtomicU64,
+}
+
 /// What the port of an entity has besides that of an agent.
 #[derive(Debug)]
 pub(crate) struct ActiveEntity {
-    pub(crate) agent: Arc<AgentPort>,
+    pub(crate) shard: Arc<AgentPort>,
     pub(crate) stored: EntityRef,
+    counters: EntityCounters,
     /// The last pending message at its activation. Later ones keep their place among those in the mailbox.
     pub(crate) pending_at_start: u64,
     /// When it is evicted, unless another message comes.
@@ -60,17 +98,18 @@ impl ActiveEntity {
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) ports: HashMap<EntityId, Arc<AgentPort>>,
-    /// Those of them that had no record when they were activated.
-    new: HashSet<EntityId>,
     /// Entities whose next actor must wait, because their rows are being changed.
     pub(super) fenced: HashSet<EntityId>,
     /// The first and the last of the recent failures of their actors.
     pub(super) failures: Option<(Instant, Instant)>,
-    /// The arguments of the agent's actor, while it is to run. They refer to its port, so its supervisor owns them.
-    arguments: Weak<AgentArguments>,
+    /// They refer to all ports, so the registry owns them.
+    parts: Weak<ActorParts>,
+    is_running: bool,
+    /// Whether one has left since the last tick.
+    pub(super) has_evicted: bool,
 }
 
-/// The active entities of an agent.
+/// The active entities of a shard.
 pub(crate) struct ActiveEntities {
     table: Mutex<Table>,
     /// Whether entities that are not active may have messages, or timers that no index has.
@@ -81,6 +120,7 @@ pub(crate) struct ActiveEntities {
     /// Held by the one task that has fenced entities.
     pub(super) fencing: Arc<Semaphore>,
     pub(super) unfenced: Notify,
+    pub(super) subscriptions: Mutex<Subscriptions>,
 }
 
 impl Default for ActiveEntities {
@@ -92,6 +132,7 @@ impl Default for ActiveEntities {
             backlog: Backlog::default(),
             fencing: Arc::new(Semaphore::new(1)),
             unfenced: Notify::new(),
+            subscriptions: Mutex::default(),
         }
     }
 }
@@ -107,12 +148,8 @@ impl ActiveEntities {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets entities be activated, for as long as the result exists. An agent that runs already keeps its arguments.
-    pub(crate) fn start(&self, arguments: Arc<AgentArguments>) -> Arc<AgentArguments> {
-        let mut table = self.table();
-        let arguments = table.arguments.upgrade().unwrap_or(arguments);
-        table.arguments = Arc::downgrade(&arguments);
-        arguments
+    pub(crate) fn connect(&self, parts: &Arc<ActorParts>) {
+        self.table().parts = Arc::downgrade(parts);
     }
 
     /// Stops all entities as an agent is stopped, and activates no more.
@@ -120,7 +157,7 @@ impl ActiveEntities {
     /// # Cancel safety
     /// Safe: they go on stopping.
     pub(crate) async fn stop(&self) {
-        self.table().arguments = Weak::new();
+        self.table().is_running = false;
         join_all(self.ports().iter().map(|port| task::stop(port))).await;
     }
 
@@ -147,13 +184,13 @@ pub(crate) enum Activation {
 
 impl Activation {
     /// How many more entities of the agent's tenant it may activate. New messages leave room for acknowledged work, and both for calls.
-    pub(super) fn room(self, agent: &AgentPort) -> usize {
+    pub(super) fn room(self, shard: &AgentPort) -> usize {
         let max = match self {
             Self::Message => ACTIVE_MAX,
             Self::Stored => ACTIVE_MAX + ACTIVE_MAX / 4,
             Self::Urgent => 2 * ACTIVE_MAX,
         };
-        max.saturating_sub(agent.budget.entities.active.load(Ordering::Relaxed))
+        max.saturating_sub(shard.budget.entities.active.load(Ordering::Relaxed))
     }
 }
 
@@ -178,7 +215,7 @@ impl From<LedgerError> for NotActivated {
 }
 
 impl AgentPort {
-    /// The number of this agent's entities in memory.
+    /// The number of this shard's entities in memory.
     #[must_use]
     pub fn active_entities(&self) -> usize {
         self.entities.table().ports.len()
@@ -190,6 +227,34 @@ impl AgentPort {
         self.entities.table().ports.get(id).cloned()
     }
 
+    /// The ports of all of them, in no particular order.
+    #[must_use]
+    pub fn active_entity_ports(&self) -> Vec<Arc<Self>> {
+        self.entities.ports()
+    }
+
+    /// Set if this is the port of an entity.
+    #[must_use]
+    pub fn entity_counters(&self) -> Option<&EntityCounters> {
+        Some(&self.entity.as_ref()?.counters)
+    }
+
+    pub(crate) fn count_for_entity(
+        &self,
+        counter: impl FnOnce(&EntityCounters) -> &AtomicU64,
+        more: u64,
+    ) {
+        if let Some(counters) = self.entity_counters() {
+            counter(counters).fetch_add(more, Ordering::Relaxed);
+        }
+    }
+
+    /// Lets the entities of this shard be activated.
+    pub(crate) fn start_entities(&self) {
+        self.entities.table().is_running = true;
+        self.set_desired(Desired::Running);
+    }
+
     pub(super) fn entity_ref(&self, id: &EntityId) -> EntityRef {
         EntityRef {
             agent: self.id,
@@ -197,7 +262,7 @@ impl AgentPort {
         }
     }
 
-    /// Calls `work` with the port of an entity of this agent, which is activated if necessary, and not evicted during the call.
+    /// Calls `work` with the port of an entity of this shard, which is activated if necessary, and not evicted during the call.
     pub(crate) fn with_entity<T>(
         self: &Arc<Self>,
         id: &EntityId,
@@ -210,25 +275,24 @@ impl AgentPort {
         }
         let terms = self.version().entities.ok_or(NotActivated::Disabled)?;
         let is_new = activation != Activation::Stored && !self.has_record(id)?;
-        if is_new && !self.is_below(terms.max, &mut table.new)? {
+        let (parts, shared) = (
+            table.parts.upgrade().ok_or(NotActivated::Stopped)?,
+            self.status.shards(),
+        );
+        if is_new && !shared.admit_new(parts.gateway.routes(), self, id, terms.max)? {
             return Err(NotActivated::LimitReached);
         }
-        let arguments = table
-            .arguments
-            .upgrade()
-            .filter(|_| self.desired() == Desired::Running);
-        let arguments = arguments.ok_or(NotActivated::Stopped)?;
-        if activation.room(self) == 0 {
-            return Err(NotActivated::NoRoom);
-        }
-        let port = self.new_entity(id)?;
+        let port = if !table.is_running || self.desired() == Desired::Stopped {
+            Err(NotActivated::Stopped)
+        } else if activation.room(self) == 0 {
+            Err(NotActivated::NoRoom)
+        } else {
+            self.new_entity(id).map_err(NotActivated::Ledger)
+        };
+        let port = port.inspect_err(|_| shared.forget_new(id))?;
         self.budget.entities.active.fetch_add(1, Ordering::Relaxed);
         table.ports.insert(id.clone(), Arc::clone(&port));
-        table.new.extend(is_new.then(|| id.clone()));
-        task::start(AgentArguments {
-            port: Arc::clone(&port),
-            ..AgentArguments::clone(&arguments)
-        });
+        task::start(parts.for_port(&port));
         Ok(work(&port))
     }
 
@@ -239,26 +303,17 @@ impl AgentPort {
         }
     }
 
-    pub(super) fn has_record(&self, id: &EntityId) -> Result<bool, LedgerError> {
+    pub(crate) fn has_record(&self, id: &EntityId) -> Result<bool, LedgerError> {
         Ok(self.home.ledger().entity(&self.entity_ref(id))?.is_some())
     }
 
-    /// Whether this agent has fewer than `max` entities, with those that are about to be stored.
-    fn is_below(&self, max: u64, new: &mut HashSet<EntityId>) -> Result<bool, LedgerError> {
-        let stored = || Ok::<_, LedgerError>(self.home.ledger().entity_totals(self.id)?.count);
-        if stored()? + (new.len() as u64) < max {
-            return Ok(true);
-        }
-        new.retain(|id| !self.has_record(id).unwrap_or(false));
-        Ok(stored()? + (new.len() as u64) < max)
-    }
-
-    /// A port without an actor for an entity of this agent.
+    /// A port without an actor for an entity of this shard.
     pub(super) fn new_entity(self: &Arc<Self>, id: &EntityId) -> Result<Arc<Self>, LedgerError> {
         let stored = self.entity_ref(id);
         let key = stored.key();
         let entity = ActiveEntity {
-            agent: Arc::clone(self),
+            shard: Arc::clone(self),
+            counters: EntityCounters::default(),
             stored,
             pending_at_start: self.home.ledger().last_pending(key)?,
             idle_at: Mutex::new(Instant::now() + super::upkeep::UNUSED_FOR),
@@ -291,14 +346,16 @@ impl AgentPort {
         let Some(entity) = &self.entity else {
             return false;
         };
-        let (mut table, id) = (entity.agent.entities.table(), &entity.stored.id);
+        let (mut table, id) = (entity.shard.entities.table(), &entity.stored.id);
         let is_listed = (table.ports.get(id)).is_some_and(|port| std::ptr::eq(&**port, self));
         if !is_listed || !may_leave() {
             return false;
         }
         table.ports.remove(id);
-        table.new.remove(id);
+        table.has_evicted = true;
+        self.status.shards().forget_new(id);
         self.budget.entities.active.fetch_sub(1, Ordering::Relaxed);
+        entity.release_subscriptions();
         entity.stop.cancel();
         true
     }

@@ -18,53 +18,52 @@ use crate::{
 /// Deletions that share a commit.
 const AT_ONCE: usize = 128;
 
-/// Ends the fence of an agent's entities when it is dropped.
+/// Ends the fence of a shard's entities when it is dropped.
 struct Fence {
-    agent: Arc<AgentPort>,
+    shard: Arc<AgentPort>,
     _only_one: OwnedSemaphorePermit,
 }
 
 impl Drop for Fence {
     fn drop(&mut self) {
-        self.agent.entities.table().fenced.clear();
-        self.agent.entities.unfenced.notify_waiters();
+        self.shard.entities.table().fenced.clear();
+        self.shard.entities.unfenced.notify_waiters();
     }
 }
 
 impl Fence {
-    async fn new(agent: &Arc<AgentPort>) -> Self {
-        let permit = Arc::clone(&agent.entities.fencing).acquire_owned().await;
+    async fn new(shard: &Arc<AgentPort>) -> Self {
+        let permit = Arc::clone(&shard.entities.fencing).acquire_owned().await;
         Self {
-            agent: Arc::clone(agent),
+            shard: Arc::clone(shard),
             _only_one: permit.expect("this module never closes the semaphore"),
         }
     }
 
     /// Fences an entity. Returns its port if it is active.
     fn add(&self, id: &EntityId) -> Option<Arc<AgentPort>> {
-        let mut table = self.agent.entities.table();
+        let mut table = self.shard.entities.table();
         table.fenced.insert(id.clone());
         table.ports.get(id).cloned()
     }
 
-    /// Whether this is an entity of the agent that an answer would create again.
-    fn is_deleted(&self, receiver: &Principal) -> bool {
+    /// Whether this is an entity of the agent, on this node, that an answer would create again.
+    fn is_deleted(&self, gateway: &Gateway, receiver: &Principal) -> bool {
         let own = receiver
             .as_agent()
-            .filter(|address| self.agent.address.covers(address));
-        own.and_then(|address| address.entity.as_ref())
-            .is_some_and(|id| {
-                self.agent.entities.table().fenced.contains(id)
-                    || !self.agent.has_record(id).unwrap_or(true)
+            .filter(|address| self.shard.address.covers(address));
+        own.and_then(|address| gateway.routes().get(address).zip(address.entity.as_ref()))
+            .is_some_and(|(shard, id)| {
+                shard.entities.table().fenced.contains(id) || !shard.has_record(id).unwrap_or(true)
             })
     }
 
     /// The deletion of a fenced entity whose last actor has ended. It spares the messages in the mailbox of the next one.
     fn deletion(&self, id: &EntityId) -> Result<(EntityRef, Deletion), LedgerError> {
-        let (table, entity) = (self.agent.entities.table(), self.agent.entity_ref(id));
+        let (table, entity) = (self.shard.entities.table(), self.shard.entity_ref(id));
         let last = match table.ports.get(id).and_then(|port| port.entity.as_ref()) {
             Some(next) => next.pending_at_start,
-            None => self.agent.home.ledger().last_pending(entity.key())?,
+            None => self.shard.home.ledger().last_pending(entity.key())?,
         };
         Ok((entity, Deletion::Through(last)))
     }
@@ -73,7 +72,7 @@ impl Fence {
 impl ActiveEntity {
     /// Waits until the entity is not fenced. Returns `false` if it is stopped before.
     pub(crate) async fn until_unfenced(&self) -> bool {
-        let entities = &self.agent.entities;
+        let entities = &self.shard.entities;
         loop {
             let unfenced = entities.unfenced.notified();
             if !entities.table().fenced.contains(&self.stored.id) {
@@ -87,16 +86,13 @@ impl ActiveEntity {
 }
 
 impl Gateway {
-    /// Deletes entities of an agent with their keys and timers. Their waiting messages become dead letters. Returns how many existed.
-    ///
-    /// # Errors
-    /// Some of them may be deleted. The call can be repeated.
-    pub async fn delete_entities(
+    /// [`Self::delete_entities`] for one shard of this node.
+    pub(crate) async fn delete_in_shard(
         &self,
-        agent: &Arc<AgentPort>,
+        shard: Arc<AgentPort>,
         ids: Vec<EntityId>,
     ) -> Result<u64, LedgerError> {
-        let (gateway, fence) = (self.clone(), Fence::new(agent).await);
+        let (gateway, fence) = (self.clone(), Fence::new(&shard).await);
         let deleted = self.spawn(async move {
             let active: Vec<_> = ids.iter().filter_map(|id| fence.add(id)).collect();
             for entity in active.iter().filter_map(|port| port.entity.as_ref()) {
@@ -115,12 +111,12 @@ impl Gateway {
     /// Begins to delete those of these entities that are not active, and were not used since this time.
     pub(super) fn expire_entities(
         &self,
-        agent: &Arc<AgentPort>,
+        shard: &Arc<AgentPort>,
         fencing: OwnedSemaphorePermit,
         mut ids: Vec<EntityId>,
         since_ms: u64,
     ) {
-        let mut table = agent.entities.table();
+        let mut table = shard.entities.table();
         ids.retain(|id| !table.ports.contains_key(id));
         table.fenced.extend(ids.iter().cloned());
         drop(table);
@@ -130,13 +126,13 @@ impl Gateway {
         let (gateway, fence) = (
             self.clone(),
             Fence {
-                agent: Arc::clone(agent),
+                shard: Arc::clone(shard),
                 _only_one: fencing,
             },
         );
         let deletions = ids
             .iter()
-            .map(|id| (agent.entity_ref(id), Deletion::UnusedSince(since_ms)))
+            .map(|id| (shard.entity_ref(id), Deletion::UnusedSince(since_ms)))
             .collect();
         // After a failure they are still in the index.
         self.spawn(async move { gateway.delete_fenced(fence, deletions).await });
@@ -147,7 +143,7 @@ impl Gateway {
         fence: Fence,
         deletions: Vec<(EntityRef, Deletion)>,
     ) -> Result<u64, LedgerError> {
-        let (fence, home) = (&fence, &fence.agent.home);
+        let (fence, home) = (&fence, &fence.shard.home);
         let delete = |(entity, deletion): (EntityRef, Deletion)| async move {
             let mut answers = match deletion {
                 Deletion::Through(last) => {
@@ -157,7 +153,7 @@ impl Gateway {
                 Deletion::UnusedSince(_) | Deletion::Begun => Vec::new(),
             };
             let existed = home.ledger().delete_entity(entity, deletion).await?;
-            answers.retain(|answer| !fence.is_deleted(answer.receiver()));
+            answers.retain(|answer| !fence.is_deleted(self, answer.receiver()));
             self.store_and_deliver(&answers).await;
             Ok(u64::from(existed))
         };
@@ -168,29 +164,30 @@ impl Gateway {
             .collect()
             .await;
         let deleted: Result<u64, _> = results.into_iter().sum();
+        let deleted = self.load_entity_topics(&fence.shard).and(deleted);
         // The next actor of such an entity finishes its deletion.
-        deleted.inspect_err(|_| fence.agent.entities.request_search())
+        deleted.inspect_err(|_| fence.shard.entities.request_search())
     }
 
-    /// [`Self::cancel_timer`] for an entity of an agent.
+    /// [`Self::cancel_timer`] for an entity of a shard.
     ///
     /// # Errors
     /// See [`CancelError`].
     pub async fn cancel_entity_timer(
         &self,
-        agent: &Arc<AgentPort>,
+        shard: &Arc<AgentPort>,
         id: EntityId,
         name: &str,
     ) -> Result<bool, CancelError> {
-        let (gateway, fence, name) = (self.clone(), Fence::new(agent).await, name.to_owned());
+        let (gateway, fence, name) = (self.clone(), Fence::new(shard).await, name.to_owned());
         let cancelled = self.spawn(async move {
             let port = match fence.add(&id) {
                 Some(active) => active,
-                None => fence.agent.new_entity(&id)?,
+                None => fence.shard.new_entity(&id)?,
             };
             let cancelled = gateway.cancel_timer(&port, &name).await;
             // Its actor finds the next timer.
-            fence.agent.notify_entity(&id, |_| {});
+            fence.shard.notify_entity(&id, |_| {});
             cancelled
         });
         cancelled.await.unwrap_or(Err(LedgerError::Closed.into()))

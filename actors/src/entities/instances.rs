@@ -19,12 +19,13 @@ use std::{
     },
 };
 
+use caxton_capabilities::Address;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::ActiveEntity;
 use crate::{
     envelope::{CALLERS_MAX, Envelope},
-    gateway::{AgentPort, Routes},
+    gateway::AgentPort,
 };
 
 /// A number of permits, and of the entities that wait for one.
@@ -239,15 +240,18 @@ impl InstancePool {
 }
 
 impl ActiveEntity {
-    /// Lets the messages before this one use reserved permits, if it is a call. Its caller may run on such a permit itself.
-    pub(crate) fn note_call(&self, routes: &Routes, request: &Envelope) {
-        let Some(caller) = request.callers.last() else {
-            return;
-        };
-        let of_caller = routes
-            .actor(caller)
-            .and_then(|port| Some(port.entity.as_ref()?.instance_depth.load(Ordering::Relaxed)));
-        let depth = request.callers.len().max(of_caller.unwrap_or(0) + 1);
+    /// Makes a call of this entity deeper than its own permit, by repeating the last of the `callers`. It may have got that permit for a
+    /// call that waits behind its current message.
+    pub(crate) fn deepen(&self, callers: &mut Vec<Address>) {
+        let depth = CALLERS_MAX.min(self.instance_depth.load(Ordering::Relaxed) + 1);
+        if let Some(own) = callers.last().filter(|_| callers.len() < depth).cloned() {
+            callers.resize(depth, own);
+        }
+    }
+
+    /// Lets the messages before this one use reserved permits, if it is a call.
+    pub(crate) fn note_call(&self, request: &Envelope) {
+        let depth = request.callers.len();
         self.called_at_depth.send_if_modified(|known| {
             let is_deeper = depth > *known;
             *known = depth.max(*known);

@@ -13,10 +13,11 @@
 //! Decision: entities are not children of the supervisor of agents. Its one mailbox would be on the path of each first message, and an
 //! entity needs no restart: after a crash it is activated again from the ledger. The price: `caxton node actors` does not list them.
 //!
-//! - `active`: the table of an agent's active entities; activation and eviction
+//! - `active`: the table of a shard's active entities; activation and eviction
 //! - `task`: owns the actor of one entity
 //! - `instances`: shares the node's instances among entities and tenants
 //! - `upkeep`: finds idle, due and expired entities
+//! - `topics`: their subscriptions
 //! - `deletion`: changes entities from outside their actors
 //!
 //! What the actor itself does differently is in `agent/entity.rs`.
@@ -25,8 +26,10 @@ mod active;
 mod deletion;
 mod instances;
 mod task;
+mod topics;
 mod upkeep;
 
-pub(crate) use active::{Activation, ActiveEntities, ActiveEntity, NotActivated};
+pub use active::EntityCounters;
+pub(crate) use active::{Activation, ActiveEntities, ActiveEntity, ActorParts, NotActivated};
 pub(crate) use instances::{InstancePermit, InstancePool, TenantInstances};
 pub(crate) use upkeep::{ACTIVATED_AHEAD_MS, use_stored_every_ms};

@@ -12,13 +12,13 @@ use crate::{
     ports::{Desired, Mark},
 };
 
-/// How long an entity whose actor has failed is not activated again: as long as those of its agent have been failing, within these
+/// How long an entity whose actor has failed is not activated again: as long as those of its shard have been failing, within these
 /// bounds. The usual cause is a ledger that cannot be written.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 /// Notes a failure, and returns the pause after it.
-fn pause_after_failure(agent: &AgentPort) -> Duration {
-    let (mut table, now) = (agent.entities.table(), Instant::now());
+fn pause_after_failure(shard: &AgentPort) -> Duration {
+    let (mut table, now) = (shard.entities.table(), Instant::now());
     let recent = table
         .failures
         .filter(|(_, last)| now - *last < 6 * PAUSES.1);
@@ -63,11 +63,11 @@ pub(super) fn start(arguments: AgentArguments) {
         if !entity.stop.is_cancelled() {
             entity
                 .stop
-                .run_until_cancelled(sleep(pause_after_failure(&entity.agent)))
+                .run_until_cancelled(sleep(pause_after_failure(&entity.shard)))
                 .await;
         }
         if port.leave_table(|| true) {
-            entity.agent.entities.request_search();
+            entity.shard.entities.request_search();
         }
         entity.ended.cancel();
     });

@@ -1,4 +1,4 @@
-//! The periodic work for an agent's entities: evicts idle ones, activates those with work in the ledger, and deletes expired ones.
+//! The periodic work for a shard's entities: evicts idle ones, activates those with work in the ledger, and deletes expired ones.
 //! It reads only indexes, so idle entities cost nothing, also after a failover.
 
 use std::{
@@ -20,6 +20,8 @@ use crate::{
 pub(crate) const ACTIVATED_AHEAD_MS: u64 = 500;
 /// How long an entity stays active without a first message.
 pub(super) const UNUSED_FOR: Duration = Duration::from_millis(ACTIVATED_AHEAD_MS);
+/// How far a tick looks ahead, so that the next ones need not read the index of timers.
+const LOOK_AHEAD_MS: u64 = 10_000;
 /// Entities that one tick reads from an index.
 const PAGE: usize = 1_024;
 /// The most that [`use_stored_every_ms`] returns: an hour.
@@ -40,6 +42,8 @@ pub(super) struct Cursors {
     searched: Option<String>,
     due: Option<String>,
     unused: Option<String>,
+    /// No idle entity is due before this time, unless one has been evicted since.
+    none_due_before_ms: u64,
     /// The epoch of the trust at the last tick. Another one may have reinstated entities.
     epoch: u64,
     /// The version at the last tick, and since when it is current.
@@ -47,12 +51,12 @@ pub(super) struct Cursors {
 }
 
 impl Gateway {
-    /// Does the work of one tick for the entities of an agent.
-    pub(crate) fn maintain_entities(&self, agent: &Arc<AgentPort>) {
+    /// Does the work of one tick for the entities of a shard.
+    pub(crate) fn maintain_entities(&self, shard: &Arc<AgentPort>) {
         let now = Instant::now();
-        let ports = agent.entities.ports();
+        let ports = shard.entities.ports();
         if !ports.is_empty() {
-            self.instances().reclaim_again(&agent.budget.entities);
+            self.instances().reclaim_again(&shard.budget.entities);
         }
         for port in ports {
             let is_idle = (port.entity.as_ref()).is_some_and(|entity| *entity.idle_at() <= now);
@@ -63,27 +67,27 @@ impl Gateway {
                 port.request_eviction();
             }
         }
-        let runs = agent.desired() == Desired::Running
-            && agent.home.is_open()
-            && !agent.is_moving()
+        let runs = shard.desired() == Desired::Running
+            && shard.home.is_open()
+            && !shard.is_moving()
             && !self.is_draining();
-        if let Some(terms) = agent.version().entities.filter(|_| runs)
-            && let Err(error) = self.read_indexes(agent, &terms)
+        if let Some(terms) = shard.version().entities.filter(|_| runs)
+            && let Err(error) = self.read_indexes(shard, &terms)
         {
             // The ledger reports its failure, and the next tick reads the same pages.
-            tracing::debug!(agent = %agent.address, %error, "the indexes of entities were not read");
+            tracing::debug!(shard = %shard.address, %error, "the indexes of entities were not read");
         }
     }
 
-    fn read_indexes(&self, agent: &Arc<AgentPort>, terms: &EntityTerms) -> Result<(), LedgerError> {
-        let (entities, now_ms) = (&agent.entities, unix_ms(self.now()));
+    fn read_indexes(&self, shard: &Arc<AgentPort>, terms: &EntityTerms) -> Result<(), LedgerError> {
+        let (entities, now_ms) = (&shard.entities, unix_ms(self.now()));
         let cursors = &mut *entities
             .cursors
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         // The entities of a frozen or revoked agent can do nothing, and cannot be kept from expiring.
         if (self.parts().trust.now().snapshot())
-            .stops(&agent.address, agent.version().number)
+            .stops(&shard.address, shard.version().number)
             .is_some()
         {
             return Ok(());
@@ -91,24 +95,25 @@ impl Gateway {
         if mem::replace(&mut cursors.epoch, self.epoch()) != cursors.epoch {
             entities.request_search();
         }
-        let version = agent.version();
+        let version = shard.version();
         let current_since_ms = match cursors.version {
             Some((number, ms)) if number == version.number => ms,
             Some(_) => now_ms,
             None => version.deployed_ms,
         };
         cursors.version = Some((version.number, current_since_ms));
-        let due = EntityQuery::DueBefore(now_ms + ACTIVATED_AHEAD_MS);
-        self.activate_page(agent, due, &mut cursors.due)?;
+        self.activate_due(shard, cursors, now_ms + ACTIVATED_AHEAD_MS)?;
         if cursors.search.is_none() {
             if entities.needs_search.swap(false, Ordering::AcqRel) {
                 cursors.search = Some(EntityQuery::Pending);
+                // An actor may have ended right after a commit.
+                self.load_entity_topics(shard)?;
             } else {
                 entities.backlog.clear();
             }
         }
         while let Some(query) = cursors.search
-            && self.activate_page(agent, query, &mut cursors.searched)?
+            && self.activate_page(shard, query, &mut cursors.searched)?
         {
             cursors.search = (query == EntityQuery::Pending).then_some(EntityQuery::WakeUnknown);
         }
@@ -124,46 +129,73 @@ impl Gateway {
             let imprecision = every_ms + EntityRecord::USED_PRECISION_MS;
             let since_ms = now_ms.saturating_sub(ms).saturating_sub(imprecision);
             let unused = self.next_page(
-                agent,
+                shard,
                 EntityQuery::UnusedSince(since_ms),
                 &mut cursors.unused,
                 PAGE,
             )?;
 
-            self.expire_entities(agent, fencing, unused, since_ms);
+            self.expire_entities(shard, fencing, unused, since_ms);
         }
         Ok(())
+    }
+
+    fn activate_due(
+        &self,
+        shard: &Arc<AgentPort>,
+        cursors: &mut Cursors,
+        before_ms: u64,
+    ) -> Result<(), LedgerError> {
+        if mem::take(&mut shard.entities.table().has_evicted) {
+            cursors.none_due_before_ms = 0;
+        }
+        if before_ms <= cursors.none_due_before_ms {
+            return Ok(());
+        }
+        let ahead_ms = before_ms + LOOK_AHEAD_MS;
+        if shard
+            .home
+            .ledger()
+            .find_entities(shard.id, EntityQuery::DueBefore(ahead_ms), None, 1)?
+            .ids
+            .is_empty()
+        {
+            (cursors.none_due_before_ms, cursors.due) = (ahead_ms, None);
+            return Ok(());
+        }
+        self.activate_page(shard, EntityQuery::DueBefore(before_ms), &mut cursors.due)
+            .map(drop)
     }
 
     /// The next entities of an index that are not revoked.
     fn next_page(
         &self,
-        agent: &AgentPort,
+        shard: &AgentPort,
         query: EntityQuery,
         cursor: &mut Option<String>,
         limit: usize,
     ) -> Result<Vec<EntityId>, LedgerError> {
         let mut page =
-            (agent.home.ledger()).find_entities(agent.id, query, cursor.as_deref(), limit)?;
+            (shard.home.ledger()).find_entities(shard.id, query, cursor.as_deref(), limit)?;
         *cursor = page.next;
         page.ids
-            .retain(|id| !self.holds(&agent.address.with_entity(id.clone())));
+            .retain(|id| !self.holds(&shard.address.with_entity(id.clone())));
         Ok(page.ids)
     }
 
     /// Activates them, in a quarter of the room that is left, so that new messages find some too. Returns whether they were the last.
     fn activate_page(
         &self,
-        agent: &Arc<AgentPort>,
+        shard: &Arc<AgentPort>,
         query: EntityQuery,
         cursor: &mut Option<String>,
     ) -> Result<bool, LedgerError> {
-        let room = Activation::Stored.room(agent) / 4;
+        let room = Activation::Stored.room(shard) / 4;
         if room == 0 {
             return Ok(false);
         }
-        for id in self.next_page(agent, query, cursor, room.min(PAGE))? {
-            agent.notify_entity(&id, |_| {});
+        for id in self.next_page(shard, query, cursor, room.min(PAGE))? {
+            shard.notify_entity(&id, |_| {});
         }
         Ok(cursor.is_none())
     }

@@ -64,6 +64,7 @@ impl Actor for GatewayActor {
         if has_stepped {
             *offset = now;
         }
+        let tick = Instant::now();
         for port in gateway.routes().actors() {
             if has_stepped {
                 port.clock_stepped.store(true, Ordering::Release);
@@ -71,8 +72,10 @@ impl Actor for GatewayActor {
                 let _full = port.mailbox.try_send_control(AgentMessage::Adopt);
             }
             port.wake_if_untold();
-            if port.entity.is_none() {
+            if port.address.shard.is_some() {
                 gateway.maintain_entities(&port);
+            } else if port.entity.is_none() {
+                port.evict_if_idle(tick);
             }
         }
         Ok(())

@@ -105,7 +105,7 @@ impl Gateway {
             kind,
             reason: reason.to_owned(),
         };
-        self.0.parts.refusals.refused(port.id, &[refused]);
+        self.0.parts.refusals.refused(port.agent_id(), &[refused]);
     }
 
     /// The runtime's answer to `asked`; `None` if its sender waits for none.

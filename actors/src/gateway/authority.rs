@@ -9,7 +9,7 @@ use caxton_capabilities::{
 };
 
 use super::{Home, handle::Gateway, remote::issued_by_its_node};
-use crate::ports::{AgentRecord, remote::delegates};
+use crate::ports::{AgentRecord, Desired, remote::delegates};
 
 /// Cached delegated tokens: 5 MiB of the longest, 1 MiB of ordinary ones.
 pub(super) const DELEGATED_TOKENS_MAX: usize = 256;
@@ -145,10 +145,9 @@ impl Gateway {
 
     /// The key with which this node holds the tokens of `agent`. In a partition it is the same on each leader.
     fn key_of(&self, agent: &Address) -> HolderKey {
-        let agent = &*agent.without_entity();
         match self.0.routes.get(agent) {
-            Some(port) => port.home.authority.key(agent),
-            None => self.0.parts.authority.key(agent),
+            Some(port) => port.home.authority.key(&port.address),
+            None => self.0.parts.authority.key(&agent.without_entity()),
         }
     }
 
@@ -178,6 +177,16 @@ impl Gateway {
     /// No token could be issued; as a text for an operator.
     pub fn adopt_token(&self, home: &Home, record: &mut AgentRecord) -> Result<(), String> {
         let (agent, current) = (&record.address, record.current);
+        if agent.shard.is_some() {
+            // A restored shard waits for the new token of its agent: the messages of its entities would be refused.
+            let token = record
+                .current_version()
+                .and_then(|version| Token::from_bytes(&version.token).ok());
+            if token.is_some_and(|token| token.holder() != Some(&home.holder_of(agent))) {
+                record.desired = Desired::Stopped;
+            }
+            return Ok(());
+        }
         let mut versions = record.versions.iter_mut();
         if let Some(version) = versions.find(|version| version.number == current)
             && self.is_foreign(home, agent, &version.token)
@@ -191,7 +200,7 @@ impl Gateway {
     /// the issuers of the other members yet.
     pub(super) fn awaits_token(&self, sender: &Principal, why: &Refusal) -> bool {
         let port = sender.as_agent().and_then(|agent| self.0.routes.get(agent));
-        let Some(port) = port.filter(|port| port.home.partition().is_some()) else {
+        let Some(port) = port.filter(|port| port.home.replaces_token_of(sender)) else {
             return false;
         };
         let version = port.version();

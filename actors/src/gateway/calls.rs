@@ -195,8 +195,11 @@ impl Gateway {
         from: &AgentPort,
         cause: &Envelope,
         request: NewMessage,
-        callers: Vec<Address>,
+        mut callers: Vec<Address>,
     ) -> Result<Prepared, (Arc<Envelope>, Refusal)> {
+        if let Some(entity) = &from.entity {
+            entity.deepen(&mut callers);
+        }
         let (now, token) = (self.now(), request.authority.token.clone());
         let envelope = Envelope {
             callers,

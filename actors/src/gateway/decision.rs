@@ -112,7 +112,7 @@ impl Gateway {
     /// agent in a partition may have been replaced since the refusal.
     pub(crate) fn is_passing(&self, home: &Home, sent: &Envelope, refusal: &Refusal) -> bool {
         let is_of_issuer = matches!(refusal, Refusal::Denied(why) if is_about_issuer(&why.refusal));
-        (is_of_issuer && home.partition().is_some())
+        (is_of_issuer && home.replaces_token_of(&sent.sender))
             || self.is_caused_by_node(&RouteRequest::of(sent), refusal)
     }
 
@@ -175,12 +175,26 @@ impl Gateway {
     ) -> Refusal {
         // In this order: the node may have caught up since it looked for the route.
         let may_exist = |receiver: &Principal| {
-            let is_known = |agent| self.is_elsewhere(agent);
+            // An agent runs a moment before its shards exist.
+            let gets_shard = |to: &Address| {
+                to.entity.is_some()
+                    && self
+                        .0
+                        .routes
+                        .any_of(to)
+                        .is_some_and(|port| port.version().entities.is_some())
+            };
+            let is_known = |agent| self.is_elsewhere(agent) || gets_shard(agent);
             self.is_behind() || receiver.as_agent().is_some_and(is_known)
         };
         match self.refused(route_request, trace, reason) {
             Refusal::UnknownReceiver(receiver) if may_exist(&receiver) => {
                 Refusal::NotKnownYet(receiver)
+            }
+            Refusal::UnknownReceiver(Principal::Agent(to))
+                if to.entity.is_some() && self.exists(&to.without_entity()) =>
+            {
+                Refusal::NoEntities(Principal::Agent(to))
             }
             refusal => refusal,
         }

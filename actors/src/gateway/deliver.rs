@@ -46,7 +46,7 @@ impl Prepared {
         match &self.to {
             Destination::Agent { port, .. }
             | Destination::Backlog(port)
-            | Destination::Caller(port) => Some(port.agent().id),
+            | Destination::Caller(port) => Some(port.unit().id),
             Destination::Remote(path) => path.outbox(),
             Destination::Edge(_) | Destination::Runtime => None,
         }

@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use caxton_capabilities::{Address, HolderPublic};
+use caxton_capabilities::{Address, HolderPublic, Principal};
 use tokio_util::sync::CancellationToken;
 
 use super::remote::Outboxes;
@@ -91,6 +91,12 @@ impl Home {
     #[must_use]
     pub fn holder_of(&self, agent: &Address) -> HolderPublic {
         self.authority.key(agent).public()
+    }
+
+    /// Whether a sender in this home gets a new token when its issuer can no longer run the agent. An entity has that of its agent, which
+    /// may be in a partition before the entity is.
+    pub(super) fn replaces_token_of(&self, sender: &Principal) -> bool {
+        self.partition.is_some() || sender.as_agent().is_some_and(|one| one.entity.is_some())
     }
 
     /// Whether its agents receive messages.

@@ -50,7 +50,7 @@ impl AgentPort {
 
     /// The same for a message to this agent or one of its entities, which may have been evicted since the message was admitted.
     pub(super) fn miss_message(self: &Arc<Self>, entity: Option<&EntityId>, sequence: u64) {
-        let agent = self.entity.as_ref().map_or(self, |entity| &entity.agent);
+        let agent = self.entity.as_ref().map_or(self, |entity| &entity.shard);
         match entity {
             Some(id) => agent.notify_entity(id, |port| {
                 // The entity may have been activated again, and repeat the call that this message answers.

@@ -18,7 +18,10 @@ use caxton_capabilities::{Address, MessageId, Name, Principal};
 use tokio::sync::watch;
 
 use super::{AgentPort, Gateway, Home, Refusal};
-use crate::ports::{Leaders, PartitionId};
+use crate::{
+    ports::{Leaders, PartitionId},
+    shards::ShardNodes,
+};
 
 /// One partition, as this gateway knows it.
 pub(super) struct Slot {
@@ -52,6 +55,7 @@ impl Slot {
 pub(super) struct Partitions {
     /// The name of this node, and the way to the others. Absent outside a cluster.
     cluster: OnceLock<(Name, Arc<dyn Leaders>)>,
+    shard_nodes: OnceLock<Arc<dyn ShardNodes>>,
     slots: ArcSwap<HashMap<PartitionId, Arc<Slot>>>,
     /// Notifies when any partition has another leader.
     changed: watch::Sender<()>,
@@ -69,12 +73,25 @@ impl Gateway {
         let _once = self.0.partitions.cluster.set((own, leaders));
     }
 
+    /// Connects it to the nodes of shards. A second call changes nothing.
+    pub fn connect_shards(&self, nodes: Arc<dyn ShardNodes>) {
+        let _once = self.0.partitions.shard_nodes.set(nodes);
+    }
+
+    pub(crate) fn shard_nodes(&self) -> Result<&Arc<dyn ShardNodes>, &'static str> {
+        self.0
+            .partitions
+            .shard_nodes
+            .get()
+            .ok_or("this node is starting")
+    }
+
     /// The name of this node, once it is connected to partitions.
-    pub(super) fn own_name(&self) -> Option<&Name> {
+    pub(crate) fn own_name(&self) -> Option<&Name> {
         self.0.partitions.cluster.get().map(|(own, _)| own)
     }
 
-    pub(super) fn is_own(&self, node: &Name) -> bool {
+    pub(crate) fn is_own(&self, node: &Name) -> bool {
         self.own_name() == Some(node)
     }
 

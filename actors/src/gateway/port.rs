@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeSet, VecDeque},
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
@@ -27,12 +27,13 @@ use super::{
     recent::RecentMessages,
 };
 use crate::{
-    agent::{AgentMessage, Commits, Job, SharedState, Turn},
+    agent::{AgentMessage, Commits, Idle, Job, SharedState, Turn},
     canary::RunningCanary,
     entities::{ActiveEntities, ActiveEntity},
     envelope::Envelope,
     own_keys::{OwnKeys, Writes},
     ports::{AgentRecord, Desired, EntityEvent, Instance, LedgerError, Mark, Settlement, Version},
+    shards::Shared,
     supervision::BoundedRef,
     timers::StoredTimers,
 };
@@ -59,7 +60,7 @@ impl fmt::Debug for Handover {
     }
 }
 
-/// Counters of one agent since its port was made. Its actor writes them for each message, so they have cache lines of
+/// Counters of one agent and its shards on this node. Its actor writes them for each message, so they have cache lines of
 /// their own: the rest of the port is read by senders.
 #[derive(Debug, Default)]
 #[repr(align(128))]
@@ -79,9 +80,18 @@ pub struct PortStatus {
     last_error: Mutex<Option<String>>,
     /// The current outage of the ledger that affects the agent.
     outage: ArcSwapOption<LedgerError>,
+    shards: OnceLock<Box<Shared>>,
 }
 
 impl PortStatus {
+    pub(crate) fn shards(&self) -> &Shared {
+        self.shards.get_or_init(Box::default)
+    }
+
+    pub(crate) fn has_shards(&self) -> bool {
+        self.shards.get().is_some()
+    }
+
     /// Keeps the last error, shortened.
     pub fn set_error(&self, error: &str) {
         let short = error.chars().take(ERROR_CHARS_MAX).collect();
@@ -126,7 +136,7 @@ impl PortStatus {
     }
 }
 
-/// The entry point of one agent or active entity, shared by all its senders. It outlives restarts of the agent's actor.
+/// The entry point of one agent, shard or active entity, shared by all its senders. It outlives restarts of the agent's actor.
 #[derive(Debug)]
 pub struct AgentPort {
     /// The id under which the ledger has its keys and messages: for an agent, its own.
@@ -135,11 +145,13 @@ pub struct AgentPort {
     pub address: Address,
     /// The principal that deployed it.
     pub owner: Principal,
-    /// The counters of the agent with all its entities.
+    /// The counters of the agent with its entities on this node.
     pub status: Arc<PortStatus>,
     /// Set if this is the port of an entity.
     pub(crate) entity: Option<Box<ActiveEntity>>,
+    /// Empty unless this is the port of a shard.
     pub(crate) entities: ActiveEntities,
+    pub(crate) idle: Idle,
     /// Its ledger on this node.
     pub home: Arc<Home>,
     pub(crate) mailbox: BoundedRef<AgentMessage>,
@@ -195,50 +207,48 @@ pub(super) struct Tokens {
 impl AgentPort {
     pub(crate) fn new(
         record: &AgentRecord,
+        status: Arc<PortStatus>,
         home: Arc<Home>,
         version: Arc<Version>,
         mailbox_max: usize,
         budget: TenantBudget,
     ) -> Self {
-        let port = Self::without_actor(
-            record.id,
-            record.address.clone(),
-            record.owner.clone(),
-            home,
-            version,
-            mailbox_max,
-            budget,
-        );
+        let names = (record.id, record.address.clone(), record.owner.clone());
+        let port = Self::without_actor(names, status, home, version, mailbox_max, budget);
         port.subscribed.store(Arc::new(record.subscribed.clone()));
+        port.entities
+            .subscriptions()
+            .committed
+            .clone_from(&record.entity_topics);
         port.set_canary(record);
         port
     }
 
     /// The port of an entity whose rows have the id `key`.
     pub(crate) fn of_entity(key: AgentId, entity: ActiveEntity) -> Self {
-        let agent = Arc::clone(&entity.agent);
-        let address = agent.address.with_entity(entity.stored.id.clone());
-        let (home, mailbox_max) = (Arc::clone(&agent.home), agent.mailbox.capacity());
-        Self {
-            status: Arc::clone(&agent.status),
-            entity: Some(Box::new(entity)),
-            desired: AtomicBool::new(true),
-            ..Self::without_actor(
-                key,
-                address,
-                agent.owner.clone(),
-                home,
-                agent.version(),
-                mailbox_max,
-                agent.budget.clone(),
-            )
-        }
+        let shard = &entity.shard;
+        let names = (
+            key,
+            shard.address.with_entity(entity.stored.id.clone()),
+            shard.owner.clone(),
+        );
+        let (status, home) = (Arc::clone(&shard.status), Arc::clone(&shard.home));
+        let mut port = Self::without_actor(
+            names,
+            status,
+            home,
+            shard.version(),
+            shard.mailbox.capacity(),
+            shard.budget.clone(),
+        );
+        port.entity = Some(Box::new(entity));
+        port.desired = AtomicBool::new(true);
+        port
     }
 
     fn without_actor(
-        id: AgentId,
-        address: Address,
-        owner: Principal,
+        (id, address, owner): (AgentId, Address, Principal),
+        status: Arc<PortStatus>,
         home: Arc<Home>,
         version: Arc<Version>,
         mailbox_max: usize,
@@ -247,6 +257,7 @@ impl AgentPort {
         Self {
             entity: None,
             entities: ActiveEntities::default(),
+            idle: Idle::default(),
             awaiting: Awaiting::default(),
             commits: Commits::default(),
             reacting: Arc::default(),
@@ -258,7 +269,7 @@ impl AgentPort {
             address,
             owner,
             home,
-            status: Arc::default(),
+            status,
             mailbox: BoundedRef::new(mailbox_max, RESERVED),
             budget,
             missed: Missed::default(),
@@ -278,9 +289,18 @@ impl AgentPort {
         }
     }
 
-    /// The port of the agent: this one, unless it is that of an entity.
-    pub(crate) fn agent(&self) -> &Self {
-        self.entity.as_ref().map_or(self, |entity| &entity.agent)
+    /// The id of the agent, also for a shard or an entity.
+    #[must_use]
+    pub fn agent_id(&self) -> AgentId {
+        let unit = self.unit();
+        unit.address
+            .shard
+            .map_or(unit.id, |shard| shard.agent_id(unit.id))
+    }
+
+    /// The port of an entity's shard, and otherwise this one.
+    pub(crate) fn unit(&self) -> &Self {
+        self.entity.as_ref().map_or(self, |entity| &entity.shard)
     }
 
     /// A settlement that changes only its keys.
@@ -299,7 +319,7 @@ impl AgentPort {
 
     /// Whether it is about to move into another ledger. New messages then wait in its channel.
     pub(crate) fn is_leaving(&self) -> bool {
-        self.agent().is_leaving.load(Ordering::Acquire)
+        self.unit().is_leaving.load(Ordering::Acquire)
     }
 
     /// The same, or it has just moved.
@@ -330,7 +350,10 @@ impl AgentPort {
     /// The topics to which its program has subscribed.
     #[must_use]
     pub fn subscribed(&self) -> Arc<BTreeSet<Topic>> {
-        self.subscribed.load_full()
+        match &self.entity {
+            Some(entity) => Arc::new(entity.topics()),
+            None => self.subscribed.load_full(),
+        }
     }
 
     /// The agent whose reply it waits for.
@@ -342,15 +365,22 @@ impl AgentPort {
     /// The version that runs beside the current one.
     #[must_use]
     pub fn canary(&self) -> Option<Arc<RunningCanary>> {
-        self.agent().canary.load_full()
+        self.unit().canary.load_full()
     }
 
     /// Makes the canary of `record` the one of the next [`Self::hand_over`]. Returns whether it is another one.
     pub(crate) fn set_canary(&self, record: &AgentRecord) -> bool {
+        let shared = record.is_sharded.then(|| self.status.shards());
         let is_other = self.canary().map(|running| running.terms) != record.canary;
         if is_other {
             let canary = record.canary.zip(record.canary_version().cloned());
-            let running = |(terms, version)| Arc::new(RunningCanary::new(terms, Arc::new(version)));
+            let running = |(terms, version)| {
+                let start = || Arc::new(RunningCanary::new(terms, Arc::new(version)));
+                match shared {
+                    Some(shared) => shared.canary(terms, start),
+                    None => start(),
+                }
+            };
             self.canary.store(canary.map(running));
         }
         is_other
@@ -409,7 +439,7 @@ impl AgentPort {
         let now = Moment::of(now).ok_or(Refusal::NoToken)?;
         let held = verify(&token, issuers, revoked, now)?;
         let seal = Next {
-            subject: Principal::Agent(self.address.clone()),
+            subject: Principal::Agent(self.address.without_entity().into_owned()),
             holder: None,
             less: Narrowing::default(),
         };
@@ -443,10 +473,11 @@ impl AgentPort {
         (self.mailbox.occupied(), self.mailbox.capacity())
     }
 
-    /// Whether its actor is running.
+    /// Whether its actor is running. A shard needs none.
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.mailbox.is_running()
+            || (self.address.shard.is_some() && self.desired() == Desired::Running)
     }
 
     pub(crate) fn set_desired(&self, desired: Desired) {

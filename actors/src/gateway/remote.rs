@@ -139,7 +139,7 @@ impl Gateway {
     }
 
     /// Whether the directory has `agent` in a partition, or on another node.
-    pub(super) fn is_elsewhere(&self, agent: &Address) -> bool {
+    pub(crate) fn is_elsewhere(&self, agent: &Address) -> bool {
         self.target_of(agent).is_some()
     }
 
@@ -150,7 +150,7 @@ impl Gateway {
     }
 
     /// Whether this node has not caught up with its cluster since its start.
-    pub(super) fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.others().is_some_and(|all| all.agents.is_behind())
     }
 

@@ -199,7 +199,7 @@ impl Gateway {
         match admitted {
             Ok((port, place)) => {
                 if let Some(entity) = &port.entity {
-                    entity.note_call(&self.0.routes, envelope);
+                    entity.note_call(envelope);
                 }
                 match (place, port.budget.enter(bytes)) {
                     (Ok(place), Ok(bytes)) => Ok(Destination::Agent { port, place, bytes }),

@@ -37,17 +37,44 @@ pub struct Routes {
 }
 
 impl Routes {
-    /// The port of an agent, also by the address of one of its entities.
+    /// The port of an agent or a shard; for an entity, that of its shard.
     #[must_use]
     pub fn get(&self, address: &Address) -> Option<Arc<AgentPort>> {
-        self.part(address)
-            .read()
-            .get(&*address.without_entity())
-            .cloned()
+        self.part(address).read().get(&*address.unit()).cloned()
+    }
+
+    /// The ports of an agent's shards on this node.
+    #[must_use]
+    pub fn shards_of(&self, agent: &Address) -> Vec<Arc<AgentPort>> {
+        agent
+            .shards()
+            .filter_map(|shard| self.get(&shard))
+            .collect()
+    }
+
+    /// The port of the agent with this address, or else that of any of its shards.
+    #[must_use]
+    pub fn any_of(&self, address: &Address) -> Option<Arc<AgentPort>> {
+        self.get(&address.without_entity())
+            .or_else(|| address.shards().find_map(|shard| self.get(&shard)))
+    }
+
+    /// [`Self::any_of`] each agent that has a port on this node, in no particular order.
+    #[must_use]
+    pub fn one_per_agent(&self) -> Vec<Arc<AgentPort>> {
+        let mut all = self.units();
+        all.retain(|port| {
+            port.address.shard.is_none()
+                || self
+                    .any_of(&port.address)
+                    .is_some_and(|first| Arc::ptr_eq(&first, port))
+        });
+        all
     }
 
     /// The port of the actor with this address; `None` for an entity that is not active.
-    pub(crate) fn actor(&self, address: &Address) -> Option<Arc<AgentPort>> {
+    #[must_use]
+    pub fn actor(&self, address: &Address) -> Option<Arc<AgentPort>> {
         let agent = self.get(address)?;
         match &address.entity {
             Some(id) => agent.active_entity(id),
@@ -55,9 +82,9 @@ impl Routes {
         }
     }
 
-    /// The ports of all agents and active entities, in no particular order.
+    /// The ports of all agents, shards and active entities, in no particular order.
     pub(crate) fn actors(&self) -> Vec<Arc<AgentPort>> {
-        let mut all = self.all();
+        let mut all = self.units();
         all.extend(Vec::from_iter(
             all.iter().flat_map(|agent| agent.entities.ports()),
         ));
@@ -67,6 +94,14 @@ impl Routes {
     /// The ports of all agents, in no particular order.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<AgentPort>> {
+        let mut all = self.units();
+        all.retain(|port| port.address.shard.is_none());
+        all
+    }
+
+    /// The same with the shards.
+    #[must_use]
+    pub fn units(&self) -> Vec<Arc<AgentPort>> {
         let mut all = Vec::new();
         for part in self.parts() {
             all.extend(part.read().values().cloned());
@@ -74,7 +109,7 @@ impl Routes {
         all
     }
 
-    /// The ports of the agents in one home, in no particular order.
+    /// The ports of the agents and shards in one home, in no particular order.
     #[must_use]
     pub fn in_home(&self, home: &Arc<Home>) -> Vec<Arc<AgentPort>> {
         let mut found = Vec::new();
@@ -89,7 +124,14 @@ impl Routes {
     /// The number of agents.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.parts().map(|part| part.read().len()).sum()
+        self.parts()
+            .map(|part| {
+                part.read()
+                    .keys()
+                    .filter(|unit| unit.shard.is_none())
+                    .count()
+            })
+            .sum()
     }
 
     /// Whether there are no agents.
@@ -100,11 +142,19 @@ impl Routes {
 
     /// Adds a port, or updates the services and topics of an existing one.
     pub(crate) fn put(&self, port: &Arc<AgentPort>) {
+        self.put_new(|| Arc::clone(port));
+    }
+
+    /// The same. No other port is added while `new` makes this one, so the ports of an agent and its shards find each other.
+    pub(crate) fn put_new(&self, new: impl FnOnce() -> Arc<AgentPort>) -> Arc<AgentPort> {
         let mut services = self.lock_services();
+        let port = new();
         self.withdraw(&mut services, &port.address);
-        offer(&mut services, port);
-        let mut ports = self.part(&port.address).write();
-        ports.insert(port.address.clone(), Arc::clone(port));
+        offer(&mut services, &port);
+        self.part(&port.address)
+            .write()
+            .insert(port.address.clone(), Arc::clone(&port));
+        port
     }
 
     /// The same, unless the port was removed.
@@ -143,7 +193,9 @@ impl Routes {
         if self.get(address).is_some() {
             // The port may already have the new version, so all services of the tenant are searched.
             services.retain(|(owner, _), offers| {
-                if *owner == address.tenant {
+                if *owner == address.tenant && address.shard.is_some() {
+                    offers.retain(|entity| *entity.unit() != *address);
+                } else if *owner == address.tenant {
                     offers.remove(address);
                 }
                 !offers.is_empty()
@@ -165,6 +217,15 @@ impl Routes {
 
 /// Adds the services of a port, and those of its topics.
 fn offer(services: &mut Services, port: &AgentPort) {
+    if port.address.shard.is_some() {
+        for (topic, id) in &port.entities.subscriptions().committed {
+            let offers = services.entry((port.address.tenant.clone(), topic.service()));
+            offers
+                .or_default()
+                .insert(port.address.with_entity(id.clone()));
+        }
+        return;
+    }
     let (version, subscribed) = (port.version(), port.subscribed());
     let topics = version
         .triggers

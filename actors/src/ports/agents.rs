@@ -6,7 +6,7 @@ use std::{
 };
 
 use caxton_capabilities::{
-    Address, AgentId, Digest, EntityTerms, HolderKey, Name, Principal, Topic, Triggers,
+    Address, AgentId, Digest, EntityId, EntityTerms, HolderKey, Name, Principal, Topic, Triggers,
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub enum Desired {
     Stopped,
 }
 
-/// The ledger's record of an agent.
+/// The ledger's record of an agent, or of one of its [shards](crate::shards).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AgentRecord {
     /// Its id.
@@ -45,7 +45,7 @@ pub struct AgentRecord {
     /// The partition whose ledger contains it; `None` for an agent that is pinned to this node.
     #[serde(skip)]
     pub partition: Option<PartitionId>,
-    /// The topics to which its program has subscribed. This field and the next two came later: the ledger MUST store them beside
+    /// The topics to which its program has subscribed. This field and the next ones came later: the ledger MUST store them beside
     /// the record.
     #[serde(skip)]
     pub subscribed: BTreeSet<Topic>,
@@ -55,13 +55,34 @@ pub struct AgentRecord {
     /// How the last canary has ended.
     #[serde(skip)]
     pub last_canary: Option<CanaryResult>,
+    /// Whether any version of the agent has had entities.
+    #[serde(skip)]
+    pub is_sharded: bool,
+    /// The subscriptions of a shard's entities.
+    #[serde(skip)]
+    pub entity_topics: BTreeSet<(Topic, EntityId)>,
 }
 
 impl AgentRecord {
+    /// The id of the agent, also for a shard.
+    #[must_use]
+    pub fn agent_id(&self) -> AgentId {
+        self.address
+            .shard
+            .map_or(self.id, |shard| shard.agent_id(self.id))
+    }
+
     /// The services under which the cluster's directory lists the agent. A stopped one is found only by its topics, whose durable
     /// messages wait for it.
     #[must_use]
     pub fn listed_services(&self) -> Vec<String> {
+        if self.address.shard.is_some() {
+            return self
+                .entity_topics
+                .iter()
+                .map(|(topic, id)| format!("{}/{id}", topic.service()))
+                .collect();
+        }
         let Some(version) = self.current_version() else {
             return Vec::new();
         };
@@ -160,12 +181,15 @@ pub struct Version {
     pub token: Vec<u8>,
     /// The bytes of its signed manifest; empty for an unsigned deployment.
     pub manifest: Vec<u8>,
-    /// Its schedules and topics. This field and the next three are stored like `environment`.
+    /// Its schedules and topics. This field and the next ones are stored like `environment`.
     #[serde(skip)]
     pub triggers: Triggers,
     /// Set if it has entities.
     #[serde(skip)]
     pub entities: Option<EntityTerms>,
+    /// The agent ends its instance after so long without a message.
+    #[serde(skip)]
+    pub idle_after_ms: Option<u64>,
     /// The format of keys that its program has declared in its trial.
     #[serde(skip)]
     pub state_format: StateFormat,

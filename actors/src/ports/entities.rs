@@ -9,7 +9,7 @@ use super::StateFormat;
 /// One entity of one agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EntityRef {
-    /// Its agent. One that is removed and deployed again has another id, and so other entities.
+    /// The id of its shard. An agent that is removed and deployed again has other ids, and so other entities.
     pub agent: AgentId,
     /// Its id.
     pub id: EntityId,
@@ -71,7 +71,7 @@ impl EntityRecord {
     pub const USED_PRECISION_MS: u64 = 1_000;
 }
 
-/// All entities of an agent.
+/// All entities of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EntityTotals {
     /// Their number.

@@ -1,8 +1,13 @@
 //! The durable state of a node: agents, their keys and their messages.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use caxton_capabilities::{AgentId, ConversationId, Digest, MessageId, Name, Principal, TraceId};
+use caxton_capabilities::{
+    AgentId, ConversationId, Digest, EntityId, MessageId, Name, Principal, Topic, TraceId,
+};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::{Builder, Variant};
@@ -364,6 +369,24 @@ pub trait Ledger: Send + Sync + 'static {
     /// # Errors
     /// The store cannot be read.
     fn entity_totals(&self, agent: AgentId) -> Result<EntityTotals, LedgerError>;
+
+    /// The entities of a shard whose ids start with `prefix`, in byte order, after `after`, at most `limit`.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn entities(
+        &self,
+        shard: AgentId,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(EntityId, EntityRecord)>, LedgerError>;
+
+    /// The committed subscriptions of a shard's entities.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn entity_topics(&self, shard: AgentId) -> Result<BTreeSet<(Topic, EntityId)>, LedgerError>;
 
     /// At most `limit` entities of `agent`, from the cursor of an earlier page.
     ///

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use caxton_capabilities::{Address, AgentId, Topic, Verified};
+use caxton_capabilities::{Address, AgentId, Shard, Topic, Verified};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -186,6 +186,20 @@ impl CallFailure {
 pub trait Instance: Send {
     /// Delivers one message. Dropping the future ends the instance.
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress>;
+
+    /// Ends the instance, and keeps its slot if it has one.
+    fn into_slot(self: Box<Self>) -> Option<Arc<dyn InstanceSlot>> {
+        None
+    }
+}
+
+/// The capacity that an instance had in the sandbox. No other agent or entity gets it until it is dropped.
+pub trait InstanceSlot: Send + Sync {
+    /// As [`Programs::start`], for the same program. It also succeeds in a full sandbox.
+    fn start(
+        self: Arc<Self>,
+        order: StartOrder,
+    ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>>;
 }
 
 /// A request to start an instance.
@@ -209,7 +223,13 @@ impl StartOrder {
     pub fn keys_id(&self) -> AgentId {
         let agent = self.agent;
         let entity = self.address.entity.clone();
-        entity.map_or(agent, |id| EntityRef { agent, id }.key())
+        entity.map_or(agent, |id| {
+            EntityRef {
+                agent: Shard::of(&id).id(agent),
+                id,
+            }
+            .key()
+        })
     }
 }
 

@@ -49,7 +49,7 @@ impl TenantUsage {
 }
 
 /// Finds the agents of the whole cluster. Reads are local, and take no lock that all threads share. For the address of an entity
-/// they answer as for its agent.
+/// they answer as for its shard.
 pub trait RemoteAgents: Send + Sync + 'static {
     /// The other node to which `agent` is pinned, if there is one.
     fn node_of(&self, agent: &Address) -> Option<Name>;

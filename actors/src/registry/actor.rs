@@ -11,6 +11,7 @@ use tokio::{
 };
 
 use super::{
+    PlanError,
     core::{Deployment, Plan, PlanResult, plan_rollback},
     handle::{RegistryError, Reply},
     moving::HasSent,
@@ -26,6 +27,7 @@ use crate::{
     gateway::Home,
     outage::outage,
     ports::{AgentRecord, Desired, PartitionId, remote::TenantUsage, unix_ms},
+    shards::ShardAction,
     supervision::{Admitted, BoundedRef},
     ticker::Ticker,
 };
@@ -57,6 +59,8 @@ pub(crate) enum RegistryMessage {
     SetDesired(Address, Desired, Reply<AgentRecord>),
     /// Remove an agent.
     Remove(Address, Reply<AgentRecord>),
+    /// Create, update or remove a shard, which should have this record.
+    ChangeShard(Box<AgentRecord>, ShardAction, Reply<AgentRecord>),
     /// Read one record.
     Get(Address, Reply<AgentRecord>),
     /// Read records, by address.
@@ -102,7 +106,8 @@ pub(crate) struct RegistryState {
     pub(super) records: BTreeMap<Address, AgentRecord>,
     /// The running operation of each agent.
     pub(super) under_way: BTreeMap<Address, UnderWay>,
-    operations: JoinSet<()>,
+    pub(super) operations: JoinSet<()>,
+    pub(super) maintaining: Option<AbortHandle>,
     /// The results of renewals that were not looked at yet.
     pub(super) renewing: Vec<oneshot::Receiver<Result<AgentRecord, RegistryError>>>,
     _renewals: [Ticker; 2],
@@ -166,6 +171,7 @@ impl Actor for RegistryActor {
             records,
             under_way: BTreeMap::new(),
             operations: JoinSet::new(),
+            maintaining: None,
         })
     }
 
@@ -233,7 +239,7 @@ impl Actor for RegistryActor {
                 });
             }
             RegistryMessage::Get(address, reply) => {
-                let _gone = reply.send(state.known(&address).cloned());
+                let _gone = reply.send(state.known(&address.unit()).cloned());
             }
             RegistryMessage::List(page, reply) => {
                 let _gone = reply.send(Ok(page.of(&state.records)));
@@ -242,9 +248,12 @@ impl Actor for RegistryActor {
             RegistryMessage::RenewAgain => state.renew_again(),
             RegistryMessage::StopRevived => state.stop_revived(),
             RegistryMessage::ListSubscriptions(address, reply) => {
-                state.change(&address, reply, Runner::list_subscriptions)
+                state.list_subscriptions(&address, reply);
             }
             RegistryMessage::Upkeep => state.upkeep(),
+            RegistryMessage::ChangeShard(record, action, reply) => {
+                state.change_shard(*record, action, reply)
+            }
             RegistryMessage::Finished(finished) => state.finish(*finished),
         }
         Ok(())
@@ -255,10 +264,10 @@ impl RegistryState {
     fn known(&self, address: &Address) -> Result<&AgentRecord, RegistryError> {
         self.records
             .get(address)
-            .ok_or_else(|| RegistryError::Unknown(address.clone()))
+            .ok_or_else(|| RegistryError::Unknown(address.without_entity().into_owned()))
     }
 
-    fn idle(&self, address: &Address) -> Result<(), RegistryError> {
+    pub(super) fn idle(&self, address: &Address) -> Result<(), RegistryError> {
         if self.under_way.contains_key(address) {
             return Err(RegistryError::UnderWay(address.clone()));
         }
@@ -277,6 +286,20 @@ impl RegistryState {
         let mut plan = deployment.plan(record, now_ms, kept, || gateway.parts().ids.agent())?;
         if record.is_none() {
             plan.record.partition = partition;
+            if deployment
+                .address
+                .shards()
+                .any(|shard| gateway.exists(&shard))
+            {
+                // An agent that moves has no record either.
+                if gateway.exists(&deployment.address) {
+                    return Err(RegistryError::UnderWay(deployment.address.clone()));
+                }
+                if !deployment.force {
+                    return Err(PlanError::EntitiesOfLost(deployment.address.clone()).into());
+                }
+                plan.record.is_sharded = true;
+            }
         }
         let trust = gateway.parts().trust.now();
         let snapshot = trust.snapshot();
@@ -308,8 +331,9 @@ impl RegistryState {
                 .map(|version| runner.programs.memory_limit(version))
                 .sum()
         };
-        let is_other =
-            |address: &&Address| address.tenant == *tenant && **address != wanted.address;
+        let is_other = |address: &&Address| {
+            address.tenant == *tenant && address.shard.is_none() && **address != wanted.address
+        };
         let coming: BTreeMap<&Address, u64> = (self.under_way.iter())
             .filter(|(address, _)| is_other(address))
             .filter_map(|(address, coming)| Some((address, coming.memory?)))
@@ -346,7 +370,8 @@ impl RegistryState {
         });
         let (plan, (version, runner)) = match begun {
             Ok((plan, Some(version))) => (plan, version),
-            Ok((plan, None)) => return Answer::Plan(reply, Ok(plan)).give(),
+            Ok((plan, None)) if dry_run => return Answer::Plan(reply, Ok(plan)).give(),
+            Ok((plan, None)) => return self.answer_after_shards(Answer::Plan(reply, Ok(plan))),
             Err(error) => return Answer::Plan(reply, Err(error)).give(),
         };
         let address = plan.record.address.clone();
@@ -399,7 +424,7 @@ impl RegistryState {
     }
 
     /// Runs an operation in a task of its own; its result arrives as [`RegistryMessage::Finished`].
-    fn begin(
+    pub(super) fn begin(
         &mut self,
         address: Address,
         partition: Option<PartitionId>,
@@ -447,7 +472,7 @@ impl RegistryState {
             After::Is(record) => drop(self.records.insert(address, *record)),
             After::Gone => drop(self.records.remove(&address)),
         }
-        answer.give();
+        self.answer_after_shards(answer);
     }
 
     /// Removes operations that have ended. Those that panicked have sent no result.

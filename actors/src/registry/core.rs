@@ -9,8 +9,14 @@ use caxton_capabilities::{
 use super::rollout::{FormatRule, refuse_as_canary};
 use crate::{
     envelope::Protocol,
-    ports::{Accepts, AgentRecord, Canary, CanaryShare, Desired, Digest, StateFormat, Version},
+    ports::{
+        Accepts, AgentRecord, Canary, CanaryShare, Desired, Digest, REMOTE_PROGRAM, StateFormat,
+        Version,
+    },
 };
+
+/// A new agent ends its instance after so long without a message, unless its deployment says otherwise: ten minutes.
+pub const IDLE_AFTER_MS: u64 = 600_000;
 
 /// A requested deployment of an agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,6 +49,8 @@ pub struct Deployment {
     pub triggers: Triggers,
     /// Set if it has entities.
     pub entities: Option<EntityTerms>,
+    /// When the idle agent ends its instance: 0 for never, and `None` as before.
+    pub idle_after_ms: Option<u64>,
     /// Set if the new version runs beside the current one at first.
     pub canary: Option<CanaryShare>,
     /// Whether the program may declare an earlier format than the keys have.
@@ -157,6 +165,11 @@ pub enum PlanError {
         number => format!("cannot roll back to version {number}: it does not exist or is no longer kept"),
     })]
     NoSuchVersion(u64),
+    /// The agent's record is lost, but some of its shards are not.
+    #[error(
+        "entities of a lost agent `{0}` still exist: restore the agent from a backup to keep them. --force, or `force` in the body of a request, deletes them"
+    )]
+    EntitiesOfLost(Address),
     /// The version cannot run beside the current one.
     #[error("the version cannot be a canary: {0}")]
     NoCanary(String),
@@ -194,7 +207,11 @@ impl Deployment {
                     "the agent has no version to compare it with".to_owned(),
                 ));
             }
-            let version = self.version(1, now_ms);
+            let version = self.version(
+                1,
+                now_ms,
+                (self.program != REMOTE_PROGRAM).then_some(IDLE_AFTER_MS),
+            );
             return Ok(Plan {
                 format: FormatRule::default(),
                 outcome: PlanResult::Created,
@@ -212,11 +229,19 @@ impl Deployment {
                     subscribed: BTreeSet::new(),
                     canary: None,
                     last_canary: None,
+                    is_sharded: self.entities.is_some(),
+                    entity_topics: BTreeSet::new(),
                 },
             });
         };
         let number = record.versions.last().map_or(0, |version| version.number) + 1;
-        let version = self.version(number, now_ms);
+        let version = self.version(
+            number,
+            now_ms,
+            record
+                .current_version()
+                .and_then(|current| current.idle_after_ms),
+        );
         if let Some(canary) = record.canary
             && changes(record.canary_version(), &version).is_empty()
         {
@@ -251,6 +276,7 @@ impl Deployment {
         }
         let planned = &mut plan.record;
         planned.desired = Desired::Running;
+        planned.is_sharded |= self.entities.is_some();
         planned.versions.push(version);
         let mut surplus = planned.versions.len().saturating_sub(kept.max(1));
         planned.versions.retain(|old| {
@@ -261,7 +287,7 @@ impl Deployment {
         Ok(plan)
     }
 
-    fn version(&self, number: u64, now_ms: u64) -> Version {
+    fn version(&self, number: u64, now_ms: u64, idle_default_ms: Option<u64>) -> Version {
         Version {
             number,
             program: self.program,
@@ -278,6 +304,7 @@ impl Deployment {
             manifest: self.manifest.clone(),
             triggers: self.triggers.clone(),
             entities: self.entities,
+            idle_after_ms: self.idle_after_ms.or(idle_default_ms).filter(|ms| *ms > 0),
             state_format: StateFormat::default(),
             is_rejected: false,
         }
@@ -403,6 +430,10 @@ pub(super) fn changes(before: Option<&Version>, after: &Version) -> Vec<Change> 
         &after.triggers.schedules,
         &mut compare,
     );
+    if before.is_some() || after.idle_after_ms != Some(IDLE_AFTER_MS) {
+        let idle = |version: &Version| version.idle_after_ms.map(|ms| ms.to_string());
+        compare("idle_after_ms", before.and_then(idle), idle(after));
+    }
     let entities = entity_settings(before.and_then(|version| version.entities));
     compare_entries(
         "entities",

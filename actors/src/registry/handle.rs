@@ -16,6 +16,7 @@ use crate::{
     ports::{
         AgentRecord, Desired, LedgerError, PartitionId, ProgramFailure, remote::DirectoryError,
     },
+    shards::ShardsError,
     supervision::BoundedRef,
 };
 
@@ -68,6 +69,9 @@ pub enum RegistryError {
         "durable messages of agent `{0}` still wait in an outbox: try again when their receivers are reachable; after a minute the node's log names those"
     )]
     Unsent(Address),
+    /// Some shards of the agent were not reached.
+    #[error(transparent)]
+    Shards(#[from] ShardsError),
     /// The registry is restarting.
     #[error("the registry is not running")]
     NotRunning,
@@ -124,10 +128,10 @@ impl Registry {
     }
 
     /// [`Self::ask`] for the node itself, which waits for a place in the mailbox.
-    async fn order(
+    pub(super) async fn order<T>(
         &self,
-        message: impl FnOnce(Reply<()>) -> RegistryMessage,
-    ) -> Result<(), RegistryError> {
+        message: impl FnOnce(Reply<T>) -> RegistryMessage,
+    ) -> Result<T, RegistryError> {
         let (reply, answer) = oneshot::channel();
         let sent = self.0.admit().await.send(message(reply));
         sent.map_err(|_restarting| RegistryError::NotRunning)?;
@@ -230,7 +234,7 @@ impl Registry {
             .await
     }
 
-    /// One record.
+    /// The record of an agent, or of the shard of an entity.
     ///
     /// # Errors
     /// See [`RegistryError`].

@@ -9,6 +9,7 @@
 //! - `rollout`: plans canaries and changes of the format of keys; pure.
 //! - `upkeep`: ends canaries, and lists the subscriptions of programs.
 //! - `moving`: loads and releases the agents of partitions, and withdraws an agent that moves into another ledger.
+//! - `shards`: stores the records of shards.
 //! - `page`: selects records for a list; pure.
 //! - `revived`: stops removed agents that a restored disk contains.
 //! - `room`: checks the tenant's quota; pure.
@@ -25,12 +26,13 @@ mod renewal;
 mod revived;
 mod rollout;
 mod room;
+mod shards;
 mod switch;
 mod token;
 mod upkeep;
 
 pub(crate) use actor::{RegistryActor, RegistryArguments, RegistryMessage};
-pub use core::{Change, Deployment, Plan, PlanError, PlanResult};
+pub use core::{Change, Deployment, IDLE_AFTER_MS, Plan, PlanError, PlanResult};
 pub use handle::{Registry, RegistryError};
 pub(crate) use operation::Runner;
 pub use page::PageOf;

@@ -74,9 +74,11 @@ impl RegistryState {
         let (mut ports, is_open) = (Vec::new(), home.is_open());
         for record in &mut records {
             record.partition = home.partition();
-            let port = runner.new_port(record);
-            port.set_arriving(is_open);
-            runner.gateway.routes().put(&port);
+            let port = runner.gateway.routes().put_new(|| {
+                let port = runner.new_port(record);
+                port.set_arriving(is_open);
+                port
+            });
             ports.extend(is_open.then_some(port));
             self.records.insert(record.address.clone(), record.clone());
         }

@@ -14,7 +14,8 @@ use super::{
     token::refused,
 };
 use crate::{
-    agent::{AGENT_DRAIN, AgentActor, AgentArguments, RetryPolicy},
+    agent::{AGENT_DRAIN, AgentActor, AgentArguments},
+    entities::ActorParts,
     gateway::{AgentPort, Gateway, Handover, Home},
     ports::{
         Accepts, AgentRecord, Desired, Digest, Ledger, Programs, StateFormat, Version,
@@ -70,10 +71,8 @@ pub(crate) struct Runner {
     pub(crate) programs: Arc<dyn Programs>,
     /// The supervisor of agents.
     pub(crate) agents: SupervisorHandle,
-    /// Attempts and delays for durable messages.
-    pub(crate) retry: RetryPolicy,
-    /// Limit of open conversations of an agent.
-    pub(crate) conversations_max: usize,
+    /// What the actors of all agents and entities need.
+    pub(crate) actors: Arc<ActorParts>,
 }
 
 impl fmt::Debug for Runner {
@@ -219,8 +218,8 @@ impl Runner {
         (After::Is(Box::new(record.clone())), done.map(|()| record))
     }
 
-    /// Stops an agent and removes it. Its pending messages become dead letters.
-    pub(super) async fn remove(
+    /// Stops an agent or a shard, and removes it. Its pending messages become dead letters.
+    pub(super) async fn remove_unit(
         self,
         record: AgentRecord,
     ) -> (After, Result<AgentRecord, RegistryError>) {
@@ -266,6 +265,10 @@ impl Runner {
             self.gateway.routes().put(&port);
         }
         match (record.desired, port.desired()) {
+            (Desired::Running, Desired::Stopped) if record.address.shard.is_some() => {
+                port.start_entities();
+                Ok(())
+            }
             (Desired::Running, Desired::Stopped) => {
                 port.set_desired(Desired::Running);
                 match self.agents.adopt_child(self.child(&port)).await {
@@ -283,9 +286,7 @@ impl Runner {
 
     /// Creates the port of an agent.
     pub(super) fn open(&self, record: &AgentRecord) -> Arc<AgentPort> {
-        let port = self.new_port(record);
-        self.gateway.routes().put(&port);
-        port
+        self.gateway.routes().put_new(|| self.new_port(record))
     }
 
     /// The same, but no message finds it yet.
@@ -312,16 +313,27 @@ impl Runner {
                 manifest: Vec::new(),
                 triggers: Triggers::default(),
                 entities: None,
+                idle_after_ms: None,
                 state_format: StateFormat::default(),
                 is_rejected: false,
             });
-        Arc::new(AgentPort::new(
+        let sibling = record
+            .is_sharded
+            .then(|| gateway.routes().any_of(&record.address))
+            .flatten();
+        let status = sibling
+            .filter(|port| port.agent_id() == record.agent_id())
+            .map(|port| Arc::clone(&port.status));
+        let port = Arc::new(AgentPort::new(
             record,
+            status.unwrap_or_default(),
             Arc::clone(&self.home),
             Arc::new(version),
             gateway.limits().mailbox_max,
             budget,
-        ))
+        ));
+        port.entities.connect(&self.actors);
+        port
     }
 
     /// Starts an agent whose record is stored. A failed start is retried, not undone.
@@ -342,24 +354,18 @@ impl Runner {
 
     pub(super) async fn stop(&self, port: &AgentPort) -> Result<(), RegistryError> {
         port.set_desired(Desired::Stopped);
-        let name = port.address.to_string();
-        let (removed, ()) = tokio::join!(self.agents.remove_child(&name), port.entities.stop());
-        match removed {
+        if port.address.shard.is_some() {
+            port.entities.stop().await;
+            return Ok(());
+        }
+        match self.agents.remove_child(&port.address.to_string()).await {
             Ok(()) | Err(ChildError::Unknown { .. }) => Ok(()),
             Err(ChildError::NotRunning) => Err(RegistryError::NotRunning),
         }
     }
 
     fn child(&self, port: &Arc<AgentPort>) -> ChildSpec {
-        let arguments = Arc::new(AgentArguments {
-            port: Arc::clone(port),
-            gateway: self.gateway.clone(),
-            registry: self.registry.clone(),
-            programs: Arc::clone(&self.programs),
-            retry: self.retry,
-            conversations_max: self.conversations_max,
-        });
-        let arguments = port.entities.start(arguments);
+        let arguments = self.actors.for_port(port);
         let name = port.address.to_string();
         ChildSpec::actor(name, "agent", &port.mailbox, move |context| {
             let arguments = AgentArguments::clone(&arguments);

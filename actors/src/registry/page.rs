@@ -31,6 +31,7 @@ impl PageOf {
         let found = records.range((start, Bound::Unbounded));
         found
             .take_while(|(address, _)| is_wanted(address))
+            .filter(|(address, _)| address.shard.is_none())
             .take(self.limit)
             .map(|(_, record)| record.clone())
             .collect()
@@ -49,6 +50,8 @@ mod tests {
         let record = |(number, address): (usize, &&str)| {
             let address: Address = address.parse().unwrap();
             let record = AgentRecord {
+                entity_topics: std::collections::BTreeSet::new(),
+                is_sharded: false,
                 id: AgentId::from_uuid(Uuid::from_u128(number as u128)),
                 address: address.clone(),
                 created_ms: 0,

@@ -42,7 +42,8 @@ impl RegistryState {
                 && version
                     .is_some_and(|version| expires(&version.token) || is_foreign(&version.token))
         };
-        let due = records.filter(|record| is_due(record));
+        // A shard gets the token of its agent.
+        let due = records.filter(|record| record.address.shard.is_none() && is_due(record));
         due.map(|record| record.address.clone()).collect()
     }
 

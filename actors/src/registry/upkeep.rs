@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::{
     RegistryError,
     actor::RegistryState,
+    handle::Reply,
     operation::{After, Runner},
 };
 use crate::{
@@ -22,13 +23,28 @@ use crate::{
 /// How often the registry compares its records with the running agents.
 pub(super) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 
+fn has_subscriptions_of(record: &AgentRecord, port: &AgentPort) -> bool {
+    *port.subscribed() == record.subscribed
+        && port.entities.subscriptions().committed == record.entity_topics
+}
+
 impl RegistryState {
+    pub(super) fn list_subscriptions(&mut self, address: &Address, reply: Reply<AgentRecord>) {
+        let port = self.arguments.runner.gateway.routes().get(address);
+        if port.is_some_and(|port| port.entities.subscriptions().is_listing_deferred()) {
+            let _gone = reply.send(Err(RegistryError::UnderWay(address.clone())));
+        } else {
+            self.change(address, reply, Runner::list_subscriptions);
+        }
+    }
+
     /// Starts the changes that are due. That of a busy agent starts at the next call.
     pub(super) fn upkeep(&mut self) {
+        self.maintain_shards();
         let gateway = self.arguments.runner.gateway.clone();
         let trust = gateway.parts().trust.latest();
         let verdict = |port: &AgentPort| {
-            let canary = port.canary()?;
+            let canary = port.canary().filter(|_| port.address.shard.is_none())?;
             let stops = |number| trust.snapshot().stops(&port.address, number);
             match (stops(port.version().number), stops(canary.version.number)) {
                 (None, Some(reason)) => Some(Verdict::RollBack(reason.to_string())),
@@ -40,7 +56,7 @@ impl RegistryState {
             .filter_map(|record| {
                 let port = gateway.routes().get(&record.address)?;
                 let verdict = record.canary.and_then(|_| verdict(&port));
-                (verdict.is_some() || *port.subscribed() != record.subscribed)
+                (verdict.is_some() || !has_subscriptions_of(record, &port))
                     .then(|| (record.address.clone(), verdict))
             })
             .collect();
@@ -50,7 +66,7 @@ impl RegistryState {
                 Some(verdict) => self.change(&address, reply, |runner, record| {
                     runner.end_canary(record, verdict)
                 }),
-                None => self.change(&address, reply, Runner::list_subscriptions),
+                None => self.list_subscriptions(&address, reply),
             }
         }
     }
@@ -62,13 +78,18 @@ impl Runner {
         self,
         mut record: AgentRecord,
     ) -> (After, Result<AgentRecord, RegistryError>) {
-        if let Some(port) = self.gateway.routes().get(&record.address) {
+        if let Some(port) = self.gateway.routes().get(&record.address)
+            && !has_subscriptions_of(&record, &port)
+        {
             record.subscribed.clone_from(&port.subscribed());
+            record
+                .entity_topics
+                .clone_from(&port.entities.subscriptions().committed);
+            record.sequence = match self.home.ledger().save_agent(record.clone()).await {
+                Ok(sequence) => sequence,
+                Err(error) => return (After::Unchanged, Err(error.into())),
+            };
         }
-        record.sequence = match self.home.ledger().save_agent(record.clone()).await {
-            Ok(sequence) => sequence,
-            Err(error) => return (After::Unchanged, Err(error.into())),
-        };
         self.update_entry(&record).await;
         (After::Is(Box::new(record.clone())), Ok(record))
     }

@@ -1,7 +1,7 @@
 //! A ledger in memory that a test can slow down.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
@@ -18,7 +18,7 @@ use caxton_actors::{
         remote::{OutboxId, is_outbox},
     },
 };
-use caxton_capabilities::{AgentId, ConversationId, Digest, MessageId};
+use caxton_capabilities::{AgentId, ConversationId, Digest, EntityId, MessageId, Topic};
 use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 
@@ -265,6 +265,20 @@ fn done<T: Send + 'static>(value: T) -> BoxFuture<'static, Result<T, LedgerError
 impl Ledger for Memory {
     fn entity(&self, _: &EntityRef) -> Result<Option<EntityRecord>, LedgerError> {
         Ok(None)
+    }
+
+    fn entities(
+        &self,
+        _: AgentId,
+        _: &str,
+        _: Option<&str>,
+        _: usize,
+    ) -> Result<Vec<(EntityId, EntityRecord)>, LedgerError> {
+        Ok(Vec::new())
+    }
+
+    fn entity_topics(&self, _: AgentId) -> Result<BTreeSet<(Topic, EntityId)>, LedgerError> {
+        Ok(BTreeSet::new())
     }
 
     fn entity_totals(&self, _: AgentId) -> Result<EntityTotals, LedgerError> {

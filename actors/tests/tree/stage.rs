@@ -17,9 +17,9 @@ use caxton_actors::{
     new_message::NewMessage,
     policy::PolicyMessage,
     ports::{
-        Accepts, Call, CallResult, Clock, Delivered, Denials, Digest, Hops, Ids, Instance, Ledger,
-        ProgramFailure, Programs, Progress, Reaction, Refusals, RefusedMessage, StartOrder,
-        TokenAuthority, Usage, Version, unix_ms,
+        Accepts, Call, CallResult, Clock, Delivered, Denials, Digest, Hops, Ids, Instance,
+        InstanceSlot, Ledger, ProgramFailure, Programs, Progress, Reaction, Refusals,
+        RefusedMessage, StartOrder, TokenAuthority, Usage, Version, unix_ms,
     },
     registry::Deployment,
     supervision::Intensity,
@@ -38,6 +38,7 @@ use uuid::Uuid;
 use crate::ledger::Memory;
 
 /// What a program does next.
+#[expect(clippy::large_enum_variant, reason = "one exists at a time")]
 pub(crate) enum Move {
     Ask(NewMessage),
     End(Result<Reaction, ProgramFailure>),
@@ -208,6 +209,22 @@ impl Playing {
 impl Instance for Playing {
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
         self.next(envelope, Vec::new())
+    }
+
+    fn into_slot(self: Box<Self>) -> Option<Arc<dyn InstanceSlot>> {
+        Some(Arc::<Self>::from(self))
+    }
+}
+
+/// [`Cast::hold`] does not block these starts.
+impl InstanceSlot for Playing {
+    fn start(
+        self: Arc<Self>,
+        order: StartOrder,
+    ) -> BoxFuture<'static, Result<Box<dyn Instance>, ProgramFailure>> {
+        assert_eq!(order.version.program, self.1.version.program);
+        let instance: Box<dyn Instance> = Box::new(Self(Arc::clone(&self.0), order));
+        Box::pin(async move { Ok(instance) })
     }
 }
 
@@ -420,6 +437,7 @@ impl Stage {
 
     pub(crate) fn deployment(name: &str, program: u8, protocols: &[Protocol]) -> Deployment {
         Deployment {
+            idle_after_ms: None,
             address: name.parse().unwrap(),
             by: "operator:admin".parse().unwrap(),
             program: Digest([program; 32]),

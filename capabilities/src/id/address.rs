@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt, str::FromStr};
 
-use super::{EntityId, Name, ParseNameError, TenantId};
+use super::{EntityId, Name, ParseNameError, Shard, TenantId};
 
 /// The address of an agent, `tenant/agent`, or of one of its entities, `tenant/agent/ID`.
 ///
@@ -16,6 +16,8 @@ pub struct Address {
     pub agent: Name,
     /// The id of the entity; `None` for the agent itself.
     pub entity: Option<EntityId>,
+    /// Set, without `entity`, in the address under which nodes store a shard: `tenant/agent#3`. No message has such an address.
+    pub shard: Option<Shard>,
 }
 
 impl Address {
@@ -26,6 +28,7 @@ impl Address {
             tenant,
             agent,
             entity: None,
+            shard: None,
         }
     }
 
@@ -38,13 +41,48 @@ impl Address {
         }
     }
 
-    /// The address of the agent itself.
+    /// The address of a shard of this agent.
     #[must_use]
-    pub fn without_entity(&self) -> Cow<'_, Self> {
-        match self.entity {
-            Some(_) => Cow::Owned(Self::new(self.tenant.clone(), self.agent.clone())),
+    pub fn with_shard(&self, shard: Shard) -> Self {
+        Self {
+            shard: Some(shard),
+            ..Self::new(self.tenant.clone(), self.agent.clone())
+        }
+    }
+
+    /// The addresses of all of them.
+    pub fn shards(&self) -> impl Iterator<Item = Self> + Clone {
+        Shard::all().map(|shard| self.with_shard(shard))
+    }
+
+    /// The unit of placement, which has a record in a ledger and an entry in the directory: the shard of an entity, and otherwise this
+    /// address.
+    #[must_use]
+    pub fn unit(&self) -> Cow<'_, Self> {
+        match &self.entity {
+            Some(id) => Cow::Owned(self.with_shard(Shard::of(id))),
             None => Cow::Borrowed(self),
         }
+    }
+
+    /// Reads `tenant/agent` or `tenant/agent#3`.
+    ///
+    /// # Errors
+    /// The text has neither form, or a part of it is invalid.
+    pub fn parse_unit(text: &str) -> Result<Self, ParseNameError> {
+        match text.split_once('#') {
+            Some((agent, shard)) => Ok(agent.parse::<Self>()?.with_shard(shard.parse()?)),
+            None => text.parse(),
+        }
+    }
+
+    /// The address of the agent itself, also for a shard.
+    #[must_use]
+    pub fn without_entity(&self) -> Cow<'_, Self> {
+        if self.entity.is_none() && self.shard.is_none() {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Self::new(self.tenant.clone(), self.agent.clone()))
     }
 
     /// Whether `other` is this address, or that of an entity of this agent.
@@ -68,6 +106,7 @@ impl Address {
             tenant: tenant.parse()?,
             agent: agent.parse()?,
             entity: entity.map(str::parse).transpose()?,
+            shard: None,
         })
     }
 
@@ -111,6 +150,9 @@ impl FromStr for Address {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.tenant, self.agent)?;
+        self.shard
+            .iter()
+            .try_for_each(|shard| write!(f, "#{shard}"))?;
         self.entity.iter().try_for_each(|id| write!(f, "/{id}"))
     }
 }

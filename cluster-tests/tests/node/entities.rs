@@ -60,7 +60,7 @@ async fn settings_of_entities_are_kept_until_they_are_turned_off() -> Result<()>
     let deploy = "agent deploy demo:script --name one";
     expect(
         &home,
-        &format!("{deploy} --idle-after 1s"),
+        &format!("{deploy} --expire-after 1s"),
         2,
         "need an agent with entities",
     )?;

@@ -1,11 +1,11 @@
-//! Entities in a partition: they follow their agent through failovers, moves and backups.
+//! Entities in partitions: they survive failovers, moves and backups.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_api::{
     paths,
-    types::{Deployment, EntitySettings, StoredValue},
+    types::{Deployment, Entity, EntitySettings, StoredValue},
 };
 use caxton_cli::client::Request;
 use caxton_cluster_tests::{
@@ -14,7 +14,10 @@ use caxton_cluster_tests::{
 };
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::partitions::on_site;
+use crate::partitions::{
+    on_site,
+    shards::{IDS, ask_all, partitions_of},
+};
 
 async fn deploy_script(
     operator: &Operator,
@@ -118,7 +121,15 @@ fn entities_keep_keys_messages_and_timers_through_a_failover_a_move_and_a_restor
             .await?;
         site.until_healthy().await?;
 
-        let leader = operator.agent(AGENT).await?.node;
+        operator.ask(to("timer", "say")).await?;
+        let shown = Request::get(paths::fill(paths::AGENT_ENTITY, &["default", AGENT]))
+            .query("entity", "timer");
+        let leader = operator
+            .client
+            .call::<Entity>(shown)
+            .await?
+            .node
+            .context("no node")?;
         let victim = (0..3)
             .find(|machine| name(*machine) == leader)
             .context("no leader")?;
@@ -142,11 +153,14 @@ fn entities_keep_keys_messages_and_timers_through_a_failover_a_move_and_a_restor
         site.heal()?;
         site.until_healthy().await?;
 
+        ask_all(&operator, AGENT, "add n\nsubscribe news", "1").await?;
         operator.control(paths::AGENT_STOP, AGENT).await?;
         operator.send(&to("waiting", "add n"), None).await?;
         site.join(3)?;
         until("the move", async || {
-            Ok((operator.agent(AGENT).await?.partition == Some(4)).then_some(()))
+            let agent = operator.agent(AGENT).await?;
+            let partitions = partitions_of(&operator, AGENT).await.unwrap_or_default();
+            Ok((agent.partition == Some(4) && partitions.values().eq(&[4; 4])).then_some(()))
         })
         .await?;
         site.until_healthy().await?;
@@ -159,7 +173,18 @@ fn entities_keep_keys_messages_and_timers_through_a_failover_a_move_and_a_restor
         operator.control(paths::AGENT_START, AGENT).await?;
         until_counted("waiting").await?;
         assert_eq!(operator.ask(to("ann", "get n\ntimers")).await?, "1\nlater");
-        assert_eq!(operator.agent(AGENT).await?.entities, Some(3));
+        // It needs the token that the restored agent has got.
+        operator.ask(to("ann", "publish news add heard")).await?;
+        until("the publication", async || {
+            Ok(ask_all(&operator, AGENT, "get n\nget heard", "1\n1")
+                .await
+                .ok())
+        })
+        .await?;
+        assert_eq!(
+            operator.agent(AGENT).await?.entities,
+            Some(3 + IDS.len() as u64)
+        );
         Ok(())
     })
 }

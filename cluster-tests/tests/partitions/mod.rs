@@ -3,10 +3,12 @@
 mod advice;
 mod backups;
 mod entities;
+mod entity_api;
 mod faults;
 mod operations;
 mod reports;
 mod ring;
+mod shards;
 mod splits;
 
 use anyhow::{Result, anyhow};

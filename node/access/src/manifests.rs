@@ -267,6 +267,7 @@ mod tests {
     fn version() -> Version {
         let variables = [("CITY", "Graz"), ("LOG_LEVEL", "info")];
         Version {
+            idle_after_ms: None,
             number: 1,
             program: Digest([7; 32]),
             source: "one.wasm".to_owned(),

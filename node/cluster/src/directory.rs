@@ -415,7 +415,7 @@ fn running_member(entry: &[u8], members: &[String]) -> Option<Name> {
 }
 
 fn row_name(agent: &Address) -> String {
-    AgentRow::name(agent.tenant.as_str(), agent.agent.as_str())
+    format!("{AGENTS}{}", agent.unit())
 }
 
 impl RemoteAgents for Directory {

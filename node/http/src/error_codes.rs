@@ -208,7 +208,7 @@ impl From<RegistryError> for Failure {
             }
             RegistryError::UnderWay(_)
             | RegistryError::Reacting(_)
-            | RegistryError::Plan(PlanError::NoCanary(_))
+            | RegistryError::Plan(PlanError::NoCanary(_) | PlanError::EntitiesOfLost(_))
             | RegistryError::Unsent(_)
             | RegistryError::Directory(DirectoryError::Taken { .. } | DirectoryError::Exists(_)) => {
                 Self::new(codes::CONFLICT, text)

@@ -28,6 +28,7 @@ use crate::{
         CopyService, Urgency,
         wire::{decode, encode},
     },
+    shards::ShardCall,
     transfer::Import,
 };
 
@@ -83,6 +84,7 @@ pub(crate) enum HostCall {
     /// Is answered when the imported agents with rows in the directory run.
     Promote(PartitionId, Address),
     Capture(CaptureCall),
+    Shards(ShardCall),
 }
 
 /// Sends the durable messages of operators.
@@ -180,6 +182,7 @@ impl Partitions {
             HostCall::Promote(partition, agent) => {
                 self.promote(partition, &agent).await.map(|()| Vec::new())
             }
+            HostCall::Shards(call) => Ok(Box::pin(self.serve_shards(from, call)).await?),
             HostCall::Capture(call) => Ok(Box::pin(self.capture(from, call)).await?),
         }
     }

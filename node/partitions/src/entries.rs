@@ -43,7 +43,7 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) fn row_name(agent: &Address) -> String {
-    AgentRow::name(agent.tenant.as_str(), agent.agent.as_str())
+    format!("{AGENTS}{}", agent.unit())
 }
 
 impl Partitions {
@@ -60,7 +60,7 @@ impl Partitions {
             .into_iter();
         rows.filter_map(|(name, row)| {
             Some((
-                name.strip_prefix(AGENTS)?.parse().ok()?,
+                Address::parse_unit(name.strip_prefix(AGENTS)?).ok()?,
                 AgentRow::decode(&row.bytes).ok()?,
                 row.revision,
             ))
@@ -75,7 +75,11 @@ impl Partitions {
                 .unwrap_or_default(),
         );
         entries
-            .filter_map(|(agent, row, _)| row.partition.map(|_| agent))
+            .filter_map(|(agent, row, _)| {
+                row.partition
+                    .filter(|_| agent.shard.is_none())
+                    .map(|_| agent)
+            })
             .collect()
     }
 
@@ -83,8 +87,12 @@ impl Partitions {
     #[must_use]
     pub fn agents(&self) -> Vec<(AgentId, Address)> {
         let all = self.entries("");
-        all.filter_map(|(agent, row, _)| row.partition.map(|_| (row.id, agent)))
-            .collect()
+        all.filter_map(|(agent, row, _)| {
+            row.partition
+                .filter(|_| agent.shard.is_none())
+                .map(|_| (row.id, agent))
+        })
+        .collect()
     }
 
     /// The entry of an agent, and its revision; 0 without one.
@@ -350,7 +358,12 @@ impl LedAgents {
             }
             // Nodes can have different default limits.
             let is_same = |(listed, _): &(AgentRow, u64)| {
-                listed.id == agent.id && listed.services == agent.listed_services()
+                // A restored shard gets the key of its agent.
+                let holder = |row: &AgentRow| row.partition.map(|own| own.holder);
+                listed.id == agent.id
+                    && listed.services == agent.listed_services()
+                    && (agent.address.shard.is_none()
+                        || holder(listed) == holder(&entries.row_of(&agent)))
             };
             if !listed.get(&agent.address).is_some_and(is_same) {
                 entries

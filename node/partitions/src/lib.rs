@@ -16,6 +16,7 @@
 //! | `placement` | chooses the partition of a new agent |
 //! | [`transfer`] | the protocol by which agents move into a partition |
 //! | `moves`, `imports`, `staged` | its steps in a real node: sending agents, receiving them, and what follows a move |
+//! | `shards` | places the shards of agents with entities, and carries the calls to them |
 //! | `splits` | moves agents when the cluster has grown |
 //! | [`backup`] | copies all ledgers, and brings their agents back |
 #![forbid(unsafe_code)]
@@ -43,6 +44,7 @@ pub mod ports;
 mod programs;
 pub mod report;
 pub mod service;
+mod shards;
 mod splits;
 mod staged;
 pub mod transfer;

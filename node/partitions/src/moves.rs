@@ -158,7 +158,7 @@ impl Partitions {
             let staged = self.led(entry.partition?.id).ok()?.ledger.staged().ok()?;
             staged.iter().find(|one| one.id == entry.id).map(drop)
         };
-        locked(&self.leaving).contains(&*agent.without_entity())
+        locked(&self.leaving).contains(&*agent.unit())
             || (self.parts.gateway.routes().get(agent).is_none() && is_staged().is_some())
     }
 
@@ -171,12 +171,18 @@ impl Partitions {
         agent: Address,
         placement: &Placement,
     ) -> Result<PartitionId, PartitionError> {
-        let record = self.parts.registry.get(agent.clone()).await?;
+        let mut records = vec![self.parts.registry.get(agent.clone()).await?];
+        // From there they spread like the shards of a cluster that has grown.
+        for shard in self.parts.gateway.routes().shards_of(&agent) {
+            if shard.home.partition().is_none() {
+                records.push(self.parts.registry.get(shard.address.clone()).await?);
+            }
+        }
         let (partition, placed) = (self.place(&agent, placement).await?, Placed::by(placement));
         let (partitions, (done, result)) = (Arc::clone(self), oneshot::channel());
         self.service.spawn(async move {
             let (from, to) = (partitions.pinned(), (partition, placed));
-            let moved = partitions.move_agents(&from, vec![record], to, SENT_WITHIN);
+            let moved = partitions.move_agents(&from, records, to, SENT_WITHIN);
             drop(done.send(moved.await));
         });
         let stopping = || {
@@ -219,6 +225,20 @@ impl Partitions {
         sent_within: Duration,
     ) -> Result<(), PartitionError> {
         self.distribute_all(partition, records).await?;
+        let shards = records
+            .iter()
+            .filter(|record| record.address.shard.is_some());
+        let _deferred: Vec<_> = shards
+            .filter_map(|shard| {
+                Some(
+                    self.parts
+                        .gateway
+                        .routes()
+                        .get(&shard.address)?
+                        .defer_listing(),
+                )
+            })
+            .collect();
         let arrivals = records.iter().map(|record| {
             let holder = Some(self.holder_secret(&from.ledger, &record.address)?);
             Ok((record.address.clone(), Arrival { placed, holder }))
@@ -297,7 +317,7 @@ impl Partitions {
         moved
     }
 
-    async fn distribute_all(
+    pub(crate) async fn distribute_all(
         self: &Arc<Self>,
         partition: PartitionId,
         records: &[AgentRecord],

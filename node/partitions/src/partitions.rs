@@ -34,6 +34,7 @@ use crate::{
     ports::{Agents, Host, Refusal},
     programs::Distributed,
     service::{CopyService, ServiceParts},
+    shards::ShardCaller,
 };
 
 /// A node gives up leaving when none of its copies has moved for this long.
@@ -118,6 +119,9 @@ impl Partitions {
         parts
             .gateway
             .connect_leaders(parts.own.clone(), Arc::new(Submitter(Arc::clone(service))));
+        parts
+            .gateway
+            .connect_shards(Arc::new(ShardCaller(Arc::downgrade(&partitions))));
         parts.cluster.partition_calls.register(&partitions);
         service.start(&(Arc::clone(&partitions) as Arc<dyn Host>));
         let own = Arc::clone(&partitions);
@@ -205,6 +209,9 @@ impl Partitions {
     /// Refuses to evacuate this node if it is the only one that the placement of an agent permits.
     pub fn check_evacuation(&self) -> Result<(), PartitionError> {
         let (layout, members) = (self.service.layout(), self.service.cluster().members());
+        if self.movable_shards(None) > 0 {
+            return Err(PartitionError::Conflict("this node has the only copy of entities that have not followed their agent into partitions yet: that needs three running nodes, and a pause in their reactions (caxton agent stop)".to_owned()));
+        }
         let own = &self.parts.own;
         for (id, row) in &layout.partitions {
             let mut others = layout.disks.iter().filter(|(node, _)| *node != own);

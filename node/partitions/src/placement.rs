@@ -9,7 +9,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use caxton_actors::ports::{Digest, PartitionId};
-use caxton_capabilities::{Address, Name};
+use caxton_capabilities::{Address, Name, Shard};
 use caxton_metadata::Constraint;
 use tokio::time::{Instant, sleep};
 
@@ -52,8 +52,33 @@ fn ranked(agent: &Address, mut partitions: Vec<PartitionId>) -> Vec<PartitionId>
     partitions
 }
 
-/// The first of those.
+/// The same for the shards of an agent, which are too few for chance to balance them: no partition gets two more than another.
+pub(crate) fn balanced(
+    agent: &Address,
+    partitions: &[PartitionId],
+) -> BTreeMap<Shard, PartitionId> {
+    let mut pairs: Vec<_> = Shard::all()
+        .flat_map(|shard| partitions.iter().map(move |id| (shard, *id)))
+        .collect();
+    pairs.sort_by_cached_key(|(shard, id)| Reverse(weight(&agent.with_shard(*shard), *id)));
+    let (mut placed, share) = (BTreeMap::new(), Shard::COUNT / partitions.len().max(1));
+    for most in [share, share + 1] {
+        for (shard, id) in &pairs {
+            if placed.values().filter(|other| *other == id).count() < most {
+                placed.entry(*shard).or_insert(*id);
+            }
+        }
+    }
+    placed
+}
+
+/// The partition that suits an agent or a shard best.
 pub(crate) fn hashed(agent: &Address, partitions: &[PartitionId]) -> PartitionId {
+    if let Some(shard) = agent.shard {
+        return balanced(agent, partitions)
+            .remove(&shard)
+            .unwrap_or(PartitionId(1));
+    }
     let best = partitions.iter().max_by_key(|id| weight(agent, **id));
     best.copied().unwrap_or(PartitionId(1))
 }
@@ -140,6 +165,29 @@ impl Partitions {
         Ok(partition)
     }
 
+    /// The partition for each shard of an agent in `partition`, whose constraint they share.
+    pub(crate) async fn place_shards(
+        &self,
+        agent: &Address,
+        partition: PartitionId,
+    ) -> Result<Vec<PartitionId>, PartitionError> {
+        let constraint = self
+            .service
+            .layout()
+            .partitions
+            .get(&partition)
+            .map(|row| row.constraint.clone());
+        let placement = Placement {
+            constraint: constraint.ok_or_else(|| PartitionError::no_leader(partition))?,
+            spread: false,
+        };
+        let mut places = Vec::new();
+        for shard in agent.shards() {
+            places.push(self.place(&shard, &placement).await?);
+        }
+        Ok(places)
+    }
+
     /// The number of members that can lead a new partition.
     pub(crate) fn ready_nodes(&self) -> usize {
         let (layout, members) = (self.service.layout(), self.service.cluster().members());
@@ -175,7 +223,12 @@ impl Partitions {
         match (placement.constraint.is_empty(), placement.spread) {
             (true, false) => create(self.hashed(agent)).await,
             (true, true) => create(self.spread(agent)).await,
-            (false, false) => create(constrained(usize::from(hash(agent)) % COPIES)).await,
+            (false, false) => {
+                create(constrained(
+                    agent.shard.map_or(hash(agent).into(), Shard::index) % COPIES,
+                ))
+                .await
+            }
             (false, true) => {
                 let mut all = Vec::new();
                 for position in 0..COPIES {
@@ -205,6 +258,7 @@ impl Partitions {
         for (other, row, _) in self.entries(&format!("{}/", agent.tenant)) {
             if let Some(node) = row
                 .partition
+                .filter(|_| other.shard.is_none())
                 .and_then(|partition| layout.preferred_leader(partition.id))
             {
                 let counts = crowding.entry(node.clone()).or_default();
@@ -247,6 +301,29 @@ mod tests {
     fn first(number: usize, partitions: usize) -> u16 {
         let agent = format!("acme/worker-{number}").parse().unwrap();
         ranked(&agent, Layout::default().for_any_agent(partitions))[0].0
+    }
+
+    #[test]
+    fn shards_are_balanced_and_most_stay_when_a_partition_is_added() {
+        let of = |agent: u32, count: u16| {
+            balanced(
+                &format!("acme/chat-{agent}").parse().unwrap(),
+                &Vec::from_iter((1..=count).map(PartitionId)),
+            )
+        };
+        for count in [3, 4, 7, 16, 20] {
+            let mut moved = 0;
+            for agent in 0..20 {
+                let (before, after) = (of(agent, count), of(agent, count + 1));
+                let loads = (1..=count).map(|id| before.values().filter(|one| one.0 == id).count());
+                assert_eq!(before.len(), Shard::COUNT);
+                assert!(loads.clone().max().unwrap() - loads.min().unwrap() <= 1);
+                moved += Shard::all()
+                    .filter(|shard| before[shard] != after[shard])
+                    .count();
+            }
+            assert!(moved < 20 * Shard::COUNT * 2 / 5, "{moved} with {count}");
+        }
     }
 
     #[test]

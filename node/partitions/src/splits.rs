@@ -1,7 +1,8 @@
 //! Lets the agents of a ledger follow the hash of their names while the cluster grows. Each node that joins adds a partition, and
 //! every other one gives that its share. A single node gives all its agents to partitions when the cluster has three nodes.
 //!
-//! Only agents with a mark in their ledger move. So those stay that were pinned or placed on purpose, and those of Caxton 0.1.
+//! Only agents with a mark in their ledger move. So those stay that were pinned or placed on purpose, and those of Caxton 0.1. Shards
+//! need no mark: they follow their agent into partitions.
 //!
 //! Decision: a split moves agents, a few at a time, and not a range of the ledger at once. Then each agent pauses only while its own
 //! keys are sent, and unpinning is the same mechanism. The price is a row in the directory for each agent.
@@ -9,7 +10,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use caxton_actors::ports::{AgentRecord, Ledger as _, LedgerError, PartitionId, Version};
-use caxton_capabilities::Address;
+use caxton_capabilities::{Address, Shard};
 use caxton_store::StoredLedger;
 use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
@@ -95,13 +96,26 @@ impl Partitions {
         ledger: &StoredLedger,
     ) -> Result<BTreeMap<PartitionId, Vec<AgentRecord>>, LedgerError> {
         let mut misplaced = BTreeMap::<_, Vec<_>>::new();
-        if ledger.meta_names(MARKS)?.is_empty() {
+        if ledger.meta_names(MARKS)?.is_empty() && self.movable_shards(ledger.partition()) == 0 {
             return Ok(misplaced);
         }
-        let partitions = self.for_any_agent();
+        let (partitions, mut keeps_agents) = (self.for_any_agent(), false);
+        let mut spreads = BTreeMap::new();
         for record in ledger.agents()? {
             let home = match Placed::of(ledger, &record.address)? {
-                Placed::Beside => return Ok(BTreeMap::new()),
+                _ if record.address.shard.is_some() => {
+                    let spread = spreads.entry(record.agent_id()).or_insert_with(|| {
+                        crate::placement::balanced(&record.address, &partitions)
+                    });
+                    match self.home_of_shard(&record.address, ledger.partition(), spread) {
+                        Some(home) => home,
+                        None => continue,
+                    }
+                }
+                Placed::Beside => {
+                    keeps_agents = true;
+                    continue;
+                }
                 Placed::Hashed if !record.current_version().is_some_and(Version::is_remote) => {
                     crate::placement::hashed(&record.address, &partitions)
                 }
@@ -111,7 +125,47 @@ impl Partitions {
                 misplaced.entry(home).or_default().push(record);
             }
         }
+        misplaced.retain(|_, records| {
+            records.retain(|record| !keeps_agents || record.address.shard.is_some());
+            !records.is_empty()
+        });
         Ok(misplaced)
+    }
+
+    /// The partition for a shard that is in `ledger`; `None` if its agent is pinned.
+    fn home_of_shard(
+        &self,
+        shard: &Address,
+        ledger: Option<PartitionId>,
+        spread: &BTreeMap<Shard, PartitionId>,
+    ) -> Option<PartitionId> {
+        let (layout, of_agent) = (
+            self.service.layout(),
+            self.entry(&shard.without_entity()).0?.partition?.id,
+        );
+        let constraint = |id| layout.partitions.get(&id).map(|row| &row.constraint);
+        if constraint(of_agent)?.is_empty() {
+            return spread.get(&shard.shard?).copied();
+        }
+        // SECURITY: labels keep entities on trusted nodes, too.
+        ledger
+            .filter(|own| constraint(*own) == constraint(of_agent))
+            .or(Some(of_agent))
+    }
+
+    /// The number of shards in a ledger whose agents are in partitions.
+    pub(crate) fn movable_shards(&self, ledger: Option<PartitionId>) -> usize {
+        let ports = self.parts.gateway.routes().units();
+        let shards = ports
+            .iter()
+            .filter(|port| port.address.shard.is_some() && port.home.partition() == ledger);
+        shards
+            .filter(|port| {
+                self.entry(&port.address.without_entity())
+                    .0
+                    .is_some_and(|entry| entry.partition.is_some())
+            })
+            .count()
     }
 
     /// Moves the marked agents of a ledger whenever the cluster has grown. Never returns.
@@ -121,7 +175,12 @@ impl Partitions {
         let (mut fitted, mut pause, mut due) = (None, RETRY_AFTER.0, Instant::now());
         let state = || {
             let is_grown = cluster.has_caught_up() && self.ready_nodes() >= COPIES;
-            is_grown.then(|| self.for_any_agent().len())
+            is_grown.then(|| {
+                (
+                    self.for_any_agent().len(),
+                    self.movable_shards(source.ledger.partition()),
+                )
+            })
         };
         let mut before = None;
         loop {
@@ -198,10 +257,9 @@ impl Partitions {
         let (ledger, before) = (&source.ledger, senders_of_unsent(&source.ledger).await?);
         let idle = batch.iter().map(async |record| {
             let port = self.parts.gateway.routes().get(&record.address)?;
-            timeout(BUSY_AFTER, port.between_reactions())
-                .await
-                .ok()
-                .map(drop)
+            let actors = port.active_entity_ports().into_iter().chain([port]);
+            let paused = actors.map(|actor| async move { drop(actor.between_reactions().await) });
+            timeout(BUSY_AFTER, join_all(paused)).await.ok().map(drop)
         });
         let idle = join_all(idle).await;
         let mut after = before.clone();

@@ -187,12 +187,8 @@ impl Host for AgentHost {
     fn set_subscribed(&self, name: &str, is_subscribed: bool) -> Result<(), AgentError> {
         self.refuse_in_migration()?;
         let topic = topic(name)?;
-        if self.address.entity.is_some() {
-            let refusal = || invalid("an entity cannot subscribe to topics: subscribe its agent");
-            return (!is_subscribed).then_some(()).ok_or_else(refusal);
-        }
         // The trial of a new agent has no port, and no effect.
-        let Some(port) = self.node.gateway.routes().get(&self.address) else {
+        let Some(port) = self.node.gateway.routes().actor(&self.address) else {
             return Ok(());
         };
         self.effects()

@@ -1,6 +1,9 @@
 //! The timers and subscriptions that a reaction changes. They are checked here, and committed with the reaction.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use caxton_actors::{
     envelope::{Envelope, is_content_type, is_label},
@@ -158,7 +161,12 @@ impl TriggerChanges {
         is_subscribed: bool,
     ) -> Result<(), AgentError> {
         let (version, committed) = (port.version(), port.subscribed());
-        let declared = &version.triggers.topics;
+        let none = BTreeSet::new();
+        let declared = if port.address.entity.is_some() {
+            &none
+        } else {
+            &version.triggers.topics
+        };
         if declared.contains(&topic) {
             let fixed = || {
                 invalid(&format!(
@@ -181,6 +189,9 @@ impl TriggerChanges {
             return Err(AgentError::Quota(format!(
                 "an agent can subscribe to at most {TOPICS_MAX} topics"
             )));
+        }
+        if is_subscribed && !port.reserve_subscription(&topic) {
+            return Err(AgentError::Quota("the entities of this agent have too many subscriptions: subscribe the agent, and send to them".to_owned()));
         }
         if committed.contains(&topic) == is_subscribed {
             self.subscriptions.remove(&topic);

@@ -84,7 +84,7 @@ impl Group<'_> {
         let writes = BTreeMap::from([(write.key.clone(), write.value.clone())]);
         let usage = self.usage_after(agent, &writes)?;
         match &write.entity {
-            Some(entity) => self.write_entity_keys(entity.agent, agent, &writes, usage)?,
+            Some(entity) => self.write_entity_keys(entity, agent, &writes, usage)?,
             None => self.write_keys(agent, &writes, usage)?,
         }
         Ok(KvWritten::Done)

@@ -59,6 +59,13 @@ impl AgentPart {
         encode_agent(record).map(Self::Record)
     }
 
+    /// The inverse of [`Self::record`].
+    #[must_use]
+    pub fn to_record(&self) -> Option<AgentRecord> {
+        let Self::Record(row) = self else { return None };
+        decode_agent(row).ok()
+    }
+
     /// Its size, roughly.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -1,12 +1,12 @@
 //! Rows of the table `agents`. Version 1 is a record. Version 2 is a record and the environments of its versions, in the
-//! same order. Version 3 adds triggers, formats of keys and canaries, and version 4 the terms of entities.
+//! same order. Version 3 adds triggers, formats of keys and canaries, and version 5 entities and idle times.
 //!
 //! A record is written in the lowest version that can describe it, so that an older node can open the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use caxton_actors::ports::{AgentRecord, Canary, CanaryResult, LedgerError, StateFormat};
-use caxton_capabilities::{EntityTerms, Topic, Triggers};
+use caxton_capabilities::{EntityId, EntityTerms, Topic, Triggers};
 use serde::{Deserialize, Serialize};
 
 use super::tables::{RowError, decode, encode, encode_as};
@@ -17,8 +17,41 @@ const TABLE: &str = "agents";
 const WITH_ENVIRONMENTS: u8 = 2;
 /// The version of rows with [`Additions`].
 const WITH_ADDITIONS: u8 = 3;
-/// The version of rows that end with the terms of entities, by the number of the version.
-const WITH_ENTITIES: u8 = 4;
+/// The version of rows that end with [`Entities`]. No release has written version 4.
+const WITH_ENTITIES: u8 = 5;
+
+/// What version 5 adds to a record. The maps are by the number of the version.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct Entities {
+    terms: BTreeMap<u64, EntityTerms>,
+    idle_after_ms: BTreeMap<u64, u64>,
+    is_sharded: bool,
+    topics: BTreeSet<(Topic, EntityId)>,
+}
+
+impl Entities {
+    fn of(record: &AgentRecord) -> Self {
+        let versions = || record.versions.iter();
+        Self {
+            terms: versions()
+                .filter_map(|one| Some((one.number, one.entities?)))
+                .collect(),
+            idle_after_ms: versions()
+                .filter_map(|one| Some((one.number, one.idle_after_ms?)))
+                .collect(),
+            is_sharded: record.is_sharded,
+            topics: record.entity_topics.clone(),
+        }
+    }
+
+    fn add_to(self, record: &mut AgentRecord) {
+        for version in &mut record.versions {
+            version.entities = self.terms.get(&version.number).copied();
+            version.idle_after_ms = self.idle_after_ms.get(&version.number).copied();
+        }
+        (record.is_sharded, record.entity_topics) = (self.is_sharded, self.topics);
+    }
+}
 
 /// What version 3 adds to a record.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -75,10 +108,8 @@ impl Additions {
 pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError> {
     let environments = record.versions.iter().map(|version| &version.environment);
     let (environments, additions): (Vec<_>, _) = (environments.collect(), Additions::of(record));
-    let entities: BTreeMap<_, _> = (record.versions.iter())
-        .filter_map(|version| Some((version.number, version.entities?)))
-        .collect();
-    if !entities.is_empty() {
+    let entities = Entities::of(record);
+    if entities != Entities::default() {
         encode_as(WITH_ENTITIES, &(record, environments, additions, entities))
     } else if additions != Additions::default() {
         encode_as(WITH_ADDITIONS, &(record, environments, additions))
@@ -92,7 +123,9 @@ pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError>
 /// Decodes the record of an agent, whose sequence is not part of the row.
 pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
     let (version, body) = match row.split_first() {
-        Some((&version @ WITH_ENVIRONMENTS..=WITH_ENTITIES, body)) => (version, body),
+        Some((&version @ (WITH_ENVIRONMENTS | WITH_ADDITIONS | WITH_ENTITIES), body)) => {
+            (version, body)
+        }
         Some((&found, _)) if found > WITH_ENTITIES => {
             return Err(RowError::Version {
                 table: TABLE,
@@ -111,11 +144,9 @@ pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
             additions.add_to(&mut record);
         }
         if version == WITH_ENTITIES {
-            let entities: BTreeMap<u64, EntityTerms>;
+            let entities: Entities;
             (entities, rest) = postcard::take_from_bytes(rest).ok()?;
-            for version in &mut record.versions {
-                version.entities = entities.get(&version.number).copied();
-            }
+            entities.add_to(&mut record);
         }
         (rest.is_empty() && environments.len() == record.versions.len()).then_some(())?;
         for (version, environment) in record.versions.iter_mut().zip(environments) {

@@ -52,9 +52,7 @@ impl Departure {
     }
 
     fn id_of(&self, party: &Principal) -> Option<AgentId> {
-        self.agents
-            .get(&*party.as_agent()?.without_entity())
-            .copied()
+        self.agents.get(&*party.as_agent()?.unit()).copied()
     }
 
     /// Adds a request if it was sent to one of the agents. One that waits is added only `with_waiting`.
@@ -183,8 +181,8 @@ impl Departure {
         let staying = view.agents()?.into_iter();
         let staying: BTreeSet<_> = staying.map(|one| one.address).collect();
         let wanted = |message: &Envelope| {
-            let stays = (message.receiver.as_agent())
-                .is_some_and(|one| staying.contains(&*one.without_entity()));
+            let stays =
+                (message.receiver.as_agent()).is_some_and(|one| staying.contains(&*one.unit()));
             let sender = self.id_of(&message.sender).filter(|_| !stays);
             self.id_of(&message.receiver).or(sender)
         };

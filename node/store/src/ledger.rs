@@ -1,6 +1,6 @@
 //! Implements the actors' `Ledger`. Rows are encoded on the callers' threads.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use caxton_actors::{
     envelope::Envelope,
@@ -11,7 +11,7 @@ use caxton_actors::{
         Settlement, has_idempotency_key, remote::OutboxId,
     },
 };
-use caxton_capabilities::{AgentId, ConversationId, MessageId, Name};
+use caxton_capabilities::{AgentId, ConversationId, EntityId, MessageId, Name, Topic};
 use futures_util::future::BoxFuture;
 
 use super::{
@@ -158,6 +158,20 @@ impl Ledger for StoredLedger {
 
     fn entity(&self, entity: &EntityRef) -> Result<Option<EntityRecord>, LedgerError> {
         self.read(|reader| reader.entity(entity))
+    }
+
+    fn entities(
+        &self,
+        shard: AgentId,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(EntityId, EntityRecord)>, LedgerError> {
+        self.read(|reader| reader.entities(shard, prefix, after, limit))
+    }
+
+    fn entity_topics(&self, shard: AgentId) -> Result<BTreeSet<(Topic, EntityId)>, LedgerError> {
+        self.read(|reader| reader.entity_topics(shard))
     }
 
     fn entity_totals(&self, agent: AgentId) -> Result<EntityTotals, LedgerError> {

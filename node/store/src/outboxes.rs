@@ -133,7 +133,7 @@ impl StoredLedger {
                 |key, row| {
                     if let Some((_, _, Principal::Agent(sender), ..)) = head(row) {
                         let oldest = senders
-                            .entry(sender.without_entity().into_owned())
+                            .entry(sender.unit().into_owned())
                             .or_insert(u64::MAX);
                         *oldest = split_pending_key(&key).1.min(*oldest);
                     }

@@ -5,6 +5,7 @@ const KEPT: usize = 20;
 
 fn deployment(program: u8) -> Deployment {
     Deployment {
+        idle_after_ms: None,
         address: "acme/one".parse().unwrap(),
         by: "operator:admin".parse().unwrap(),
         program: Digest([program; 32]),

@@ -179,7 +179,7 @@ async fn only_entities_without_use_and_timers_expire() {
 async fn removed_agent_takes_its_entities_along() {
     let site = Site::new(LASTING).await;
     site.count("ann").await;
-    let (port, entity) = (site.port(), site.entity("ann"));
+    let (port, entity) = (site.shard("ann"), site.entity("ann"));
     site.tree
         .registry
         .remove(CHAT.parse().unwrap())

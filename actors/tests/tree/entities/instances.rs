@@ -46,7 +46,7 @@ async fn each_message_is_handled_once_while_entities_evict_each_other() {
     })
     .await;
     until("only those with an instance are active", || {
-        site.port().active_entities() <= 2
+        site.active() <= 2
     })
     .await;
 }
@@ -141,7 +141,7 @@ async fn memory_quota_limits_the_instances_of_entities() {
     .await;
     site.count("ann").await;
     site.count("bob").await;
-    until("one has left", || site.port().active_entities() <= 1).await;
+    until("one has left", || site.active() <= 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,10 +162,7 @@ async fn entity_that_is_revoked_while_it_waits_does_not_run_and_has_no_instance(
     .await;
     gates.iter().for_each(|gate| gate.add_permits(1));
     assert_eq!(site.count("ann").await, "1");
-    until("the revoked ones have left", || {
-        site.port().active_entities() <= 1
-    })
-    .await;
+    until("the revoked ones have left", || site.active() <= 1).await;
     assert_eq!(site.key("a", "n"), "");
     site.change_snapshot(|access| access.revoked_agents = Default::default())
         .await;
@@ -238,7 +235,7 @@ async fn entities_count_towards_the_memory_of_their_agent_and_the_storage_quota(
     site.tell("chat/eve", &[]).await;
     let eve = site.entity("eve").id;
     until("the third has failed and left", || {
-        site.port().active_entity(&eve).is_none()
+        site.shard("eve").active_entity(&eve).is_none()
     })
     .await;
     assert_eq!(site.ids(), ["ann", "bob"]);

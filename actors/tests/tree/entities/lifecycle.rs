@@ -41,7 +41,13 @@ async fn each_entity_keeps_its_own_keys_while_it_is_not_in_memory() {
     site.restart().await;
     assert_eq!(site.count("bob").await, "2");
     assert_eq!(site.ids(), ["ann", "bob", "reader"]);
-    assert_eq!(site.store.kept_bytes(site.port().id).unwrap(), 6 + 3 * 768);
+    assert_eq!(
+        site.shards()
+            .iter()
+            .map(|shard| site.store.kept_bytes(shard.id).unwrap())
+            .sum::<u64>(),
+        4 + 3 * 768
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +128,7 @@ async fn timers_fire_after_an_eviction_and_after_a_restart() {
     site.run("chat/evicted", &timers, AtLeastOnce).await;
     site.count("idle").await;
     site.all_evicted().await;
-    let (port, id) = (site.port(), "evicted".parse().unwrap());
+    let (port, id) = (site.shard("evicted"), "evicted".parse().unwrap());
     assert!(
         site.tree
             .gateway
@@ -164,7 +170,7 @@ async fn messages_wait_for_a_stopped_agent_also_for_thousands_of_entities() {
         )
         .await;
     }
-    assert_eq!(site.port().active_entities(), 0);
+    assert_eq!(site.active(), 0);
     site.restart().await;
     site.set(Desired::Running).await;
     until("all are handled", || {

@@ -3,6 +3,8 @@
 mod deletion;
 mod instances;
 mod lifecycle;
+mod shards;
+mod topics;
 
 use std::{
     ops::Deref,
@@ -105,9 +107,25 @@ impl Site {
             .unwrap()
     }
 
+    fn shard(&self, id: &str) -> Arc<AgentPort> {
+        self.tree
+            .gateway
+            .routes()
+            .get(&self.port().address.with_entity(id.parse().unwrap()))
+            .unwrap()
+    }
+
+    fn shards(&self) -> Vec<Arc<AgentPort>> {
+        self.tree.gateway.routes().shards_of(&CHAT.parse().unwrap())
+    }
+
+    fn active(&self) -> u64 {
+        self.tree.gateway.entity_summary(&self.port()).active
+    }
+
     fn entity(&self, id: &str) -> EntityRef {
         EntityRef {
-            agent: self.port().id,
+            agent: self.shard(id).id,
             id: id.parse().unwrap(),
         }
     }
@@ -119,10 +137,12 @@ impl Site {
 
     fn ids(&self) -> Vec<String> {
         let all = self
-            .store
-            .entities(self.port().id, "", None, 100_000)
-            .unwrap();
-        all.into_iter().map(|(id, _)| id.to_string()).collect()
+            .shards()
+            .into_iter()
+            .flat_map(|shard| self.store.entities(shard.id, "", None, 100_000).unwrap());
+        let mut ids: Vec<_> = all.map(|(id, _)| id.to_string()).collect();
+        ids.sort();
+        ids
     }
 
     /// Adds one to the entity's count, and returns that.
@@ -140,7 +160,7 @@ impl Site {
     }
 
     async fn all_evicted(&self) {
-        until("all are evicted", || self.port().active_entities() == 0).await;
+        until("all are evicted", || self.active() == 0).await;
     }
 
     fn advance_clock(&self, seconds: i64) {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use caxton_capabilities::{Address, Name, TenantId};
+use caxton_capabilities::{Address, EntityId, Name, TenantId};
 use caxton_metadata::{AGENTS, AgentRow, Changes as RowChanges, ControlState, Cursor, InPartition};
 
 /// Parts of a table: with 10,000 agents a change copies some 160 entries.
@@ -78,7 +78,8 @@ impl Place {
 struct Entry {
     address: Address,
     place: Place,
-    services: Vec<Name>,
+    /// Each with the entity that has subscribed, in the entry of a shard.
+    services: Vec<(Name, Option<EntityId>)>,
 }
 
 impl Entry {
@@ -87,9 +88,14 @@ impl Entry {
         let agent = AgentRow::decode(row).ok()?;
         let services = agent.services.iter().filter(|_| agent.node != own.as_str());
         Some(Self {
-            address: name.strip_prefix(AGENTS)?.parse().ok()?,
+            address: Address::parse_unit(name.strip_prefix(AGENTS)?).ok()?,
             place: Place::of(&agent)?,
-            services: services.filter_map(|name| name.parse().ok()).collect(),
+            services: services
+                .filter_map(|text| match text.split_once('/') {
+                    Some((name, id)) => Some((name.parse().ok()?, Some(id.parse().ok()?))),
+                    None => Some((text.parse().ok()?, None)),
+                })
+                .collect(),
         })
     }
 }
@@ -128,7 +134,7 @@ impl Index {
 
     /// Where an agent is.
     pub(super) fn place_of(&self, agent: &Address) -> Option<Place> {
-        self.nodes.get(&agent.agent, &agent.without_entity())
+        self.nodes.get(&agent.agent, &agent.unit())
     }
 
     /// All agents of a tenant on other nodes that offer a service.
@@ -166,6 +172,13 @@ impl Index {
     }
 }
 
+fn provider(unit: &Address, entity: Option<EntityId>) -> Address {
+    entity.map_or_else(
+        || unit.without_entity().into_owned(),
+        |id| unit.with_entity(id),
+    )
+}
+
 type Changes<K, V> = Vec<(Name, K, Option<V>)>;
 
 /// Changed services, with all agents that offer them.
@@ -187,10 +200,10 @@ impl Source {
                 address, services, ..
             }) = before.and_then(|(_, entry)| entry)
             {
-                for service in services {
+                for (service, entity) in services {
                     let key = (address.tenant.clone(), service);
                     if let Some(offers) = self.services.get_mut(&key) {
-                        offers.remove(&address);
+                        offers.remove(&provider(&address, entity));
                     }
                     touched.insert(key);
                 }
@@ -203,10 +216,10 @@ impl Source {
                     services,
                     ..
                 } = entry;
-                for service in services {
+                for (service, entity) in services {
                     let key = (address.tenant.clone(), service);
                     let offers = self.services.entry(key.clone()).or_default();
-                    offers.insert(address.clone());
+                    offers.insert(provider(&address, entity));
                     touched.insert(key);
                 }
                 nodes.push((address.agent.clone(), address, Some(place)));

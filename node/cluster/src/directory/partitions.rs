@@ -52,11 +52,7 @@ impl Directory {
     }
 
     pub(super) fn moving_to(&self, agent: &Address) -> Option<PartitionId> {
-        self.partitions
-            .moving
-            .load()
-            .get(&*agent.without_entity())
-            .copied()
+        self.partitions.moving.load().get(&*agent.unit()).copied()
     }
 
     /// Lets this node send the messages for one of its pinned agents to the partition into which it moves; with `None` no longer.

@@ -61,7 +61,7 @@ impl Directory {
             let id = self.own_id(&row)?;
             let agent = name
                 .strip_prefix(AGENTS)
-                .and_then(|agent| agent.parse().ok());
+                .and_then(|agent| Address::parse_unit(agent).ok());
             let is_moving = agent.is_some_and(|agent| self.moving_to(&agent).is_some());
             let is_stale =
                 !name.starts_with(REMOVED) && !self.deploying().contains(&id) && !is_moving;
@@ -319,6 +319,8 @@ pub(super) mod tests {
 
     fn agent(sequence: u64) -> AgentRecord {
         AgentRecord {
+            entity_topics: std::collections::BTreeSet::new(),
+            is_sharded: false,
             partition: None,
             id: AgentId::from_uuid(Uuid::from_u128(1)),
             address: "acme/quotes".parse().unwrap(),

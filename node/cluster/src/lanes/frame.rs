@@ -97,6 +97,7 @@ impl<'a> Actor<'a> {
             tenant: self.tenant.parse()?,
             agent: self.agent.parse()?,
             entity: self.entity.map(str::parse).transpose()?,
+            shard: None,
         })
     }
 }

@@ -240,13 +240,13 @@ impl LaneService {
         let envelope = head.envelope(content)?;
         // The gateway refuses the message if the other node does not run its sender.
         if let Principal::Agent(sender) = &envelope.sender
-            && !strangers.contains(&*sender.without_entity())
+            && !strangers.contains(&*sender.unit())
             && !self.directory.runs(from, sender).await
         {
             if strangers.len() >= STRANGERS_MAX {
                 strangers.clear();
             }
-            strangers.insert(sender.without_entity().into_owned());
+            strangers.insert(sender.unit().into_owned());
         }
         let verified = token.and_then(|token| Ok((token, own?)));
         let (tokens, (token, own)) = match verified {

@@ -84,6 +84,15 @@ async fn erase(app: &App, tenant: &TenantId, empty: &mut Ledgers) -> Result<(), 
     let is_listed = app.cluster.as_ref().is_some_and(|cluster| {
         directory::has_agents(&cluster.control, &cluster.state().borrow(), tenant)
     });
+    // Shards can survive the loss of their agent.
+    for port in app.tree.gateway.routes().units() {
+        if port.address.tenant == *tenant
+            && port.address.shard.is_some()
+            && !app.tree.gateway.exists(&port.address.without_entity())
+        {
+            app.tree.registry.remove(port.address.clone()).await?;
+        }
+    }
     if remove_agents(app, tenant).await? || is_listed {
         return Ok(());
     }

@@ -161,7 +161,10 @@ pub(super) fn is_in_directory(node: &App, agent: &Address) -> bool {
     let is_pinned = node.cluster.as_ref().is_some_and(|cluster| {
         member_of(&cluster.control, &cluster.state().borrow(), agent).is_some()
     });
-    is_pinned || node.tree.gateway.partition_of(agent).is_some()
+    // Shards can survive the loss of their agent.
+    is_pinned
+        || node.tree.gateway.partition_of(agent).is_some()
+        || agent.shards().any(|shard| node.tree.gateway.exists(&shard))
 }
 
 pub(crate) async fn revoke(call: &Call) -> Answer<Plan<'_>> {

@@ -114,6 +114,7 @@ impl Archive {
         self.ledgers
             .iter()
             .flat_map(|ledger| &ledger.agents)
+            .filter(|agent| agent.address.shard.is_none())
             .map(|agent| agent.address.clone())
             .collect()
     }
@@ -158,7 +159,7 @@ impl Archive {
                 ledger
                     .agents
                     .iter()
-                    .filter(|agent| wanted.contains(&agent.address))
+                    .filter(|agent| wanted.contains(&*agent.address.without_entity()))
                     .map(|agent| (agent.id, (agent, ledger))),
             );
         }
@@ -172,7 +173,10 @@ impl Archive {
             send(Piece::Step(encode(&Step::Access(self.header.group), &part)))?;
         }
         let mut contents = Contents {
-            agents: agents.len(),
+            agents: agents
+                .values()
+                .filter(|(agent, _)| agent.address.shard.is_none())
+                .count(),
             ..Contents::default()
         };
         let programs: BTreeSet<_> = agents
@@ -282,7 +286,7 @@ impl Archive {
         let unsent = |message: &caxton_actors::envelope::Envelope| match message
             .receiver
             .as_agent()
-            .and_then(|agent| by_address.get(&*agent.without_entity()))
+            .and_then(|agent| by_address.get(&*agent.unit()))
         {
             Some((id, view)) => Ok((!view.has_received(message.id)?).then_some(*id)),
             None => Ok(None),
@@ -290,13 +294,7 @@ impl Archive {
         for ledger in &self.ledgers {
             ledger.view.export_outboxes(&unsent, sink)?;
             ledger.view.export_letters(
-                &|message| {
-                    Some(
-                        by_address
-                            .get(&*message.receiver.as_agent()?.without_entity())?
-                            .0,
-                    )
-                },
+                &|message| Some(by_address.get(&*message.receiver.as_agent()?.unit())?.0),
                 sink,
             )?;
         }

@@ -55,7 +55,13 @@ pub struct Gap {
 impl Gap {
     pub(super) fn of_agent(agent: Address, why: &str) -> Self {
         Self {
-            text: format!("agent `{agent}`, {why}"),
+            text: match agent.shard {
+                Some(shard) => format!(
+                    "shard {shard} of the entities of agent `{}`, {why}",
+                    agent.without_entity()
+                ),
+                None => format!("agent `{agent}`, {why}"),
+            },
             agent: Some(agent),
         }
     }

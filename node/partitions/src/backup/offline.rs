@@ -98,7 +98,12 @@ pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
     for (partition, _, view) in views {
         let unreadable = |error| format!("partition {partition}: {error}");
         report.copies += 1;
-        report.agents += view.agents().map_err(unreadable)?.len();
+        report.agents += view
+            .agents()
+            .map_err(unreadable)?
+            .iter()
+            .filter(|one| one.address.shard.is_none())
+            .count();
         let mut parts = RowParts::new(view);
         while parts.next_part().map_err(unreadable)?.is_some() {}
     }

@@ -140,6 +140,15 @@ impl Partitions {
             part,
         } in parts
         {
+            // A shard that has survived the loss of its agent is newer than the backup.
+            if agent.shard.is_some()
+                && self
+                    .entry(&agent)
+                    .0
+                    .is_some_and(|entry| entry.id == id && entry.partition.is_some())
+            {
+                continue;
+            }
             self.refuse_taken(&agent, self.entry(&agent).0.as_ref(), None)
                 .map_err(RegistryError::from)?;
             let placement = Placement {
@@ -206,6 +215,10 @@ impl Partitions {
             )
             .await?;
         }
-        Ok(agents.into_iter().map(|(_, agent)| agent).collect())
+        Ok(agents
+            .into_iter()
+            .map(|(_, agent)| agent)
+            .filter(|agent| agent.shard.is_none())
+            .collect())
     }
 }

@@ -26,7 +26,7 @@ impl EntryIndex {
         }
         self.cursor = changes.cursor;
         for (name, revision, bytes) in changes.rows {
-            let Some(Ok(agent)) = name.strip_prefix(AGENTS).map(str::parse::<Address>) else {
+            let Some(Ok(agent)) = name.strip_prefix(AGENTS).map(Address::parse_unit) else {
                 continue;
             };
             if !changes.is_complete {
@@ -40,11 +40,15 @@ impl EntryIndex {
 
     fn insert(&mut self, agent: Address, row: AgentRow, revision: u64) {
         if let Some(own) = row.partition {
-            let usage = self.tenants.entry(agent.tenant.clone()).or_default();
-            *usage = usage.with(own.memory_bytes);
+            if agent.shard.is_none() {
+                let usage = self.tenants.entry(agent.tenant.clone()).or_default();
+                *usage = usage.with(own.memory_bytes);
+            }
             Arc::make_mut(self.partitions.entry(own.id).or_default())
                 .insert(agent, (row, revision));
-        } else if let Ok(node) = row.node.parse() {
+        } else if let Ok(node) = row.node.parse()
+            && agent.shard.is_none()
+        {
             self.pinned.insert(agent, node);
         }
     }
@@ -53,6 +57,9 @@ impl EntryIndex {
         self.pinned.remove(agent);
         let Some(own) = self.find(agent) else { return };
         Arc::make_mut(self.partitions.entry(own.id).or_default()).remove(agent);
+        if agent.shard.is_some() {
+            return;
+        }
         let usage = self.tenants.entry(agent.tenant.clone()).or_default();
         *usage = usage.without(own.memory_bytes);
         if usage.agents == 0 {

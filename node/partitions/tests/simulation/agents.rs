@@ -398,6 +398,8 @@ impl Led {
         if first.0 <= 2 * PAIRS && self.ledger.meta_get("created")?.is_none() {
             let (address, desired) = (address_of(first), Desired::Running);
             let record = AgentRecord {
+                entity_topics: BTreeSet::new(),
+                is_sharded: false,
                 id: id_of(first),
                 address,
                 created_ms: 0,

@@ -4,7 +4,7 @@
 use caxton_actors::ports::{Deletion, EntityRecord, EntityRef, LedgerError};
 use caxton_capabilities::AgentId;
 
-use super::{RECORDS, TOTALS, prefix, under};
+use super::{RECORDS, TOTALS, prefix, topic_prefix, under};
 use crate::{
     handle::StoredLedger,
     moving::{ROW_BYTES, Remains},
@@ -86,6 +86,13 @@ impl Group<'_> {
     ) -> Applied<bool> {
         let key = agent_key(entity.key());
         let bytes = self.usage_of(&key)?.bytes;
+        let topics = self
+            .meta
+            .range(under(&topic_prefix(entity)))?
+            .map(|row| row.map(|(name, _)| name));
+        for name in topics.collect::<Result<Vec<_>, _>>()? {
+            self.meta.remove(&name)?;
+        }
         let is_done = self.delete_rows(&key, last, remains, room)?;
         let after = if is_done {
             self.change_total(entity.agent, |totals| &mut totals.bytes, bytes, 0)?;

@@ -26,6 +26,10 @@ const TOTALS: &str = "entity-totals/";
 const BY_WAKE: &str = "entity-wake/";
 /// The index of all others, which can expire.
 const BY_USE: &str = "entity-used/";
+/// The index of subscriptions.
+const BY_TOPIC: &str = "entity-topic/";
+/// Separates an id from a topic. Ids have no control characters.
+const END_OF_ID: &str = "\0/";
 
 /// What the names of an agent's rows of one kind start with.
 fn prefix(kind: &str, agent: AgentId) -> String {
@@ -35,6 +39,11 @@ fn prefix(kind: &str, agent: AgentId) -> String {
 /// The same for one time in an index.
 fn time_prefix(index: &str, agent: AgentId, ms: u64) -> String {
     format!("{index}{agent}/{ms:016x}/")
+}
+
+/// What the names of an entity's subscriptions start with.
+fn topic_prefix(entity: &EntityRef) -> String {
+    prefix(BY_TOPIC, entity.agent) + entity.id.as_str() + END_OF_ID
 }
 
 fn record_name(entity: &EntityRef) -> String {

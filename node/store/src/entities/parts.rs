@@ -2,7 +2,7 @@
 
 use caxton_actors::{
     own_keys::Writes,
-    ports::{EntityRecord, EntityRef, LedgerError},
+    ports::{EntityRecord, EntityRef, Ledger as _, LedgerError},
 };
 use caxton_capabilities::{AgentId, EntityId, MessageId};
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ impl Group<'_> {
                     );
                     // An error leaves the earlier parts. They are deleted with the staged agent.
                     let usage = self.usage_after(&key, &writes)?;
-                    self.write_entity_keys(entity.agent, &key, &writes, usage)?;
+                    self.write_entity_keys(&entity, &key, &writes, usage)?;
                 }
             }
         }

@@ -1,16 +1,15 @@
 //! Reads the records of entities and their indexes. The cost of a page does not depend on the number of entities.
 
-use std::ops::Bound;
+use std::{collections::BTreeSet, ops::Bound};
 
-use caxton_actors::ports::{
-    EntityPage, EntityQuery, EntityRecord, EntityRef, EntityTotals, LedgerError,
-};
-use caxton_capabilities::{AgentId, EntityId, Principal};
+use caxton_actors::ports::{EntityPage, EntityQuery, EntityRecord, EntityRef, EntityTotals};
+use caxton_capabilities::{AgentId, EntityId, Principal, Topic};
 use serde::de::DeserializeOwned;
 
-use super::{BY_USE, BY_WAKE, RECORDS, TOTALS, prefix, record_name, time_prefix, under};
+use super::{
+    BY_TOPIC, BY_USE, BY_WAKE, END_OF_ID, RECORDS, TOTALS, prefix, record_name, time_prefix, under,
+};
 use crate::{
-    handle::StoredLedger,
     outboxes::head,
     read::{ReadError, Reader, excerpt, lookup},
     recent::Order,
@@ -23,22 +22,6 @@ use crate::{
 fn id_in(name: &str, start: usize) -> Result<EntityId, RowError> {
     let id = name.get(start..).and_then(|id| id.parse().ok());
     id.ok_or(RowError::Damaged { table: "meta" })
-}
-
-impl StoredLedger {
-    /// The entities of `agent` whose ids start with `prefix`, in byte order, after `after`, at most `limit`.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn entities(
-        &self,
-        agent: AgentId,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<(EntityId, EntityRecord)>, LedgerError> {
-        self.read(|reader| reader.entities(agent, prefix, after, limit))
-    }
 }
 
 impl Reader<'_> {
@@ -58,7 +41,7 @@ impl Reader<'_> {
         Ok(self.entity_row(prefix(TOTALS, agent))?.unwrap_or_default())
     }
 
-    fn entities(
+    pub(crate) fn entities(
         &self,
         agent: AgentId,
         wanted: &str,
@@ -80,6 +63,27 @@ impl Reader<'_> {
                 break;
             }
             found.push((id, decode("meta", row.value())?));
+        }
+        Ok(found)
+    }
+
+    pub(crate) fn entity_topics(
+        &self,
+        shard: AgentId,
+    ) -> Result<BTreeSet<(Topic, EntityId)>, ReadError> {
+        let (start, mut found) = (prefix(BY_TOPIC, shard), BTreeSet::new());
+        let rows = self.select(|tables| {
+            tables
+                .meta
+                .excerpt(under(&start), Order::Ascending, usize::MAX)
+        })?;
+        for row in rows.rows()? {
+            let (name, _) = row?;
+            let parts = name
+                .get(start.len()..)
+                .and_then(|rest| rest.split_once(END_OF_ID));
+            let parsed = parts.and_then(|(id, topic)| topic.parse().ok().zip(id.parse().ok()));
+            found.insert(parsed.ok_or(RowError::Damaged { table: "meta" })?);
         }
         Ok(found)
     }

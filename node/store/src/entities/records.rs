@@ -2,14 +2,14 @@
 
 use caxton_actors::{
     conversation::RESERVED,
-    own_keys::Writes,
+    own_keys::{TOPICS, Writes},
     ports::{EntityEvent, EntityRecord, EntityRef, EntityTotals},
 };
 use caxton_capabilities::{AgentId, EntityId};
 use redb::StorageError;
 use serde::de::DeserializeOwned;
 
-use super::{TOTALS, index_name, prefix, record_name};
+use super::{TOTALS, index_name, prefix, record_name, topic_prefix};
 use crate::{
     tables::{IdKey, UsageRow, agent_key, agent_of, decode, encode, is_outbox_key, pending_key},
     transaction::{Applied, Group},
@@ -110,16 +110,31 @@ impl Group<'_> {
         Ok(self.pending.range(all)?.next().transpose()?.is_some())
     }
 
-    /// [`Self::write_keys`] for an entity of `agent` that has a record.
+    /// [`Self::write_keys`] for an entity that has a record.
     pub(crate) fn write_entity_keys(
         &mut self,
-        agent: AgentId,
+        entity: &EntityRef,
         key: &IdKey,
         writes: &Writes,
         usage: UsageRow,
     ) -> Applied<()> {
         let before = self.usage_of(key)?.bytes;
-        self.change_total(agent, |totals| &mut totals.bytes, before, usage.bytes)?;
+        self.change_total(
+            entity.agent,
+            |totals| &mut totals.bytes,
+            before,
+            usage.bytes,
+        )?;
+        for (name, value) in writes {
+            let Some(topic) = name.strip_prefix(TOPICS) else {
+                continue;
+            };
+            let row = topic_prefix(entity) + topic;
+            match value {
+                Some(_) => self.meta.insert(&row, &[])?,
+                None => self.meta.remove(&row)?,
+            };
+        }
         self.write_keys(key, writes, usage)
     }
 
@@ -149,7 +164,7 @@ impl Group<'_> {
         }
         self.put_record(entity, before, Some(record))?;
         let key = agent_key(entity.key());
-        self.write_entity_keys(entity.agent, &key, writes, usage)?;
+        self.write_entity_keys(entity, &key, writes, usage)?;
         // Its first message has failed, or was a late answer to an entity that is deleted.
         if record.format.is_none() && usage.keys == 0 && !self.has_pending(&key)? {
             self.usage.remove(&key)?;

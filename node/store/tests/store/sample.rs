@@ -113,6 +113,7 @@ pub(crate) fn writes(of: u8, writes: &[(&str, Option<&[u8]>)]) -> Settlement {
 pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
     let owner: Principal = "operator:alice".parse().unwrap();
     let version = Version {
+        idle_after_ms: None,
         entities: None,
         number: 1,
         program: Digest([7; 32]),
@@ -132,6 +133,8 @@ pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
         triggers: caxton_capabilities::Triggers::default(),
     };
     AgentRecord {
+        entity_topics: std::collections::BTreeSet::new(),
+        is_sharded: false,
         id: agent(of),
         address: address.parse().unwrap(),
         created_ms: 4,

@@ -264,12 +264,14 @@ impl Gateway {
         for Pending { envelope, .. } in page {
             self.until_arrived(envelope, node).await;
         }
-        // For each message: whether it has its sender's own token, or why it is not sent.
+        // For each message: whether an outdated token will be replaced, or why it is not sent.
         let (mut messages, mut checked, mut held) = (Vec::new(), Vec::new(), None);
         for Pending { envelope, .. } in page {
             match self.with_authority(envelope, node) {
                 Ok(message) => {
-                    checked.push(Ok(message.own.is_none()));
+                    checked
+                        .push(Ok(message.own.is_none()
+                            && sending.home.replaces_token_of(&envelope.sender)));
                     messages.push(message);
                 }
                 Err(Refusal::Denied(why))
@@ -287,8 +289,8 @@ impl Gateway {
         }
         let mut results = self.deliver_to(agent, node, messages).await.into_iter();
         let verdict = |checked: Result<bool, Refusal>| {
-            let has_own_token = match checked {
-                Ok(has_own_token) => has_own_token,
+            let is_replaceable = match checked {
+                Ok(is_replaceable) => is_replaceable,
                 Err(refusal) => return Verdict::Never(refusal),
             };
             let error = match results.next() {
@@ -299,8 +301,7 @@ impl Gateway {
             // The directory decides whether an agent exists: it may be on its way to that node, or have left it.
             let is_moving = error.is_unknown_receiver()
                 && (self.target_of(agent)).is_some_and(|now| now != Target::Node(node.clone()));
-            let is_replaced =
-                error.is_unknown_issuer() && has_own_token && sending.home.partition().is_some();
+            let is_replaced = error.is_unknown_issuer() && is_replaceable;
             if is_moving || is_replaced || !error.is_final() {
                 return Verdict::Later(error.to_string());
             }

@@ -71,7 +71,7 @@ impl Travelling {
     }
 }
 
-/// The messages to one agent and its entities.
+/// The messages to one agent, or to the entities of one shard.
 #[derive(Default)]
 struct Transit {
     /// All that wait here or for an answer, by conversation and number.
@@ -182,10 +182,7 @@ impl Transits {
 
     pub(super) fn has_any_for(&self, receiver: &Address) -> bool {
         self.has_any.load(Ordering::Acquire)
-            && self
-                .state()
-                .by_receiver
-                .contains_key(&*receiver.without_entity())
+            && self.state().by_receiver.contains_key(&*receiver.unit())
     }
 
     /// Changes the messages to `receiver`. `change` also gets a new number, and whether another message may wait.
@@ -194,7 +191,7 @@ impl Transits {
         receiver: &Address,
         change: impl FnOnce(&mut Transit, u64, bool) -> T,
     ) -> T {
-        let receiver = &*receiver.without_entity();
+        let receiver = &*receiver.unit();
         let mut locked = self.state();
         let state = &mut *locked;
         state.next_number += 1;

@@ -1,0 +1,67 @@
+//! Entities subscribe to topics.
+
+use caxton_actors::{envelope::Delivery::AtLeastOnce, ports::Ledger};
+
+use super::{BRIEF, LASTING, Site, until};
+use crate::script::{Do, add};
+
+impl Site {
+    fn subscribers(&self) -> Vec<String> {
+        let all = self
+            .tree
+            .gateway
+            .subscribers(&"acme".parse().unwrap(), &"news".parse().unwrap());
+        all.iter().map(ToString::to_string).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_activates_its_subscribers_until_they_leave_or_are_deleted() {
+    let mut site = Site::new(BRIEF).await;
+    let subscribe = |is_on| [Do::Subscribe("news".to_owned(), is_on)];
+    for id in ["ann", "ann/b", "bob", "eve"] {
+        site.run(&format!("chat/{id}"), &subscribe(true), AtLeastOnce)
+            .await;
+    }
+    assert_eq!(site.subscribers().len(), 4);
+    site.all_evicted().await;
+    site.delete("ann").await;
+    site.run("chat/bob", &[Do::DeleteEntity], AtLeastOnce).await;
+    site.run("chat/eve", &subscribe(false), AtLeastOnce).await;
+    assert_eq!(site.subscribers(), ["acme/chat/ann/b"]);
+    until("the records follow", || {
+        site.store
+            .agents()
+            .unwrap()
+            .iter()
+            .map(|one| one.entity_topics.len())
+            .sum::<usize>()
+            == 1
+    })
+    .await;
+
+    site.restart().await;
+    site.run(
+        "plain",
+        &[Do::Publish("news".to_owned(), vec![add("n")])],
+        AtLeastOnce,
+    )
+    .await;
+    until("the publication", || site.key("ann/b", "n") == "1").await;
+    assert_eq!(site.ids(), ["ann/b", "eve"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscriptions_of_running_reactions_fit_into_the_entry_of_their_shard() {
+    let (site, id) = (Site::new(LASTING).await, "x".repeat(256));
+    site.count(&id).await;
+    let port = site.shard(&id).active_entity(&id.parse().unwrap()).unwrap();
+    let idle = port.between_reactions().await;
+    let reserve =
+        |number: &u32| port.reserve_subscription(&format!("topic-{number}").parse().unwrap());
+    assert_eq!((0..300).filter(reserve).count(), 200);
+    drop(idle);
+
+    site.count(&id).await;
+    until("the end of the reaction frees the room", || reserve(&300)).await;
+}
