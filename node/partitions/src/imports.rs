@@ -47,10 +47,9 @@ impl Partitions {
         // SECURITY: a member can move only agents that it can run. The leader of the control group restores backups.
         let layout = self.service.layout();
         let may_send = |one: &Import| {
-            let entry = self.entry(&one.agent).0.filter(|entry| entry.id == one.id);
-            entry.is_some_and(|entry| match entry.partition {
-                Some(own) => own.id != partition && layout.has_copy(own.id, from),
-                None => entry.node == from.as_str(),
+            self.entry(&one.agent).0.is_some_and(|entry| {
+                layout.can_run(from, one.id, &entry)
+                    && entry.partition.is_none_or(|own| own.id != partition)
             })
         };
         let is_restore = |one: &Import| {

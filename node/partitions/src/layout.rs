@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use caxton_actors::ports::PartitionId;
-use caxton_capabilities::Name;
-use caxton_metadata::{CopyRow, DISKS, DiskRow, PARTITIONS, PartitionRow};
+use caxton_capabilities::{AgentId, Name};
+use caxton_metadata::{AgentRow, CopyRow, DISKS, DiskRow, PARTITIONS, PartitionRow};
 
 use crate::ports::Cluster;
 
@@ -80,6 +80,15 @@ impl Layout {
             .is_some_and(|row| row.has_copy(node.as_str()))
     }
 
+    /// Whether `entry` belongs to this agent, and `node` can run it.
+    pub(crate) fn can_run(&self, node: &Name, agent: AgentId, entry: &AgentRow) -> bool {
+        entry.id == agent
+            && match entry.partition {
+                Some(own) => self.has_copy(own.id, node),
+                None => entry.node == node.as_str(),
+            }
+    }
+
     /// The number of partitions with a copy on a node.
     pub fn copies_on(&self, node: &Name) -> usize {
         self.partitions
@@ -102,5 +111,61 @@ impl Layout {
     /// The node that should lead a partition.
     pub fn preferred_leader(&self, partition: PartitionId) -> Option<&Name> {
         Some(&self.partitions.get(&partition)?.copies.first()?.node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use caxton_consensus::VoterId;
+    use caxton_metadata::{Constraint, Founding, InPartition};
+
+    use super::*;
+
+    #[test]
+    fn agent_can_run_only_where_it_is_pinned_or_its_partition_has_a_copy() {
+        let nodes: [Name; 2] = ["a", "b"].map(|name| name.parse().unwrap());
+        let row = PartitionRow {
+            constraint: Constraint::default(),
+            copies: vec![CopyRow {
+                voter: VoterId(1),
+                node: nodes[1].clone(),
+                disk: 1,
+            }],
+            leaving: Vec::new(),
+            founding: Founding {
+                voters: BTreeSet::new(),
+                from: None,
+            },
+            next_voter: 2,
+        };
+        let mut layout = Layout::default();
+        layout.partitions.insert(PartitionId(1), row);
+        let id: AgentId = "agt_01mag8ds9ge008qe9na5fqgwe7".parse().unwrap();
+        let other: AgentId = "agt_01mag8ds9ge008qe9na5fqgwe8".parse().unwrap();
+        for (agent, partition, expected) in [
+            (id, None, [true, false]),
+            (id, Some(1), [false, true]),
+            (id, Some(2), [false, false]),
+            (other, None, [false, false]),
+            (other, Some(1), [false, false]),
+        ] {
+            let entry = AgentRow {
+                id,
+                node: "a".to_owned(),
+                services: Vec::new(),
+                created_ms: 0,
+                partition: partition.map(|number| InPartition {
+                    id: PartitionId(number),
+                    holder: [0; 32],
+                    memory_bytes: 0,
+                }),
+            };
+            let found = nodes
+                .each_ref()
+                .map(|node| layout.can_run(node, agent, &entry));
+            assert_eq!(found, expected, "{agent} in {partition:?}");
+        }
     }
 }

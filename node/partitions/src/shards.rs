@@ -130,15 +130,9 @@ impl ShardNodes for ShardCaller {
 impl Partitions {
     /// SECURITY: only a node that can run an agent reads or changes its shards.
     fn check_caller(&self, from: &Name, agent: &Address, id: AgentId) -> Result<(), String> {
-        let entry = self
-            .entry(&agent.without_entity())
-            .0
-            .filter(|entry| entry.id == id);
-        let can_run = entry.is_some_and(|entry| match entry.partition {
-            Some(own) => self.service.layout().has_copy(own.id, from),
-            None => entry.node == from.as_str(),
-        });
-        can_run
+        let (entry, _) = self.entry(&agent.without_entity());
+        entry
+            .is_some_and(|entry| self.service.layout().can_run(from, id, &entry))
             .then_some(())
             .ok_or_else(|| format!("node `{from}` does not run agent `{agent}`"))
     }

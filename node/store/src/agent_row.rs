@@ -211,13 +211,32 @@ mod tests {
     }
 
     #[test]
+    fn entities_and_idle_times_follow_in_version_5() {
+        let mut record = released();
+        let version = &mut record.versions[0];
+        version.entities = Some(EntityTerms {
+            max: 6,
+            idle_after_ms: 7,
+            expire_after_ms: Some(1_000),
+        });
+        version.idle_after_ms = Some(9);
+        record.is_sharded = true;
+        record
+            .entity_topics
+            .insert(("a".parse().unwrap(), "b/c".parse().unwrap()));
+        let row = encode_agent(&record).unwrap();
+        assert_eq!(row[0], 5);
+        assert_eq!(decode_agent(&row), Ok(record));
+    }
+
+    #[test]
     fn rows_of_newer_versions_are_reported_and_not_read() {
         // What a node does that knows only version 1.
         let row = encode_agent(&configured()).unwrap();
         let error = decode::<AgentRecord>(TABLE, &row).unwrap_err();
         assert!(error.to_string().contains("newer version"), "{error}");
-        let newer = [&[5][..], &row[1..]].concat();
-        let (table, found, known) = (TABLE, 5, 4);
+        let newer = [&[6][..], &row[1..]].concat();
+        let (table, found, known) = (TABLE, 6, 5);
         assert_eq!(
             decode_agent(&newer),
             Err(RowError::Version {
