@@ -1,11 +1,12 @@
-//! Changes entities from outside their actors, which may be stuck, suspended or not in memory: deletes them, and cancels their timers.
+//! Changes entities from outside their actors, which may be stuck, suspended or not in memory: deletes them, and cancels their timers
+//! and subscriptions.
 //!
 //! The entities are *fenced* meanwhile. They can be activated, so that no message is refused, but a new actor reads nothing until the
 //! change is committed. Each change runs in a task of the gateway, so that the fence outlasts a client that disconnects.
 
 use std::sync::{Arc, atomic::Ordering};
 
-use caxton_capabilities::{EntityId, Principal};
+use caxton_capabilities::{EntityId, Principal, Topic};
 use futures_util::{StreamExt, future::join_all, stream};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -179,13 +180,47 @@ impl Gateway {
         id: EntityId,
         name: &str,
     ) -> Result<bool, CancelError> {
-        let (gateway, fence, name) = (self.clone(), Fence::new(shard).await, name.to_owned());
+        let (gateway, name) = (self.clone(), name.to_owned());
+        self.cancel_in_entity(shard, id, move |port| async move {
+            gateway.cancel_timer(&port, &name).await
+        })
+        .await
+    }
+
+    /// [`Self::unsubscribe`] for an entity of a shard.
+    ///
+    /// # Errors
+    /// See [`CancelError`].
+    pub async fn unsubscribe_entity(
+        &self,
+        shard: &Arc<AgentPort>,
+        id: EntityId,
+        topic: &Topic,
+    ) -> Result<bool, CancelError> {
+        let (gateway, topic) = (self.clone(), topic.clone());
+        self.cancel_in_entity(shard, id, move |port| async move {
+            gateway.unsubscribe(&port, &topic).await
+        })
+        .await
+    }
+
+    /// Calls `cancel` with a port of the fenced entity.
+    async fn cancel_in_entity<F>(
+        &self,
+        shard: &Arc<AgentPort>,
+        id: EntityId,
+        cancel: impl FnOnce(Arc<AgentPort>) -> F + Send + 'static,
+    ) -> Result<bool, CancelError>
+    where
+        F: Future<Output = Result<bool, CancelError>> + Send + 'static,
+    {
+        let fence = Fence::new(shard).await;
         let cancelled = self.spawn(async move {
             let port = match fence.add(&id) {
                 Some(active) => active,
                 None => fence.shard.new_entity(&id)?,
             };
-            let cancelled = gateway.cancel_timer(&port, &name).await;
+            let cancelled = cancel(port).await;
             // Its actor finds the next timer.
             fence.shard.notify_entity(&id, |_| {});
             cancelled

@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{App, agent::path_of, confirm::Question, report_done, suggest_agent, watched};
+use super::{App, confirm::Question, entity, report_done, suggest_agent, watched};
 use crate::{
     args::SubscriptionCommand, client::Request, error::CliError, exit::Exit, render::shapes,
 };
@@ -66,8 +66,13 @@ pub(super) async fn run(app: &App, command: SubscriptionCommand) -> Result<Exit,
                 answer: topic.as_str(),
                 yes,
             };
-            let path = path_of(&client, &agent, paths::AGENT_SUBSCRIPTIONS)?;
-            let request = Request::new(Method::DELETE, path).query("topic", topic.as_str());
+            let request = entity::request(
+                &client,
+                Method::DELETE,
+                &agent.name,
+                paths::AGENT_SUBSCRIPTIONS,
+            )?
+            .query("topic", topic.as_str());
             match question.send(app, &client, request).await {
                 Err(error) if error.reason == Some(Reason::UnknownSubscription) => {
                     return Err(error.command("caxton agent subscriptions list"));

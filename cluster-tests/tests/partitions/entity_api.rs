@@ -182,6 +182,22 @@ impl<'a> Spread<'a> {
         self.expect("agent delete one --dry-run", "3 entities")
     }
 
+    async fn subscriptions_are_cancelled_on_each_node(&self) -> Result<()> {
+        for address in self.addresses() {
+            let cancel = format!("agent subscriptions cancel {address} news");
+            self.expect(&format!("{cancel} --dry-run"), "of entity")?;
+            self.expect(&format!("{cancel} --yes"), "unsubscribed")?;
+            for flag in ["--dry-run", "--yes"] {
+                self.expect(
+                    &format!("{cancel} {flag} 2>&1 || true"),
+                    "unknown subscription",
+                )?;
+            }
+        }
+        self.until_prints("agent subscriptions list --jq '.items | length'", "0")
+            .await
+    }
+
     async fn each_node_knows_the_owner_and_the_used_storage(&self) -> Result<()> {
         let client = &self.operator.client;
         self.caxton("operator set guest --group guests")?;
@@ -248,6 +264,24 @@ impl<'a> Spread<'a> {
         Ok(())
     }
 
+    async fn revoked_token_of_the_agent_stops_the_messages_of_each_entity(&self) -> Result<()> {
+        let ask = "ask acme/one/first say hello";
+        for address in self.addresses() {
+            assert_eq!(script(&self.operator, address, ask).await?, "hello");
+        }
+        let token = self.caxton("token list -o name")?;
+        self.caxton(&format!("revoke token {token} --yes"))?;
+        for address in self.addresses() {
+            let refusal = until("the revocation", async || {
+                let reply = script(&self.operator, address, ask).await?;
+                Ok((reply != "hello").then_some(reply))
+            })
+            .await?;
+            ensure!(refusal.contains("denied"), "{address}: {refusal}");
+        }
+        Ok(())
+    }
+
     async fn deleted_tenant_leaves_no_entity(&self) -> Result<()> {
         self.caxton("tenant delete acme --yes")?;
         self.until_prints(
@@ -269,11 +303,15 @@ async fn commands_cover_the_entities_on_all_nodes() -> Result<()> {
     spread.streams_have_all_entities().await?;
     spread.commands_reach_each_entity()?;
     spread.lists_cover_all_nodes().await?;
+    spread.subscriptions_are_cancelled_on_each_node().await?;
     spread
         .each_node_knows_the_owner_and_the_used_storage()
         .await?;
     spread
         .dead_letters_of_deleted_entities_are_replayed_and_purged()
+        .await?;
+    spread
+        .revoked_token_of_the_agent_stops_the_messages_of_each_entity()
         .await?;
     spread.deleted_tenant_leaves_no_entity().await
 }

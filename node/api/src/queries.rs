@@ -439,6 +439,8 @@ pub struct SessionsQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct SubscriptionQuery {
+    /// The id of an entity; absent: the agent itself.
+    pub entity: Option<String>,
     /// The name of the topic.
     pub topic: String,
 }

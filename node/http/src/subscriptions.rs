@@ -1,10 +1,10 @@
-//! Subscriptions that programs have made: lists those of entities, and cancels one of an agent. They outlast the version, which may
+//! Subscriptions that programs have made: lists those of entities, and cancels one. They outlast the version, which may
 //! no longer know them.
 
 use std::collections::BTreeMap;
 
 use axum::{Json, http::StatusCode};
-use caxton_actors::registry::RegistryError;
+use caxton_actors::{ports::Ledger as _, registry::RegistryError};
 use caxton_api::{
     codes,
     queries::{EntitySubscriptionsQuery, SubscriptionQuery},
@@ -15,6 +15,7 @@ use futures_util::future::ready;
 
 use super::{
     call::Call,
+    entities::{Storage, described},
     extract::name,
     page::{limit, page},
     plan::{Done, Plan},
@@ -61,10 +62,10 @@ pub(crate) async fn list_entity_subscriptions(
 }
 
 pub(crate) async fn cancel_subscription(call: &Call) -> Answer<Plan<'_>> {
-    let (node, address) = (call.node()?, call.address("agent")?);
+    let (node, address) = (call.node()?, call.agent_or_entity()?);
     let topic: Topic = name("topic", &call.query::<SubscriptionQuery>()?.topic)?;
     let port = port(node, &address).await?;
-    if port.version().triggers.topics.contains(&topic) {
+    if address.entity.is_none() && port.version().triggers.topics.contains(&topic) {
         let detail = format!(
             "topic `{topic}` is part of the agent's deployment: deploy it without this topic"
         );
@@ -73,18 +74,36 @@ pub(crate) async fn cancel_subscription(call: &Call) -> Answer<Plan<'_>> {
     let subscription = format!("subscription to topic `{topic}`");
     let unknown =
         Failure::not_found(format!("unknown {subscription}")).reason(Reason::UnknownSubscription);
-    let effect = DryRun::new(format!("cancels the {subscription} of agent {address}"));
-    let exists = port.subscribed().contains(&topic);
+    let effect = DryRun::new(format!(
+        "cancels the {subscription} of {}",
+        described(&address)
+    ));
+    let Storage { entity, ledger, .. } = Storage::of(node, &address).await?;
+    let exists = match entity {
+        Some((id, _)) => ledger
+            .entity_topics(port.id)?
+            .contains(&(topic.clone(), id)),
+        None => port.subscribed().contains(&topic),
+    };
     let preview = ready(
         exists
             .then_some(Json(effect))
             .ok_or_else(|| unknown.clone()),
     );
     Ok(Plan::with_preview(preview, async move {
-        if !node.tree.gateway.unsubscribe(&port, &topic).await? {
+        let gateway = &node.tree.gateway;
+        let is_cancelled = match address.entity {
+            Some(entity) => gateway.unsubscribe_entity(&port, entity, &topic).await?,
+            None => gateway.unsubscribe(&port, &topic).await?,
+        };
+        if !is_cancelled {
             return Err(unknown);
         }
-        let _repeated_on_failure = node.tree.registry.list_subscriptions(address).await;
+        let _repeated_on_failure = node
+            .tree
+            .registry
+            .list_subscriptions(port.address.clone())
+            .await;
         Ok(Done::new(subscription, StatusCode::NO_CONTENT))
     }))
 }

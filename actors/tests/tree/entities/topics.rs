@@ -1,6 +1,7 @@
 //! Entities subscribe to topics.
 
-use caxton_actors::{envelope::Delivery::AtLeastOnce, ports::Ledger};
+use caxton_actors::{envelope::Delivery::AtLeastOnce, ports::Ledger, registry::RegistryError};
+use caxton_capabilities::Topic;
 
 use super::{BRIEF, LASTING, Site, until};
 use crate::script::{Do, add};
@@ -64,4 +65,41 @@ async fn subscriptions_of_running_reactions_fit_into_the_entry_of_their_shard() 
 
     site.count(&id).await;
     until("the end of the reaction frees the room", || reserve(&300)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_of_a_shard_follows_a_cancellation_only_after_a_deferral() {
+    let site = Site::new(BRIEF).await;
+    let listed = || -> usize {
+        let records = site.store.agents().unwrap();
+        records.iter().map(|one| one.entity_topics.len()).sum()
+    };
+    site.run(
+        "chat/ann",
+        &[Do::Subscribe("news".to_owned(), true)],
+        AtLeastOnce,
+    )
+    .await;
+    until("the record has the subscription", || listed() == 1).await;
+    site.all_evicted().await;
+
+    let (shard, topic) = (site.shard("ann"), "news".parse::<Topic>().unwrap());
+    let deferral = shard.defer_listing();
+    let cancelled = site
+        .tree
+        .gateway
+        .unsubscribe_entity(&shard, site.entity("ann").id, &topic)
+        .await;
+    assert!(cancelled.unwrap());
+    assert!(site.subscribers().is_empty());
+    let listing = site
+        .tree
+        .registry
+        .list_subscriptions(shard.address.clone())
+        .await;
+    assert!(matches!(listing, Err(RegistryError::UnderWay(_))));
+    assert_eq!(listed(), 1);
+
+    drop(deferral);
+    until("the record follows", || listed() == 0).await;
 }

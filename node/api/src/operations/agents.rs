@@ -223,7 +223,7 @@ fn agents() -> Vec<Operation> {
                 "Cancels a subscription of the agent's program. Copies that it was sent before are \
                  still delivered.",
             )
-            .needs(KvWrite, Target::Agent)
+            .needs(KvWrite, Target::AgentOrEntity)
             .changes(&[ResourceDeleted])
             .at(Responder::Agent)
             .timeout(Timeout::Work)
