@@ -74,7 +74,11 @@ pub fn of_topic(topic: &Topic) -> Arc<str> {
 /// The conversation in which a subscriber receives a topic, so that publications keep their order.
 pub(crate) fn topic_conversation(topic: &Topic, subscriber: &Address) -> ConversationId {
     let (tenant, agent) = (subscriber.tenant.as_str(), subscriber.agent.as_str());
-    let bytes = hash(&[topic.as_str(), tenant, agent]).to_be_bytes();
+    let hashed = match &subscriber.entity {
+        Some(id) => hash(&[topic.as_str(), tenant, agent, id.as_str()]),
+        None => hash(&[topic.as_str(), tenant, agent]),
+    };
+    let bytes = hashed.to_be_bytes();
     ConversationId::from_uuid(Builder::from_custom_bytes(bytes).into_uuid())
 }
 

@@ -22,6 +22,7 @@ use crate::{
     entities::{ACTIVATED_AHEAD_MS, InstancePermit, use_stored_every_ms},
     envelope::Performative,
     gateway::AgentPort,
+    labels::topic_conversation,
     new_message::NewMessage,
     own_keys::Writes,
     ports::{
@@ -326,6 +327,20 @@ impl AgentState {
         }
         self.entity.is_evicted = port.try_evict();
         Ok(())
+    }
+
+    /// Whether this is a publication that would create its deleted subscriber again. One that another subscriber forwards has the
+    /// conversation of that one.
+    pub(super) fn is_for_deleted_subscriber(&self, job: &Job) -> bool {
+        let (port, message) = (&self.arguments.port, &job.envelope);
+        port.entity.is_some()
+            && self.entity.format.is_none()
+            && message
+                .topic()
+                .and_then(|topic| topic.parse().ok())
+                .is_some_and(|topic| {
+                    message.conversation == topic_conversation(&topic, &port.address)
+                })
     }
 
     /// Whether an operator is deleting this entity.

@@ -113,6 +113,9 @@ impl AgentState {
                 let act = Performative::Refuse;
                 return Box::pin(self.refuse(job, act, "revoked", &reason)).await;
             }
+            if self.is_for_deleted_subscriber(&job) {
+                return Box::pin(self.skip(job, "cancelled", "the subscriber was deleted")).await;
+            }
             if self.is_cancelled(&job)? {
                 return Box::pin(self.skip(job, "cancelled", "the timer was cancelled")).await;
             }

@@ -148,6 +148,10 @@ impl ActiveEntities {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn registry(&self) -> Option<Registry> {
+        Some(self.table().parts.upgrade()?.registry.clone())
+    }
+
     pub(crate) fn connect(&self, parts: &Arc<ActorParts>) {
         self.table().parts = Arc::downgrade(parts);
     }

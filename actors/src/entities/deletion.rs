@@ -94,6 +94,7 @@ impl Gateway {
         ids: Vec<EntityId>,
     ) -> Result<u64, LedgerError> {
         let (gateway, fence) = (self.clone(), Fence::new(&shard).await);
+        let has_subscribers = !shard.entities.subscriptions().committed.is_empty();
         let deleted = self.spawn(async move {
             let active: Vec<_> = ids.iter().filter_map(|id| fence.add(id)).collect();
             for entity in active.iter().filter_map(|port| port.entity.as_ref()) {
@@ -106,7 +107,11 @@ impl Gateway {
                 .collect::<Result<_, _>>()?;
             gateway.delete_fenced(fence, deletions).await
         });
-        deleted.await.unwrap_or(Err(LedgerError::Closed))
+        let deleted = deleted.await.unwrap_or(Err(LedgerError::Closed));
+        if has_subscribers && let Some(registry) = shard.entities.registry() {
+            let _repeated_on_failure = registry.list_subscriptions(shard.address.clone()).await;
+        }
+        deleted
     }
 
     /// Begins to delete those of these entities that are not active, and were not used since this time.

@@ -1,6 +1,8 @@
 //! Entities subscribe to topics.
 
-use caxton_actors::{envelope::Delivery::AtLeastOnce, ports::Ledger, registry::RegistryError};
+use caxton_actors::{
+    envelope::Delivery::AtLeastOnce, labels, ports::Ledger, registry::RegistryError,
+};
 use caxton_capabilities::Topic;
 
 use super::{BRIEF, LASTING, Site, until};
@@ -102,4 +104,32 @@ async fn record_of_a_shard_follows_a_cancellation_only_after_a_deferral() {
 
     drop(deferral);
     until("the record follows", || listed() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_creates_an_entity_only_if_it_is_forwarded() {
+    let (site, topic) = (Site::new(LASTING).await, "news".parse().unwrap());
+    site.run(
+        "chat/ann",
+        &[Do::Subscribe("news".to_owned(), true)],
+        AtLeastOnce,
+    )
+    .await;
+    site.delete("ann").await;
+
+    let mut publication = site.script("chat/bob", &[add("n")], AtLeastOnce);
+    (publication.reply_with, publication.conversation) = (Some(labels::of_topic(&topic)), None);
+    let late = publication.for_subscriber(
+        &topic,
+        site.port().address.with_entity("ann".parse().unwrap()),
+    );
+    let mut forwarded = publication.for_subscriber(&topic, site.port().address.clone());
+    forwarded.receiver = publication.receiver;
+    for message in [late, forwarded] {
+        site.tree.gateway.send(message).await.unwrap();
+    }
+    until("only bob exists", || {
+        site.key("bob", "n") == "1" && site.ids() == ["bob"]
+    })
+    .await;
 }

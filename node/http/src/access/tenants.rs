@@ -106,7 +106,7 @@ pub(crate) async fn delete_tenant(call: &Call) -> Answer<Plan<'_>> {
         .map(|(count, what)| counted(count, what))
         .join(", ");
     let effect = format!(
-        "deletes tenant {tenant}: {agents} with their keys, messages and dead letters, {external}, and all roles in it"
+        "deletes tenant {tenant}: {agents} with their entities, keys, messages and dead letters, {external}, and all roles in it"
     );
     let (record, changed) = (change_record(node, None)?, tenant.clone());
     let edit = Edit::new(effect, move |access| {
