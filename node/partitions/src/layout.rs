@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn agent_can_run_only_where_it_is_pinned_or_its_partition_has_a_copy() {
-        let nodes: [Name; 2] = ["a", "b"].map(|name| name.parse().unwrap());
+        let nodes: [Name; 2] = ["one", "two"].map(|name| name.parse().unwrap());
         let row = PartitionRow {
             constraint: Constraint::default(),
             copies: vec![CopyRow {
@@ -153,7 +153,7 @@ mod tests {
         ] {
             let entry = AgentRow {
                 id,
-                node: "a".to_owned(),
+                node: "one".to_owned(),
                 services: Vec::new(),
                 created_ms: 0,
                 partition: partition.map(|number| InPartition {
