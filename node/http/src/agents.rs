@@ -281,7 +281,9 @@ fn missing(node: &Permitted, address: &Address) -> Failure {
             .is_some_and(|all| all.leads(partition) && !all.is_moving(address))
     };
     let (gateway, agent) = (&node.tree.gateway, address.without_entity().into_owned());
-    if let Some(partition) = gateway.partition_of(address).filter(|id| !is_led(*id)) {
+    // It may have been loaded since it was looked for.
+    let must_repeat = |id| !is_led(id) || gateway.routes().get(address).is_some();
+    if let Some(partition) = gateway.partition_of(address).filter(|id| must_repeat(*id)) {
         return RegistryError::NotLeader(partition).into();
     }
     if address.entity.is_some() && gateway.exists(&agent) {

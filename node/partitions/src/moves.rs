@@ -153,13 +153,26 @@ impl Partitions {
 
     /// Whether an agent is leaving a ledger of this node, or has arrived in one and does not run yet.
     pub fn is_moving(&self, agent: &Address) -> bool {
-        let is_staged = || {
+        let has_arrived = || {
             let entry = self.entry(agent).0?;
-            let staged = self.led(entry.partition?.id).ok()?.ledger.staged().ok()?;
-            staged.iter().find(|one| one.id == entry.id).map(drop)
+            let led = self.led(entry.partition?.id).ok()?;
+            // In this order: it is staged, then a regular agent of the ledger, and only then loaded.
+            let is_stored = led
+                .ledger
+                .staged()
+                .ok()?
+                .iter()
+                .any(|one| one.id == entry.id)
+                || led
+                    .ledger
+                    .agents()
+                    .ok()?
+                    .iter()
+                    .any(|one| one.id == entry.id);
+            is_stored.then_some(())
         };
         locked(&self.leaving).contains(&*agent.unit())
-            || (self.parts.gateway.routes().get(agent).is_none() && is_staged().is_some())
+            || (self.parts.gateway.routes().get(agent).is_none() && has_arrived().is_some())
     }
 
     /// Moves an agent that is pinned to this node into a partition, with its keys, waiting messages and dead letters.
