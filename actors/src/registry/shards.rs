@@ -12,8 +12,8 @@ use super::{
     operation::{After, Answer},
 };
 use crate::{
-    ports::{AgentRecord, Desired},
-    shards::{Missing, Reconciler, Revision, ShardAction, ShardChange},
+    ports::{AgentRecord, Desired, LedgerError},
+    shards::{Missing, Reconciler, Revision, ShardAction, ShardChange, ShardsError},
 };
 
 impl ShardChange {
@@ -189,12 +189,19 @@ impl Runner {
         };
         record.sequence = match saved.await {
             Ok(sequence) => sequence,
-            Err(error) => {
-                if is_new {
-                    self.leave(&record).await;
-                }
+            Err(error) if is_new => {
+                self.leave(&record).await;
+                let error = match error {
+                    RegistryError::Stopped(_)
+                    | RegistryError::Ledger(LedgerError::AgentRemoved) => {
+                        ShardsError::PartlyRemoved(record.address.without_entity().into_owned())
+                            .into()
+                    }
+                    other => other,
+                };
                 return (After::Unchanged, Err(error));
             }
+            Err(error) => return (After::Unchanged, Err(error)),
         };
         let started = self
             .bring_up(&record)

@@ -76,7 +76,10 @@ pub struct ShardChange {
     pub shards: Vec<(Shard, ShardAction)>,
 }
 
-/// A change of one shard. It is refused unless the shard still has this revision, so a delayed one undoes no later one.
+/// A change of one shard. It is refused unless the shard has this revision.
+///
+/// A revision recurs after a stop and a start, or a rollback. An update that was delayed for so long applies, and the next comparison
+/// by the agent's node reverts it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ShardAction {
     /// Creates it.
@@ -167,7 +170,7 @@ pub struct ListedEntity {
     pub is_active: bool,
 }
 
-/// Some shards of an agent were not reached. Each variant has the agent and the reason.
+/// Some shards of an agent were not reached. The fields are the agent and the reason.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ShardsError {
     /// The agent is changed. Shards that exist follow as soon as they are reached.
@@ -178,4 +181,9 @@ pub enum ShardsError {
     /// A part of a deletion may have been done.
     #[error("not all entities of agent `{0}` can be reached: {1}. Repeat the request")]
     Unreachable(Address, String),
+    /// A shard cannot be created, because its id is known as removed.
+    #[error(
+        "an interrupted deletion has removed some entities: first complete it with `caxton agent delete {0}`"
+    )]
+    PartlyRemoved(Address),
 }

@@ -79,10 +79,12 @@ impl Reconciler {
 
     /// Returns when all shards have the agent's deployment.
     pub(crate) async fn update(&self, missing: Missing) -> Result<(), ShardsError> {
-        let _changing = self.agent.status.shards().changing.lock().await;
-        self.reach(Goal::Updated(missing))
+        let failed = |reason| ShardsError::NotUpdated(self.agent.address.clone(), reason);
+        let lock = &self.agent.status.shards().changing;
+        let (_changing, attempts) = Attempts::after(lock).await.map_err(failed)?;
+        self.reach(Goal::Updated(missing), attempts)
             .await
-            .map_err(|reason| ShardsError::NotUpdated(self.agent.address.clone(), reason))
+            .map_err(failed)
     }
 
     /// Removes all shards, and then awaits the removal of the agent.
@@ -90,18 +92,18 @@ impl Reconciler {
         &self,
         removal: impl Future<Output = T>,
     ) -> Result<T, ShardsError> {
-        let (agent, _changing) = (
-            &self.agent,
-            self.agent.status.shards().changing.lock().await,
-        );
+        let agent = &self.agent;
+        let failed = |reason| ShardsError::Unreachable(agent.address.clone(), reason);
+        let lock = &agent.status.shards().changing;
+        let (_changing, attempts) = Attempts::after(lock).await.map_err(failed)?;
         let is_from_restored_disk =
             agent.home.partition().is_none() && self.gateway.is_elsewhere(&agent.address);
         let removed = if is_from_restored_disk {
             self.remove_pinned().await
         } else {
-            self.reach(Goal::Removed).await
+            self.reach(Goal::Removed, attempts).await
         };
-        removed.map_err(|reason| ShardsError::Unreachable(agent.address.clone(), reason))?;
+        removed.map_err(failed)?;
         Ok(removal.await)
     }
 
@@ -118,8 +120,7 @@ impl Reconciler {
         Ok(())
     }
 
-    async fn reach(&self, goal: Goal) -> Result<(), String> {
-        let mut attempts = Attempts::new();
+    async fn reach(&self, goal: Goal, mut attempts: Attempts) -> Result<(), String> {
         while !self.has_left() {
             match self.round(goal).await {
                 Ok(0) => return Ok(()),

@@ -7,7 +7,10 @@ use std::{
 
 use caxton_capabilities::{Address, EntityId, Name, Shard};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     calls::{
@@ -31,6 +34,8 @@ pub(super) type Node = Option<Name>;
 pub(super) struct Attempts {
     /// Counted from the first failure, because an attempt may compile programs.
     deadline: Option<Instant>,
+    /// The time from that failure to the deadline.
+    within: Duration,
     pause: Duration,
 }
 
@@ -42,13 +47,30 @@ impl Attempts {
     pub(super) const fn new() -> Self {
         Self {
             deadline: None,
+            within: Self::WITHIN,
             pause: Self::PAUSES.0,
         }
     }
 
+    /// Waits for earlier operations. The attempts get only the rest of the time, so the waits of a queue do not add up.
+    pub(super) async fn after(lock: &Mutex<()>) -> Result<(MutexGuard<'_, ()>, Self), String> {
+        let begun = Instant::now();
+        let guard = timeout(Self::WITHIN, lock.lock())
+            .await
+            .map_err(|_elapsed| "an earlier change is still waiting for them".to_owned())?;
+        let within = Self::WITHIN.saturating_sub(begun.elapsed());
+        Ok((
+            guard,
+            Self {
+                within,
+                ..Self::new()
+            },
+        ))
+    }
+
     /// Waits for the next attempt, or returns the reason of the last one.
     pub(super) async fn failed(&mut self, reason: String) -> Result<(), String> {
-        if Instant::now() > *self.deadline.get_or_insert(Instant::now() + Self::WITHIN) {
+        if Instant::now() > *self.deadline.get_or_insert(Instant::now() + self.within) {
             return Err(reason);
         }
         sleep(self.pause).await;

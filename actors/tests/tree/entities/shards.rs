@@ -1,14 +1,17 @@
 //! The shards of an agent follow its record, and count as one.
 
+use std::time::Duration;
+
 use caxton_actors::{
     envelope::Delivery::AtLeastOnce,
     gateway::Refusal,
-    ports::{Desired, Ids, Ledger},
-    registry::Deployment,
-    shards::{Revision, ShardAction, ShardChange},
+    ports::{Desired, Ids, Ledger, Reaction},
+    registry::{Deployment, RegistryError},
+    shards::{Revision, ShardAction, ShardChange, ShardsError},
 };
-use caxton_capabilities::{EntityTerms, Shard};
+use caxton_capabilities::{Address, EntityTerms, Shard};
 use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 
 use super::{BRIEF, CHAT, Site, until};
 use crate::{script::add, stage::Stage};
@@ -148,5 +151,77 @@ async fn only_a_forced_deployment_deletes_the_entities_of_a_lost_agent() {
     );
     assert_eq!(site.count("ann").await, "2");
     deploy(true).await.unwrap();
+    assert_eq!(site.count("ann").await, "1");
+}
+
+fn chat() -> Deployment {
+    Deployment {
+        entities: Some(BRIEF),
+        ..Stage::deployment(CHAT, 1, &[])
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_of_queued_changes_do_not_add_up() {
+    let agent: Address = CHAT.parse().unwrap();
+    // The blocked removal of a shard makes each attempt fail. That of the agent keeps the lock.
+    for removed in [agent.shards().next().unwrap(), agent.clone()] {
+        let stage = Stage::new().await;
+        stage.play(CHAT, |_| Ok(Reaction::default()));
+        let registry = &stage.tree.registry;
+        registry.deploy(chat(), false).await.unwrap();
+        let _blocked = stage.ledger.removals.acquire().await.unwrap();
+        timeout(Duration::from_secs(1), registry.remove(removed))
+            .await
+            .unwrap_err();
+        let changes = [0, 0, 3, 6].map(|delay| async move {
+            sleep(Duration::from_secs(delay)).await;
+            timeout(Duration::from_secs(9), registry.deploy(chat(), false)).await
+        });
+        for result in join_all(changes).await {
+            assert!(
+                matches!(
+                    result,
+                    Ok(Err(RegistryError::Shards(ShardsError::NotUpdated(..))))
+                ),
+                "{result:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delayed_update_of_a_recurring_revision_is_reverted() {
+    let site = Site::new(BRIEF).await;
+    let mut agent = site.tree.registry.get(CHAT.parse().unwrap()).await.unwrap();
+    let action = ShardAction::Update(Revision::of_record(&agent));
+    agent.desired = Desired::Stopped;
+    site.set(Desired::Stopped).await;
+    site.set(Desired::Running).await;
+    let shard = site.shard("ann");
+    let stop = ShardChange {
+        agent,
+        partition: None,
+        shards: vec![(shard.address.shard.unwrap(), action)],
+    };
+    site.tree.registry.change_shards(stop).await.unwrap();
+    until("the shard runs", || shard.desired() == Desired::Running).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deployment_after_an_interrupted_removal_names_the_remedy() {
+    let site = Site::new(BRIEF).await;
+    site.count("ann").await;
+    let (registry, shard) = (&site.tree.registry, site.shard("ann").address.clone());
+    registry.remove(shard).await.unwrap();
+    let error = registry
+        .deploy(chat(), false)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("`caxton agent delete acme/chat`"), "{error}");
+
+    registry.remove(CHAT.parse().unwrap()).await.unwrap();
+    registry.deploy(chat(), false).await.unwrap();
     assert_eq!(site.count("ann").await, "1");
 }
