@@ -11,6 +11,7 @@ use caxton_actors::{
     shards::{ShardAction, ShardAnswer, ShardChange, ShardNodes, ShardQuery},
 };
 use caxton_capabilities::{Address, AgentId, Name, Shard};
+use caxton_metadata::AgentRow;
 use caxton_store::AgentPart;
 use futures_util::future::{BoxFuture, try_join_all};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,7 @@ use crate::{
     Partitions,
     calls::HostCall,
     keys::{HolderSecret, keep_holder},
+    layout::Layout,
     service::wire::{decode, encode},
 };
 
@@ -127,45 +129,67 @@ impl ShardNodes for ShardCaller {
     }
 }
 
-impl Partitions {
-    /// SECURITY: only a node that can run an agent reads or changes its shards.
-    fn check_caller(&self, from: &Name, agent: &Address, id: AgentId) -> Result<(), String> {
-        let (entry, _) = self.entry(&agent.without_entity());
-        entry
-            .is_some_and(|entry| self.service.layout().can_run(from, id, &entry))
-            .then_some(())
-            .ok_or_else(|| format!("node `{from}` does not run agent `{agent}`"))
-    }
+/// A [`ShardCall`] that its sender may make.
+enum AuthorizedCall {
+    Query(ShardQuery),
+    Change(Box<ShardChange>, HolderSecret),
+}
 
+impl ShardCall {
+    /// SECURITY: only a node that can run an agent reads or changes its shards.
+    fn authorize(
+        self,
+        from: &Name,
+        layout: &Layout,
+        entry_of: impl Fn(&Address) -> Option<AgentRow>,
+    ) -> Result<AuthorizedCall, String> {
+        let check = |agent: &Address, id: AgentId| {
+            entry_of(&agent.without_entity())
+                .is_some_and(|entry| layout.can_run(from, id, &entry))
+                .then_some(())
+                .ok_or_else(|| format!("node `{from}` does not run agent `{agent}`"))
+        };
+        match self {
+            Self::Query(query) => {
+                check(&query.agent, query.id)?;
+                Ok(AuthorizedCall::Query(query))
+            }
+            Self::Change {
+                agent,
+                holder,
+                partition,
+                shards,
+            } => {
+                let agent = agent.to_record().ok_or("the record is malformed")?;
+                check(&agent.address, agent.id)?;
+                let change = ShardChange {
+                    agent,
+                    partition,
+                    shards,
+                };
+                Ok(AuthorizedCall::Change(Box::new(change), holder))
+            }
+        }
+    }
+}
+
+impl Partitions {
     pub(crate) async fn serve_shards(
         &self,
         from: &Name,
         call: ShardCall,
     ) -> Result<Vec<u8>, String> {
-        let (agent, holder, partition, shards) = match call {
-            ShardCall::Query(query) => {
-                self.check_caller(from, &query.agent, query.id)?;
-                return Ok(encode(
-                    &self
-                        .parts
-                        .gateway
-                        .answer_for_shards(query)
-                        .await
-                        .map_err(text)?,
-                    &[],
-                ));
+        let call = call.authorize(from, &self.service.layout(), |agent| self.entry(agent).0)?;
+        let (change, holder) = match call {
+            AuthorizedCall::Query(query) => {
+                let answer = self.parts.gateway.answer_for_shards(query).await;
+                return Ok(encode(&answer.map_err(text)?, &[]));
             }
-            ShardCall::Change {
-                agent,
-                holder,
-                partition,
-                shards,
-            } => (agent, holder, partition, shards),
+            AuthorizedCall::Change(change, holder) => (change, holder),
         };
-        let agent = agent.to_record().ok_or("the record is malformed")?;
-        self.check_caller(from, &agent.address, agent.id)?;
-        match (partition, self.partition_of(&agent.address)) {
-            _ if !runs_programs(&shards) => {}
+        let (agent, shards) = (&change.agent, &change.shards);
+        match (change.partition, self.partition_of(&agent.address)) {
+            _ if !runs_programs(shards) => {}
             (Some(partition), _) => {
                 let led = self.led(partition).map_err(text)?;
                 let kept = shards.iter().map(|(shard, _)| {
@@ -187,13 +211,73 @@ impl Partitions {
         }
         self.parts
             .registry
-            .change_shards(ShardChange {
-                agent,
-                partition,
-                shards,
-            })
+            .change_shards(*change)
             .await
             .map_err(text)?;
         Ok(Vec::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use caxton_actors::ports::{AgentRecord, Desired};
+
+    use super::*;
+
+    fn calls(address: Address, id: AgentId) -> [ShardCall; 2] {
+        // A request for the status, without totals.
+        let query = encode(&(&address, id), &[0, 0]);
+        let record = AgentRecord {
+            id,
+            address,
+            created_ms: 0,
+            owner: "operator:admin".parse().unwrap(),
+            desired: Desired::Running,
+            current: 1,
+            versions: Vec::new(),
+            sequence: 0,
+            partition: None,
+            subscribed: BTreeSet::new(),
+            canary: None,
+            last_canary: None,
+            is_sharded: true,
+            entity_topics: BTreeSet::new(),
+        };
+        let change = ShardCall::Change {
+            agent: AgentPart::record(&record).unwrap(),
+            holder: decode(&[0; 32]).unwrap().0,
+            partition: None,
+            shards: Vec::new(),
+        };
+        [ShardCall::Query(decode(&query).unwrap().0), change]
+    }
+
+    #[test]
+    fn only_the_node_of_an_agent_reads_or_changes_its_shards() {
+        let own: AgentId = "agt_01mag8ds9ge008qe9na5fqgwe7".parse().unwrap();
+        let other: AgentId = "agt_01mag8ds9ge008qe9na5fqgwe8".parse().unwrap();
+        let entry_of = |agent: &Address| {
+            (agent.agent.as_str() == "chat").then(|| AgentRow {
+                id: own,
+                node: "one".to_owned(),
+                services: Vec::new(),
+                created_ms: 0,
+                partition: None,
+            })
+        };
+        for (from, agent, id, is_refused) in [
+            ("one", "acme/chat", own, false),
+            ("two", "acme/chat", own, true),
+            ("one", "acme/chat", other, true),
+            ("one", "acme/lost", own, true),
+        ] {
+            let refusal = is_refused.then(|| format!("node `{from}` does not run agent `{agent}`"));
+            for call in calls(agent.parse().unwrap(), id) {
+                let result = call.authorize(&from.parse().unwrap(), &Layout::default(), entry_of);
+                assert_eq!(result.err(), refusal);
+            }
+        }
     }
 }
