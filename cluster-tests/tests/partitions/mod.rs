@@ -5,6 +5,7 @@ mod backups;
 mod entities;
 mod entity_api;
 mod faults;
+mod lost_shards;
 mod operations;
 mod reports;
 mod ring;

@@ -23,9 +23,12 @@ use caxton_cluster_tests::{
 use rustix::process::Signal;
 use tokio::time::Instant;
 
-use crate::partitions::on_site;
+use crate::partitions::{
+    on_site,
+    shards::{ask_all, script},
+};
 
-async fn partitions(operator: &Operator) -> Result<Vec<Partition>> {
+pub(super) async fn partitions(operator: &Operator) -> Result<Vec<Partition>> {
     Ok(operator
         .client
         .list(Request::get(paths::PARTITIONS), 1_000)
@@ -463,6 +466,12 @@ fn new_node_receives_programs_and_state_and_takes_over() -> Result<()> {
         operator
             .ask(durable("default/kept", "request", "0:0"))
             .await?;
+        let pinned = Deployment {
+            node: Some(name(1)),
+            ..script("set v 1")
+        };
+        operator.deploy("chat", &pinned).await?;
+        ask_all(&operator, "chat", "add n", "1").await?;
         site.inject(Fault::Resize, 0).await?;
         site.until_healthy().await?;
         for machine in [1, 2] {
@@ -470,6 +479,10 @@ fn new_node_receives_programs_and_state_and_takes_over() -> Result<()> {
             site.forget(machine)?;
             site.until_healthy().await?;
         }
+        // Pinned entities have left with their node, so their agent's name is free.
+        operator.deploy("chat", &script("set v 1")).await?;
+        ask_all(&operator, "chat", "add n", "1").await?;
+        site.until_healthy().await?;
         site.run(0, &["cluster", "drain"])?;
         assert_eq!(machine_of(site, "kept").await?, 3);
         assert_eq!(

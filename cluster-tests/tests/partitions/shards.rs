@@ -55,7 +55,7 @@ pub(super) async fn partitions_of(
     Ok(counts)
 }
 
-fn script(before: &str) -> Deployment {
+pub(super) fn script(before: &str) -> Deployment {
     Deployment {
         program: "demo:script".to_owned(),
         entities: Some(EntitySettings {

@@ -222,6 +222,7 @@ impl Partitions {
                 && row.has_copy(own.as_str())
                 && !has_other
             {
+                let agent = agent.without_entity();
                 return Err(PartitionError::Conflict(format!(
                     "the placement of partition {id}, with agent `{agent}`, permits no other node: add one that matches, or remove its agents"
                 )));

@@ -109,13 +109,12 @@ const ACCESS_PART_BYTES: usize = 2 << 20;
 const DEVICES_AT_ONCE: usize = 8_192;
 
 impl Archive {
-    /// The addresses of its agents.
+    /// The addresses of its agents, also of those of which it has only shards.
     pub fn agents(&self) -> BTreeSet<Address> {
         self.ledgers
             .iter()
             .flat_map(|ledger| &ledger.agents)
-            .filter(|agent| agent.address.shard.is_none())
-            .map(|agent| agent.address.clone())
+            .map(|agent| agent.address.without_entity().into_owned())
             .collect()
     }
 
@@ -129,15 +128,25 @@ impl Archive {
 
     /// The step that asks which of the `wanted` agents exist, and refuses a placement of the others that no node meets.
     pub fn question(&self, wanted: &BTreeSet<Address>, anywhere: bool) -> Vec<u8> {
-        let mut agents = Vec::new();
+        let (mut agents, mut shards) = (BTreeMap::new(), Vec::new());
+        let remote: BTreeSet<_> = self.devices.iter().map(|(agent, _)| agent).collect();
         for ledger in &self.ledgers {
             let constraint = Some(&ledger.constraint).filter(|_| !anywhere);
-            let own = ledger.agents.iter().map(|agent| &agent.address);
-            let own = own.filter(|agent| wanted.contains(agent));
-            agents
-                .extend(own.map(|agent| (agent.clone(), constraint.cloned().unwrap_or_default())));
+            for record in &ledger.agents {
+                let agent = record.address.without_entity().into_owned();
+                if !wanted.contains(&agent) {
+                    continue;
+                }
+                // SECURITY: a lost shard must not bring back the key of a stolen device.
+                if record.address.shard.is_some() && !remote.contains(&agent.to_string()) {
+                    shards.push((&record.address, record.agent_id()));
+                }
+                if record.address.shard.is_none() || !agents.contains_key(&agent) {
+                    agents.insert(agent, constraint.cloned().unwrap_or_default());
+                }
+            }
         }
-        encode(&Step::Check(agents), &[])
+        encode(&Step::Check(Vec::from_iter(agents)), &encode(&shards, &[]))
     }
 
     /// The agents in the answer to [`Self::question`].

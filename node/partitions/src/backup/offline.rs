@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, io::Write, path::Path, sync::Arc};
 
 use caxton_actors::ports::{Ledger as _, PartitionId, unix_ms};
+use caxton_capabilities::Address;
 use caxton_consensus::partition::unapplied;
 use caxton_environment::Environment;
 use caxton_metadata::{AGENTS, AgentRow, PartitionRow, Survivor, control_folder, copied_rows};
@@ -142,7 +143,7 @@ pub fn of_folder(data: &Path, with_ca: bool, out: &mut dyn Write) -> Result<(), 
         .iter()
         .filter_map(|(name, row)| name.strip_prefix(AGENTS).filter(|_| is_missing(&row.bytes)));
     let gaps = missing
-        .filter_map(|agent| agent.parse().ok())
+        .filter_map(|agent| Address::parse_unit(agent).ok())
         .map(|agent| Gap::of_agent(agent, "of which this node has no intact copy"))
         .collect();
     let (access_revision, access) = access_item(&rows).map_err(ArchiveError::Source)?;

@@ -48,7 +48,8 @@ pub(super) enum Step {
     Import(Vec<Import>),
     /// Followed by all those answers.
     Finish,
-    /// Changes nothing. The answer lists the agents that exist; the others must have a node.
+    /// Changes nothing. The answer lists the agents that exist and have lost no shard; the others must have a node. May be
+    /// followed by a list of their shards, each with the id of its agent.
     Check(Vec<(Address, Constraint)>),
     /// Keys of remote agents of the control group with this id.
     Devices([u8; 8], DeviceRows),
@@ -105,21 +106,41 @@ impl Partitions {
                     imported.buffer_unordered(AT_ONCE).try_concat().await?,
                 ))
             }
-            Step::Check(agents) => self.existing(agents).await.map(Restored::Answer),
+            Step::Check(agents) => self.existing(agents, rest).await.map(Restored::Answer),
             Step::Finish => self.finish_restore(rest).await.map(Restored::Finished),
         }
+    }
+
+    /// Whether a partition has this very agent or shard, and not only one with its name.
+    fn has_survived(&self, address: &Address, id: AgentId) -> bool {
+        let (entry, _) = self.entry(address);
+        entry.is_some_and(|entry| entry.id == id && entry.partition.is_some())
+    }
+
+    fn is_taken(&self, address: &Address) -> bool {
+        self.refuse_taken(address, self.entry(address).0.as_ref(), None)
+            .is_err()
     }
 
     async fn existing(
         &self,
         agents: Vec<(Address, Constraint)>,
+        shards: &[u8],
     ) -> Result<Vec<u8>, PartitionError> {
+        let shards: Vec<(Address, AgentId)> = match shards {
+            [] => Vec::new(),
+            bytes => decode(bytes).map_err(PartitionError::Invalid)?.0,
+        };
+        let incomplete: BTreeSet<Address> = shards
+            .iter()
+            .filter(|(shard, id)| {
+                self.has_survived(&shard.without_entity(), *id) && !self.is_taken(shard)
+            })
+            .map(|(shard, _)| shard.without_entity().into_owned())
+            .collect();
         let (mut existing, mut checked) = (Vec::new(), Vec::new());
         for (agent, constraint) in agents {
-            if self
-                .refuse_taken(&agent, self.entry(&agent).0.as_ref(), None)
-                .is_err()
-            {
+            if self.is_taken(&agent) && !incomplete.contains(&agent) {
                 existing.push(agent);
             } else if !checked.contains(&constraint) {
                 let checking = self.check(&constraint).await;
@@ -140,13 +161,8 @@ impl Partitions {
             part,
         } in parts
         {
-            // A shard that has survived the loss of its agent is newer than the backup.
-            if agent.shard.is_some()
-                && self
-                    .entry(&agent)
-                    .0
-                    .is_some_and(|entry| entry.id == id && entry.partition.is_some())
-            {
+            // An agent and its shards can be lost separately. The survivors are newer than the backup.
+            if self.has_survived(&agent, id) {
                 continue;
             }
             self.refuse_taken(&agent, self.entry(&agent).0.as_ref(), None)
@@ -215,10 +231,9 @@ impl Partitions {
             )
             .await?;
         }
-        Ok(agents
-            .into_iter()
-            .map(|(_, agent)| agent)
-            .filter(|agent| agent.shard.is_none())
-            .collect())
+        let agents = agents
+            .iter()
+            .map(|(_, one)| one.without_entity().into_owned());
+        Ok(Vec::from_iter(agents.collect::<BTreeSet<_>>()))
     }
 }
