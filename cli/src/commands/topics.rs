@@ -47,10 +47,15 @@ pub(super) async fn publish(app: &App, args: PublishArgs) -> Result<Exit, CliErr
     .header_if("idempotency-key", args.idempotency_key)
     .timeout(PUBLISHED_WITHIN);
     let published: Published = client.call(request).await?;
+    let receiver = if published.has_entities {
+        "subscriber"
+    } else {
+        "agent"
+    };
     let done = format!(
         "published on {} to {}",
         args.topic,
-        counted(published.accepted, "agent")
+        counted(published.accepted, receiver)
     );
     let has_failed = published.accepted == 0 && !published.refused.is_empty();
     if !(has_failed && app.terminal.format.is_human()) {

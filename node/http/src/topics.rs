@@ -122,6 +122,7 @@ pub(crate) async fn publish(call: &Call) -> Answer<Response> {
             Some(RefusedCopy { agent, reason })
         }
     };
+    let has_entities = subscribers.iter().any(|one| one.entity.is_some());
     let results: Vec<_> = stream::iter(subscribers)
         .map(send)
         .buffered(COPIES_AT_ONCE)
@@ -132,6 +133,7 @@ pub(crate) async fn publish(call: &Call) -> Answer<Response> {
         topic: topic.to_string(),
         trace: trace.to_string(),
         accepted: convert::count(results.iter().filter(|refused| refused.is_none()).count()),
+        has_entities,
         refused: results.into_iter().flatten().collect(),
     })
     .into_response())

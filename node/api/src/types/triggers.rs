@@ -62,6 +62,9 @@ pub struct Published {
     pub trace: String,
     /// Subscribers whose copy was accepted, now or with the same idempotency key before.
     pub accepted: u64,
+    /// Whether some of the subscribers are entities.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_entities: bool,
     /// Subscribers whose copy was refused.
     pub refused: Vec<RefusedCopy>,
 }
