@@ -12,11 +12,12 @@ use caxton_cluster_tests::{
 };
 use serde_json::{Value, json};
 
+use crate::BINARY;
 use crate::node::{
     calls::{deploy_scripts, script, until_key},
     node,
     permissions::callers::{call, text, with_key},
-    shell::{run, succeed},
+    shell::{run, succeed, three_nodes},
 };
 
 const ADA: &str = "default/one/ada";
@@ -374,6 +375,11 @@ async fn lists_logs_and_deletions_leave_out_denied_entities() -> Result<()> {
         Ok((fields(&staff.call(request).await?, "entity") == permitted).then_some(()))
     })
     .await?;
+    until("a publication to all entities", async || {
+        let printed = caxton(&home, "message publish news --content quiet")?;
+        Ok(printed.contains("to 4 subscribers").then_some(()))
+    })
+    .await?;
     let mut streams = Vec::new();
     for stream in [
         path(paths::AGENT_LOGS_STREAM, "tail=0"),
@@ -423,6 +429,38 @@ async fn lists_logs_and_deletions_leave_out_denied_entities() -> Result<()> {
     assert_eq!(
         caxton(&home, "entity list one --jq '.items[].id'")?,
         "al\nbob"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deployment_that_misses_its_shards_fails_and_is_audited() -> Result<()> {
+    let home = Home::new(BINARY)?;
+    let [_first, second, third] = three_nodes(&home)?;
+    let deploy = "caxton agent deploy demo:echo --pinned";
+    succeed(&home, deploy)?;
+    // Without a majority a pinned agent can change, but the directory accepts no shards.
+    second.kill()?;
+    third.kill()?;
+    until("the loss of the leader", async || {
+        let planned = run(&home, &format!("{deploy} --name other --dry-run"))?;
+        Ok(planned
+            .stderr
+            .contains("no agent can be created")
+            .then_some(()))
+    })
+    .await?;
+    let failed = run(&home, &format!("{deploy} --entities"))?;
+    ensure!(
+        failed.code != 0 && failed.stderr.contains("is changed"),
+        "{failed:?}"
+    );
+    let events = run(&home, "caxton audit list --type agent.updated -o ndjson")?;
+    ensure!(
+        events
+            .text()
+            .contains("version 2; agent `default/echo` is changed"),
+        "{events:?}"
     );
     Ok(())
 }

@@ -25,6 +25,7 @@ use super::{
     entities,
     error_codes::nearest,
     extract::{name, shown},
+    incomplete::stored,
     page::{limit, page},
     permit::Permitted,
     plan::{Done, Plan},
@@ -120,7 +121,8 @@ async fn set_desired(call: &Call, desired: Desired) -> Answer<Plan<'_>> {
         Desired::Running => ("starts", "started", "running"),
         Desired::Stopped => ("stops", "stopped", "stopped"),
     };
-    let before = convert::agent(node, &agent_record(node, &address).await?);
+    let record = agent_record(node, &address).await?;
+    let before = convert::agent(node, &record);
     let (dry_run, outcome) = if before.state == goal {
         (
             DryRun::unchanged(&format!("agent {address} is {goal} already")),
@@ -135,15 +137,12 @@ async fn set_desired(call: &Call, desired: Desired) -> Answer<Plan<'_>> {
     };
     Ok(Plan::shown_as(dry_run, async move {
         let changed = node.tree.registry.set_desired(address, desired).await;
-        let record = changed.map_err(|error| unknown(node, error))?;
+        let (record, failure) = stored(changed, record).map_err(|error| unknown(node, error))?;
         let agent = Agent {
             outcome: Some(outcome.to_owned()),
             ..convert::whole_agent(node, &record)
         };
-        Ok(Done::new(
-            format!("version {}", record.current),
-            Json(agent),
-        ))
+        Ok(Done::new(format!("version {}", record.current), Json(agent)).incomplete(failure))
     }))
 }
 
@@ -177,9 +176,16 @@ pub(crate) async fn roll_back_agent(call: &Call) -> Answer<Plan<'_>> {
     };
     Ok(Plan::shown_as(dry_run, async move {
         // SECURITY: the version that was checked, whatever has changed meanwhile.
-        let plan = registry.rollback(address, Some(version), body.force, false);
-        let plan = plan.await.map_err(|error| unknown(node, error))?;
-        Ok(committed(node, plan, ", by a rollback", false, begun))
+        let result = registry.rollback(address.clone(), Some(version), body.force, false);
+        let (plan, failure) = stored(result.await, plan).map_err(|error| unknown(node, error))?;
+        let failure = failure.map(|failure| {
+            failure
+                .finding(format!(
+                    "name version {version} when you repeat it, or the agent goes back one more"
+                ))
+                .command(format!("caxton agent rollback {address} --to {version}"))
+        });
+        Ok(committed(node, plan, ", by a rollback", false, begun).incomplete(failure))
     }))
 }
 

@@ -26,6 +26,7 @@ use super::{
     convert,
     deploy_checks::{checked, refuse_widened},
     forward::{PARTITION, Resend, at_leader},
+    incomplete::stored,
     limits::Budget,
     partitions::partitions,
     permit::{Permitted, RequestedAction},
@@ -254,16 +255,20 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
             Wanted::Pinned(_) | Wanted::Placed(_) => Some(Placed::Fixed),
         };
         let ledger = node.ledger(partition)?;
+        let expected = registry
+            .deploy_in(partition, deployment.clone(), true)
+            .await?;
         // It shares the commit of the agent.
         let marked = placed.map(|placed| placed.write(&ledger, &address));
-        let plan = registry.deploy_in(partition, deployment, false).await?;
+        let result = registry.deploy_in(partition, deployment, false).await;
+        let (plan, failure) = stored(result, expected)?;
         if let Some(marked) = marked {
             marked.await?;
         }
         if plan.outcome == PlanResult::Updated {
             node.freed.notify_one(); // An old version may have been dropped.
         }
-        Ok(committed(node, plan, "", is_new_tenant, begun))
+        Ok(committed(node, plan, "", is_new_tenant, begun).incomplete(failure))
     }))
 }
 

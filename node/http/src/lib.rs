@@ -107,6 +107,7 @@ mod forwarded;
 pub mod fuzz;
 mod health;
 mod history;
+mod incomplete;
 mod join_tokens;
 mod kv;
 mod ledgers;

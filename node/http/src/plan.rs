@@ -121,6 +121,15 @@ impl Done {
         }
     }
 
+    /// Responds with the failure that has followed the change, if any, and adds it to the audit event.
+    pub(crate) fn incomplete(mut self, failure: Option<Failure>) -> Self {
+        if let Some(failure) = failure {
+            self.details = (self.details).map(|details| format!("{details}; {}", failure.detail()));
+            self.response = failure.into_response();
+        }
+        self
+    }
+
     /// Names another of the operation's events than the first.
     pub(crate) const fn event(mut self, event: EventType) -> Self {
         self.event = Some(event);
