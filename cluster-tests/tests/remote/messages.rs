@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use crate::remote::{Cluster as _, Single};
 
-/// Sends a request as an operator, whose reply the returned command waits for.
+/// Sends a request as an operator, whose reply the returned command waits for. A tab is a space within a word.
 fn request(node: &Single, line: &str) -> Result<std::process::Child> {
     let words = ["message", "send", "--wait"]
         .into_iter()
-        .chain(line.split(' '));
+        .chain(line.split(' '))
+        .map(|word| word.replace('\t', " "));
     Ok(node
         .home
         .command(words)
@@ -103,6 +104,32 @@ async fn messages_go_both_ways_in_one_trace_under_the_token() -> Result<()> {
     assert_eq!(robot.ask("laptop", "").await?["kind"], "denied");
     node.run("agent freeze --all --yes")?;
     assert_eq!(robot.ask("echo", "").await?["kind"], "denied");
+    Ok(())
+}
+
+#[tokio::test]
+async fn device_and_entity_ask_each_other() -> Result<()> {
+    let node = Single::start(&[])?;
+    node.run("agent deploy demo:script --name chat --entities")?;
+    let device = node.connected("laptop").await?;
+    let mut program = device.program().await?;
+    program.listen().await?;
+    let (ann, bob) = ("default/chat/änn@example.com", "default/chat/bob");
+    for (entity, count) in [(ann, "1"), (bob, "1"), (ann, "2")] {
+        let reply = program.ask(entity, "add n").await?;
+        assert_eq!(reply["message"]["sender"], entity, "{reply}");
+        assert_eq!(reply["message"]["content"], count);
+    }
+
+    let waiting = request(
+        &node,
+        &format!("--to {bob} --content ask\tdefault/laptop\thello"),
+    )?;
+    let message = program.receive().await?;
+    assert_eq!(message["sender"], bob);
+    program.reply(&message, "hello bob").await?;
+    let answered = CommandOutput::from(waiting.wait_with_output()?).expect(0)?;
+    assert_eq!(answered.text(), "hello bob");
     Ok(())
 }
 

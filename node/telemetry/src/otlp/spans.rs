@@ -293,6 +293,28 @@ mod tests {
     }
 
     #[test]
+    fn span_has_the_id_of_an_entity_only_in_its_own_attribute() {
+        let mut start = accepted(1);
+        if let Step::Accepted { receiver, .. } = &mut start.step {
+            *receiver = Principal::parse_in(&"acme".parse().unwrap(), "acme/chat/alice").unwrap();
+        }
+        let span = of_message(&[start, hop(1, Step::Answered)])
+            .unwrap()
+            .remove(0);
+        let count = |part: &[u8]| {
+            span.0
+                .windows(part.len())
+                .filter(|found| *found == part)
+                .count()
+        };
+        let mut attribute = Message::default();
+        attribute.attribute(9, "caxton.entity", Text("alice"));
+        assert_eq!(count(&attribute.0), 1);
+        assert_eq!(count(b"process acme/chat"), 1);
+        assert_eq!(count(b"alice"), 1);
+    }
+
+    #[test]
     fn messages_that_end_on_other_nodes_are_forgotten() {
         let mut spans = Spans::default();
         for batch in 0..40 {
