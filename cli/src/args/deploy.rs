@@ -43,7 +43,7 @@ pub struct Deploy {
     /// The time after which a canary becomes the current version; if absent, 10m
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration, requires = "canary", help_heading = "Safety")]
     pub canary_for: Option<Duration>,
-    /// Permit a program that declares an earlier format of keys than the stored one
+    /// Permit a program that declares an earlier format of keys than the stored one; also delete the surviving entities of a lost agent with this name
     #[arg(long, help_heading = "Safety")]
     pub force: bool,
     /// Where a new agent may run.

@@ -82,7 +82,8 @@ pub struct Deployment {
     /// Run the new version beside the current one at first. Absent: it replaces the current one, also if it is the canary now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryShare>,
-    /// Permit a program that declares an earlier format of keys than the stored one.
+    /// Permit a program that declares an earlier format of keys than the stored one. If an agent with this name was lost with its
+    /// partition, also delete its surviving entities.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// Permit a new version that needs more rights than the current one.
@@ -295,7 +296,7 @@ pub struct Agent {
     pub failed: u64,
     /// Instances started since the agent started.
     pub instances: u64,
-    /// Memory of the instance.
+    /// Linear memory of its instance and those of its entities. Pages that are shared or unused count too.
     pub memory_bytes: u64,
     /// CPU time since the agent started.
     pub cpu_us: u64,

@@ -152,7 +152,7 @@ pub struct AgentLoad {
     pub p99_us: Option<u64>,
     /// Their processor time, in percent of a core.
     pub cpu_percent: f64,
-    /// Memory of the instance.
+    /// Linear memory of its instance and those of its entities. Pages that are shared or unused count too.
     pub memory_bytes: u64,
     /// Messages per second whose reaction failed; they are part of `messages_per_s`.
     pub failures_per_s: f64,
@@ -209,7 +209,7 @@ pub struct EntityLoad {
     pub failed: u64,
     /// Their processor time.
     pub cpu_us: u64,
-    /// Memory of its instance.
+    /// Linear memory of its instance.
     pub memory_bytes: u64,
 }
 
