@@ -20,7 +20,7 @@ use crate::{
 const AT_ONCE: usize = 128;
 
 /// Ends the fence of a shard's entities when it is dropped.
-struct Fence {
+pub(super) struct Fence {
     shard: Arc<AgentPort>,
     _only_one: OwnedSemaphorePermit,
 }
@@ -33,7 +33,7 @@ impl Drop for Fence {
 }
 
 impl Fence {
-    async fn new(shard: &Arc<AgentPort>) -> Self {
+    pub(super) async fn new(shard: &Arc<AgentPort>) -> Self {
         let permit = Arc::clone(&shard.entities.fencing).acquire_owned().await;
         Self {
             shard: Arc::clone(shard),
@@ -42,7 +42,7 @@ impl Fence {
     }
 
     /// Fences an entity. Returns its port if it is active.
-    fn add(&self, id: &EntityId) -> Option<Arc<AgentPort>> {
+    pub(super) fn add(&self, id: &EntityId) -> Option<Arc<AgentPort>> {
         let mut table = self.shard.entities.table();
         table.fenced.insert(id.clone());
         table.ports.get(id).cloned()

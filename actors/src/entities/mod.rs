@@ -19,12 +19,14 @@
 //! - `upkeep`: finds idle, due and expired entities
 //! - `topics`: their subscriptions
 //! - `deletion`: changes entities from outside their actors
+//! - `restore`: adds one from a backup
 //!
 //! What the actor itself does differently is in `agent/entity.rs`.
 
 mod active;
 mod deletion;
 mod instances;
+mod restore;
 mod task;
 mod topics;
 mod upkeep;
@@ -32,4 +34,5 @@ mod upkeep;
 pub use active::EntityCounters;
 pub(crate) use active::{Activation, ActiveEntities, ActiveEntity, ActorParts, NotActivated};
 pub(crate) use instances::{InstancePermit, InstancePool, TenantInstances};
+pub use restore::{RestoreError, RestoredEntity};
 pub(crate) use upkeep::{ACTIVATED_AHEAD_MS, use_stored_every_ms};

@@ -22,7 +22,7 @@ mod serve;
 mod shared;
 mod survey;
 
-pub use crate::entities::EntityCounters;
+pub use crate::entities::{EntityCounters, RestoreError, RestoredEntity};
 pub use calls::{
     Counters, ListedEntity, NodeStatus, Revision, ShardAction, ShardAnswer, ShardChange,
     ShardNodes, ShardQuery, ShardsError,

@@ -33,14 +33,14 @@ pub struct Backup {
 /// `caxton restore`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Agents that exist in the cluster are left as they are. Another cluster also receives the operators, tenants, policies and \
+    after_help = "Agents and entities that exist in the cluster are left as they are. Another cluster also receives the operators, tenants, policies and \
 revocations, but no API keys."
 )]
 pub struct Restore {
     /// The backup. Of several from the data folders of one cluster, the newest copy of each partition counts
     #[arg(value_name = "FILE", required = true, value_hint = ValueHint::FilePath)]
     pub files: Vec<PathBuf>,
-    /// Restore only this agent; repeatable
+    /// Restore only this agent, or the entity TENANT/AGENT/ID; repeatable
     #[arg(long = "agent", value_name = "NAME")]
     pub agents: Vec<String>,
     /// Ignore the nodes and labels to which agents were restricted

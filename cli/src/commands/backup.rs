@@ -1,5 +1,7 @@
 //! `caxton backup` and `caxton restore`. The node sends and receives plain data; only this command has the passphrase.
 
+mod selection;
+
 use std::{
     collections::BTreeSet,
     fs::File,
@@ -10,7 +12,7 @@ use std::{
 
 use caxton_api::{
     paths,
-    types::{DryRun, Secret, counted},
+    types::{Secret, counted},
 };
 use caxton_capabilities::Address;
 use caxton_pki::{SealCost, SealedReader, SealedWriter};
@@ -21,7 +23,8 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use super::{App, address, security::passphrase};
+use self::selection::{Selection, counts};
+use super::{App, security::passphrase};
 use crate::{
     args::{Backup, PassphraseFrom, Restore},
     client::{Client, Request, WASM},
@@ -138,7 +141,7 @@ fn report(
         .ok()
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok())
         .unwrap_or_default();
-    let document = json!({
+    let mut document = json!({
         "file": file.display().to_string(),
         "taken_at": taken.to_string(),
         "agents": contents.agents,
@@ -150,15 +153,20 @@ fn report(
         "gaps": archive.header.gaps.iter().map(|gap| &gap.text).collect::<Vec<_>>(),
         "skipped": skipped.iter().map(ToString::to_string).collect::<Vec<_>>(),
     });
+    if contents.entities > 0
+        && let Some(fields) = document.as_object_mut()
+    {
+        fields.insert("entities".to_owned(), json!(contents.entities));
+    }
+    let restored = counts(contents.agents, contents.entities);
     let parts = [
-        (contents.agents, "agent"),
         (contents.keys, "key"),
         (contents.messages, "waiting message"),
         (contents.dead_letters, "dead letter"),
     ];
     let parts = parts.map(|(count, what)| counted(count, what)).join(", ");
     app.terminal.item_as(&shapes::BACKUP, &document, |_| {
-        format!("✓ {done}: {parts}\n")
+        format!("✓ {done}: {restored}, {parts}\n")
     })?;
     for gap in gaps(archive) {
         app.terminal.hint(&format!("  ! {gap}"));
@@ -276,63 +284,46 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
             },
         );
     }
-    let (client, all) = (app.client()?, archive.agents());
-    let mut wanted = args
-        .agents
-        .iter()
-        .map(|name| address(&client.target().tenant, name))
-        .collect::<Result<BTreeSet<_>, _>>()?;
-    if let Some(unknown) = wanted.difference(&all).next() {
-        return Err(CliError::new(
-            &explain::INPUT,
-            Exit::NotFound,
-            format!("the backup contains no agent `{unknown}`"),
-        ));
-    }
-    if wanted.is_empty() {
-        wanted = all;
-    } else {
+    let client = app.client()?;
+    if !args.agents.is_empty() {
         // SECURITY: an operator who restores one agent does not expect a deleted secret or webhook to be valid again.
         archive.omit_external();
     }
-    // This step changes nothing.
-    let asking = app.client()?.with_dry_run(false);
-    let answer = asking
-        .succeed(step(archive.question(&wanted, args.anywhere)))
-        .await?;
-    let skipped = Archive::existing(&asking.bytes(answer).await?);
-    let skipped = skipped.map_err(|error| failed("cannot be restored", file, &error))?;
-    for agent in &skipped {
-        wanted.remove(agent);
-    }
-    let kept = (!skipped.is_empty()).then(|| {
-        format!(
-            "skipped {} with a name that is in use; delete an agent to restore it",
-            counted(skipped.len(), "agent")
-        )
-    });
+    let mut selection = Selection::new(app, &archive, &args).await?;
     if app.global.is_dry_run {
         drop(progress);
-        let plan = match (wanted.len(), kept) {
-            (0, kept) => DryRun::unchanged(
-                &kept.unwrap_or_else(|| "the backup contains no agent".to_owned()),
-            ),
-            (count, kept) => DryRun::new(format!(
-                "restores {}{}",
-                counted(count, "agent"),
-                kept.map(|kept| format!("; {kept}")).unwrap_or_default()
-            )),
-        };
-        app.terminal.dry_run(&plan)?;
+        app.terminal.dry_run(&selection.plan())?;
         return Ok(Exit::Ok);
     }
-    progress.step(&format!("  restoring {} …", counted(wanted.len(), "agent")));
-    let archive = Arc::new(archive);
-    let contents = send(&client, Arc::clone(&archive), wanted, args.anywhere).await?;
-    let contents = contents.map_err(|error| failed("cannot be restored", file, &error))?;
+    progress.step(&format!("  restoring {} …", selection.counts()));
+    let (archive, mut contents) = (Arc::new(archive), Contents::default());
+    if !selection.has_only_entities {
+        let agents = selection.agents.clone();
+        let sent = send(&client, Arc::clone(&archive), agents, args.anywhere).await?;
+        contents = sent.map_err(|error| failed("cannot be restored", file, &error))?;
+    }
+    for entity in &selection.entities {
+        match send_entity(&client, &archive, file, entity, false).await? {
+            Some(sent) => {
+                contents.entities += 1;
+                contents.keys += sent.keys;
+                contents.messages += sent.messages;
+            }
+            None => selection.skipped.push(entity.clone()),
+        }
+    }
     drop(progress);
-    report(app, file, &archive, contents, &skipped, "restored")?;
-    kept.inspect(|kept| app.terminal.hint(&format!("  {kept}")));
+    report(
+        app,
+        file,
+        &archive,
+        contents,
+        &selection.skipped,
+        "restored",
+    )?;
+    if let Some(kept) = selection.kept() {
+        app.terminal.hint(&format!("  {kept}"));
+    }
     hint_locked_secrets(app, &client).await;
     Ok(Exit::Ok)
 }
@@ -357,6 +348,27 @@ async fn hint_locked_secrets(app: &App, client: &Client) {
 
 fn step(bytes: Vec<u8>) -> Request {
     Request::new(Method::POST, paths::RESTORE).body("application/octet-stream", bytes)
+}
+
+fn not_in_backup(kind: &str, address: &Address) -> CliError {
+    let what = format!("the backup contains no {kind} `{address}`");
+    CliError::new(&explain::INPUT, Exit::NotFound, what)
+}
+
+/// Restores an entity, or only checks that it can. Returns `None` if it exists.
+async fn send_entity(
+    client: &Client,
+    archive: &Archive,
+    file: &Path,
+    entity: &Address,
+    is_dry_run: bool,
+) -> Result<Option<Contents>, CliError> {
+    let (bytes, contents) = archive
+        .entity_step(entity, is_dry_run)
+        .map_err(|error| failed("cannot be restored", file, &error))?
+        .ok_or_else(|| not_in_backup("entity", entity))?;
+    let answer = client.succeed(step(bytes).endless()).await?;
+    Ok(client.bytes(answer).await?.is_empty().then_some(contents))
 }
 
 /// Sends the pieces of a restore, which another thread reads.

@@ -169,7 +169,17 @@ fn entities_keep_keys_messages_and_timers_through_a_failover_a_move_and_a_restor
             .map(|path| path.display().to_string());
         site.run(1, &["backup", &file, "--passphrase-file", &passphrase])?;
         site.run(1, &["agent", "delete", AGENT, "--yes"])?;
-        site.run(1, &["restore", &file, "--passphrase-file", &passphrase])?;
+        let restore = ["restore", &file, "--passphrase-file", &passphrase];
+        site.run(1, &restore)?;
+        // The checks below also cover a timer, a message and subscriptions that are restored without their agent.
+        let mut singly = restore.to_vec();
+        let entities = ["ann", "waiting", "21", "6"].map(|id| format!("default/{AGENT}/{id}"));
+        for entity in &entities {
+            site.run(1, &["entity", "delete", entity, "--yes"])?;
+            singly.extend(["--agent", entity.as_str()]);
+        }
+        singly.extend(["-o", "json"]);
+        assert_eq!(site.run(1, &singly)?.json()?["entities"], 4);
         operator.control(paths::AGENT_START, AGENT).await?;
         until_counted("waiting").await?;
         assert_eq!(operator.ask(to("ann", "get n\ntimers")).await?, "1\nlater");

@@ -64,6 +64,10 @@ pub(crate) async fn restore(call: &Call) -> Answer<Plan<'_>> {
                     call.record(EventType::ResourceCreated, &details).await;
                 }
             }
+            Restored::Entity(entity) => {
+                let details = format!("1 entity restored: {entity}");
+                call.record(EventType::ResourceCreated, &details).await;
+            }
             Restored::Finished(agents) => record_restored(call, &agents).await,
         }
         Ok(Done::without_event((

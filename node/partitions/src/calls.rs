@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    backup::CaptureCall,
+    backup::{CaptureCall, EntityImport},
     imports::Arrival,
     partitions::Partitions,
     ports::{CallError, Refusal},
@@ -85,6 +85,8 @@ pub(crate) enum HostCall {
     Promote(PartitionId, Address),
     Capture(CaptureCall),
     Shards(ShardCall),
+    /// The answer is empty unless the entity exists already.
+    RestoreEntity(Box<EntityImport>),
 }
 
 /// Sends the durable messages of operators.
@@ -183,6 +185,7 @@ impl Partitions {
                 self.promote(partition, &agent).await.map(|()| Vec::new())
             }
             HostCall::Shards(call) => Ok(Box::pin(self.serve_shards(from, call)).await?),
+            HostCall::RestoreEntity(import) => Box::pin(self.import_entity(from, *import)).await,
             HostCall::Capture(call) => Ok(Box::pin(self.capture(from, call)).await?),
         }
     }

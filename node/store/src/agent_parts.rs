@@ -145,7 +145,11 @@ impl Group<'_> {
     }
 
     /// A message that this ledger has settled before is stored again: the imported keys do not contain its effect.
-    fn import_messages(&mut self, agent: &IdKey, messages: &[(Arc<Envelope>, u32)]) -> Applied<()> {
+    pub(super) fn import_messages(
+        &mut self,
+        agent: &IdKey,
+        messages: &[(Arc<Envelope>, u32)],
+    ) -> Applied<()> {
         let mut read = Vec::with_capacity(messages.len());
         for (envelope, attempts) in messages {
             let new = StoredMessage {

@@ -75,6 +75,8 @@ pub enum Piece {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
     pub agents: usize,
+    /// Those that were restored without their agent.
+    pub entities: usize,
     pub keys: usize,
     pub messages: usize,
     pub dead_letters: usize,

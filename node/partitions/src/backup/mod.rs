@@ -3,13 +3,14 @@
 //! - `format`: the items of a backup; the command line encrypts them
 //! - `capture`: takes a backup of a running cluster; `offline`: of the data folder of a stopped node
 //! - `reading`: reads backups into a temporary database; `archive`: turns that into the steps of a restore
-//! - `restore`: performs those steps
+//! - `restore`: performs those steps; `entity`: the step for a single entity
 //!
 //! Decision: a restore imports agents, not partitions. So it works with any nodes, and beside existing agents. The price is that
 //! `sequence` numbers begin again.
 
 mod archive;
 mod capture;
+mod entity;
 mod format;
 mod offline;
 mod reading;
@@ -17,6 +18,7 @@ mod restore;
 
 pub use archive::{Archive, ArchiveError, Contents, Piece};
 pub(crate) use capture::{Capture, CaptureCall};
+pub(crate) use entity::EntityImport;
 pub use format::{DeviceRows, Gap, Header};
 pub use offline::{CopiesReport, check_copies, of_folder};
 pub use reading::ArchiveReader;

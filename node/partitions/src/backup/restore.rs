@@ -14,7 +14,10 @@ use caxton_store::{AgentPart, UNNUMBERED};
 use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use serde::{Deserialize, Serialize};
 
-use super::format::{DeviceRows, group_id};
+use super::{
+    entity::EntityImport,
+    format::{DeviceRows, group_id},
+};
 use crate::{
     calls::{HostCall, PartitionError},
     entries::row_name,
@@ -53,6 +56,8 @@ pub(super) enum Step {
     Check(Vec<(Address, Constraint)>),
     /// Keys of remote agents of the control group with this id.
     Devices([u8; 8], DeviceRows),
+    /// A whole entity for an agent that exists. It needs no other step.
+    Entity(Box<EntityImport>),
 }
 
 /// The result of a step.
@@ -66,6 +71,8 @@ pub enum Restored {
     Devices(DeviceRows),
     /// This many agents run.
     Finished(Vec<Address>),
+    /// This entity exists again.
+    Entity(Address),
 }
 
 fn unplaced(agent: &Address, error: PartitionError) -> PartitionError {
@@ -107,6 +114,7 @@ impl Partitions {
                 ))
             }
             Step::Check(agents) => self.existing(agents, rest).await.map(Restored::Answer),
+            Step::Entity(import) => self.restore_entity(import).await,
             Step::Finish => self.finish_restore(rest).await.map(Restored::Finished),
         }
     }

@@ -4,12 +4,13 @@
 //! - this file: the names of the rows
 //! - `records`: creates and updates records; `deletion`: deletes entities
 //! - `read`: lists entities, and reads the indexes
-//! - `parts`: entities on their way into another ledger
+//! - `parts`: entities on their way into another ledger; `saved`: one entity of a backup
 
 mod deletion;
 mod parts;
 mod read;
 mod records;
+mod saved;
 
 use std::ops::Bound;
 
@@ -17,6 +18,7 @@ use caxton_actors::ports::{EntityRecord, EntityRef};
 use caxton_capabilities::AgentId;
 
 pub use parts::EntityPart;
+pub use saved::SavedEntity;
 
 use super::recent::Keys;
 

@@ -1,0 +1,45 @@
+//! One entity of a backup returns into its agent.
+
+use anyhow::Result;
+use caxton_cluster_tests::operator::durable;
+
+use crate::node::{entities::expect, node, shell::succeed};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entity_is_restored_only_if_it_is_missing_and_fits_into_its_agent() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    let caxton = |line: &str| succeed(&home, &format!("caxton {line}"));
+    let deploy = |flags: &str| caxton(&format!("agent deploy demo:script --name one {flags}"));
+    let add = |id: &str| durable(&format!("default/one/{id}"), "request", "add n");
+    let restore = |rest: &str, code: i32, part: &str| {
+        let line = format!("restore saved --passphrase-file pass --agent default/one/{rest}");
+        expect(&home, &line, code, part)
+    };
+    deploy("--entities --entities-max 1 --env STATE_FORMAT=2")?;
+    operator.ask(add("ada")).await?;
+    succeed(&home, "umask 077; echo passphrase-of-a-backup >pass")?;
+    caxton("backup saved --passphrase-file pass")?;
+    restore("bob", 3, "contains no entity")?;
+
+    caxton("entity delete default/one/ada --yes")?;
+    operator.ask(add("bob")).await?;
+    restore("ada", 5, "has reached")?;
+    caxton("entity delete default/one/bob --yes")?;
+    restore("ada --dry-run", 0, "restores 1 entity")?;
+    restore("ada", 0, "restored: 1 entity")?;
+    assert_eq!(operator.ask(add("ada")).await?, "2");
+    restore("ada --dry-run", 0, "skipped 1 entity")?;
+    restore("ada -o json", 0, "default/one/ada")?;
+    assert_eq!(operator.ask(add("ada")).await?, "3");
+    let events = caxton("audit list --type resource.created -o ndjson")?;
+    assert_eq!(
+        events.matches("1 entity restored: default/one/ada").count(),
+        1,
+        "{events}"
+    );
+
+    caxton("agent delete one --yes")?;
+    restore("ada", 5, "its agent does not exist")?;
+    deploy("--entities")?;
+    restore("ada", 5, "its keys have format 2")
+}

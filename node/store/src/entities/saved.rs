@@ -1,0 +1,113 @@
+//! One entity of a backup, which enters the ledger of its running shard in one commit.
+
+use std::sync::Arc;
+
+use caxton_actors::{
+    envelope::Envelope,
+    own_keys::Writes,
+    ports::{EntityRecord, EntityRef, Ledger as _, LedgerError},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    handle::StoredLedger,
+    moving::ROW_BYTES,
+    queue::WAITING_MAX,
+    store::SMALL_BYTES,
+    tables::agent_key,
+    transaction::{Applied, Group},
+};
+
+/// All that the deletion of an entity removes.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SavedEntity {
+    /// Its record.
+    pub record: EntityRecord,
+    /// Its keys, which include its timers and subscriptions.
+    pub keys: Writes,
+    /// Its waiting messages, in their order, each with its attempts so far.
+    pub messages: Vec<(Arc<Envelope>, u32)>,
+}
+
+impl SavedEntity {
+    /// The most [bytes](Self::bytes) that can be restored.
+    pub const BYTES_MAX: usize = 16 << 20;
+
+    /// Its size, roughly.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let keys = self.keys.iter();
+        keys.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
+            .chain(self.messages.iter().map(|(one, _)| one.content.len()))
+            .map(|bytes| ROW_BYTES + bytes)
+            .sum()
+    }
+}
+
+impl StoredLedger {
+    /// Reads an entity, if it exists. Its messages end when they exceed [`SavedEntity::BYTES_MAX`]. Call it on a view. Blocks.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn saved_entity(&self, entity: &EntityRef) -> Result<Option<SavedEntity>, LedgerError> {
+        let Some(record) = self.entity(entity)?.filter(|one| one.deletion.is_none()) else {
+            return Ok(None);
+        };
+        let (key, mut keys) = (entity.key(), Writes::new());
+        self.each_key(key, |name, value| {
+            keys.insert(name, Some(value));
+            Ok::<_, LedgerError>(())
+        })?;
+        let (mut messages, mut after, mut bytes) = (Vec::new(), 0, 0);
+        while bytes <= SavedEntity::BYTES_MAX
+            && let Some(next) = self.pending(key, after, 1)?.pop()
+        {
+            bytes += ROW_BYTES + next.envelope.content.len();
+            after = next.sequence;
+            messages.push((next.envelope, next.attempts));
+        }
+        Ok(Some(SavedEntity {
+            record,
+            keys,
+            messages,
+        }))
+    }
+
+    /// Creates an entity, which MUST NOT react meanwhile. Returns `false`, and changes nothing, if it exists.
+    ///
+    /// # Errors
+    /// Its shard has left, its keys exceed their limit, or the ledger has failed.
+    pub async fn restore_entity(
+        self,
+        entity: EntityRef,
+        saved: SavedEntity,
+    ) -> Result<bool, LedgerError> {
+        let bytes = SMALL_BYTES + saved.bytes();
+        self.submit(bytes, WAITING_MAX, move |group| {
+            group.restore_entity(&entity, &saved)
+        })
+        .await
+    }
+}
+
+impl Group<'_> {
+    fn restore_entity(&mut self, entity: &EntityRef, saved: &SavedEntity) -> Applied<bool> {
+        let (shard, key) = (agent_key(entity.agent), agent_key(entity.key()));
+        self.refuse_on_full_disk()?;
+        self.refuse_removed(&shard)?;
+        if self.entity_record(entity)?.is_some() {
+            return Ok(false);
+        }
+        let usage = self.usage_after(&key, &saved.keys)?;
+        // INVARIANT: the first write, because it is the last step that can be refused.
+        self.import_messages(&shard, &saved.messages)?;
+        let record = EntityRecord {
+            // An entity that has expired would otherwise expire again at once.
+            used_ms: self.now_ms,
+            ..saved.record
+        };
+        self.put_record(entity, self.entity_record(entity)?, Some(record))?;
+        self.write_entity_keys(entity, &key, &saved.keys, usage)?;
+        Ok(true)
+    }
+}
