@@ -6,23 +6,23 @@ use caxton_actors::ports::{Digest, LedgerError};
 
 use super::{
     keys::{KvExpected, KvWritten},
-    tables::{IdKey, UsageRow, agent_key, decode, encode, kv_key, raw, stamped, value_row},
+    tables::{IdKey, agent_key, kv_key, raw, stamped, value_row},
     transaction::{Applied, Group, KeyRow},
+    usage::UsageChange,
 };
 
 /// How much the record of an agent can grow on a full disk: agents can be stopped, but not deployed.
 const RECORD_GROWTH_MAX: usize = 1_024;
 
-const USAGE_NAME: &str = "usage";
 const KV_NAME: &str = "kv";
 
 impl Group<'_> {
-    /// The usage of `agent` after `writes`, or an error if it exceeds the limit.
+    /// The usage of `agent` before and after `writes`, or an error if it exceeds the limit.
     pub(super) fn usage_after(
         &self,
         agent: &IdKey,
         writes: &BTreeMap<String, Option<Vec<u8>>>,
-    ) -> Applied<UsageRow> {
+    ) -> Applied<UsageChange> {
         let before = self.usage_of(agent)?;
         let mut after = before;
         for (key, value) in writes {
@@ -47,7 +47,7 @@ impl Group<'_> {
             }
             .into());
         }
-        Ok(after)
+        Ok(UsageChange { before, after })
     }
 
     /// Sets a key of an agent, or deletes it, if its value is the expected one.
@@ -90,12 +90,12 @@ impl Group<'_> {
         Ok(KvWritten::Done)
     }
 
-    /// Writes keys of an agent, whose usage is `usage` from then on.
+    /// Writes keys of an agent, and its usage.
     pub(super) fn write_keys(
         &mut self,
         agent: &IdKey,
         writes: &BTreeMap<String, Option<Vec<u8>>>,
-        usage: UsageRow,
+        usage: UsageChange,
     ) -> Applied<()> {
         if writes.is_empty() {
             return Ok(());
@@ -109,19 +109,7 @@ impl Group<'_> {
                 None => drop(self.kv.remove(&kv_key(agent, key))?),
             }
         }
-        let usage = UsageRow {
-            sequence: self.take_sequence(),
-            ..usage
-        };
-        self.usage.insert(agent, encode(&usage)?.as_slice())?;
-        Ok(())
-    }
-
-    pub(super) fn usage_of(&self, agent: &IdKey) -> Applied<UsageRow> {
-        Ok(match self.usage.get(agent)? {
-            Some(row) => decode(USAGE_NAME, row.value())?,
-            None => UsageRow::default(),
-        })
+        self.put_usage(agent, usage.after)
     }
 
     /// [`Self::save_agent`] together with changes of its keys.

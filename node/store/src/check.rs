@@ -251,6 +251,7 @@ fn check_keys(txn: &ReadTransaction, report: &mut Report) -> Result<(), StorageE
             ));
         }
     }
+    counted.retain(|owner, found| found.is_stored_for(owner));
     for found in counted.values() {
         report.add(format_args!(
             "an agent has {found:?} without recorded usage"

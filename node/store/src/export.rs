@@ -65,7 +65,7 @@ pub enum Row {
         /// Its versions, oldest first.
         versions: Vec<StoredVersion>,
     },
-    /// Number and size of an agent's keys.
+    /// Number and size of an agent's keys. Small entities have no such row.
     StoredKeys {
         /// Sequence number of their last change.
         sequence: u64,

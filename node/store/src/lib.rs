@@ -8,7 +8,7 @@
 //! - `local`: stores the entries of the node's own ledger, with one flush each; `reserve`: the last free space of the disk.
 //! - [`log`]: what makes a group durable; `changes`: the rows of a group as an entry of the log; `replay`: applies entries
 //!   that the database does not contain yet.
-//! - `transaction`: the tables of a group; `messages`, `agent_keys`, `letters`: the changes of each operation to them;
+//! - `transaction`: the tables of a group; `messages`, `agent_keys`, `usage`, `letters`: the changes of each operation to them;
 //!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
 //! - `entities`: the records and indexes of entities.
 //! - `requests`: requests with an idempotency key and their replies; `outboxes`: messages for other ledgers; `arrivals`: the last
@@ -88,6 +88,7 @@ mod tables;
 mod transaction;
 mod uncommitted;
 mod upgrade;
+mod usage;
 mod writer;
 
 #[cfg(test)]
@@ -102,7 +103,7 @@ pub use dead_letters::{
     DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed, ScanCursor,
 };
 pub use departure::Departure;
-pub use entities::EntityPart;
+pub use entities::{EntityPart, SavedEntity};
 pub use expiry::KEY_DISK_BYTES;
 pub use export::{ExportError, Row, export};
 pub use file::{DATABASE_FILE, OpenStoreError};

@@ -83,7 +83,7 @@ impl Group<'_> {
         }
         match entity {
             Some((entity, event)) => {
-                self.update_entity(entity, *event, &settlement.writes, usage)?
+                self.update_entity(entity, &settlement.agent, *event, &settlement.writes, usage)?
             }
             None => self.write_keys(&settlement.agent, &settlement.writes, usage)?,
         }

@@ -25,10 +25,11 @@ use super::{
     recent::Order,
     store::SMALL_BYTES,
     tables::{
-        IdKey, MessageRow, after_agent, agent_key, agent_of, dead_key, decode, encode,
-        is_outbox_key, message_key, pending_key, split_stamp, stamped,
+        IdKey, MessageRow, agent_key, agent_of, dead_key, decode, encode, is_outbox_key,
+        message_key, pending_key, split_stamp, stamped,
     },
     transaction::{Applied, Group},
+    usage::keys_of,
 };
 
 /// The rows of staged agents start with this.
@@ -398,8 +399,7 @@ impl Group<'_> {
                 break;
             }
         }
-        let end = after_agent(agent).map_or(Bound::Unbounded, |end| Bound::Excluded(end.to_vec()));
-        for row in self.kv.range((Bound::Included(agent.to_vec()), end))? {
+        for row in self.kv.range(keys_of(agent))? {
             if bytes >= *room {
                 break;
             }

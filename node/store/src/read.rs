@@ -23,6 +23,7 @@ use super::{
         decode, is_outbox_key, kv_key, message_key, pending_key, raw, split_pending_key,
         split_stamp,
     },
+    usage::{COUNTED_KEYS_MAX, is_entity, keys_of},
 };
 
 /// The state of a message in the store.
@@ -370,13 +371,27 @@ impl Reader<'_> {
     /// Number and size of the keys of `agent`.
     pub(super) fn usage(&self, agent: AgentId) -> Result<KvUsage, ReadError> {
         let agent = agent_key(agent);
-        let found = self.select_keys(&agent, |tables, drafts| {
-            lookup(&tables.usage, drafts.map(|drafts| &drafts.usage), agent)
+        let (found, counted) = self.select_keys(&agent, |tables, drafts| {
+            let (usage, kv) = drafts.map(|drafts| (&drafts.usage, &drafts.kv)).unzip();
+            let keys = || {
+                excerpt(
+                    &tables.kv,
+                    kv,
+                    keys_of(&agent),
+                    Order::Ascending,
+                    COUNTED_KEYS_MAX,
+                )
+            };
+            (
+                lookup(&tables.usage, usage, agent),
+                is_entity(&agent).then(keys),
+            )
         })?;
-        let Some(row) = found.row()? else {
-            return Ok(KvUsage::default());
+        let UsageRow { keys, bytes, .. } = match (found.row()?, &counted) {
+            (Some(row), _) => decode("usage", row.value())?,
+            (None, Some(keys)) => UsageRow::count(keys.rows()?)?,
+            (None, None) => UsageRow::default(),
         };
-        let UsageRow { keys, bytes, .. } = decode("usage", row.value())?;
         Ok(KvUsage { keys, bytes })
     }
 

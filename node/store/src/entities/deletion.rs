@@ -94,8 +94,9 @@ impl Group<'_> {
             self.meta.remove(&name)?;
         }
         let is_done = self.delete_rows(&key, last, remains, room)?;
+        let left = self.usage_of(&key)?.bytes;
+        self.change_total(entity.agent, |totals| &mut totals.bytes, bytes, left)?;
         let after = if is_done {
-            self.change_total(entity.agent, |totals| &mut totals.bytes, bytes, 0)?;
             self.has_pending(&key)?.then(|| self.new_record())
         } else {
             Some(begun(record, last))

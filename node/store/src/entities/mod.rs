@@ -12,7 +12,7 @@ mod read;
 mod records;
 mod saved;
 
-use std::ops::Bound;
+use std::{fmt::Write as _, ops::Bound};
 
 use caxton_actors::ports::{EntityRecord, EntityRef};
 use caxton_capabilities::AgentId;
@@ -35,12 +35,18 @@ const END_OF_ID: &str = "\0/";
 
 /// What the names of an agent's rows of one kind start with.
 fn prefix(kind: &str, agent: AgentId) -> String {
-    format!("{kind}{agent}/")
+    /// With room for a time and a usual id, which most callers append.
+    const BYTES: usize = 128;
+    let mut name = String::with_capacity(BYTES);
+    let _infallible = write!(name, "{kind}{agent}/");
+    name
 }
 
 /// The same for one time in an index.
 fn time_prefix(index: &str, agent: AgentId, ms: u64) -> String {
-    format!("{index}{agent}/{ms:016x}/")
+    let mut name = prefix(index, agent);
+    let _infallible = write!(name, "{ms:016x}/");
+    name
 }
 
 /// What the names of an entity's subscriptions start with.

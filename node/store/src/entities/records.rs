@@ -11,8 +11,9 @@ use serde::de::DeserializeOwned;
 
 use super::{TOTALS, index_name, prefix, record_name, topic_prefix};
 use crate::{
-    tables::{IdKey, UsageRow, agent_key, agent_of, decode, encode, is_outbox_key, pending_key},
+    tables::{IdKey, agent_key, agent_of, decode, encode, is_outbox_key, pending_key},
     transaction::{Applied, Group},
+    usage::UsageChange,
 };
 
 impl Group<'_> {
@@ -57,8 +58,9 @@ impl Group<'_> {
             Some(record) => self.meta.insert(&record_name(entity), &encode(record)?)?,
             None => self.meta.remove(&record_name(entity))?,
         };
-        let [old, new] = [before, after].map(|record| Some(index_name(entity, &record?)));
-        if old != new {
+        let times = |record: EntityRecord| record.wake_ms.ok_or(record.used_ms);
+        if before.map(times) != after.map(times) {
+            let [old, new] = [before, after].map(|record| Some(index_name(entity, &record?)));
             old.map(|name| self.meta.remove(&name)).transpose()?;
             new.map(|name| self.meta.insert(&name, &[])).transpose()?;
         }
@@ -116,14 +118,13 @@ impl Group<'_> {
         entity: &EntityRef,
         key: &IdKey,
         writes: &Writes,
-        usage: UsageRow,
+        usage: UsageChange,
     ) -> Applied<()> {
-        let before = self.usage_of(key)?.bytes;
         self.change_total(
             entity.agent,
             |totals| &mut totals.bytes,
-            before,
-            usage.bytes,
+            usage.before.bytes,
+            usage.after.bytes,
         )?;
         for (name, value) in writes {
             let Some(topic) = name.strip_prefix(TOPICS) else {
@@ -138,13 +139,14 @@ impl Group<'_> {
         self.write_keys(key, writes, usage)
     }
 
-    /// Updates the record of an entity, and writes its keys, whose usage is `usage` from then on.
+    /// Updates the record of an entity, and writes its keys.
     pub(crate) fn update_entity(
         &mut self,
         entity: &EntityRef,
+        key: &IdKey,
         event: EntityEvent,
         writes: &Writes,
-        usage: UsageRow,
+        usage: UsageChange,
     ) -> Applied<()> {
         let before = self.entity_record(entity)?;
         let mut record = before.unwrap_or(self.new_record());
@@ -163,11 +165,10 @@ impl Group<'_> {
             EntityEvent::Wrote => {}
         }
         self.put_record(entity, before, Some(record))?;
-        let key = agent_key(entity.key());
-        self.write_entity_keys(entity, &key, writes, usage)?;
+        self.write_entity_keys(entity, key, writes, usage)?;
         // Its first message has failed, or was a late answer to an entity that is deleted.
-        if record.format.is_none() && usage.keys == 0 && !self.has_pending(&key)? {
-            self.usage.remove(&key)?;
+        if record.format.is_none() && usage.after.keys == 0 && !self.has_pending(key)? {
+            self.usage.remove(key)?;
             self.put_record(entity, Some(record), None)?;
         }
         Ok(())

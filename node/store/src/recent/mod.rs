@@ -21,6 +21,6 @@ mod tests;
 pub(super) use database::{OpenDatabase, Tables, create_tables, create_tables_in};
 pub(super) use draft::{Draft, Drafts};
 pub(super) use key::TableKey;
-pub(super) use layer::{Keys, Order};
+pub(super) use layer::{Keys, Order, Scanned};
 pub(super) use logged::LoggedTable;
 pub(super) use table::{Excerpt, Lookup, Table};

@@ -17,6 +17,9 @@ use crate::{
     file::storage,
 };
 
+/// The fewest adjacent rows that are worth a cursor, and the rows that are written singly before the next search for such.
+const RUN_MIN: usize = 8;
+
 type Definition<K> = TableDefinition<'static, <K as TableKey>::Stored, &'static [u8]>;
 
 /// The rows of a table in the database.
@@ -203,22 +206,38 @@ impl<K: TableKey> RecentRows for Table<K> {
             return Ok(());
         }
         let mut table = txn.open_table(self.definition).map_err(storage)?;
-        let last = table.last()?.map(|(key, _)| K::owned(key.value()));
-        let mut changes = self.recent.changes.iter().peekable();
-        while let Some((key, change)) = changes.next_if(|(key, _)| Some(*key) <= last.as_ref()) {
-            match &change.row {
-                Some(row) => drop(table.insert(key.borrowed(), &**row)?),
-                None => drop(table.remove(key.borrowed())?),
+        let changes: Vec<_> = self.recent.changes.iter().collect();
+        let mut rest = changes.as_slice();
+        while let Some((first, _)) = rest.first() {
+            let from = || Bound::Included(first.borrowed());
+            let next = table
+                .range::<Borrowed<'_, K>>((from(), Bound::Unbounded))?
+                .next()
+                .transpose()?
+                .map(|(key, _)| K::owned(key.value()));
+            // Most new keys have a time in front, so no stored key is between them. A cursor inserts them page by page.
+            let adjacent =
+                rest.partition_point(|(key, _)| next.as_ref().is_none_or(|next| *key < next));
+            let (part, later) = rest.split_at(adjacent.max(RUN_MIN).min(rest.len()));
+            if adjacent == part.len() {
+                let mut gap = table.upper_bound_mut(from())?;
+                for (key, change) in part {
+                    if let Some(row) = &change.row {
+                        gap.insert_before(key.borrowed(), &**row).map_err(storage)?;
+                    }
+                }
+                gap.close()?;
+            } else {
+                for (key, change) in part {
+                    match &change.row {
+                        Some(row) => drop(table.insert(key.borrowed(), &**row)?),
+                        None => drop(table.remove(key.borrowed())?),
+                    }
+                }
             }
+            rest = later;
         }
-        // Most new keys begin with a time. A cursor appends them page by page.
-        let mut end = table.upper_bound_mut(Bound::<Borrowed<'_, K>>::Unbounded)?;
-        for (key, change) in changes {
-            if let Some(row) = &change.row {
-                end.insert_before(key.borrowed(), &**row).map_err(storage)?;
-            }
-        }
-        end.close()
+        Ok(())
     }
 }
 

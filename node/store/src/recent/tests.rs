@@ -183,3 +183,34 @@ fn row_that_is_deleted_soon_never_reaches_the_database() {
     write(&mut open, None);
     assert_eq!(open.tables.recent_count(), 1, "the database has this row");
 }
+
+#[test]
+fn runs_of_rows_are_saved_between_stored_ones() {
+    let (mut open, mut model) = (database(), Model::new());
+    for (round, length) in (1..).zip([1_u16, 7, 8, 9, 700, 3, 700]) {
+        let mut drafts = Drafts::of(&open.tables);
+        let mut table = LoggedTable::new(&open.tables.kv, &mut drafts.kv, 1);
+        for prefix in 0..5 {
+            let key = |round: u8, number: u16| [[prefix, round], number.to_be_bytes()].concat();
+            // The last one replaces the stored row behind the run.
+            for key in (0..length)
+                .map(|number| key(round, number))
+                .chain([key(99, 0)])
+            {
+                table.insert(&key, &[round; 200]).unwrap();
+                model.insert(key, vec![round; 200]);
+            }
+            if prefix % 2 == 0 {
+                table.remove(&key(round - 1, 0)).unwrap();
+                model.remove(&key(round - 1, 0));
+            }
+        }
+        open.tables.apply(&drafts.entry(0)).unwrap();
+        write_recent(&mut open);
+        let kv = &open.tables.kv;
+        assert_eq!(kv.len(), model.len() as u64);
+        for (key, row) in &model {
+            assert_eq!(kv.get(key).unwrap().unwrap().value(), row);
+        }
+    }
+}

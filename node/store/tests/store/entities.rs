@@ -228,3 +228,42 @@ async fn interrupted_removal_of_an_agent_deletes_more_entities_than_fit_into_a_c
     assert!(matches!(late.await, Err(LedgerError::AgentRemoved)));
     assert!(!has_rows_of_entities(&store));
 }
+
+#[tokio::test]
+async fn usage_of_an_entity_is_exact_with_and_without_its_row() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with_agent(&folder).await;
+    create(&store, "other", REACTED).await;
+    for (keys, value_bytes) in [
+        (1, 0),
+        (8, 1),
+        (9, 1),
+        (8, 2),
+        (1, 2_047),
+        (1, 2_048),
+        (0, 0),
+        (2, 5),
+    ] {
+        let mut change = settlement(0, Mark::None);
+        change.writes.extend(
+            (0..9).map(|key| (key.to_string(), (key < keys).then(|| vec![0; value_bytes]))),
+        );
+        store
+            .settle(of_entity("ann", REACTED, change))
+            .await
+            .unwrap();
+        let (usage, bytes) = (
+            store.usage(entity("ann").key()).unwrap(),
+            keys * (1 + value_bytes as u64),
+        );
+        assert_eq!((usage.keys, usage.bytes), (keys, bytes));
+        assert_eq!(store.entity_totals(agent(0)).unwrap().bytes, bytes + 6);
+    }
+    store
+        .delete_entity(entity("ann"), Deletion::Through(0))
+        .await
+        .unwrap();
+    assert_eq!(store.entity_totals(agent(0)).unwrap().bytes, 6);
+    drop(store);
+    assert!(caxton_store::check(folder.path()).unwrap().is_sound());
+}
