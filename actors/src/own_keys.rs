@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 use caxton_capabilities::AgentId;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::ports::{Ledger, LedgerError};
+use crate::{
+    conversation::RESERVED,
+    ports::{Ledger, LedgerError},
+};
 
 /// The key of a subscription is this and its topic.
 pub const TOPICS: &str = "\u{1}topic/";
@@ -24,6 +27,11 @@ pub(crate) struct OwnKeys<'a> {
 }
 
 impl OwnKeys<'_> {
+    /// Whether the agent has only keys of its program.
+    pub(crate) fn is_empty(&self) -> Result<bool, LedgerError> {
+        Ok(self.list(RESERVED.encode_utf8(&mut [0; 4]), 1)?.is_empty())
+    }
+
     pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LedgerError> {
         let Some(bytes) = self.ledger.kv_get(self.agent, key)? else {
             return Ok(None);

@@ -174,13 +174,7 @@ impl Actor for AgentActor {
     }
 }
 
-/// The core, with the conversations stored in the ledger.
-fn restored(arguments: &AgentArguments, version: &Version) -> Result<Core, LedgerError> {
-    let mut core = Core::new(
-        arguments.retry,
-        version.protocols.clone(),
-        arguments.conversations_max,
-    );
+fn restore_conversations(arguments: &AgentArguments, core: &mut Core) -> Result<(), LedgerError> {
     let ledger = arguments.port.home.ledger();
     let id = arguments.port.id;
     for key in ledger.kv_keys(id, KEPT_UNDER, None, arguments.conversations_max)? {
@@ -188,7 +182,7 @@ fn restored(arguments: &AgentArguments, version: &Version) -> Result<Core, Ledge
             core.restore(&key, &value);
         }
     }
-    Ok(core)
+    Ok(())
 }
 
 impl AgentState {
@@ -205,17 +199,27 @@ impl AgentState {
                 port.miss_all()?
             }
         };
+        let mut core = Core::new(
+            arguments.retry,
+            version.protocols.clone(),
+            arguments.conversations_max,
+        );
+        // Most entities have none, and are activated often.
+        let has_own_keys = !port.own_keys().is_empty()?;
+        if has_own_keys {
+            restore_conversations(&arguments, &mut core)?;
+        }
         Ok(Self {
-            core: restored(&arguments, &version)?,
+            core,
             version,
             instance: None,
             slot: None,
             canary: port.canary(),
             canary_instance: None,
-            has_journal: !Journal(port.own_keys()).is_empty()?,
+            has_journal: has_own_keys && !Journal(port.own_keys()).is_empty()?,
             has_left_call: entity.is_none(),
             entity: entity.unwrap_or_default(),
-            timer_queue: TimerQueue::new(port, unix_ms(arguments.gateway.now()))?,
+            timer_queue: TimerQueue::new(port, has_own_keys, unix_ms(arguments.gateway.now()))?,
             timers: JoinSet::new(),
             left: HashMap::new(),
             reading: Reading::new(at_start),

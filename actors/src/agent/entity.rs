@@ -99,6 +99,9 @@ impl AgentState {
         (self.instance, self.canary_instance) = (None, None);
         self.entity.permit = None;
         self.memory.set(0);
+        if let Some(counters) = self.arguments.port.entity_counters() {
+            counters.memory_bytes.store(0, Ordering::Relaxed);
+        }
     }
 
     /// Whether this is an entity that must call [`Self::obtain_instance`].
@@ -304,18 +307,15 @@ impl AgentState {
         let (_lock, ledger) = (self.lock().await, port.home.ledger());
         port.commits.done().await?;
         let now = self.moment();
-        let timer = port
-            .timers()
-            .earliest(now, 1)?
-            .pop()
-            .map(|(due_ms, _)| due_ms);
+        let timers = port.timers().edit(now)?;
+        let timer = timers.first_due_ms()?;
         let wake_ms = timer.into_iter().chain(self.core.next_due()).min();
         let is_due = wake_ms.is_some_and(|ms| ms <= now.wall_ms + ACTIVATED_AHEAD_MS);
         if is_due || ledger.next_pending(port.id, 0)?.is_some() {
             return Ok(());
         }
         self.core.store_conversations(&HashSet::new());
-        let mut writes = port.timers().edit(now)?.finish();
+        let mut writes = timers.finish();
         writes.extend(self.core.conversation_writes());
         let indexed = ledger
             .entity(&entity.stored)?

@@ -52,11 +52,21 @@ pub(super) struct TimerQueue {
 }
 
 impl TimerQueue {
-    pub(super) fn new(port: &AgentPort, now_ms: u64) -> Result<Self, LedgerError> {
+    pub(super) fn new(
+        port: &AgentPort,
+        has_own_keys: bool,
+        now_ms: u64,
+    ) -> Result<Self, LedgerError> {
         let (timers, now) = (port.timers(), Instant::now());
-        let is_needed = timers.exist()? || !schedules(port, &port.version()).is_empty();
+        let is_needed =
+            (has_own_keys && timers.exist()?) || !schedules(port, &port.version()).is_empty();
+        let steady_ms = if has_own_keys {
+            timers.moment(now_ms)?.steady_ms
+        } else {
+            now_ms
+        };
         Ok(Self {
-            origin: (now, timers.moment(now_ms)?.steady_ms),
+            origin: (now, steady_ms),
             next: is_needed.then_some(now),
             sleeper: None,
         })

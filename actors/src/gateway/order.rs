@@ -57,7 +57,7 @@ pub enum Refusal {
     )]
     NotKnownYet(Principal),
     /// The receiver is stopped, and the message is not durable.
-    #[error("agent `{0}` is stopped: start it, or send the message at-least-once")]
+    #[error("agent `{}` is stopped: start it, or send the message at-least-once", .0.without_entity())]
     Stopped(Principal),
     /// A limit is reached.
     #[error("`{receiver}` is busy: {}", with.as_str())]

@@ -250,6 +250,18 @@ pub(crate) struct TimerEdit<'a> {
 }
 
 impl TimerEdit<'_> {
+    /// When the first stored timer that has not fired is due.
+    pub(crate) fn first_due_ms(&self) -> Result<Option<u64>, LedgerError> {
+        if self.before.is_none() {
+            return Ok(None);
+        }
+        Ok(self
+            .stored
+            .earliest(self.now, 1)?
+            .pop()
+            .map(|(due_ms, _)| due_ms))
+    }
+
     /// Removes a timer whose message is done, unless it was set again since it fired.
     pub(crate) fn delivered(&mut self, name: &str, message: MessageId) -> Result<(), LedgerError> {
         if self.stored.has_fired_as(name, message)? {
