@@ -220,7 +220,10 @@ pub async fn start(app: &App, mut start: Start) -> Result<Exit, CliError> {
     };
     let flags = flags(&start.flags);
     let reload = move || config::load_from_system(&flags);
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(return_free_memory());
     let ended = caxton_node::run(loaded, token, Box::new(reload), Box::new(ready)).await;
+    drop(tasks);
     if let Some(temporary) = temporary {
         temporary.end()?;
     }
@@ -237,6 +240,16 @@ pub async fn start(app: &App, mut start: Start) -> Result<Exit, CliError> {
         .fix("allow more time with shutdown_grace in the configuration");
     lost.why = ended.lost;
     Err(lost)
+}
+
+/// The allocator returns free pages only while it is busy, so an idle node would keep the memory of its last load.
+async fn return_free_memory() {
+    /// Longer than the allocator's own delay.
+    const EVERY: Duration = Duration::from_secs(5);
+    loop {
+        tokio::time::sleep(EVERY).await;
+        mimalloc::collect(true);
+    }
 }
 
 /// A token has about 110 characters.

@@ -30,6 +30,8 @@ const SOME: usize = 10_000;
 const GROWTH_MAX: f64 = 1.2;
 /// Requests that fill the bounded caches before the reference is measured. Each node gets a third, and its largest tables have 65,536 rows.
 const WARM_UP: usize = 200_000;
+/// The time in which an idle node saves its rows and returns free memory. Small runs wait a millisecond for each entity.
+const REST_MAX: Duration = Duration::from_secs(10);
 /// Parts of the creation, each followed by requests to the agents.
 const ROUNDS: usize = 10;
 /// The most requests to the agents in a round: a few seconds.
@@ -91,6 +93,7 @@ async fn on_three(
     let users = site.deploy("tally").await?;
     let script = site.deploy("script").await?;
     let agents = IN_FLIGHT.min(count);
+    let rest = REST_MAX.min(Duration::from_millis(count as u64));
     site.deploy_beside(&users, (0..agents).map(agent).collect::<Result<_, _>>()?)
         .await?;
     let [few, some] = [FEW, SOME].map(|most| most.min(count.div_ceil(2)));
@@ -98,7 +101,7 @@ async fn on_three(
 
     site.request(0..WARM_UP.min(count), &name, |number| user(number % few))
         .await?;
-    let with_few = idle::node_costs(site, &users).await?;
+    let with_few = idle::node_costs(site, &users, rest).await?;
     site.request(few..some, &name, user).await?;
     let with_some = idle::read_costs(site, &users, &script, some).await?;
     for reference in with_few.iter().chain(&with_some) {
@@ -117,6 +120,14 @@ async fn on_three(
         asked += requests;
         let so_far = format!("creation up to {} entities", end(round + 1));
         report.show(Figure::new(so_far, "requests/s", per_second(created, took)));
+        if round == ROUNDS / 4 {
+            let so_far = format!("memory of a node with {} entities", end(round + 1));
+            report.show(Figure::new(
+                so_far,
+                "MiB",
+                idle::memory(site, &users, rest).await?,
+            ));
+        }
     }
     let (created, asked) = (
         per_second(count - some, creating),
@@ -132,7 +143,7 @@ async fn on_three(
         .held_to(Target::AtLeast(asked / 2.0)),
     );
 
-    let costs = idle::node_costs(site, &users).await?;
+    let costs = idle::node_costs(site, &users, rest).await?;
     report.compare(count, costs, "with at most 1,000", &with_few);
     let costs = idle::read_costs(site, &users, &script, count).await?;
     report.compare(count, costs, "with at most 10,000", &with_some);

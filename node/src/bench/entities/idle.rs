@@ -32,13 +32,24 @@ const ENTITIES_PER_TIMER: usize = 50;
 /// The time between two due timers, so that none waits for another.
 const TIMER_EVERY: Duration = Duration::from_millis(20);
 
+/// The resident MiB of the third node, when its entities have been idle for `rest`.
+pub(super) async fn memory(
+    site: &Site<'_>,
+    users: &Address,
+    rest: Duration,
+) -> Result<f64, BenchError> {
+    site.until_idle(users).await?;
+    sleep(rest).await;
+    site.third.resident_mib()
+}
+
 /// Memory, failover and restart of the third node. Its caches are as the preceding load has left them.
 pub(super) async fn node_costs(
     site: &mut Site<'_>,
     users: &Address,
+    rest: Duration,
 ) -> Result<Vec<Figure>, BenchError> {
-    site.until_idle(users).await?;
-    let after_load = site.third.resident_mib()?;
+    let after_load = memory(site, users, rest).await?;
     let (mut failovers, mut restarts) = (Times::default(), Times::default());
     for _ in 0..KILLS {
         let entities = site.entities_on(users, process::NAME, ASKED_AFTER_KILL)?;
@@ -55,13 +66,12 @@ pub(super) async fn node_costs(
         failovers.add(begun.elapsed());
         restarts.add(site.restart_third().await?);
     }
-    site.until_idle(users).await?;
     Ok(vec![
         Figure::new("memory of a node after load", "MiB", after_load),
         Figure::new(
             "memory of a restarted node",
             "MiB",
-            site.third.resident_mib()?,
+            memory(site, users, rest).await?,
         ),
         Figure::of_times("kill -9 of a node to the first replies", &mut failovers),
         Figure::of_times("its restart, until its copies are current", &mut restarts),
