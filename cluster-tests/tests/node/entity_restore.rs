@@ -40,6 +40,8 @@ async fn entity_is_restored_only_if_it_is_missing_and_fits_into_its_agent() -> R
 
     caxton("agent delete one --yes")?;
     restore("ada", 5, "its agent does not exist")?;
+    deploy("")?;
+    restore("ada", 5, "has no shard")?;
     deploy("--entities")?;
     restore("ada", 5, "its keys have format 2")
 }
