@@ -158,7 +158,7 @@ fn report(
     {
         fields.insert("entities".to_owned(), json!(contents.entities));
     }
-    let restored = counts(contents.agents, contents.entities);
+    let restored = counts(contents.agents, contents.entities, skipped);
     let parts = [
         (contents.keys, "key"),
         (contents.messages, "waiting message"),
@@ -365,7 +365,12 @@ async fn send_entity(
 ) -> Result<Option<Contents>, CliError> {
     let (bytes, contents) = archive
         .entity_step(entity, is_dry_run)
-        .map_err(|error| failed("cannot be restored", file, &error))?
+        .map_err(|error| match error {
+            ArchiveError::Source(too_large) => {
+                CliError::new(&explain::INPUT, Exit::Failed, too_large)
+            }
+            other => failed("cannot be restored", file, &other),
+        })?
         .ok_or_else(|| not_in_backup("entity", entity))?;
     let answer = client.succeed(step(bytes).endless()).await?;
     Ok(client.bytes(answer).await?.is_empty().then_some(contents))

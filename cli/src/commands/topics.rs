@@ -76,7 +76,7 @@ pub(super) async fn publish(app: &App, args: PublishArgs) -> Result<Exit, CliErr
         counted(published.refused.len(), "subscriber")
     );
     let error = CliError::new(&explain::AGENT_SAID_NO, Exit::Failed, what)
-        .fix("remove the cause; with the same --idempotency-key, a repetition reaches only the agents that have no copy yet");
+        .fix("remove the cause; with the same --idempotency-key, a repetition reaches only the subscribers that have no copy yet");
     let named = published.refused.iter().take(NAMED_MAX);
     Err(named.fold(error, |error, copy| {
         error.why(format!("{}: {}", copy.agent, copy.reason))

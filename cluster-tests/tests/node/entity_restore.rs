@@ -16,7 +16,13 @@ async fn entity_is_restored_only_if_it_is_missing_and_fits_into_its_agent() -> R
         expect(&home, &line, code, part)
     };
     deploy("--entities --entities-max 1 --env STATE_FORMAT=2")?;
-    operator.ask(add("ada")).await?;
+    operator
+        .ask(durable(
+            "default/one/ada",
+            "request",
+            "add n\nafter 3600000 later add n",
+        ))
+        .await?;
     succeed(&home, "umask 077; echo passphrase-of-a-backup >pass")?;
     caxton("backup saved --passphrase-file pass")?;
     restore("bob", 3, "contains no entity")?;
@@ -26,14 +32,17 @@ async fn entity_is_restored_only_if_it_is_missing_and_fits_into_its_agent() -> R
     restore("ada", 5, "has reached")?;
     caxton("entity delete default/one/bob --yes")?;
     restore("ada --dry-run", 0, "restores 1 entity")?;
-    restore("ada", 0, "restored: 1 entity")?;
+    restore("ada", 0, "restored: 1 entity, 1 key,")?;
     assert_eq!(operator.ask(add("ada")).await?, "2");
     restore("ada --dry-run", 0, "skipped 1 entity")?;
     restore("ada -o json", 0, "default/one/ada")?;
     assert_eq!(operator.ask(add("ada")).await?, "3");
     let events = caxton("audit list --type resource.created -o ndjson")?;
     assert_eq!(
-        events.matches("1 entity restored: default/one/ada").count(),
+        events
+            .lines()
+            .filter(|line| line.contains("1 entity restored: default/one/ada"))
+            .count(),
         1,
         "{events}"
     );

@@ -23,8 +23,9 @@ pub(super) struct Selection {
     pub(super) has_only_entities: bool,
 }
 
-pub(super) fn counts(agents: usize, entities: usize) -> String {
+pub(super) fn counts(agents: usize, entities: usize, skipped: &[Address]) -> String {
     match (agents, entities) {
+        (0, 0) if skipped.iter().any(|one| one.entity.is_some()) => counted(entities, "entity"),
         (_, 0) => counted(agents, "agent"),
         (0, _) => counted(entities, "entity"),
         _ => [counted(agents, "agent"), counted(entities, "entity")].join(" and "),
@@ -80,7 +81,7 @@ impl Selection {
     }
 
     pub(super) fn counts(&self) -> String {
-        counts(self.agents.len(), self.entities.len())
+        counts(self.agents.len(), self.entities.len(), &self.skipped)
     }
 
     /// The note about what is skipped, if anything.
@@ -92,7 +93,7 @@ impl Selection {
             .filter(|one| one.entity.is_none())
             .count();
         let one = if agents == all { "an agent" } else { "one" };
-        let skipped = counts(agents, all - agents);
+        let skipped = counts(agents, all - agents, &[]);
         (all > 0).then(|| {
             format!("skipped {skipped} with a name that is in use; delete {one} to restore it")
         })

@@ -3,6 +3,7 @@
 use std::{fmt::Display, sync::Arc};
 
 use caxton_actors::{
+    conversation::RESERVED,
     envelope::Envelope,
     own_keys::TOPICS,
     ports::{EntityRef, LedgerError},
@@ -39,7 +40,7 @@ fn check_size(entity: &Address, saved: &SavedEntity) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "entity `{entity}` has more than {} MiB of keys and messages: restore its whole agent",
+        "entity `{entity}` has more than {} MiB of keys and messages: it can be restored only with its whole agent, into a cluster without that agent",
         SavedEntity::BYTES_MAX >> 20
     ))
 }
@@ -79,7 +80,11 @@ impl Archive {
         }
         check_size(address, &saved).map_err(ArchiveError::Source)?;
         let contents = Contents {
-            keys: saved.keys.len(),
+            keys: saved
+                .keys
+                .keys()
+                .filter(|key| !key.starts_with(RESERVED))
+                .count(),
             messages: saved.messages.len(),
             ..Contents::default()
         };
@@ -152,7 +157,7 @@ impl Partitions {
     ) -> Result<Vec<u8>, Refusal> {
         // SECURITY: no other member may write the keys of any agent.
         if self.service.cluster().leader().as_ref() != Some(from) {
-            return Err("only the leader of the control group restores backups".into());
+            return Err("the leader of the control group has changed: repeat the restore".into());
         }
         let EntityImport {
             address,
