@@ -93,7 +93,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "durable messages on one node, 64 in flight",
         "durable messages on one node, 512 in flight",
         "entities created by durable requests",
-        "first reply of an idle entity, Python",
+        "first reply of an idle entity, Rust",
         "a revocation on 5 nodes",
         "idle single node",
         "  the last tenth",

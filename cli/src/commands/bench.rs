@@ -155,7 +155,11 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
                 figures.extend(inside(&args, &progress, Part::Access(most)).await?)
             }
             BenchPart::Entities => {
-                figures.extend(inside(&args, &progress, Part::Entities(most.max(2))).await?);
+                let part = Part::Entities {
+                    count: most.max(2),
+                    all_languages: !is_quick_build(),
+                };
+                figures.extend(inside(&args, &progress, part).await?);
             }
             BenchPart::Deployments => {
                 progress.step("  deploying on three nodes …");
@@ -276,7 +280,7 @@ fn word(part: Part) -> String {
         Part::Throughput => "throughput".to_owned(),
         Part::Durable => "durable messages".to_owned(),
         Part::Fetch => "HTTP requests of agents".to_owned(),
-        Part::Entities(count) => format!("{count} entities"),
+        Part::Entities { count, .. } => format!("{count} entities"),
         Part::Access(_) => "changes of access".to_owned(),
         Part::Calls => "calls, timers and topics".to_owned(),
         Part::Neighbour => "neighbours".to_owned(),

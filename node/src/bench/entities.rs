@@ -73,6 +73,7 @@ pub(super) async fn measure(
     first: &Rig,
     config: &Config,
     count: usize,
+    all_languages: bool,
     progress: mpsc::Sender<Figure>,
 ) -> Result<Vec<Figure>, BenchError> {
     let mut report = Report {
@@ -80,7 +81,7 @@ pub(super) async fn measure(
         progress,
     };
     let mut site = Site::start(first, config).await?;
-    let measured = Box::pin(on_three(&mut site, count, &mut report)).await;
+    let measured = Box::pin(on_three(&mut site, count, all_languages, &mut report)).await;
     site.stop().await;
     measured.map(|()| report.figures)
 }
@@ -88,6 +89,7 @@ pub(super) async fn measure(
 async fn on_three(
     site: &mut Site<'_>,
     count: usize,
+    all_languages: bool,
     report: &mut Report,
 ) -> Result<(), BenchError> {
     let users = site.deploy("tally").await?;
@@ -148,7 +150,8 @@ async fn on_three(
     let costs = idle::read_costs(site, &users, &script, count).await?;
     report.compare(count, costs, "with at most 10,000", &with_some);
     // Last, because these large programs would hide a growth of memory or of the time of a restart.
-    for (demo, language, added_us_max) in LANGUAGES {
+    let languages = if all_languages { LANGUAGES.len() } else { 1 };
+    for (demo, language, added_us_max) in LANGUAGES.into_iter().take(languages) {
         report.add(activations(site, demo, language, added_us_max).await?);
     }
     Ok(())

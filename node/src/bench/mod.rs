@@ -75,7 +75,12 @@ pub enum Part {
     /// Changes of access with this number of tenants.
     Access(usize),
     /// This number of entities on three nodes.
-    Entities(usize),
+    Entities {
+        /// Their number.
+        count: usize,
+        /// Whether JavaScript and Python are measured too. A quick build would need minutes to compile them.
+        all_languages: bool,
+    },
 }
 
 /// A measurement could not be taken.
@@ -167,7 +172,7 @@ async fn measure(
         // As on a production node.
         config.agents.long_reaction_priority = caxton_config::LongReactionPriority::Idle;
     }
-    if matches!(part, Part::Entities(_)) {
+    if matches!(part, Part::Entities { .. }) {
         config.agents.max = caxton_config::AgentsMax::Count(entities::AGENTS_MAX);
     }
     let rig = Rig::start(config.clone()).await?;
@@ -181,7 +186,10 @@ async fn measure(
         Part::Partitions => partitions::measure(&rig, &config).await,
         Part::Isolation => isolation::measure(&rig, &config, time).await,
         Part::Calls => calls::measure(&rig, &config, time).await,
-        Part::Entities(count) => entities::measure(&rig, &config, count, progress).await,
+        Part::Entities {
+            count,
+            all_languages,
+        } => entities::measure(&rig, &config, count, all_languages, progress).await,
         Part::Fetch => fetch::measure(&rig, time).await,
         Part::Access(tenants) => access::measure(&rig, &config, tenants, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
