@@ -61,6 +61,12 @@ pub trait Ids: Send + Sync + 'static {
 pub trait Clock: Send + Sync + 'static {
     /// The current time.
     fn now(&self) -> SystemTime;
+
+    /// The time in Unix milliseconds without the steps of the clock that are not confirmed; `None` if it is not watched.
+    /// Entities are used at the later of both times and expire by the earlier, so that a wrong clock deletes none.
+    fn confirmed_ms(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// Records hops. Never blocks; if the buffer is full, the oldest hops are dropped.

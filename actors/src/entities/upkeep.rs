@@ -120,6 +120,7 @@ impl Gateway {
         if let Some(ms) = terms.expire_after_ms
             && let Ok(fencing) = Arc::clone(&entities.fencing).try_acquire_owned()
         {
+            let now_ms = now_ms.min(self.parts().clock.confirmed_ms().unwrap_or(now_ms));
             // Under the version before, entities may have stored their use less often.
             let every_ms = if now_ms < current_since_ms.saturating_add(ms) {
                 USE_STORED_WITHIN_MS

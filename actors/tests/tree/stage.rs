@@ -80,6 +80,7 @@ pub(crate) struct World {
     next: AtomicU64,
     /// Seconds by which the wall clock was set.
     pub(crate) step_s: AtomicI64,
+    pub(crate) confirmed_ms: Mutex<Option<u64>>,
     pub(crate) hops: Mutex<Vec<Hop>>,
     /// Sender and receiver of each message that was denied.
     pub(crate) denied: Mutex<Vec<(String, String)>>,
@@ -91,6 +92,10 @@ impl Clock for World {
     fn now(&self) -> SystemTime {
         let start = 1_000_000_u64.saturating_add_signed(self.step_s.load(Ordering::Relaxed));
         SystemTime::UNIX_EPOCH + Duration::from_secs(start) + self.zero.elapsed()
+    }
+
+    fn confirmed_ms(&self) -> Option<u64> {
+        *self.confirmed_ms.lock().unwrap()
     }
 }
 
@@ -359,6 +364,7 @@ impl Stage {
             zero: Instant::now(),
             next: AtomicU64::new(last),
             step_s: AtomicI64::new(0),
+            confirmed_ms: Mutex::default(),
             hops: Mutex::default(),
             denied: Mutex::default(),
             refused: Mutex::default(),

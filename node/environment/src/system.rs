@@ -216,6 +216,10 @@ impl Clock for Environment {
     fn now(&self) -> SystemTime {
         self.now()
     }
+
+    fn confirmed_ms(&self) -> Option<u64> {
+        Some(u64::try_from(self.lasting_ms()).unwrap_or(0))
+    }
 }
 
 impl Ids for Environment {

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, mem};
 
-use caxton_actors::ports::{EntityEvent, EntityRef, LedgerError};
+use caxton_actors::ports::{Clock, EntityEvent, EntityRef, LedgerError};
 use caxton_capabilities::EntityId;
 use redb::StorageError;
 
@@ -153,6 +153,7 @@ pub(super) struct Context<'txn> {
     pub(super) lost_messages: &'txn IdSet,
     pub(super) bounds: Bounds,
     pub(super) now_ms: u64,
+    pub(super) clock: &'txn dyn Clock,
     pub(super) reserve: Option<usize>,
 }
 
@@ -222,6 +223,7 @@ impl Transaction {
             counters: &mut self.counters,
             bounds: context.bounds,
             now_ms: context.now_ms,
+            clock: context.clock,
             changed: self.changed,
             reserve: context.reserve,
         };
@@ -288,6 +290,7 @@ pub(super) struct Group<'txn> {
     pub(super) counters: &'txn mut Counters,
     pub(super) bounds: Bounds,
     pub(super) now_ms: u64,
+    pub(super) clock: &'txn dyn Clock,
     /// Whether there is anything to commit.
     pub(super) changed: bool,
     /// Bytes that new dead letters may take if the group uses the reserve of a full disk.

@@ -223,6 +223,7 @@ impl Locked<'_> {
             lost_messages: &state.lost_messages,
             bounds: self.owner.bounds,
             now_ms: unix_ms(self.owner.clock.now()),
+            clock: &*self.owner.clock,
             reserve,
         };
         work(transaction, context)

@@ -176,6 +176,43 @@ async fn only_entities_without_use_and_timers_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn clock_that_is_behind_expires_no_entity() {
+    expire_with_a_wrong_clock(0, 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clock_that_is_ahead_expires_no_entity() {
+    expire_with_a_wrong_clock(6, 60).await;
+}
+
+/// One entity is used after 6 hours, and the other expires after 12. The arguments are the hours that the clock shows then.
+async fn expire_with_a_wrong_clock(at_use: i64, at_expiry: i64) {
+    const HOUR_MS: u64 = 3_600_000;
+    let site = Site::new(EntityTerms {
+        expire_after_ms: Some(10 * HOUR_MS),
+        ..BRIEF
+    })
+    .await;
+    let start_ms = site.world.now_ms();
+    let confirm =
+        |hours: u64| *site.world.confirmed_ms.lock().unwrap() = Some(start_ms + hours * HOUR_MS);
+    // In one shard, so that one tick decides about both.
+    let used = (0..1_000)
+        .map(|number| number.to_string())
+        .find(|id| site.shard(id).id == site.shard("unused").id)
+        .unwrap();
+    site.count("unused").await;
+    confirm(6);
+    site.advance_clock(at_use * 3_600);
+    site.count(&used).await;
+    site.all_evicted().await;
+    confirm(12);
+    site.advance_clock((at_expiry - at_use) * 3_600);
+    until("one expires", || site.key("unused", "n").is_empty()).await;
+    assert_eq!(site.count(&used).await, "2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removed_agent_takes_its_entities_along() {
     let site = Site::new(LASTING).await;
     site.count("ann").await;

@@ -33,10 +33,15 @@ impl Group<'_> {
         Ok(self.entity_row(&prefix(TOTALS, agent))?.unwrap_or_default())
     }
 
-    pub(super) const fn new_record(&self) -> EntityRecord {
+    /// The time of a use now. A clock that was set back would let the entity expire early.
+    pub(super) fn used_ms(&self) -> u64 {
+        self.now_ms.max(self.clock.confirmed_ms().unwrap_or(0))
+    }
+
+    pub(super) fn new_record(&self) -> EntityRecord {
         EntityRecord {
             created_ms: self.now_ms,
-            used_ms: self.now_ms,
+            used_ms: self.used_ms(),
             format: None,
             wake_ms: None,
             deletion: None,
@@ -149,15 +154,16 @@ impl Group<'_> {
         usage: UsageChange,
     ) -> Applied<()> {
         let before = self.entity_record(entity)?;
-        let mut record = before.unwrap_or(self.new_record());
+        let mut record = before.unwrap_or_else(|| self.new_record());
         if writes.keys().any(|key| key.starts_with(RESERVED)) {
             record.wake_ms = Some(EntityRecord::WAKE_UNKNOWN);
         }
         match event {
             EntityEvent::Reacted(format) => {
                 record.format = Some(format);
-                if self.now_ms.abs_diff(record.used_ms) >= EntityRecord::USED_PRECISION_MS {
-                    record.used_ms = self.now_ms;
+                let used_ms = self.used_ms();
+                if used_ms.abs_diff(record.used_ms) >= EntityRecord::USED_PRECISION_MS {
+                    record.used_ms = used_ms;
                 }
             }
             EntityEvent::Evicted(wake_ms) => record.wake_ms = wake_ms,

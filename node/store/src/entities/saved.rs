@@ -103,7 +103,7 @@ impl Group<'_> {
         self.import_messages(&shard, &saved.messages)?;
         let record = EntityRecord {
             // An entity that has expired would otherwise expire again at once.
-            used_ms: self.now_ms,
+            used_ms: self.used_ms(),
             ..saved.record
         };
         self.put_record(entity, self.entity_record(entity)?, Some(record))?;
