@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
     chaos::{Fault, Site, name},
     operator::{Operator, durable, until},
 };
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::partitions::{
     on_site,
@@ -94,7 +94,13 @@ impl Churn {
     }
 
     /// An entity with a lost timer or an unread message would stay.
-    pub(super) async fn until_expired(operator: &Operator) -> Result<()> {
+    pub(super) async fn until_expired(operator: &Operator, steps: &[String]) -> Result<()> {
+        // Uses and timers that were stored while a clock was ahead are in the future until then.
+        const AHEAD_S: i64 = 90;
+        let ahead = format!("{:?}", Fault::ClockStep(AHEAD_S));
+        if steps.iter().any(|step| step.starts_with(&ahead)) {
+            sleep(Duration::from_secs(AHEAD_S.unsigned_abs())).await;
+        }
         until("the expiry of all entities", async || {
             Ok(operator
                 .agent(Self::AGENT)

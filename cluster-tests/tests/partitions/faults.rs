@@ -98,7 +98,9 @@ fn histories_under_random_faults_are_allowed() -> Result<()> {
                 .await
                 .with_context(|| format!("after {steps:?}"))?;
             if has_entities {
-                Churn::until_expired(&site.operator(site.other(usize::MAX)?)?).await?;
+                Churn::until_expired(&site.operator(site.other(usize::MAX)?)?, &steps)
+                    .await
+                    .with_context(|| format!("after {steps:?}"))?;
             }
             ensure!(
                 !site.has_logged("the leader lacks"),
