@@ -121,7 +121,7 @@ pub struct InitCluster {
     /// Host name of the HTTPS API; repeatable. The node adds its addresses when it starts
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
-    /// Lifetime of revocation lists, 1h to 30d; the cluster works without this node for at least half of it [default: 7d]
+    /// Lifetime of revocation lists, 1h to 30d; the cluster works without its CA for at least half of it [default: 7d]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub crl_lifetime: Option<Duration>,
     /// Continue the CA in this file of caxton backup --with-ca, so that clients and devices keep their roots

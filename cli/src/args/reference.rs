@@ -32,8 +32,9 @@ fn row(argument: &Arg) -> String {
         .map(ToString::to_string)
         .unwrap_or_default();
     let defaults = argument.get_default_values().iter();
-    for default in defaults.filter(|_| argument.get_action().takes_values()) {
-        write!(help, " (default: {})", default.display()).unwrap();
+    let default = Vec::from_iter(defaults.map(|value| value.to_string_lossy())).join(",");
+    if !default.is_empty() && argument.get_action().takes_values() {
+        write!(help, " (default: {default})").unwrap();
     }
     format!("| `{}` | {} |\n", name.join(" "), escaped(&help))
 }
