@@ -267,3 +267,22 @@ async fn usage_of_an_entity_is_exact_with_and_without_its_row() {
     drop(store);
     assert!(caxton_store::check(folder.path()).unwrap().is_sound());
 }
+
+#[tokio::test]
+async fn restore_changes_nothing_if_a_message_has_created_the_entity() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, ann) = (with_agent(&folder).await, entity("ann"));
+    create(&store, "ann", REACTED).await;
+    let saved = store.saved_entity(&ann).unwrap().unwrap();
+    store
+        .delete_entity(ann.clone(), Deletion::Through(0))
+        .await
+        .unwrap();
+    store
+        .accept(agent(0), message_to(1, "acme/chat/ann"))
+        .await
+        .unwrap();
+    let restored = caxton_store::StoredLedger::clone(&store).restore_entity(ann.clone(), saved);
+    assert!(!restored.await.unwrap());
+    assert_eq!(store.usage(ann.key()).unwrap().keys, 0);
+}
