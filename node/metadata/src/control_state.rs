@@ -352,7 +352,7 @@ impl ControlState {
         self.rows.with(|rows| rows.group())
     }
 
-    /// The revision of the local copy, which changes with every transaction.
+    /// The revision of the local copy, which changes with every transaction. It also notifies when the rows are replaced.
     pub fn revision(&self) -> watch::Receiver<u64> {
         self.rows.revision()
     }

@@ -5,7 +5,10 @@
 
 use std::{
     mem,
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{
+        Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use caxton_consensus::control::{Encoder, StateMachine};
@@ -80,6 +83,8 @@ impl Both {
 pub(super) struct Published {
     rows: RwLock<Both>,
     revision: watch::Sender<u64>,
+    /// The number of replacements of which readers were notified.
+    notified: AtomicU64,
 }
 
 impl Published {
@@ -93,6 +98,7 @@ impl Published {
         Self {
             rows: RwLock::new(both),
             revision: watch::Sender::new(revision),
+            notified: AtomicU64::new(0),
         }
     }
 
@@ -142,7 +148,7 @@ impl Published {
         }
     }
 
-    /// The revision of the newest rows, now and whenever it changes.
+    /// The revision of the newest rows, now and whenever they change.
     pub(super) fn revision(&self) -> watch::Receiver<u64> {
         self.revision.subscribe()
     }
@@ -151,8 +157,12 @@ impl Published {
     fn notify(&self) {
         self.revision.send_if_modified(|last| {
             // Read here, because of two changes at once the later one can be shown first.
-            let newest = self.with(Rows::revision);
-            mem::replace(last, newest) != newest
+            let both = self.read();
+            let newest = both.newest().revision();
+            // A copy lacks the rows that only members have, so a replacement changes rows also at the same revision.
+            let is_replaced =
+                self.notified.swap(both.replacements, Ordering::Relaxed) != both.replacements;
+            mem::replace(last, newest) != newest || is_replaced
         });
     }
 
@@ -210,6 +220,8 @@ impl Published {
             both.replacements += 1;
         }
         both.applied = Rows::default();
+        drop(both);
+        self.notify();
     }
 
     /// Whether the group's entries contain a row that the newer copy of other members lacks.
@@ -317,6 +329,30 @@ mod tests {
         write(&published, 4, "4");
         assert_eq!((read(&published), *revision.borrow()), ("4".to_owned(), 4));
         assert!(published.get("roster").is_some());
+    }
+
+    #[test]
+    fn readers_are_notified_when_rows_of_the_same_revision_replace_the_copy() {
+        let leader = Published::new(None);
+        found(&leader, "1");
+        let snapshot = leader.snapshot()();
+        for by_snapshot in [false, true] {
+            let published = Published::new(None);
+            assert!(published.copy(GROUP, 1, None, copied(1, "1"), |_| true));
+            let mut revision = published.revision();
+            if by_snapshot {
+                published.restore(&snapshot).unwrap();
+            } else {
+                found(&published, "1");
+            }
+            assert!(published.get("roster").is_some());
+            assert!(revision.has_changed().unwrap());
+            assert_eq!(*revision.borrow_and_update(), 1);
+            published.notify();
+            assert!(!revision.has_changed().unwrap());
+            published.reset(|name| name != "roster");
+            assert!(revision.has_changed().unwrap());
+        }
     }
 
     #[test]
