@@ -11,12 +11,13 @@
 //! ```
 //!
 //! - `calls`: what nodes ask each other
-//! - `serve`: the answers of a node about its shards
+//! - `serve`: the answers of a node about its shards; `pages`: merges their lists
 //! - `survey`: collects those answers; lists and deletes entities in the whole cluster
 //! - `reconcile`: creates, updates and removes shards
 //! - `shared`: what an agent and its shards share on one node
 
 mod calls;
+mod pages;
 mod reconcile;
 mod serve;
 mod shared;

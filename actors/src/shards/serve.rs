@@ -8,8 +8,11 @@ use std::{
 use caxton_capabilities::{Address, AgentId, EntityId, Shard};
 use futures_util::future::join_all;
 
-use super::calls::{
-    Counters, ListedEntity, NodeStatus, Request, Revision, ShardAnswer, ShardQuery, ShardStatus,
+use super::{
+    calls::{
+        Counters, ListedEntity, NodeStatus, Request, Revision, ShardAnswer, ShardQuery, ShardStatus,
+    },
+    pages::merge_pages,
 };
 use crate::{
     gateway::{AgentPort, Gateway, Home},
@@ -136,18 +139,18 @@ fn list(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Vec<ListedEntity>, LedgerError> {
-    let mut all = Vec::new();
-    for port in shards {
+    let first = merge_pages(shards, after, limit, |port, after, limit| {
         let page = port.home.ledger().entities(port.id, prefix, after, limit)?;
         // A ledger discards the rows of a shard that has left.
         if port.is_moving() {
             return Err(LedgerError::Deposed);
         }
-        all.extend(page.into_iter().map(|(id, record)| ListedEntity {
-            is_active: port.active_entity(&id).is_some(),
-            id,
-            record,
-        }));
-    }
-    Ok(first_of(all, limit))
+        Ok(page)
+    })?;
+    let listed = first.into_iter().map(|(id, (port, record))| ListedEntity {
+        is_active: port.active_entity(&id).is_some(),
+        id,
+        record,
+    });
+    Ok(listed.collect())
 }
