@@ -63,7 +63,7 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> SystemTime;
 
     /// The time in Unix milliseconds without the steps of the clock that are not confirmed; `None` if it is not watched.
-    /// Entities are used at the later of both times and expire by the earlier, so that a wrong clock deletes none.
+    /// Entities are used at the later of both times and expire by the earlier, so that such a step deletes none.
     fn confirmed_ms(&self) -> Option<u64> {
         None
     }

@@ -264,6 +264,14 @@ mod tests {
     }
 
     #[test]
+    fn confirmed_time_does_not_follow_a_clock_that_was_set_back() {
+        let environment = Environment::new();
+        let tomorrow = environment.lasting_ms() + 86_400_000;
+        assert!(environment.restore_reached(tomorrow).is_some());
+        assert!(environment.confirmed_ms() >= Some(tomorrow.unsigned_abs()));
+    }
+
+    #[test]
     fn random_id_bytes_are_never_reused() {
         let environment = Environment::new();
         let traces: std::collections::BTreeSet<_> = (0..10_000)

@@ -199,3 +199,35 @@ impl Partitions {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use caxton_actors::ports::EntityRecord;
+
+    use super::*;
+
+    #[test]
+    fn entity_above_the_size_limit_is_refused() {
+        let with_value = |bytes| SavedEntity {
+            record: EntityRecord {
+                created_ms: 0,
+                used_ms: 0,
+                format: None,
+                wake_ms: None,
+                deletion: None,
+            },
+            keys: [("key".to_owned(), Some(vec![0; bytes]))].into(),
+            messages: Vec::new(),
+        };
+        let (address, room) = (
+            "acme/chat"
+                .parse::<Address>()
+                .unwrap()
+                .with_entity("ann".parse().unwrap()),
+            SavedEntity::BYTES_MAX - with_value(0).bytes(),
+        );
+        assert_eq!(check_size(&address, &with_value(room)), Ok(()));
+        let refusal = check_size(&address, &with_value(room + 1)).unwrap_err();
+        assert!(refusal.contains("more than 16 MiB"), "{refusal}");
+    }
+}
