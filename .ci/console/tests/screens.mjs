@@ -319,6 +319,39 @@ export default async function (test, { cluster, browser, keys, order }) {
     for (const name of ["north/inner", "north/outer", "south/desk"]) await cluster.api("DELETE", `/tenants/${name.replace("/", "/agents/")}`);
   });
 
+  await test("an entity's screen has only its log and dead letters, and revokes only it", async () => {
+    const [path, id] = ["/tenants/lab/agents/users", "Ada@example.com/<b>&{}?"];
+    const [ada, bob] = [id, "bob"].map((one) => `lab/users/${one}`);
+    await cluster.api("PUT", path, { program: "demo:script", entities: {}, limits: { cpu: 2000, wall: 20000 } });
+    for (const to of [bob, ada]) await cluster.send(to, `add n\nlog from ${to}`);
+    await Promise.all([ada, bob].map((to) => deadLetter(cluster, "trap", to)));
+    const page = await open("lab/users");
+    await shows(page, "#entities tr", "bob");
+    await audit(page);
+    await follow(page, "link", id);
+    await shows(page, "#entity", /Keys\s*1/);
+    await shows(page, ".log div", `from ${ada}`);
+    await shows(page, "#dead-letters tr", ada);
+    assert.doesNotMatch(await page.locator("main").innerText(), /\bbob\b/);
+    await audit(page, BOTH);
+    for (const command of await page.locator(".heading code").allInnerTexts()) {
+      await run("sh", ["-c", command.replace("caxton", process.env.CAXTON_BINARY).replace(" --watch", "")], cluster.variables());
+    }
+    const revoked = async () => (await cluster.get(`${path}/entities`)).items.map((one) => Boolean(one.revoked));
+    await act(page, `Revoke ${ada}`, ada);
+    await shows(await open(ada), "#entity", "revoked");
+    assert.deepEqual(await revoked(), [true, false]);
+    await act(page, `Reinstate ${ada}`, ada);
+    assert.deepEqual(await revoked(), [false, false]);
+    await follow(page, "link", "Its traces");
+    await shows(page, "#traces tr", ada);
+    assert.doesNotMatch(await page.locator("#traces").innerText(), /\bbob\b/);
+    await cluster.api("DELETE", `${path}/entity?entity=bob`);
+    await shows(await open(bob), ".log div", `from ${bob}`);
+    await cluster.api("POST", "/dead-letters/purge", {});
+    await cluster.api("DELETE", path);
+  });
+
   await test("a denial does not name the node of another tenant's agent", async () => {
     const key = await cluster.operator("fred", ["viewer@south"]);
     for (const node of cluster.nodes) {

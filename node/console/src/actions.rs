@@ -15,7 +15,7 @@ use crate::{
     request::url,
     screens,
     sessions::locked,
-    view::{Block, Cell, Field, Form, Page, Section, Tone},
+    view::{Block, Cell, Field, Form, Page, Section, Tone, agent_page},
     visit::{Fetched, Visit, parse, trouble},
 };
 
@@ -34,15 +34,22 @@ struct Plan {
 }
 
 fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
-    // SECURITY: an action on an entity would reach its whole agent. Only the name of an actor has more parts.
-    if name != "restart" && target.matches('/').count() > 1 {
+    let entity = target.splitn(3, '/').nth(2);
+    // SECURITY: another action, or an empty id, would reach the whole agent. The name of an actor has more parts too.
+    if entity.is_some_and(|id| {
+        id.is_empty() || !["revoke-agent", "reinstate-agent", "restart"].contains(&name)
+    }) {
         return Err(trouble(
             codes::INVALID_VALUE,
-            "this action does not take an entity",
+            "this action does not take this entity",
         ));
     }
-    let (subject, version) = target.split_once('@').unwrap_or((target, ""));
-    let (parts, word) = (Vec::from_iter(subject.split('/')), quoted(subject));
+    // An id can contain `@`.
+    let (subject, version) = target
+        .split_once('@')
+        .filter(|_| entity.is_none())
+        .unwrap_or((target, ""));
+    let (parts, word) = (Vec::from_iter(subject.split('/').take(2)), quoted(subject));
     let post = |title: &str, command: &str, path: &str, back: &str| Plan {
         title: title.replace("{}", subject),
         command: command.replace("{}", &word),
@@ -73,6 +80,10 @@ fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
         )
     };
     let agent = "agents/{}/{}";
+    let back_to_subject = |plan: Plan| Plan {
+        back: agent_page(subject).unwrap_or(plan.back),
+        ..plan
+    };
     Ok(match name {
         "start" => post("Start {}", "agent start {}", paths::AGENT_START, agent),
         "stop" => post("Stop {}", "agent stop {}", paths::AGENT_STOP, agent),
@@ -90,13 +101,19 @@ fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
                 ..post(&title, &command, paths::AGENT_ROLLBACK, agent)
             }
         }
-        "revoke-agent" => revoke("agent", agent),
-        "reinstate-agent" => post(
-            "Reinstate {}",
-            "agent reinstate {}",
-            paths::AGENT_REINSTATE,
-            agent,
-        ),
+        "revoke-agent" => back_to_subject(revoke("agent", agent)),
+        "reinstate-agent" => {
+            let plan = post(
+                "Reinstate {}",
+                "agent reinstate {}",
+                paths::AGENT_REINSTATE,
+                agent,
+            );
+            back_to_subject(Plan {
+                path: url(&plan.path, &[("entity", entity.unwrap_or_default())]),
+                ..plan
+            })
+        }
         "replay" => post(
             "Replay {}",
             "message dead-letters replay {}",
@@ -286,7 +303,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn action_on_an_entity_is_refused() {
+    fn action_on_an_entity_reaches_only_that_entity() {
+        const ENTITY: &str = "acme/chat/a/b@c";
+        assert_eq!(
+            plan("revoke-agent", ENTITY, "").unwrap().body["agent"],
+            ENTITY
+        );
+        let reinstate = plan("reinstate-agent", ENTITY, "").unwrap();
+        assert_eq!(
+            url(&reinstate.path, &[("dry_run", "true")]),
+            "/api/v1/tenants/acme/agents/chat/reinstate?entity=a%2Fb%40c&dry_run=true"
+        );
+        assert!(plan("reinstate-agent", "acme/chat/", "").is_err());
         assert!(plan("stop", "acme/chat", "").is_ok());
         assert!(plan("stop", "acme/chat/alice", "").is_err());
     }

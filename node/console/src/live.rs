@@ -34,7 +34,12 @@ pub(crate) async fn respond(visit: Visit) -> Response {
         let path = if visit.fields.get("nodes") == "all" {
             url(
                 paths::LOGS_STREAM,
-                &[("tenant", tenant.as_str()), ("agent", agent.as_str()), tail],
+                &[
+                    ("tenant", tenant.as_str()),
+                    ("agent", agent.as_str()),
+                    ("entity", visit.fields.get("entity")),
+                    tail,
+                ],
             )
         } else {
             url(

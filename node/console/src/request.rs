@@ -96,7 +96,7 @@ impl Fields {
     }
 }
 
-/// A path with a query. Empty values are left out.
+/// A path with these pairs added to its query. Empty values are left out.
 pub(crate) fn url(path: &str, pairs: &[(&str, &str)]) -> String {
     let mut query = form_urlencoded::Serializer::new(String::new());
     let query = query
@@ -105,7 +105,8 @@ pub(crate) fn url(path: &str, pairs: &[(&str, &str)]) -> String {
     if query.is_empty() {
         path.to_owned()
     } else {
-        format!("{path}?{query}")
+        let separator = if path.contains('?') { '&' } else { '?' };
+        format!("{path}{separator}{query}")
     }
 }
 

@@ -217,17 +217,16 @@ pub(crate) struct Finding {
     pub(crate) href: String,
 }
 
-/// The page of an agent, or its list of entities with the one that `name` addresses. `None` if it is neither.
+/// The page of an agent or an entity; `None` if `name` is neither.
 pub(crate) fn agent_page(name: &str) -> Option<String> {
     let (tenant, rest) = name.split_once('/')?;
     let (agent, id) = rest.split_once('/').unwrap_or((rest, ""));
     let is_name = |part: &str| !part.is_empty() && !part.contains([':', '*', '_', '.']);
-    let page = url(
-        &fill("/console/agents/{}/{}", &[tenant, agent]),
-        &[("prefix", id)],
-    );
-    let section = if id.is_empty() { "" } else { "#entities" };
-    (is_name(tenant) && is_name(agent)).then(|| page + section)
+    let page = fill("/console/agents/{}/{}", &[tenant, agent]);
+    (is_name(tenant) && is_name(agent)).then(|| match id {
+        "" => page,
+        id => url(&(page + "/entity"), &[("id", id)]),
+    })
 }
 
 /// A value in a table or a list.
@@ -418,7 +417,7 @@ mod tests {
         );
         assert_eq!(
             agent_page("acme/chat/../A:b?#").unwrap(),
-            "/console/agents/acme/chat?prefix=..%2FA%3Ab%3F%23#entities"
+            "/console/agents/acme/chat/entity?id=..%2FA%3Ab%3F%23"
         );
         for other in ["acme/*", "operator:ada", "secret:acme/key", "../chat/a"] {
             assert_eq!(agent_page(other), None, "{other}");

@@ -2,18 +2,16 @@
 
 use caxton_api::{
     paths::{self, fill},
-    types::{
-        Agent, AgentLoad, Canary, CanarySample, DeadLetter, Entity, NodeLoad, Page as List, Reason,
-    },
+    types::{Agent, AgentLoad, Canary, CanarySample, DeadLetter, NodeLoad, Page as List, Reason},
 };
 
-use super::{ALL, agents::mailbox, conversations::letter_table};
+use super::{ALL, agents::mailbox, conversations::letter_table, entities};
 use crate::{
     format::{self, quoted},
     live::LOG_TAIL,
     request::url,
     sessions::locked,
-    view::{Block, Cell, Field, Form, Page, Section, Table, Tone},
+    view::{Block, Cell, Page, Section, Table, Tone},
     visit::{Fetched, Visit},
 };
 
@@ -38,83 +36,57 @@ pub(super) async fn page(visit: &Visit, tenant: &str, name: &str) -> Fetched<Pag
         .get::<Agent>(&fill(paths::AGENT, &[tenant, name]))
         .await?;
     let word = quoted(&address);
-    let letters = url(
-        paths::DEAD_LETTERS,
-        &[("tenant", tenant), ("agent", name), ("limit", "10")],
-    );
-    let letters = visit.get::<List<DeadLetter>>(&letters).await;
-    let log =
-        Section::new("log", "Log", format!("caxton agent logs {word} --watch")).note(format!(
-            "It begins with the last {LOG_TAIL} lines; the command has earlier ones, and filters. Lines that a node has kept are missing while it is down."
-        ));
-    let command = format::command(
-        "message dead-letters list",
-        &[("tenant", tenant), ("agent", name)],
-    );
-    let letters = Section::new("dead-letters", "Newest dead letters", command).show(
-        letters,
-        |section, letters| {
-            section
-                .missing(&letters.missing_nodes)
-                .with(letter_table(&letters.items))
-        },
-    );
+    let letters = dead_letters(visit, tenant, name, "").await;
     let mut lines = fill("/console/agents/{}/{}/log", &[tenant, name]);
     lines.extend(agent.entities.map(|_| "?nodes=all"));
     let mut sections = vec![
         load,
         about(&agent, &address, visit.home_tenant().is_empty()).live(),
         limits(&agent, &word).live(),
-        log.with(Block::Log(lines)),
+        log(&word, lines),
         versions(&agent, &address).live(),
         letters.live(),
     ];
     if agent.entities.is_some() && !visit.is_update {
-        sections.push(entities(visit, &agent, &word).await);
+        sections.push(entities::list(visit, &agent, &word).await);
     }
     Ok(Page::new("Agents", address, sections))
 }
 
-async fn entities(visit: &Visit, agent: &Agent, word: &str) -> Section {
-    let (parts, prefix) = (
-        [agent.tenant.as_str(), &agent.name],
-        visit.fields.get("prefix"),
-    );
+/// The log of an agent or entity, which the browser reads from the path `lines`.
+pub(super) fn log(word: &str, lines: String) -> Section {
+    Section::new("log", "Log", format!("caxton agent logs {word} --watch")).note(format!(
+        "It begins with the last {LOG_TAIL} lines; the command has earlier ones, and filters. Lines that a node has kept are missing while it is down."
+    )).with(Block::Log(lines))
+}
+
+/// The newest dead letters of an agent; unless `entity` is empty, only those of that entity.
+pub(super) async fn dead_letters(visit: &Visit, tenant: &str, name: &str, entity: &str) -> Section {
     let query = [
-        ("prefix", prefix),
-        ("cursor", visit.fields.get("cursor")),
-        ("limit", "20"),
+        ("tenant", tenant),
+        ("agent", name),
+        ("entity", entity),
+        ("limit", "10"),
     ];
-    let found = visit
-        .get::<List<Entity>>(&url(&fill(paths::AGENT_ENTITIES, &parts), &query))
+    let letters = visit
+        .get::<List<DeadLetter>>(&url(paths::DEAD_LETTERS, &query))
         .await;
-    let (page, filters) = (fill("/console/agents/{}/{}", &parts), [("prefix", prefix)]);
-    let field = Field::text("prefix", "Id starts with", prefix, "all");
-    Section::new(
-        "entities",
-        "Entities",
-        format::command(&format!("entity list {word}"), &filters),
+    let receiver = match entity {
+        "" => name,
+        id => &format!("{tenant}/{name}/{id}"),
+    };
+    let command = format::command(
+        "message dead-letters list",
+        &[("tenant", tenant), ("agent", receiver)],
+    );
+    Section::new("dead-letters", "Newest dead letters", command).show(
+        letters,
+        |section, letters| {
+            section
+                .missing(&letters.missing_nodes)
+                .with(letter_table(&letters.items))
+        },
     )
-    .with(Form::filter(&page, "Show", vec![field]))
-    .show(found, |section, found| {
-        let rows = found.items.iter().map(|entity| {
-            let traces = url("/console/traces", &[("agent", &entity.address)]);
-            vec![
-                Cell::code(&entity.id),
-                Cell::state(if entity.active { "active" } else { "idle" }),
-                Cell::time(&entity.created_at),
-                Cell::time(&entity.used_at),
-                Cell {
-                    detail: format!("of {}", entity.id),
-                    ..Cell::link("Traces", traces)
-                },
-            ]
-        });
-        let columns = ["Id", "State", "Created", "Last used", "Details"];
-        section
-            .with(Table::new("Entities by id", &columns, rows))
-            .more(&page, &filters, found.next.as_deref())
-    })
 }
 
 /// Whether an update reads the agent again. That is an audit event, so it waits for a change of its figures.

@@ -8,6 +8,7 @@ mod audit;
 mod cluster;
 mod conversations;
 mod credentials;
+mod entities;
 mod history;
 mod node;
 mod resources;
@@ -44,6 +45,7 @@ pub(crate) async fn page(visit: &Visit) -> Fetched<Page> {
         ["agents"] => agents::busiest(visit).boxed(),
         ["all-agents"] => agents::all(visit).boxed(),
         ["agents", tenant, name] => agent::page(visit, tenant, name).boxed(),
+        ["agents", tenant, name, "entity"] => entities::page(visit, tenant, name).boxed(),
         ["conversations"] => conversations::traffic(visit).boxed(),
         ["traces"] => conversations::traces(visit).boxed(),
         ["traces", id] => trace::page(visit, id).boxed(),
