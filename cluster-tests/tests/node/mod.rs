@@ -24,6 +24,7 @@ mod durable;
 mod encryption;
 mod enrollment_tokens;
 mod entities;
+mod entity_memory;
 mod entity_restore;
 mod entity_rights;
 mod examples;

@@ -46,51 +46,58 @@ impl Churn {
     pub(super) async fn deploy(site: &Site) -> Result<Self> {
         deploy_script(&site.operator(0)?, Self::AGENT, Some(1_000)).await?;
         site.until_healthy().await?;
-        Ok(Self(
-            (0..3)
-                .map(|machine| site.operator(machine))
-                .collect::<Result<_>>()?,
-        ))
+        let nodes: Vec<_> = (0..3)
+            .map(|machine| site.operator(machine))
+            .collect::<Result<_>>()?;
+        // During faults an error proves nothing, so each kind must work once without them.
+        for number in 0..3 {
+            let counts = Self::counts(&site.operator(0)?, number).await?;
+            Self::check(number, &counts)?;
+        }
+        Ok(Self(nodes))
     }
 
     /// Fails if a message is handled twice, or a deleted entity keeps its count.
     pub(super) async fn run(&self) -> Result<()> {
         let mut pace = interval(Duration::from_millis(100));
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for (number, node) in (0..5_000).zip(self.0.iter().flat_map(|node| [node; 3]).cycle()) {
+        for (number, node) in (3..5_000).zip(self.0.iter().flat_map(|node| [node; 3]).cycle()) {
             pace.tick().await;
-            let entity = format!("default/{}/{number}", Self::AGENT);
-            let count = |script| node.ask(durable(&entity, "request", script));
-            let counts = async {
-                let first = count(if number % 3 == 1 {
-                    "add n\ndelete-entity"
-                } else {
-                    "add n"
-                })
-                .await?;
-                if number % 3 == 0 {
-                    return anyhow::Ok(vec![first]);
-                }
-                if number % 3 == 2 {
-                    let path = paths::fill(paths::AGENT_ENTITIES, &["default", Self::AGENT]);
-                    // Longer ids with this prefix do not exist yet.
-                    node.client
-                        .call::<serde_json::Value>(
-                            Request::delete(path).query("prefix", number.to_string()),
-                        )
-                        .await?;
-                }
-                Ok(vec![first, count("add n\nafter 600 later add n").await?])
-            };
             // Requests fail while their node or partition is down.
-            if let Ok(Ok(counts)) = timeout(Duration::from_secs(4), counts).await {
-                ensure!(
-                    counts.iter().all(|count| count == "1"),
-                    "{entity} has counted {counts:?}"
-                );
+            if let Ok(Ok(counts)) =
+                timeout(Duration::from_secs(4), Self::counts(node, number)).await
+            {
+                Self::check(number, &counts)?;
             }
         }
         Ok(())
+    }
+
+    fn check(number: usize, counts: &[String]) -> Result<()> {
+        ensure!(
+            counts.iter().all(|count| count == "1"),
+            "entity {number} has counted {counts:?}"
+        );
+        Ok(())
+    }
+
+    /// What an entity counts when it is created, and again after its deletion.
+    async fn counts(node: &Operator, number: usize) -> Result<Vec<String>> {
+        let entity = format!("default/{}/{number}", Self::AGENT);
+        let count = |script| node.ask(durable(&entity, "request", script));
+        let first = match number % 3 {
+            0 => return Ok(vec![count("add n").await?]),
+            1 => count("add n\ndelete-entity").await?,
+            _ => {
+                let first = count("add n").await?;
+                let path = paths::fill(paths::AGENT_ENTITIES, &["default", Self::AGENT]);
+                // Longer ids with this prefix do not exist yet.
+                let deletion = Request::delete(path).query("prefix", number.to_string());
+                node.client.call::<serde_json::Value>(deletion).await?;
+                first
+            }
+        };
+        Ok(vec![first, count("add n\nafter 600 later add n").await?])
     }
 
     /// An entity with a lost timer or an unread message would stay.

@@ -176,6 +176,50 @@ async fn only_entities_without_use_and_timers_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn entities_of_a_stopped_or_revoked_agent_expire_only_after_its_release() {
+    let terms = EntityTerms {
+        expire_after_ms: Some(3_600_000),
+        ..BRIEF
+    };
+    for is_stopped in [true, false] {
+        let site = Site::new(terms).await;
+        site.deploy_with("acme/plain", 1, Some(terms)).await;
+        let gateway = &site.tree.gateway;
+        let other = gateway
+            .routes()
+            .get(&"acme/plain".parse().unwrap())
+            .unwrap();
+        site.count("ann").await;
+        site.all_evicted().await;
+        if is_stopped {
+            site.set(Desired::Stopped).await;
+        } else {
+            site.change_snapshot(|access| {
+                access.revoked_agents.insert(CHAT.parse().unwrap());
+            })
+            .await;
+        }
+        // Two expiries in another agent enclose a whole round of the upkeep.
+        for _ in 0..2 {
+            site.run("plain/bob", &[add("n")], AtLeastOnce).await;
+            until("it is evicted", || {
+                gateway.entity_summary(&other).active == 0
+            })
+            .await;
+            site.advance_clock(3 * 3_600);
+            until("it expires", || gateway.entity_summary(&other).count == 0).await;
+        }
+        assert_eq!(site.ids(), ["ann"]);
+        site.change_snapshot(|access| {
+            access.revoked_agents.remove(&site.port().address);
+        })
+        .await;
+        site.set(Desired::Running).await;
+        until("it expires", || site.ids().is_empty()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn clock_that_is_behind_expires_no_entity() {
     expire_with_a_wrong_clock(0, 12).await;
 }
