@@ -348,6 +348,8 @@ export default async function (test, { cluster, browser, keys, order }) {
     assert.doesNotMatch(await page.locator("#traces").innerText(), /\bbob\b/);
     await cluster.api("DELETE", `${path}/entity?entity=bob`);
     await shows(await open(bob), ".log div", `from ${bob}`);
+    const longest = ["t".repeat(64), "a".repeat(64), "%".repeat(256)].join("/");
+    await shows(await open(longest), "h1", longest);
     await cluster.api("POST", "/dead-letters/purge", {});
     await cluster.api("DELETE", path);
   });

@@ -11,7 +11,7 @@ use super::SecretText;
 pub struct NewConsoleLink {
     /// What to show: the name or id of an agent or a node, or the id of a trace, message or conversation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schema(max_length = 200))]
+    #[cfg_attr(test, schema(max_length = 386))]
     pub id: Option<String>,
 }
 

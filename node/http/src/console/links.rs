@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::{Json, http::StatusCode};
 use caxton_api::types::{ConsoleLink, NewConsoleLink, SecretText};
+use caxton_capabilities::id::{ENTITY_BYTES_MAX, NAME_BYTES_MAX};
 use caxton_console::Credential;
 use zeroize::Zeroizing;
 
@@ -17,7 +18,8 @@ use crate::{
     problem::{Answer, Failure},
 };
 
-const ID_CHARS_MAX: usize = 200;
+/// The longest address of an entity.
+const ID_CHARS_MAX: usize = 2 * (NAME_BYTES_MAX + 1) + ENTITY_BYTES_MAX;
 
 pub(crate) async fn create_console_link(call: &Call) -> Answer<Plan<'_>> {
     let (context, caller) = (&call.context, &call.caller);
