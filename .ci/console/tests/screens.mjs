@@ -281,6 +281,7 @@ export default async function (test, { cluster, browser, keys, order }) {
       assert.doesNotMatch(await tenant.locator("main").innerText(), /shop\//, screen);
     }
     assert.equal((await tenant.goto("/console/agents/shop/stock")).status(), 403);
+    assert.equal((await tenant.goto("/console/agents/shop/stock/entity?id=ada")).status(), 403);
     assert.equal(await tenant.getByRole("link", { name: "Audit and trust" }).count(), 0);
     await tenant.goto("/console/actions/block?target=other");
     const auditor = await open();

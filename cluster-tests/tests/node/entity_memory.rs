@@ -1,7 +1,10 @@
 //! No entity finds the memory of another.
 
 use anyhow::Result;
-use caxton_cluster_tests::{guest::guest, operator::durable};
+use caxton_cluster_tests::{
+    guest::guest,
+    operator::{durable, until},
+};
 
 use crate::node::{node, shell::succeed};
 
@@ -24,6 +27,14 @@ async fn each_entity_begins_with_a_fresh_memory() -> Result<()> {
         for id in 0..50 {
             assert_eq!(count(&format!("default/{agent}/{id}")).await?, "1");
         }
+    }
+    // From here on, an entity can get a memory that another has used.
+    until("the eviction", async || {
+        Ok((operator.agent("evicted").await?.active_entities == Some(0)).then_some(()))
+    })
+    .await?;
+    for id in 50..100 {
+        assert_eq!(count(&format!("default/evicted/{id}")).await?, "1");
     }
     assert_eq!(count("default/active/0").await?, "2");
     Ok(())
