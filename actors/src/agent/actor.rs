@@ -262,10 +262,6 @@ impl AgentState {
             }
         }
         self.adopt();
-        if self.is_handed_over() {
-            // They are older than this message.
-            self.leave_parked();
-        }
         let look_for_overdue = matches!(message, AgentMessage::ReplyDue(_));
         if look_for_overdue {
             self.alarm.fired();

@@ -65,10 +65,13 @@ impl AgentState {
     }
 
     /// Whether a message that waits is left because the node drains: a durable one, or one that follows it in its
-    /// conversation.
+    /// conversation. In a handover the older messages in memory are left first.
     pub(super) fn is_left(&mut self, job: &Job) -> bool {
         if !self.is_draining() {
             return false;
+        }
+        if self.is_handed_over() {
+            self.leave_parked();
         }
         self.note_left(job);
         self.left.contains_key(&job.envelope.conversation) || self.leaves_all()

@@ -35,6 +35,8 @@ pub(crate) struct Prepared {
     pub(super) at: SystemTime,
     /// Whether the sender waits for the reply, and so can handle the message itself.
     pub(super) is_awaited: bool,
+    /// Whether it has come through a channel, whose gateway waits for the result.
+    is_from_channel: bool,
 }
 
 impl Prepared {
@@ -156,6 +158,7 @@ impl Gateway {
                 to,
                 at: now,
                 is_awaited: false,
+                is_from_channel: false,
             }),
             Err(refusal) => Err((envelope, refusal)),
         }
@@ -176,6 +179,7 @@ impl Gateway {
             to,
             at: self.now(),
             is_awaited,
+            is_from_channel: true,
         })
     }
 
@@ -298,6 +302,7 @@ impl Gateway {
             to,
             at: _,
             is_awaited,
+            is_from_channel,
         } = prepared;
         if acceptance.is_some_and(|acceptance| acceptance.duplicate) {
             return Ok(()); // Delivered when it was first accepted.
@@ -390,6 +395,10 @@ impl Gateway {
                 }
                 if port.home.is_closed() || port.is_leaving() {
                     // The agent has begun to move since the message was admitted.
+                    if is_from_channel {
+                        // INVARIANT: a message takes one channel. If this node forwarded it, its sender's next one could overtake it.
+                        return Err(Refusal::Moved(job.envelope.receiver.clone()));
+                    }
                     let path = self.path_to(&port.home, true, &job.envelope, &permit)?;
                     self.send_remote(&job.envelope, path, cause);
                     return Ok(());

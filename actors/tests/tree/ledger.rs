@@ -44,6 +44,8 @@ pub(crate) struct Memory {
     pub(crate) fills_with_next: AtomicBool,
     /// If set, the next message of another node is refused, but not at once.
     pub(crate) fails_next_late: AtomicBool,
+    /// The next `last_pending` fails, which delays the wake-up of an agent.
+    pub(crate) fails_next_wake: AtomicBool,
     /// If set, the content before each write: all that a crash could leave.
     pub(crate) history: Mutex<Option<Vec<Content>>>,
     /// While commits are held: the committed content, and the result of all later writes.
@@ -167,6 +169,7 @@ impl Default for Memory {
             is_full: AtomicBool::new(false),
             fills_with_next: AtomicBool::new(false),
             fails_next_late: AtomicBool::new(false),
+            fails_next_wake: AtomicBool::new(false),
             history: Mutex::default(),
             held: Mutex::default(),
         }
@@ -379,6 +382,9 @@ impl Ledger for Memory {
     }
 
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
+        if self.fails_next_wake.swap(false, Ordering::AcqRel) {
+            return Err(LedgerError::Busy);
+        }
         let content = self.content.lock().unwrap();
         let mut of_agent = content.pending.range((agent, 0)..=(agent, u64::MAX));
         Ok(of_agent.next_back().map_or(0, |(_, last)| last.sequence))

@@ -1,7 +1,7 @@
 //! The order of messages that an agent reads from the ledger and those in its mailbox.
 
 use std::{
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, atomic::Ordering},
     time::Duration,
 };
 
@@ -229,6 +229,68 @@ async fn new_leader_handles_nothing_before_it_has_the_messages_of_the_former_one
     next.tree.gateway.open(&home);
     let contents = ["0", "durable 1", "2", "durable 3", "4"];
     former.expect(&contents).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_that_hands_over_while_it_catches_up_passes_on_the_older_messages_first() {
+    let former = Recording::new().await;
+    former.stage.tree.stop(Duration::from_secs(1)).await;
+    let carried = ["0", "1"].map(|content| {
+        Carried::Message(CarriedMessage {
+            envelope: former.envelope(content),
+            was_begun: false,
+            follows: 0,
+            waiting: None,
+        })
+    });
+    let next = former.stage.beside().await;
+    let (gateway, home) = (&next.tree.gateway, partition_on(&next, &former.stage).await);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let closing = Arc::clone(&home);
+    assert!(
+        former
+            .during
+            .set(Box::new(move |_| closing.close()))
+            .is_ok()
+    );
+    gateway.deliver_carried(&home, carried.into());
+    former
+        .stage
+        .ledger
+        .fails_next_wake
+        .store(true, Ordering::Release);
+    gateway.open(&home);
+    gateway.send(former.message("2")).await.unwrap();
+    former.expect(&["0"]).await;
+    next.tree.registry.release(&home).await.unwrap();
+    let left = home.take_carried().into_iter().map(|one| match one {
+        Carried::Message(message) => message.envelope.content.to_vec(),
+        Carried::Waiting { .. } => panic!("no operator waits"),
+    });
+    assert_eq!(left.collect::<Vec<_>>(), [b"1", b"2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_of_another_node_is_returned_to_it_if_the_agent_moves_after_its_admission() {
+    let former = Recording::new().await;
+    former.stage.tree.stop(Duration::from_secs(60)).await;
+    let next = former.stage.beside().await;
+    Arc::<Wire>::default().connect("node-2", &next);
+    let home = partition_on(&next, &former.stage).await;
+    next.tree.gateway.open(&home);
+    let registry = next.tree.registry.clone();
+    *next.world.at_next_hop.lock().unwrap() = Some(Box::new(move || {
+        let runtime = tokio::runtime::Handle::current();
+        tokio::task::block_in_place(|| runtime.block_on(registry.release(&home))).unwrap();
+    }));
+    let message = without_tokens(&next, former.message("0"));
+    let answer = next
+        .tree
+        .gateway
+        .receive(&"node-1".parse().unwrap(), message, false);
+    assert!(next.world.at_next_hop.lock().unwrap().is_none());
+    let refusal = answer.unwrap_err().to_string();
+    assert!(refusal.contains("does not lead the partition"), "{refusal}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -82,6 +82,8 @@ pub(crate) struct World {
     pub(crate) step_s: AtomicI64,
     pub(crate) confirmed_ms: Mutex<Option<u64>>,
     pub(crate) hops: Mutex<Vec<Hop>>,
+    /// Runs while the next hop is recorded.
+    pub(crate) at_next_hop: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Sender and receiver of each message that was denied.
     pub(crate) denied: Mutex<Vec<(String, String)>>,
     /// The refused messages of agents.
@@ -102,6 +104,10 @@ impl Clock for World {
 impl Hops for World {
     fn record(&self, hop: Hop) {
         self.hops.lock().unwrap().push(hop);
+        let action = self.at_next_hop.lock().unwrap().take();
+        if let Some(action) = action {
+            action();
+        }
     }
 }
 
@@ -366,6 +372,7 @@ impl Stage {
             step_s: AtomicI64::new(0),
             confirmed_ms: Mutex::default(),
             hops: Mutex::default(),
+            at_next_hop: Mutex::default(),
             denied: Mutex::default(),
             refused: Mutex::default(),
         };
