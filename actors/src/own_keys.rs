@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use caxton_capabilities::AgentId;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
 use crate::{
     conversation::RESERVED,
@@ -18,6 +18,22 @@ pub const TOPICS: &str = "\u{1}topic/";
 
 /// Keys to set (`Some`) and to delete (`None`).
 pub type Writes = BTreeMap<String, Option<Vec<u8>>>;
+
+/// Bytes in a row, which are encoded at once and not one by one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Bytes(pub Vec<u8>);
+
+impl Serialize for Bytes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Bytes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(|bytes| Self(bytes.to_vec()))
+    }
+}
 
 /// The keys of one agent.
 #[derive(Clone, Copy)]

@@ -27,6 +27,18 @@ pub struct NewTimer {
     pub content: Vec<u8>,
 }
 
+/// A clock that programs read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProgramClock {
+    /// Since 1970.
+    Wall,
+    /// Since the start of the instance.
+    Monotonic,
+}
+
+/// The most bytes of one call of [`Host::random`]: they take 0.4 ms.
+pub(crate) const RANDOM_PART_BYTES: usize = 64 << 10;
+
 /// One agent's view of its node.
 ///
 /// Calls run on the program's thread, during the reaction. An implementer MUST return within
@@ -157,6 +169,17 @@ pub trait Host: Send + Sync + 'static {
 
     /// Cancels an external call, unless it has ended.
     fn end_external(&self, _call: u32) {}
+
+    /// The reading that the program receives in place of `now_ns`. This method and the next are called only with
+    /// [`crate::Limits::has_journal`].
+    fn time(&self, _clock: ProgramClock, now_ns: u64) -> u64 {
+        now_ns
+    }
+
+    /// So many secure random bytes; `None` for those of the system.
+    fn random(&self, _length: usize) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 fn unsupported(what: &str) -> AgentError {

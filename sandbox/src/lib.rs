@@ -68,7 +68,7 @@ pub use draft::Reaction;
 pub use engine::{Engine, EngineConfig, EngineError};
 pub use external::{AwaitedEvent, ExternalCall, ExternalEvent};
 pub use fault::Fault;
-pub use host::{AwaitedReply, Host, NewTimer};
+pub use host::{AwaitedReply, Host, NewTimer, ProgramClock};
 pub use instance::{Delivered, Instance, Usage};
 pub use limits::{LIMITS, LimitError, LimitInfo, Limits};
 pub use program::{LoadError, Program};

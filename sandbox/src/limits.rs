@@ -183,7 +183,7 @@ limits! {
     kv_key_bytes: usize = 256, 1 => KIB, "bytes",
         "space in the store and its index";
     /// Size of one value in the agent's store.
-    kv_value_bytes: usize = 64 * KIB, 1 => MIB, "bytes",
+    kv_value_bytes: usize = 64 * KIB, 1 => 8 * MIB, "bytes",
         "space in the store; a read copies it into the program";
     /// Total size of the keys and values that one reaction writes.
     kv_write_bytes: usize = MIB, 1 => 64 * MIB, "bytes",
@@ -215,7 +215,31 @@ limits! {
     /// Bytes of the agent's HTTP requests and responses in one day (UTC).
     external_bytes_per_day: u64 = 1024 * MIB, KIB => 1 << 49, "bytes",
         "traffic of the cluster";
+    /// Size of the journal of one run; 0 for no journal. With a journal, other limits have higher defaults.
+    journal_bytes: usize = 0, 0 => 64 * MIB, "bytes",
+        "a new instance for each durable message, a commit for each call, and space in the store until the run ends";
+    /// How often the node repeats a call of a model that is busy, cannot be reached or answers with 5xx.
+    model_retries: u64 = 0, 0 => 20, "retries",
+        "requests to the provider, within `wait`";
+    /// The same for HTTP requests and tools, whose effect may then be repeated.
+    call_retries: u64 = 0, 0 => 20, "retries",
+        "requests to the server, within `wait`";
 }
+
+/// The defaults of a program with a journal. They fit a chat with a history of some megabytes in one key, and an answer of 32,000
+/// tokens at 40 a second.
+const DEFAULTS_WITH_JOURNAL: &[(&str, u64)] = &[
+    ("wall", 30_000),
+    ("cpu", 10_000),
+    ("host_calls", 100_000),
+    ("copy_bytes", 16 * MIB),
+    ("kv_value_bytes", 8 * MIB),
+    ("kv_write_bytes", 16 * MIB),
+    ("wait", 900_000),
+    ("external_calls", 1_000),
+    ("external_bytes", 16 * MIB),
+    ("model_retries", 5),
+];
 
 /// Pairs of limits of which the first must not exceed the second.
 const ORDER: &[(&str, &str)] = &[
@@ -243,7 +267,7 @@ impl Limits {
     pub fn checked<'a>(
         overrides: impl IntoIterator<Item = (&'a str, u64)>,
     ) -> Result<Self, LimitError> {
-        let mut limits = Self::default();
+        let (mut limits, mut given) = (Self::default(), Vec::new());
         for (name, value) in overrides {
             let Some(info) = LIMITS.iter().find(|info| info.name == name) else {
                 return Err(LimitError::Unknown {
@@ -260,6 +284,10 @@ impl Limits {
                 });
             }
             limits.put(name, value);
+            given.push(name);
+        }
+        if limits.has_journal() {
+            limits.raise_defaults(&given);
         }
         for (smaller, larger) in ORDER {
             let [value, max] = [smaller, larger].map(|name| limits.get(name).unwrap_or_default());
@@ -276,6 +304,28 @@ impl Limits {
             }
         }
         Ok(limits)
+    }
+
+    /// Whether durable messages are runs with a journal.
+    #[must_use]
+    pub const fn has_journal(&self) -> bool {
+        self.journal_bytes > 0
+    }
+
+    /// Applies [`DEFAULTS_WITH_JOURNAL`], as far as the `given` limits allow.
+    fn raise_defaults(&mut self, given: &[&str]) {
+        for (name, value) in DEFAULTS_WITH_JOURNAL
+            .iter()
+            .filter(|(name, _)| !given.contains(name))
+        {
+            let bounds = ORDER
+                .iter()
+                .filter(|(smaller, larger)| smaller == name && given.contains(larger));
+            let value = bounds
+                .filter_map(|(_, larger)| self.get(larger))
+                .fold(*value, u64::min);
+            self.put(name, value);
+        }
     }
 
     /// The largest value of each limit, for which the pool is sized.
@@ -309,6 +359,25 @@ mod tests {
         for info in LIMITS {
             assert!(!info.price.is_empty() && info.min <= info.max, "{info:?}");
         }
+    }
+
+    #[test]
+    fn journal_raises_the_defaults_within_the_given_limits() {
+        let limits = Limits::checked([("journal_bytes", 1)]).unwrap();
+        for (name, value) in DEFAULTS_WITH_JOURNAL {
+            assert_eq!(limits.get(name), Some(*value));
+        }
+        Limits::checked(DEFAULTS_WITH_JOURNAL.iter().copied()).unwrap();
+        let limits =
+            Limits::checked([("wall", 2_000), ("model_retries", 0), ("journal_bytes", 1)]).unwrap();
+        assert_eq!(
+            (
+                limits.wall.as_secs(),
+                limits.cpu.as_secs(),
+                limits.model_retries
+            ),
+            (2, 2, 0)
+        );
     }
 
     #[test]

@@ -351,6 +351,15 @@ async fn pollables_are_as_coarse_as_the_clocks() {
 }
 
 #[tokio::test]
+async fn host_decides_the_time_only_with_a_journal() {
+    let body = "(if (i64.ne (call $now) (i64.const 42)) (then unreachable)) (i32.const 16)";
+    for bytes in [0, 1] {
+        let (delivered, _) = deliver(&guest("", body), limits(&[("journal_bytes", bytes)])).await;
+        assert_eq!(delivered.result.is_ok(), bytes > 0);
+    }
+}
+
+#[tokio::test]
 async fn pollables_are_limited_and_released() {
     let fault = fault_of(
         &guest("", &repeat(1_000, "(drop (call $after (i64.const 1)))")),

@@ -137,7 +137,7 @@ impl Actor for AgentActor {
         let (mut state, handling) = owned.take().await?;
         state.adopt();
         if state.instance.is_none() && !state.lacks_permit() && state.is_held().is_none() {
-            match state.start_instance(Role::Current).await {
+            match state.start_instance(Role::Current, None).await {
                 Ok(instance) => state.instance = Some(instance),
                 // Starting is tried again with the first message, which then fails with this reason.
                 Err(fault) => state.arguments.port.status.set_error(&fault.to_string()),

@@ -19,14 +19,14 @@ use tokio::time::Instant;
 use super::{
     actor::AgentArguments,
     core::Job,
-    journal::{self, Asked, DIVERGED, Entry, Found, Journal, Outcome},
+    journal::{self, Asked, Entry, Found, Halted, Journal, Outcome, Run, StoredResult, diverged},
 };
 use crate::{
     envelope::{CALLERS_MAX, Delivery, Envelope, Step},
     gateway::{Refusal, Reply, Wait},
     labels,
     new_message::NewMessage,
-    own_keys::Writes,
+    own_keys::{Bytes, Writes},
     ports::{
         Acceptance, CallFailure, CallResult, LedgerError, Mark, ProgramFailure, RefusedMessage,
     },
@@ -54,16 +54,6 @@ impl From<LedgerError> for Ended {
 
 fn failed(kind: &str, reason: String) -> Ended {
     Ended::Call(CallFailure::new(kind, reason))
-}
-
-/// The failure of a reaction that has not repeated its call with this number.
-pub(super) fn diverged(number: u32, receiver: &Principal) -> ProgramFailure {
-    let reason = format!(
-        "the repeated reaction did not repeat its call {} (to `{receiver}`), whose effect stands: the request depends on the time, on \
-         chance or on a key that has changed, or another version made the first attempt. A replay sends the changed requests too",
-        number + 1
-    );
-    ProgramFailure::lasting(DIVERGED, reason)
 }
 
 /// A call with an entry in the journal.
@@ -143,6 +133,30 @@ impl<'a> Caller<'a> {
             .calls_failed
             .fetch_add(1, Ordering::Relaxed);
         Ok(Err(failure))
+    }
+
+    /// [`Self::call`] in a run, whose inputs are stored before the request leaves.
+    pub(super) async fn call_in(
+        &mut self,
+        run: &Run,
+        request: NewMessage,
+        timeout: Duration,
+    ) -> Result<CallResult, ProgramFailure> {
+        let halted = |Halted| run.fault();
+        let (number, stored) = run
+            .begin(Asked::of(self.handled, &request).into())
+            .map_err(halted)?;
+        run.commit().await.map_err(halted)?;
+        let result = self.call(request, timeout).await?;
+        run.defer(mem::take(&mut self.unstored));
+        if result.is_err() && stored.is_none() {
+            let failure = StoredResult {
+                events: Bytes::default(),
+                is_failure: true,
+            };
+            run.end(number, failure).map_err(halted)?;
+        }
+        Ok(result)
     }
 
     /// Makes a call, unless the journal has it.

@@ -145,7 +145,7 @@ impl AgentState {
                 .permit(port, entity, weight, job.envelope.callers.len())
                 .await;
             *self.instance_of(role) = loop {
-                match self.start_instance(role).await {
+                match self.start_instance(role, Some(job)).await {
                     Err(fault) if fault.kind == ProgramFailure::AT_CAPACITY => {
                         port.status.set_error(&fault.reason);
                         let _waiter = pool.make_room();

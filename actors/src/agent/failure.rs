@@ -13,6 +13,7 @@ use super::{
     actor::{AgentArguments, AgentState},
     core::{AfterFault, Job},
     message::AgentMessage,
+    run::Role,
 };
 use crate::{
     envelope::{Envelope, Performative, Step},
@@ -118,8 +119,9 @@ impl AgentState {
                     // The message would vanish without effect, answer or dead letter.
                     return self.give_up(&job, &fault, None).await;
                 }
-                if envelope.is_hook() {
-                    // Its sender repeats it with the same id, and gets this answer again: only a replay handles it.
+                // The sender of a webhook repeats it with the same id, and gets this answer again: only a replay handles it. A run
+                // keeps its journal for the replay.
+                if envelope.is_hook() || self.journal_limit(&job, Role::Current).is_some() {
                     self.give_up(&job, &fault, answer.as_ref()).await?;
                 } else {
                     self.end(&job, Mark::Done(envelope.id), answer.as_ref())

@@ -2,28 +2,44 @@
 //!
 //! An entry is committed together with its request, and deleted together with the end of its message. The entries of a dead letter
 //! are kept, so that a replay repeats no effect.
+//!
+//! - this file: calls of other agents, which every agent has, and the end of a journal
+//! - `core`, `rows`, `run`: the external calls, clock readings and random numbers of an agent with `journal_bytes`
 
-use std::sync::Arc;
+mod core;
+mod rows;
+mod run;
+
+use std::{fmt::Display, sync::Arc};
 
 use caxton_capabilities::{AgentId, Digest, MessageId, Principal};
 use serde::{Deserialize, Serialize};
 use uuid::Builder;
 
+use self::rows::Rows;
+pub use self::{
+    core::{CallRequest, StoredResult, WaitResult},
+    run::{Halted, Run},
+};
 use crate::{
     envelope::Envelope,
     new_message::NewMessage,
     own_keys::{OwnKeys, Writes, encoded},
-    ports::{CallFailure, DeadLetter, LedgerError},
+    ports::{CallFailure, DeadLetter, LedgerError, ProgramFailure},
 };
 
 /// The kind of the dead letter of a reaction that did not repeat its calls.
 pub(super) const DIVERGED: &str = "diverged";
+/// The same for a run that exceeds `journal_bytes`.
+pub(super) const JOURNAL_FULL: &str = "journal-full";
 
 const ENTRIES: &str = "\u{1}ask/";
 /// The dead letters that have entries, by time.
 const DEAD_LETTERED: &str = "\u{1}buried/";
 /// Dead letters of one agent whose entries are kept.
 const DEAD_LETTERED_MAX: usize = 1_000;
+/// The size of the runs among them, besides the latest: a quarter of an agent's default storage.
+const DEAD_LETTERED_BYTES_MAX: usize = 64 << 20;
 
 /// One call.
 #[derive(Debug, Serialize, Deserialize)]
@@ -111,6 +127,30 @@ impl Asked {
     }
 }
 
+/// The failure of a reaction that has not repeated its call with this number.
+pub(super) fn diverged(number: u32, target: &impl Display) -> ProgramFailure {
+    let reason = format!(
+        "the repeated reaction did not repeat its call {} (to `{target}`), whose effect stands: the request depends on the time, on \
+         chance or on a key that has changed, or another version made the first attempt. A replay sends the changed requests too",
+        number + 1
+    );
+    ProgramFailure::lasting(DIVERGED, reason)
+}
+
+impl From<Asked> for CallRequest {
+    fn from(Asked { receiver, digest }: Asked) -> Self {
+        Self {
+            target: receiver.to_string(),
+            digest,
+        }
+    }
+}
+
+/// Whether a key has an [`Entry`], and is neither a mark nor a row of a run.
+fn is_call(key: &str) -> bool {
+    !key.ends_with(DIVERGED) && !key.contains("/run/")
+}
+
 /// The name of a call in its label and its key.
 pub(super) fn call_name(handled: MessageId, number: u32, request: MessageId) -> String {
     format!("{handled}/{number:03}/{request}")
@@ -145,15 +185,15 @@ impl Journal<'_> {
     }
 
     pub(super) fn entry(&self, call: &str) -> Result<Option<Entry>, LedgerError> {
-        // SECURITY: the name can come from a label of another sender, and the mark is not an entry.
-        if call.ends_with(DIVERGED) {
+        // SECURITY: the name can come from a label of another sender.
+        if !is_call(call) {
             return Ok(None);
         }
         self.0.get(&[ENTRIES, call].concat())
     }
 
     /// Whether a message has made a durable call.
-    pub(super) fn has_calls(&self, handled: MessageId) -> Result<bool, LedgerError> {
+    pub(super) fn has_calls(&self, handled: impl Display) -> Result<bool, LedgerError> {
         Ok(!self.0.list(&format!("{ENTRIES}{handled}/"), 1)?.is_empty())
     }
 
@@ -237,7 +277,7 @@ impl Journal<'_> {
         let keys = self.0.list(&[ENTRIES, prefix].concat(), usize::MAX)?;
         let names = keys.iter().filter_map(|key| key.strip_prefix(ENTRIES));
         Ok(names
-            .filter(|name| !name.ends_with(DIVERGED))
+            .filter(|name| is_call(name))
             .map(str::to_owned)
             .collect())
     }
@@ -248,13 +288,13 @@ impl Journal<'_> {
         let handled = call.split('/').next().unwrap_or_default();
         let (prefix, key) = (format!("{ENTRIES}{handled}/"), [ENTRIES, call].concat());
         let next = ledger.kv_keys(agent, &prefix, Some(&key), 1)?;
-        Ok(next.iter().all(|key| key.ends_with(DIVERGED)))
+        Ok(!next.iter().any(|key| is_call(key)))
     }
 
     /// Deletes the entries of a message.
     pub(super) fn forget(
         &self,
-        handled: impl std::fmt::Display,
+        handled: impl Display,
         writes: &mut Writes,
     ) -> Result<(), LedgerError> {
         let keys = self.0.list(&format!("{ENTRIES}{handled}/"), usize::MAX)?;
@@ -262,7 +302,7 @@ impl Journal<'_> {
         Ok(())
     }
 
-    /// Keeps the entries of a dead letter, and deletes those of the oldest one if there are too many.
+    /// Keeps the entries of a dead letter, and deletes those of the oldest ones if there are too many.
     pub(super) fn dead_letter(
         &self,
         letter: &DeadLetter,
@@ -272,20 +312,47 @@ impl Journal<'_> {
             return Ok(());
         }
         let handled = letter.envelope.id.to_string();
-        let dead_lettered = self.0.list(DEAD_LETTERED, DEAD_LETTERED_MAX)?;
-        let again = dead_lettered.iter().find(|key| key.ends_with(&handled));
-        if let Some(key) = again {
-            writes.insert(key.clone(), None);
-        } else if let Some(oldest) = dead_lettered
-            .first()
-            .filter(|_| dead_lettered.len() == DEAD_LETTERED_MAX)
+        let (mut count, mut bytes) = (1, 0);
+        for key in self
+            .0
+            .list(DEAD_LETTERED, DEAD_LETTERED_MAX)?
+            .into_iter()
+            .rev()
         {
-            self.forget(oldest.rsplit('/').next().unwrap_or_default(), writes)?;
-            writes.insert(oldest.clone(), None);
+            let other = key.rsplit('/').next().unwrap_or_default();
+            if other != handled {
+                // The row is empty in Caxton 0.1.
+                let row = self
+                    .0
+                    .ledger
+                    .kv_get(self.0.agent, &key)?
+                    .unwrap_or_default();
+                let size: usize = postcard::from_bytes(&row).unwrap_or_default();
+                // The size of a run that was replayed with success no longer counts.
+                let is_done = size > 0 && !self.has_calls(other)?;
+                if !is_done {
+                    (count, bytes) = (count + 1, bytes + size);
+                    if count <= DEAD_LETTERED_MAX && bytes <= DEAD_LETTERED_BYTES_MAX {
+                        continue;
+                    }
+                    self.forget(other, writes)?;
+                }
+            }
+            writes.insert(key, None);
+        }
+        let mut rows = Rows::new(&letter.envelope);
+        let size: usize = rows.load(self.0)?.iter().map(core::Entry::bytes).sum();
+        if !rows.is_empty() {
+            rows.append(
+                &[core::Entry::DeadLettered {
+                    has_diverged: letter.kind == DIVERGED,
+                }],
+                writes,
+            );
         }
         writes.insert(
             format!("{DEAD_LETTERED}{:016x}/{handled}", letter.at_ms),
-            encoded(&()),
+            encoded(&size),
         );
         if letter.kind == DIVERGED {
             writes.insert(

@@ -3,6 +3,7 @@
 
 mod actor;
 mod alarm;
+mod attempt;
 mod call;
 mod commits;
 mod core;
@@ -32,6 +33,7 @@ pub use core::RetryPolicy;
 pub use entity::DELETE_ENTITY_CONTENT_TYPE;
 pub(crate) use held::may_keep;
 pub(crate) use idle::Idle;
+pub use journal::{CallRequest, Halted, Run, StoredResult, WaitResult};
 pub(crate) use message::AgentMessage;
 pub(crate) use shared::{SharedState, Turn};
 pub(crate) use trial::Trial;

@@ -1,44 +1,28 @@
-//! Runs one message: chooses the version, passes the message to its instance, and makes the calls of the reaction.
+//! Runs one message: checks that it may run, chooses the version, and repeats its attempts while no other message may come between.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use ractor::ActorProcessingErr;
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use super::{
-    actor::{AgentArguments, AgentState},
-    call::{Caller, diverged},
+    actor::AgentState,
+    attempt::{Attempt, without_instance},
     core::Job,
-    held::{held, may_keep},
-    journal::{DIVERGED, Journal},
+    held::may_keep,
+    journal::{DIVERGED, JOURNAL_FULL, Journal, diverged},
 };
 use crate::{
     envelope::{Performative, Step},
     gateway::PortStatus,
-    ports::{
-        Delivered, Instance, LedgerError, ProgramFailure, Progress, StartOrder, Usage, Version,
-    },
+    ports::{Delivered, Instance, LedgerError, ProgramFailure, Usage, Version},
 };
-
-/// How long a reaction with calls may delay the stop of its agent. The rest of the agent's five seconds is for the answers to senders.
-const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// Which version handles a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Current,
     Canary,
-}
-
-/// How an attempt has ended.
-enum Attempt {
-    /// With a result, after this number of calls that the journal has.
-    Ended(Delivered, u32),
-    /// The program must not run now. `true` if it has made a call.
-    Interrupted(bool),
 }
 
 /// The part of its agent's memory that one actor has.
@@ -69,15 +53,6 @@ impl MemoryShare {
 impl Drop for MemoryShare {
     fn drop(&mut self) {
         self.set(0);
-    }
-}
-
-fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered {
-    let (instance, result) = (None, Err(fault));
-    Delivered {
-        instance,
-        result,
-        usage,
     }
 }
 
@@ -211,7 +186,7 @@ impl AgentState {
         let discarded =
             |fault: &ProgramFailure| refusals.discarded(port.agent_id(), &job.envelope, fault);
         if let Err(fault) = &delivered.result
-            && fault.kind == DIVERGED
+            && [DIVERGED, JOURNAL_FULL].contains(&fault.kind)
         {
             discarded(fault);
         }
@@ -308,69 +283,6 @@ impl AgentState {
         }
     }
 
-    pub(super) fn start_order(&self, role: Role) -> StartOrder {
-        let port = &self.arguments.port;
-        StartOrder {
-            agent: port.agent_id(),
-            address: port.address.clone(),
-            version: Arc::clone(self.version_of(role)),
-            home: Arc::clone(&port.home),
-            copy: None,
-        }
-    }
-
-    pub(super) async fn start_instance(
-        &mut self,
-        role: Role,
-    ) -> Result<Box<dyn Instance>, ProgramFailure> {
-        let order = self.start_order(role);
-        let AgentArguments { port, programs, .. } = &self.arguments;
-        let instance = match self.slot.clone().filter(|_| role == Role::Current) {
-            Some(slot) => {
-                let instance = slot.start(order).await?;
-                self.slot = None;
-                instance
-            }
-            None => programs.start(order).await?,
-        };
-        port.status.instances.fetch_add(1, Ordering::Relaxed);
-        Ok(instance)
-    }
-
-    async fn attempt(&mut self, job: &Job, role: Role) -> Attempt {
-        let instance = match self.instance_of(role).take() {
-            Some(instance) => instance,
-            None => match Box::pin(self.start_instance(role)).await {
-                Ok(instance) => instance,
-                Err(fault) => return Attempt::Ended(without_instance(fault, Usage::default()), 0),
-            },
-        };
-        let number = self.version_of(role).number;
-        if self.version.is_remote()
-            && let Some(lost) = Box::pin(until_stored(&self.arguments, job)).await
-        {
-            return lost;
-        }
-        let started = Step::Started {
-            waited: job.since.elapsed(),
-            version: number,
-            attempt: job.attempts + 1,
-        };
-        let arguments = &self.arguments;
-        arguments.gateway.record(&job.envelope, started);
-        // SECURITY: a frozen or revoked program is ended in the middle of a message, not after it.
-        let progress = tokio::select! {
-            biased;
-            progress = instance.deliver(Arc::clone(&job.envelope)) => match progress {
-                Progress::Done(delivered) => return Attempt::Ended(delivered, 0),
-                progress => progress,
-            },
-            () = held(arguments, number) => return Attempt::Interrupted(false),
-        };
-        self.has_journal |= job.sequence.is_some();
-        Box::pin(continue_with(arguments, job, number, progress)).await
-    }
-
     /// Leaves a message that was checked against its protocol. Its conversation is stored as it is after the message, which is not
     /// checked again.
     fn leave_begun(&mut self, mut job: Job) {
@@ -394,53 +306,4 @@ impl AgentState {
         gateway.answer_for(&job.envelope, Performative::Failure, kind, reason);
         self.core.answered_by_node(&job.envelope);
     }
-}
-
-/// Waits until the reaction may act outside its ledger. Returns its end if what it has read was lost.
-async fn until_stored(arguments: &AgentArguments, job: &Job) -> Option<Attempt> {
-    let error = arguments.port.until_stored(job.envelope.id).await.err()?;
-    let fault = ProgramFailure::unavailable(error.to_string());
-    Some(Attempt::Ended(without_instance(fault, Usage::default()), 0))
-}
-
-/// Continues a reaction of version `number` from its first call to its end.
-async fn continue_with(
-    arguments: &AgentArguments,
-    job: &Job,
-    number: u64,
-    mut progress: Progress,
-) -> Attempt {
-    if let Some(lost) = until_stored(arguments, job).await {
-        return lost;
-    }
-    let mut caller = Caller::new(arguments, job);
-    let reacting = async {
-        loop {
-            progress = match progress {
-                Progress::Done(delivered) => return delivered,
-                Progress::CallsOut(rest) => rest.0.await,
-                Progress::Asks(call) => match caller.call(call.request, call.timeout).await {
-                    Ok(result) => (call.resume)(result).await,
-                    Err(fault) => return without_instance(fault, Usage::default()),
-                },
-            };
-        }
-    };
-    let stop_is_due = async {
-        arguments.port.stopped().await;
-        Box::pin(tokio::time::sleep(STOP_GRACE)).await;
-    };
-    let delivered = tokio::select! {
-        biased;
-        delivered = reacting => delivered,
-        () = held(arguments, number) => return Attempt::Interrupted(true),
-        () = stop_is_due => return Attempt::Interrupted(true),
-        // The receiver leaves the request to the next start, too.
-        () = arguments.gateway.drained(), if job.sequence.is_some() => return Attempt::Interrupted(true),
-    };
-    if let Some(receipt) = caller.receipt.take().filter(|_| job.sequence.is_none()) {
-        // No commit of the reaction may follow it. After a failure the reply is still pending, and is read later.
-        let _pending = receipt.await;
-    }
-    Attempt::Ended(delivered, caller.numbered())
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{EntityRef, agents::Version};
 use crate::{
-    envelope::Envelope, gateway::Home, key_copy::KeyCopy, new_message::NewMessage,
+    agent::Run, envelope::Envelope, gateway::Home, key_copy::KeyCopy, new_message::NewMessage,
     timers::TimerChanges,
 };
 
@@ -187,6 +187,11 @@ pub trait Instance: Send {
     /// Delivers one message. Dropping the future ends the instance.
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress>;
 
+    /// The run for which it was started.
+    fn run(&self) -> Option<&Arc<Run>> {
+        None
+    }
+
     /// Ends the instance, and keeps its slot if it has one.
     fn into_slot(self: Box<Self>) -> Option<Arc<dyn InstanceSlot>> {
         None
@@ -215,6 +220,8 @@ pub struct StartOrder {
     pub home: Arc<Home>,
     /// The copy of them that a migration reads.
     pub copy: Option<Arc<KeyCopy>>,
+    /// The only attempt that the instance makes, if that has a journal.
+    pub run: Option<Arc<Run>>,
 }
 
 impl StartOrder {
@@ -243,4 +250,7 @@ pub trait Programs: Send + Sync + 'static {
 
     /// The memory that an instance of the version may have, in bytes.
     fn memory_limit(&self, version: &Version) -> u64;
+
+    /// The size that the journal of a run may have, in bytes; 0 if the version has no journal.
+    fn journal_limit(&self, version: &Version) -> usize;
 }

@@ -68,6 +68,7 @@ impl Runner {
                 version: Arc::clone(&version),
                 home: Arc::clone(&self.home),
                 copy: None,
+                run: None,
             },
         };
         let tried = if record.sequence == 0 {

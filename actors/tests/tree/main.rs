@@ -25,6 +25,7 @@ mod remote;
 mod remote_replies;
 mod reply_by;
 mod rollouts;
+mod runs;
 mod script;
 mod sent;
 mod stage;

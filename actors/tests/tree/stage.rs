@@ -10,7 +10,7 @@ use std::{
 };
 
 use caxton_actors::{
-    agent::RetryPolicy,
+    agent::{RetryPolicy, Run},
     ca::{Certificates, Renewal},
     envelope::{Delivery, Envelope, Hop, Performative, Protocol},
     gateway::{AdmissionLimits, Gateway},
@@ -218,6 +218,10 @@ impl Playing {
 }
 
 impl Instance for Playing {
+    fn run(&self) -> Option<&Arc<Run>> {
+        self.1.run.as_ref()
+    }
+
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
         self.next(envelope, Vec::new())
     }
@@ -240,6 +244,13 @@ impl InstanceSlot for Playing {
 }
 
 impl Programs for Cast {
+    fn journal_limit(&self, version: &Version) -> usize {
+        version
+            .limits
+            .get("journal_bytes")
+            .map_or(0, |bytes| usize::try_from(*bytes).unwrap())
+    }
+
     fn memory_limit(&self, version: &Version) -> u64 {
         version
             .limits

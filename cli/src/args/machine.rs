@@ -232,6 +232,8 @@ pub enum BenchPart {
     Calls,
     /// HTTP requests of agents, with and without a secret, and 1,000 at once
     Fetch,
+    /// Runs with up to 1,000 calls, each next to the same without a journal
+    Runs,
     /// A change of access with many tenants, keys and secrets, next to an empty cluster
     Access,
     /// Entities on three nodes: creation, activation, and the cost of idle ones

@@ -38,7 +38,7 @@ use crate::{
 pub(crate) use sessions::{BARE_SERVER, bare_server};
 
 /// All parts, in the order of the output.
-const ALL: [BenchPart; 17] = [
+const ALL: [BenchPart; 18] = [
     BenchPart::Node,
     BenchPart::Api,
     BenchPart::Latency,
@@ -47,6 +47,7 @@ const ALL: [BenchPart; 17] = [
     BenchPart::Durable,
     BenchPart::Calls,
     BenchPart::Fetch,
+    BenchPart::Runs,
     BenchPart::Agents,
     BenchPart::Neighbour,
     BenchPart::Cluster,
@@ -146,6 +147,7 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
             }
             BenchPart::Durable => figures.extend(inside(&args, &progress, Part::Durable).await?),
             BenchPart::Fetch => figures.extend(inside(&args, &progress, Part::Fetch).await?),
+            BenchPart::Runs => figures.extend(inside(&args, &progress, Part::Runs).await?),
             BenchPart::Calls => figures.extend(inside(&args, &progress, Part::Calls).await?),
             BenchPart::Neighbour => {
                 figures.extend(inside(&args, &progress, Part::Neighbour).await?);
@@ -280,6 +282,7 @@ fn word(part: Part) -> String {
         Part::Throughput => "throughput".to_owned(),
         Part::Durable => "durable messages".to_owned(),
         Part::Fetch => "HTTP requests of agents".to_owned(),
+        Part::Runs => "runs with a journal".to_owned(),
         Part::Entities { count, .. } => format!("{count} entities"),
         Part::Access(_) => "changes of access".to_owned(),
         Part::Calls => "calls, timers and topics".to_owned(),

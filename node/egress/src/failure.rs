@@ -1,5 +1,7 @@
 //! Why an external call has failed, as a program receives it.
 
+use http::StatusCode;
+
 /// The longest reason, in characters: it may quote a server.
 const REASON_CHARS_MAX: usize = 600;
 
@@ -47,6 +49,8 @@ impl FailureKind {
         CallFailure {
             kind: self,
             reason: reason.collect(),
+            is_transient: matches!(self, Self::Busy | Self::Unreachable),
+            retry_after: None,
         }
     }
 }
@@ -58,6 +62,21 @@ pub struct CallFailure {
     pub kind: FailureKind,
     /// One line, without values of secrets.
     pub reason: String,
+    /// Whether the same request may succeed soon.
+    pub is_transient: bool,
+    /// The server's `Retry-After`.
+    pub retry_after: Option<String>,
+}
+
+impl CallFailure {
+    /// Adds what the response that has caused it says about a retry.
+    #[must_use]
+    pub fn of_response(mut self, status: StatusCode, retry_after: Option<&str>) -> Self {
+        let is_transient = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
+        self.is_transient |= is_transient && self.kind != FailureKind::Quota;
+        self.retry_after = retry_after.map(str::to_owned);
+        self
+    }
 }
 
 /// The innermost cause of an error: the outer ones of HTTP libraries only name their layer.

@@ -127,7 +127,7 @@ impl Masker {
         }
     }
 
-    pub(crate) fn extend(&mut self, other: &Self) {
+    pub fn extend(&mut self, other: &Self) {
         other.0.iter().for_each(|value| self.add(value));
     }
 
@@ -157,7 +157,8 @@ impl Masker {
         ranges
     }
 
-    pub(crate) fn bytes(&self, bytes: &[u8]) -> Vec<u8> {
+    #[must_use]
+    pub fn bytes(&self, bytes: &[u8]) -> Vec<u8> {
         replaced(bytes, &self.ranges(bytes))
     }
 

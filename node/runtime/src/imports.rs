@@ -12,7 +12,7 @@ use std::{
 };
 
 use caxton_actors::{
-    agent::{DELETE_ENTITY_CONTENT_TYPE, HEALTH_CONTENT_TYPE},
+    agent::{DELETE_ENTITY_CONTENT_TYPE, HEALTH_CONTENT_TYPE, Run},
     conversation::RESERVED,
     envelope::{self, reply_by_at},
     gateway::{COPIES_MAX, DURABLE_COPY_BYTES_MAX, Refusal, RouteRequest},
@@ -28,7 +28,7 @@ use caxton_actors::{
 use caxton_capabilities::{Address, AgentId, MessageId, Principal, Topic};
 use caxton_sandbox::{
     self as sandbox, AgentError, AwaitedEvent, AwaitedReply, ExternalCall, Host, Level, Limits,
-    Narrowing, NewTimer, Outgoing, Timer,
+    Narrowing, NewTimer, Outgoing, ProgramClock, Timer,
 };
 
 use crate::{
@@ -59,6 +59,7 @@ pub(crate) struct AgentHost {
     has_met_stopped: AtomicBool,
     /// The keys that a migration reads.
     copy: Option<Arc<KeyCopy>>,
+    pub(crate) run: Option<Arc<Run>>,
     limits: Arc<Limits>,
     pub(crate) requests: Arc<Requests>,
     effects: Mutex<Effects>,
@@ -210,7 +211,26 @@ impl Host for AgentHost {
 
     fn find(&self, service: &str) -> Vec<String> {
         let found = self.node.gateway.find(&self.address.tenant, service);
-        found.iter().map(ToString::to_string).collect()
+        let found = found.iter().map(ToString::to_string).collect();
+        match &self.run {
+            Some(run) => run.found(found),
+            None => found,
+        }
+    }
+
+    fn time(&self, clock: ProgramClock, now_ns: u64) -> u64 {
+        self.run.as_ref().map_or(now_ns, |run| match clock {
+            ProgramClock::Wall => run.wall_clock(now_ns),
+            ProgramClock::Monotonic => run.monotonic_clock(now_ns),
+        })
+    }
+
+    fn random(&self, length: usize) -> Option<Vec<u8>> {
+        Some(
+            self.run
+                .as_ref()?
+                .random(length, || self.node.environment.bytes()),
+        )
     }
 
     fn kv_get(&self, key: &str) -> Result<Option<Vec<u8>>, AgentError> {
@@ -260,6 +280,7 @@ impl Host for AgentHost {
             handled: handled.ok_or_else(|| invalid("only a reaction can make external calls"))?,
             limits: Arc::clone(&self.limits),
             effects: Arc::clone(&self.noted),
+            run: self.run.clone(),
         };
         self.requests.call_out();
         self.effects()
@@ -301,6 +322,7 @@ impl AgentHost {
             noted: Arc::default(),
             has_met_stopped: AtomicBool::new(false),
             copy: order.copy.clone(),
+            run: order.run.clone(),
             limits,
             requests: Arc::default(),
             effects: Mutex::default(),
@@ -384,12 +406,8 @@ impl AgentHost {
 
     /// Records a failure of the node, so that the current message has no effect and a durable one is handled again.
     fn failed(&self, error: &dyn Display) -> AgentError {
-        let mut outage = self
-            .noted
-            .outage
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        *outage = Some(error.to_string());
+        self.noted
+            .note_outage(self.run.as_deref(), error.to_string());
         AgentError::Failed(error.to_string())
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use caxton_actors::{
+    agent::Run,
     envelope::{Delivery, Envelope, Performative},
     ports::{
         Delivered, Instance, InstanceSlot, ProgramFailure, Programs, Progress, StartOrder, Usage,
@@ -23,6 +24,10 @@ use crate::{
 impl Programs for ProgramHost {
     fn memory_limit(&self, version: &Version) -> u64 {
         self.wasm.memory_bytes(&version.limits)
+    }
+
+    fn journal_limit(&self, version: &Version) -> usize {
+        self.wasm.journal_bytes(&version.limits)
     }
 
     fn start(
@@ -137,6 +142,10 @@ struct Running {
 impl Instance for Running {
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
         Arc::clone(&self.host.requests).drive(Box::pin(self.react(envelope)))
+    }
+
+    fn run(&self) -> Option<&Arc<Run>> {
+        self.host.run.as_ref()
     }
 
     fn into_slot(self: Box<Self>) -> Option<Arc<dyn InstanceSlot>> {

@@ -311,6 +311,11 @@ impl Wasm {
         usize::try_from(self.limit(own, "message_bytes")).unwrap_or_default()
     }
 
+    /// The same for `journal_bytes`.
+    pub fn journal_bytes(&self, own: &BTreeMap<String, u64>) -> usize {
+        usize::try_from(self.limit(own, "journal_bytes")).unwrap_or_default()
+    }
+
     /// The same for `memory_bytes`.
     pub fn memory_bytes(&self, own: &BTreeMap<String, u64>) -> u64 {
         self.limit(own, "memory_bytes")

@@ -53,7 +53,7 @@ async fn answer(stream: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-fn serve(tasks: &mut JoinSet<()>) -> io::Result<SocketAddr> {
+pub(super) fn serve(tasks: &mut JoinSet<()>) -> io::Result<SocketAddr> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(([127, 0, 0, 1], 0).into())?;
     let listener: TcpListener = socket.listen(4_096)?;

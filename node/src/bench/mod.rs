@@ -9,6 +9,7 @@
 //! agents ....... many agents: start, memory, latency then
 //! cluster ...... durable messages, and messages between two nodes
 //! calls ........ calls between agents, timers, topics
+//! runs ......... the cost of a journal
 //! durable ...... durable messages beside the entries of a log
 //! partitions ... durable requests with three copies, and handovers
 //! entities ..... creating and activating entities, and the cost of idle ones
@@ -33,6 +34,7 @@ mod limits;
 mod neighbour;
 mod partitions;
 mod rig;
+mod runs;
 mod throughput;
 
 use std::{io, time::Duration};
@@ -72,6 +74,8 @@ pub enum Part {
     Calls,
     /// HTTP requests of agents.
     Fetch,
+    /// Runs with a journal.
+    Runs,
     /// Changes of access with this number of tenants.
     Access(usize),
     /// This number of entities on three nodes.
@@ -191,6 +195,7 @@ async fn measure(
             all_languages,
         } => entities::measure(&rig, &config, count, all_languages, progress).await,
         Part::Fetch => fetch::measure(&rig, time).await,
+        Part::Runs => runs::measure(&rig, time).await,
         Part::Access(tenants) => access::measure(&rig, &config, tenants, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
     };

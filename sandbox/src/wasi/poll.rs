@@ -3,15 +3,16 @@
 //! Waiting costs no processor time. A wait for times only ends at the deadline of the reaction, because epochs interrupt only
 //! running code. A wait for a response moves the deadline, and the host ends it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use wasmtime::component::{Linker, Resource};
 use wasmtime::{Error, Result};
 
 use super::imports::Interface;
-use super::system::{coarse, precision};
+use super::system::precision;
 use crate::clock;
 use crate::fault::Fault;
+use crate::host::ProgramClock;
 use crate::state::State;
 
 /// Pollables of one instance at a time, at some 100 bytes each.
@@ -20,7 +21,8 @@ pub(super) const POLLABLES_MAX: u16 = 256;
 /// An event to wait for.
 #[derive(Clone, Copy)]
 pub(super) enum Pollable {
-    At(Instant),
+    /// A reading of the monotonic clock.
+    At(u64),
     /// Of the HTTP exchange with this id.
     Exchange(u32, Awaited),
 }
@@ -45,7 +47,8 @@ pub(super) fn link(linker: &mut Linker<State>) -> Result<()> {
             state
                 .await_exchanges(&exchanges(&[one]), Some(Duration::ZERO))
                 .await?;
-            Ok((!state.ready(&[one], clock::now()).is_empty(),))
+            let now = state.time_for(&[one]);
+            Ok((!state.ready(&[one], now).is_empty(),))
         })
     })?;
     poll.async_function("[method]pollable.block", |state, (one,): One| {
@@ -71,13 +74,6 @@ fn link_monotonic_clock(linker: &mut Linker<State>) -> Result<()> {
     })
 }
 
-/// `nanos` after `start`; a century if that is no time.
-fn later(start: Instant, nanos: u64) -> Instant {
-    const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
-    let at = start.checked_add(Duration::from_nanos(nanos));
-    at.unwrap_or_else(|| start + CENTURY)
-}
-
 fn exchanges(pollables: &[Pollable]) -> Vec<(u32, Awaited)> {
     let exchange = |pollable: &Pollable| match *pollable {
         Pollable::Exchange(id, awaited) => Some((id, awaited)),
@@ -90,7 +86,15 @@ impl State {
     /// The monotonic clock, in nanoseconds.
     fn monotonic(&mut self) -> u64 {
         let since = clock::now().saturating_duration_since(self.wasi().started);
-        u64::try_from(coarse(since).as_nanos()).unwrap_or(u64::MAX)
+        self.read_clock(ProgramClock::Monotonic, since)
+    }
+
+    /// The same, if one of `pollables` depends on it. Each reading is an entry in the journal of a run.
+    fn time_for(&mut self, pollables: &[Pollable]) -> u64 {
+        let is_needed = pollables
+            .iter()
+            .any(|pollable| matches!(pollable, Pollable::At(1..)));
+        if is_needed { self.monotonic() } else { 0 }
     }
 
     /// A new pollable that is ready at `when` by the monotonic clock.
@@ -98,8 +102,7 @@ impl State {
         // SECURITY: ready only when the coarse clock advances. Else programs could measure nanoseconds by asking a
         // pollable whether it is ready.
         let when = when.div_ceil(precision()).saturating_mul(precision());
-        let at = later(self.wasi().started, when);
-        self.add_pollable(Pollable::At(at))
+        self.add_pollable(Pollable::At(when))
     }
 
     pub(super) fn add_pollable(&mut self, pollable: Pollable) -> Result<Resource<Pollable>> {
@@ -114,7 +117,7 @@ impl State {
     }
 
     /// The positions of the pollables that are ready.
-    fn ready(&mut self, pollables: &[Pollable], now: Instant) -> Vec<u32> {
+    fn ready(&mut self, pollables: &[Pollable], now: u64) -> Vec<u32> {
         let ready = (0_u32..)
             .zip(pollables)
             .filter(|(_, pollable)| match **pollable {
@@ -142,14 +145,15 @@ impl State {
         });
         let (first, exchanges) = (times.min(), exchanges(pollables));
         loop {
-            let now = clock::now();
-            let mut pause = first.map(|first| first.saturating_duration_since(now));
+            let now = self.time_for(pollables);
+            let mut pause = first.map(|first| Duration::from_nanos(first.saturating_sub(now)));
             // Also then responses are looked for: a pollable that is always ready must not hide them.
             if !self.ready(pollables, now).is_empty() {
                 pause = Some(Duration::ZERO);
             }
             let has_waited = self.await_exchanges(&exchanges, pause).await?;
-            let ready = self.ready(pollables, clock::now());
+            let now = self.time_for(pollables);
+            let ready = self.ready(pollables, now);
             match first {
                 _ if !ready.is_empty() => return Ok(ready),
                 _ if has_waited => self.charge()?,
@@ -165,9 +169,9 @@ impl State {
     }
 
     /// Returns a time that is not before `until`. Ends the reaction when its `wall` is used up.
-    async fn sleep_until(&mut self, until: Instant) -> Result<Instant> {
+    async fn sleep_until(&mut self, until: u64) -> Result<u64> {
         let (pause, left) = (
-            until.saturating_duration_since(clock::now()),
+            Duration::from_nanos(until.saturating_sub(self.monotonic())),
             self.wall_left(),
         );
         self.slept += pause.min(left);
@@ -176,6 +180,6 @@ impl State {
             let max = self.limits.wall;
             return Err(self.stop(Fault::OutOfTime { limit: "wall", max }));
         }
-        Ok(clock::now().max(until))
+        Ok(self.monotonic().max(until))
     }
 }

@@ -9,13 +9,11 @@ use wasmtime::{Error, Result};
 use super::imports::Interface;
 use crate::clock;
 use crate::fault::Fault;
+use crate::host::{ProgramClock, RANDOM_PART_BYTES};
 use crate::state::State;
 
 /// Precision of all clocks. Attacks on other tenants' data through the processor's caches need a finer one.
 const PRECISION: Duration = Duration::from_micros(100);
-
-/// Random bytes between two interruptions: they take 0.4 ms.
-const RANDOM_PART_BYTES: usize = 64 << 10;
 
 /// A time since 1970, or a span.
 #[derive(Clone, Copy, Debug, ComponentType, Lower)]
@@ -45,7 +43,7 @@ pub(super) fn link(linker: &mut Linker<State>) -> Result<()> {
 }
 
 /// `time` at the precision of the clocks.
-pub(super) fn coarse(time: Duration) -> Duration {
+fn coarse(time: Duration) -> Duration {
     let excess = time.subsec_nanos() % PRECISION.subsec_nanos();
     time.saturating_sub(Duration::from_nanos(excess.into()))
 }
@@ -57,45 +55,70 @@ pub(super) fn precision() -> u64 {
 
 fn link_wall_clock(linker: &mut Linker<State>) -> Result<()> {
     let mut clock = Interface::begin(linker, "clocks/wall-clock")?;
-    clock.function("now", |_, ()| {
+    clock.function("now", |state, ()| {
         let now = clock::wall().duration_since(UNIX_EPOCH);
-        Ok((Datetime::from(coarse(now.unwrap_or_default())),))
+        let now_ns = state.read_clock(ProgramClock::Wall, now.unwrap_or_default());
+        Ok((Datetime::from(Duration::from_nanos(now_ns)),))
     })?;
     clock.function("resolution", |_, ()| Ok((Datetime::from(PRECISION),)))
 }
 
-/// All random numbers come from the system's secure generator, also those for which WASI would permit a weaker one.
+/// All random numbers come from a secure generator, also those for which WASI would permit a weaker one.
 fn link_random(linker: &mut Linker<State>) -> Result<()> {
     let mut random = Interface::begin(linker, "random/random")?;
     random.random_function("get-random-bytes")?;
-    random.function("get-random-u64", |_, ()| Ok((random_number()?,)))?;
+    random.function("get-random-u64", |state, ()| Ok((state.random_number()?,)))?;
     let mut insecure = Interface::begin(linker, "random/insecure")?;
     insecure.random_function("get-insecure-random-bytes")?;
-    insecure.function("get-insecure-random-u64", |_, ()| Ok((random_number()?,)))?;
+    insecure.function("get-insecure-random-u64", |state, ()| {
+        Ok((state.random_number()?,))
+    })?;
     let mut seed = Interface::begin(linker, "random/insecure-seed")?;
-    seed.function("insecure-seed", |_, ()| {
-        Ok(((random_number()?, random_number()?),))
+    seed.function("insecure-seed", |state, ()| {
+        Ok(((state.random_number()?, state.random_number()?),))
     })
 }
 
 impl State {
+    /// The reading of a clock that shows `now`, in nanoseconds.
+    pub(super) fn read_clock(&self, clock: ProgramClock, now: Duration) -> u64 {
+        let now_ns = u64::try_from(coarse(now).as_nanos()).unwrap_or(u64::MAX);
+        if self.limits.has_journal() {
+            self.host.time(clock, now_ns)
+        } else {
+            now_ns
+        }
+    }
+
+    fn fill_random(&self, part: &mut [u8]) -> Result<()> {
+        if self.limits.has_journal()
+            && let Some(bytes) = self.host.random(part.len())
+        {
+            part.copy_from_slice(&bytes);
+            return Ok(());
+        }
+        getrandom::fill(part).map_err(no_random)
+    }
+
+    fn random_number(&self) -> Result<u64> {
+        let mut bytes = [0; 8];
+        self.fill_random(&mut bytes)?;
+        Ok(u64::from_le_bytes(bytes))
+    }
+
     /// As many random bytes. Many of them take longer than a reaction may run without interruption.
     pub(super) async fn random_bytes(&mut self, length: u64) -> Result<Vec<u8>> {
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         self.check_copy(length)?;
         let mut bytes = vec![0; length];
         for part in bytes.chunks_mut(RANDOM_PART_BYTES) {
-            getrandom::fill(part).map_err(no_random)?;
+            self.fill_random(part)?;
             if part.len() == RANDOM_PART_BYTES {
                 self.interrupt().await?;
             }
         }
         Ok(bytes)
     }
-}
-
-fn random_number() -> Result<u64> {
-    getrandom::u64().map_err(no_random)
 }
 
 fn no_random(error: getrandom::Error) -> Error {

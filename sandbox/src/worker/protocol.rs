@@ -15,7 +15,7 @@ use super::wire::{Wire, wire_as, wire_enum, wire_struct};
 use crate::{
     AgentError, CallError, Completion, Delivery, Due, ExternalCall, ExternalEvent, Fault,
     HttpRequest, HttpResponse, LIMITS, Level, Limits, Message, Narrowing, NewTimer, Outgoing,
-    Performative, Prompt, Role, Timer, Tool, ToolCall, Turn, Usage,
+    Performative, ProgramClock, Prompt, Role, Timer, Tool, ToolCall, Turn, Usage,
 };
 
 /// Whether Landlock is enforced, or why the worker cannot run.
@@ -93,6 +93,8 @@ pub(super) enum Call {
     CancelTimer(String),
     Timers(String, Option<String>, usize),
     SetSubscribed(String, bool),
+    Time(ProgramClock, u64),
+    Random(usize),
 }
 
 /// The resources in [`Fault::AtCapacity`], and the fixed limits in [`Fault::OverLimit`].
@@ -146,8 +148,9 @@ wire_enum!(Call {
     0 Log(level, text), 1 Admit(message), 2 Narrow(limits), 3 Delegate(receiver, limits), 4 ActForSender,
     5 Find(service), 6 Get(key), 7 Keys(prefix, after, limit), 8 Placeholder(name), 9 BeginExternal(call),
     10 SetTimer(timer), 11 CancelTimer(name), 12 Timers(prefix, after, limit), 13 SetSubscribed(topic, is_subscribed),
-    14 EndExternal(call),
+    14 EndExternal(call), 15 Time(clock, now_ns), 16 Random(length),
 });
+wire_enum!(ProgramClock { 0 Wall, 1 Monotonic, });
 wire_enum!(ExternalCall {
     0 Fetch(request), 1 FetchStream(request), 2 Complete(prompt), 3 CompleteStream(prompt), 4 Tool(name, arguments),
     5 ListTools, 6 Secret(name), 7 Part(content_type, content),

@@ -15,7 +15,7 @@ use super::protocol::{Call, Order, Report};
 use super::wire::Wire;
 use crate::{
     AgentError, AwaitedEvent, AwaitedReply, CallError, ExternalCall, Host, Level, Narrowing,
-    NewTimer, Outgoing, Timer,
+    NewTimer, Outgoing, ProgramClock, Timer,
 };
 
 /// The ways to the node.
@@ -185,5 +185,13 @@ impl Host for Proxy {
 
     fn end_external(&self, call: u32) {
         let _ended: Result<(), _> = self.call(Call::EndExternal(call));
+    }
+
+    fn time(&self, clock: ProgramClock, now_ns: u64) -> u64 {
+        self.call(Call::Time(clock, now_ns)).unwrap_or(now_ns)
+    }
+
+    fn random(&self, length: usize) -> Option<Vec<u8>> {
+        self.call(Call::Random(length)).unwrap_or_default()
     }
 }

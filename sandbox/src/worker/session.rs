@@ -10,6 +10,7 @@ use super::channel::lock;
 use super::protocol::{Call, Effects};
 use super::wire::{Wire, put_frame};
 use crate::draft::{LIST_MAX, Over, ReactionDraft};
+use crate::host::RANDOM_PART_BYTES;
 use crate::link::FOUND_MAX;
 use crate::log_budget::{LineDecision, LogBudget, one_line};
 use crate::{
@@ -97,6 +98,8 @@ impl Session {
                 host.end_external(call);
                 reply(&Ok(()), out);
             }
+            Call::Time(clock, now_ns) => reply(&Ok(host.time(clock, now_ns)), out),
+            Call::Random(length) => reply(&Ok(host.random(length.min(RANDOM_PART_BYTES))), out),
             Call::SetTimer(timer) => reply(&self.draft.set_timer(&self.limits, host, timer), out),
             Call::CancelTimer(name) => reply(&host.cancel_timer(&name), out),
             Call::Timers(prefix, after, limit) => {

@@ -38,6 +38,10 @@ impl TestHost {
 }
 
 impl Host for TestHost {
+    fn time(&self, _: caxton_sandbox::ProgramClock, _: u64) -> u64 {
+        42
+    }
+
     fn log(&self, level: Level, text: String) {
         self.lines.lock().unwrap().push((level, text));
     }

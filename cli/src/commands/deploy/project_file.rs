@@ -32,6 +32,7 @@ const FIELDS: &[&str] = &[
     "entities_max",
     "idle_after",
     "expire_after",
+    "journal",
 ];
 const ACCEPTS_FIELDS: &[&str] = &["senders", "performatives", "rate", "signed"];
 
@@ -56,6 +57,7 @@ pub(crate) struct ProjectFile {
     pub(super) entities: Option<EntitySettings>,
     /// 0 for `never`. If it is absent, the agent keeps that of its current version.
     pub(super) idle_after_ms: Option<u64>,
+    pub(super) journal: Option<bool>,
 }
 
 /// A problem and its line, from 1.
@@ -122,6 +124,9 @@ impl Reader<'_> {
             topics: self.list(table, "topics").unwrap_or_default(),
             schedules: self.schedules(table),
             entities: self.entities(table, idle_after_ms),
+            journal: table
+                .contains_key("journal")
+                .then(|| self.is_true(table, "journal")),
             idle_after_ms,
         }
     }

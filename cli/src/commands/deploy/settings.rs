@@ -29,6 +29,23 @@ use crate::{
 /// Attempts to deploy while others deploy the same agent.
 const ATTEMPTS_MAX: u32 = 5;
 
+/// The limit that gives an agent a journal, and its value unless the deployment names one.
+const JOURNAL_LIMIT: &str = "journal_bytes";
+const JOURNAL_BYTES: u64 = 32 << 20;
+
+fn set_journal(limits: &mut BTreeMap<String, u64>, has_journal: bool) {
+    let named = limits
+        .get(JOURNAL_LIMIT)
+        .copied()
+        .filter(|bytes| *bytes > 0);
+    let bytes = if has_journal {
+        named.unwrap_or(JOURNAL_BYTES)
+    } else {
+        0
+    };
+    limits.insert(JOURNAL_LIMIT.to_owned(), bytes);
+}
+
 /// The settings that flags name, all checked.
 #[derive(Clone, Default)]
 pub(crate) struct Overrides {
@@ -107,6 +124,9 @@ impl Overrides {
     fn apply(&self, base: Deployment) -> Result<Deployment, CliError> {
         let mut limits = base.limits;
         limits.extend(self.limits.clone());
+        if self.flags.journal || self.flags.no_journal {
+            set_journal(&mut limits, self.flags.journal);
+        }
         let before = base.environment.filter(|_| !self.clears_environment);
         let mut environment = before.unwrap_or_default();
         environment.extend(self.environment.clone());
@@ -222,8 +242,12 @@ pub(super) async fn of_project(
     file: &ProjectFile,
     overrides: &Overrides,
 ) -> Result<Deployment, CliError> {
+    let mut limits = resolved(app, client, &file.limits).await?;
+    if let Some(has_journal) = file.journal {
+        set_journal(&mut limits, has_journal);
+    }
     overrides.apply(Deployment {
-        limits: resolved(app, client, &file.limits).await?,
+        limits,
         protocols: file.protocols.clone(),
         services: file.services.clone(),
         rights: file.rights.clone(),
@@ -394,6 +418,30 @@ mod tests {
 
     fn words(text: &str) -> Vec<String> {
         text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn journal_has_the_default_size_unless_a_limit_names_one() {
+        for (before, has_journal, after) in [
+            (None, true, 32 << 20),
+            (Some(0), true, 32 << 20),
+            (Some(7), true, 7),
+            (Some(7), false, 0),
+        ] {
+            let mut limits =
+                BTreeMap::from_iter(before.map(|bytes| (JOURNAL_LIMIT.to_owned(), bytes)));
+            set_journal(&mut limits, has_journal);
+            assert_eq!(limits[JOURNAL_LIMIT], after);
+        }
+        let parsed = |line| {
+            ProjectFile::parse(&format!("program = 'a'\n{line}"))
+                .ok()
+                .map(|file| file.journal)
+        };
+        assert_eq!(
+            ["", "journal = true", "journal = 'yes'"].map(parsed),
+            [Some(None), Some(Some(true)), None]
+        );
     }
 
     #[test]

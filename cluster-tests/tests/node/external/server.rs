@@ -27,6 +27,10 @@ impl Received {
         self.head.split(' ').nth(1).unwrap_or_default()
     }
 
+    pub(crate) fn key(&self) -> &str {
+        self.header("idempotency-key")
+    }
+
     pub(crate) fn header(&self, name: &str) -> &str {
         let value = self
             .head
@@ -43,6 +47,10 @@ struct State {
     waiting: usize,
     is_released: bool,
     has_changed_tool: bool,
+    /// Whether the first request with each idempotency key waits.
+    holds_new_calls: bool,
+    /// The responses to the next requests with such a key.
+    refusals: Vec<String>,
 }
 
 pub(crate) struct Server {
@@ -104,6 +112,29 @@ impl Server {
         self.state.send_modify(|state| state.is_released = true);
     }
 
+    /// The requests that calls of programs have made: not those that open a session.
+    pub(crate) fn calls(&self) -> Vec<Received> {
+        self.received()
+            .into_iter()
+            .filter(|one| !one.key().is_empty())
+            .collect()
+    }
+
+    /// From now on answers a call only when it is repeated.
+    pub(crate) fn hold_new_calls(&self) {
+        self.state.send_modify(|state| state.holds_new_calls = true);
+    }
+
+    pub(crate) fn refuse_next(&self, calls: usize, status: u16, retry_after: u32) {
+        let refusal = response(
+            status,
+            &format!("retry-after: {retry_after}\r\n"),
+            "refused",
+        );
+        self.state
+            .send_modify(|state| state.refusals = vec![refusal; calls]);
+    }
+
     pub(crate) fn change_tool(&self) {
         self.state
             .send_modify(|state| state.has_changed_tool = true);
@@ -136,7 +167,18 @@ async fn serve(mut stream: BufReader<TcpStream>, state: watch::Sender<State>) ->
         .take(length)
         .read_to_string(&mut request.body)
         .await?;
-    state.send_modify(|state| state.received.push(request.clone()));
+    let (mut is_held, mut refusal) = (false, None);
+    state.send_modify(|state| {
+        if !request.key().is_empty() {
+            is_held = state.holds_new_calls
+                && state.received.iter().all(|one| one.key() != request.key());
+            refusal = state.refusals.pop();
+        }
+        state.received.push(request.clone());
+    });
+    if let Some(refusal) = refusal {
+        return Ok(stream.write_all(refusal.as_bytes()).await?);
+    }
     // The start of an answer, before the wait.
     let first = match request.path() {
         "/drip" => "HTTP/1.1 200 -\r\n\r\nfirst\n".to_owned(),
@@ -149,7 +191,10 @@ async fn serve(mut stream: BufReader<TcpStream>, state: watch::Sender<State>) ->
         _ => String::new(),
     };
     stream.write_all(first.as_bytes()).await?;
-    if ["/wait", "/drip"].contains(&request.path()) || request.body.contains("please wait") {
+    if is_held
+        || ["/wait", "/drip"].contains(&request.path())
+        || request.body.contains("please wait")
+    {
         state.send_modify(|state| state.waiting += 1);
         let mut changes = state.subscribe();
         tokio::select! {

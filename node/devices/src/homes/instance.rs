@@ -385,4 +385,12 @@ impl<P: Programs> Programs for WithDevices<P> {
             self.programs.memory_limit(version)
         }
     }
+
+    fn journal_limit(&self, version: &Version) -> usize {
+        if version.is_remote() {
+            0
+        } else {
+            self.programs.journal_limit(version)
+        }
+    }
 }

@@ -332,7 +332,7 @@ impl Model {
                     if failure.kind == FailureKind::Invalid {
                         client.dialects.set(known_as, Dialect::default());
                     }
-                    return Err(failure);
+                    return Err(failure.of_response(status, wait.as_deref()));
                 }
             }
         }

@@ -177,6 +177,7 @@ impl StreamableHttpClient for Transport {
                 new_session,
             ));
         }
+        let retry_after = response.header("retry-after").map(str::to_owned);
         let body = response.body.collect().await.map_err(Failure::Client)?;
         let is_unauthorized = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status);
         let is_discovery = matches!(request.request, ClientRequest::DiscoverRequest(_));
@@ -197,7 +198,11 @@ impl StreamableHttpClient for Transport {
             _ if status.is_client_error() && !is_unauthorized && is_discovery => {
                 ErrorData::invalid_request(status.to_string(), None)
             }
-            _ => return Err(Failure::Client(refusal(status, &body))),
+            _ => {
+                return Err(Failure::Client(
+                    refusal(status, &body).of_response(status, retry_after.as_deref()),
+                ));
+            }
         };
         // Servers refuse some requests without repeating their id.
         Ok(StreamableHttpPostResponse::Json(

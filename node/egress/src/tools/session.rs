@@ -427,5 +427,8 @@ fn explained(failure: CallFailure, errors: &LastErrors, masker: &Masker) -> Call
         errors if errors.is_empty() => failure.reason,
         errors => format!("{failure}; its last output: {errors}"),
     };
-    failure.kind.because(masker.text(&reason))
+    CallFailure {
+        reason: failure.kind.because(masker.text(&reason)).reason,
+        ..failure
+    }
 }

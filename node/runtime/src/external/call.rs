@@ -2,15 +2,16 @@
 
 use std::{
     borrow::Cow,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
 use caxton_actors::{
+    agent::Run,
     envelope::{Delivery, Envelope, Performative},
     labels,
     new_message::NewMessage,
-    ports::{Authorship, PartitionId},
+    ports::{Authorship, PartitionId, ProgramFailure},
 };
 use caxton_capabilities::{
     Address, AgentId, Digest, ExternalKind, Name, Principal, Refusal, Verified,
@@ -18,9 +19,16 @@ use caxton_capabilities::{
 use caxton_egress::{CallFailure, FailureKind, Masker, SecretValue};
 use caxton_sandbox::{CallError, ExternalCall, ExternalEvent, Limits};
 use caxton_store::history::logs::LineMessage;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep, timeout_at},
+};
 
-use super::{record::Record, service::External};
+use super::{
+    record::Record,
+    retries::{Retries, retry_after},
+    service::External,
+};
 use crate::{host::ProgramHost, refusals::line_time};
 
 /// What the calls of one instance leave for its host.
@@ -33,6 +41,14 @@ pub(crate) struct CallEffects {
 }
 
 impl CallEffects {
+    /// Notes a failure of the node. A run stores nothing after it: its repetition must not receive that failure again.
+    pub(crate) fn note_outage(&self, run: Option<&Run>, reason: String) {
+        if let Some(run) = run {
+            run.halt(ProgramFailure::unavailable(reason.clone()));
+        }
+        *self.outage.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+    }
+
     /// Notes that the program has read this value.
     pub(super) fn reveal(&self, value: &Arc<SecretValue>) {
         self.revealed
@@ -63,6 +79,7 @@ pub(crate) struct Caller {
     pub(crate) handled: Arc<Envelope>,
     pub(crate) limits: Arc<Limits>,
     pub(crate) effects: Arc<CallEffects>,
+    pub(crate) run: Option<Arc<Run>>,
 }
 
 /// Which call of its reaction a call is. Calls are counted for each target, because a repeated reaction may add others: it has
@@ -81,6 +98,12 @@ pub(super) struct Call<'a> {
     position: Position,
     pub(super) record: Record<'a>,
     pub(super) events: &'a mpsc::Sender<ExternalEvent>,
+    /// The time for all its attempts, and when that ends.
+    time: Duration,
+    deadline: Instant,
+    retries: Retries,
+    /// Set if it is repeated after this pause.
+    pause: OnceLock<Duration>,
 }
 
 /// Performs a call, and sends its events.
@@ -98,24 +121,58 @@ pub(super) async fn perform(
     }
     let result = match request {
         ExternalCall::Part(content_type, content) => caller.send_part(content_type, content).await,
-        request => {
-            let service = &*caller.node.external;
-            let call = Call {
-                caller: &caller,
-                service,
-                position,
-                record: Record::begin(&caller, &request),
-                events: &events,
-            };
-            let result = call.within_limits(request).await;
-            call.record.end(result.as_ref().err());
-            result
-        }
+        request => with_retries(&caller, position, request, &events).await,
     };
     let failed = |failure: CallFailure| {
         ExternalEvent::Failed(CallError::new(failure.kind.as_str(), failure.reason))
     };
     let _ended = events.send(result.unwrap_or_else(failed)).await;
+}
+
+/// Each attempt is authorized, counted and traced on its own, and has the same idempotency key.
+async fn with_retries(
+    caller: &Caller,
+    position: Position,
+    mut request: ExternalCall,
+    events: &mpsc::Sender<ExternalEvent>,
+) -> Result<ExternalEvent, CallFailure> {
+    let requested = match &request {
+        ExternalCall::Fetch(request) => request.timeout_ms.map(Duration::from_millis),
+        _ => None,
+    };
+    let time = caller.limits.wait.min(requested.unwrap_or(Duration::MAX));
+    let (deadline, mut retries) = (Instant::now() + time, Retries::of(&request, &caller.limits));
+    loop {
+        let call = Call {
+            caller,
+            service: &caller.node.external,
+            position,
+            record: Record::begin(caller, &request),
+            events,
+            time,
+            deadline,
+            retries,
+            pause: OnceLock::new(),
+        };
+        let copy = retries.has_next().then(|| request.clone());
+        let result = call.within_limits(request).await;
+        let pause = result
+            .as_ref()
+            .err()
+            .and_then(|failure| call.pause_after(failure));
+        call.record.end(result.as_ref().err());
+        let Some((pause, copy)) = pause.zip(copy) else {
+            return result;
+        };
+        retries.made += 1;
+        caller.log(&format!(
+            "retry {} of the call follows in {} ms",
+            retries.made,
+            pause.as_millis()
+        ));
+        sleep(pause).await;
+        request = copy;
+    }
 }
 
 pub(super) fn late(time: Duration) -> CallFailure {
@@ -126,6 +183,18 @@ pub(super) fn late(time: Duration) -> CallFailure {
 }
 
 impl Caller {
+    /// What is masked in every result: in a run, whose results are stored, the secrets that the program has read.
+    pub(super) fn masker(&self) -> Masker {
+        let revealed = || {
+            self.effects
+                .revealed
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .clone()
+        };
+        self.run.as_ref().map(|_| revealed()).unwrap_or_default()
+    }
+
     pub(super) fn line_message(&self) -> LineMessage {
         LineMessage {
             id: self.handled.id,
@@ -188,11 +257,7 @@ impl Caller {
 impl Call<'_> {
     async fn within_limits(&self, request: ExternalCall) -> Result<ExternalEvent, CallFailure> {
         let _places = self.service.admit(&self.caller.address.tenant)?;
-        let wait = self.caller.limits.wait;
-        let own = match &request {
-            ExternalCall::Fetch(request) => request.timeout_ms.map(Duration::from_millis),
-            _ => None,
-        };
+
         let work = async {
             match request {
                 ExternalCall::Fetch(request) => self.fetch(request).await,
@@ -207,15 +272,32 @@ impl Call<'_> {
                 ExternalCall::Part(..) => Ok(ExternalEvent::End),
             }
         };
-        let time = own.map_or(wait, |own| own.min(wait));
-        timeout(time, work).await.map_err(|_late| {
-            let cause = if time == wait {
+        timeout_at(self.deadline, work).await.map_err(|_late| {
+            let cause = if self.time == self.caller.limits.wait {
                 ", which is the agent's limit `wait`"
             } else {
                 ""
             };
-            FailureKind::NoReply.because(format!("{}{cause}", late(time)))
+            FailureKind::NoReply.because(format!("{}{cause}", late(self.time)))
         })?
+    }
+
+    /// The pause after which the call is repeated if it ends with `failure`. Once it has returned one, it returns the same.
+    pub(super) fn pause_after(&self, failure: &CallFailure) -> Option<Duration> {
+        if !failure.is_transient || self.pause.get().is_some() {
+            return self.pause.get().copied();
+        }
+        let environment = &self.service.environment;
+        let requested = failure
+            .retry_after
+            .as_deref()
+            .and_then(|header| retry_after(header, environment.now()));
+        let ([chance], left) = (
+            environment.bytes(),
+            self.deadline.saturating_duration_since(Instant::now()),
+        );
+        let pause = self.retries.pause(requested, left, chance)?;
+        Some(*self.pause.get_or_init(|| pause))
     }
 
     /// Passes on an event that is not the last, when the program has taken the one before.
@@ -249,11 +331,8 @@ impl Call<'_> {
 
     /// The reaction then has no effect, and a durable message is handled again.
     pub(super) fn note_outage(&self, reason: &str) {
-        *self
-            .caller
+        self.caller
             .effects
-            .outage
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(reason.to_owned());
+            .note_outage(self.caller.run.as_deref(), reason.to_owned());
     }
 }

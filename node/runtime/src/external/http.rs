@@ -108,7 +108,7 @@ impl Permissions for RequestPermissions<'_> {
     }
 
     async fn masker(&self, origin: &WebOrigin) -> Result<Masker, CallFailure> {
-        let (call, mut masker) = (self.call, Masker::default());
+        let (call, mut masker) = (self.call, self.call.caller.masker());
         let secrets = of_tenant(&self.in_force.access.secrets, &call.caller.address.tenant);
         let bound: Vec<_> = secrets
             .filter(|(_, row)| row.binding.has_host(origin))
@@ -173,6 +173,15 @@ impl Call<'_> {
             .await
             .map_err(explained)?;
         self.record.set_status(response.status.as_u16());
+        if !response.status.is_success() {
+            let failure =
+                FailureKind::Failed.because(format!("the server answers {}", response.status));
+            let failure = failure.of_response(response.status, response.header("retry-after"));
+            // Without a retry the program receives the response.
+            if self.pause_after(&failure).is_some() {
+                return Err(failure);
+            }
+        }
         Ok((response, explained))
     }
 

@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! open_calls   the calls of one reaction: each is a task, which the reaction's end cancels
+//!   journaled    a call of a run, whose result is stored; `stored`: the format
 //!   call         one call: its deadline and its events
+//!     retries               when it is repeated
 //!     authorize, secrets    its rights, and the secrets that it uses; both write audit events
 //!     http, models, tools   what each kind adds; `caxton_egress` speaks their protocols
 //!   record       its hop in the trace, and its metrics
@@ -19,12 +21,15 @@ mod availability;
 mod budgets;
 mod call;
 mod http;
+mod journaled;
 mod models;
 mod open_calls;
 mod record;
+mod retries;
 mod secrets;
 mod service;
 mod sessions;
+mod stored;
 mod tools;
 mod upkeep;
 mod values;

@@ -73,9 +73,10 @@ impl Call<'_> {
                 row.headers.secret_header(row.provider.key_header()),
             )
         };
-        let (key, masker) = self
+        let (key, mut masker) = self
             .credential(in_force, row.secret.as_ref(), (&user, &server), is_bound)
             .await?;
+        masker.extend(&self.caller.masker());
         let provider = match row.provider {
             Provider::Openai => models::Provider::OpenAi,
             Provider::OpenaiResponses => models::Provider::OpenAiResponses,

@@ -2,25 +2,82 @@
 
 use std::{
     collections::BTreeMap,
-    future::{poll_fn, ready},
+    future::{pending, poll_fn, ready},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll},
     time::Duration,
 };
 
+use caxton_actors::agent::{Halted, Run, WaitResult};
 use caxton_capabilities::Digest;
 use caxton_sandbox::{AgentError, AwaitedEvent, CallError, ExternalCall, ExternalEvent};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::call::{Caller, Position, perform};
+use super::{
+    call::{Caller, Position, perform},
+    journaled::JournaledCall,
+    stored::request_of,
+};
 
 /// Open calls of one reaction, as `wit/agent.wit` states it.
 const OPEN_MAX: usize = 16;
 
+enum Events {
+    Direct(mpsc::Receiver<ExternalEvent>),
+    Journaled(JournaledCall),
+}
+
 struct OpenCall {
-    events: mpsc::Receiver<ExternalEvent>,
-    _task: AbortOnDropHandle<()>,
+    events: Events,
+    /// `None` if the journal has the result.
+    _task: Option<AbortOnDropHandle<()>>,
+}
+
+impl OpenCall {
+    // The large futures are made by the tasks: this runs on the program's small stack.
+    fn start(caller: Caller, position: Position, call: ExternalCall) -> Result<Self, Halted> {
+        let service = Arc::clone(&caller.node.external);
+        let (events, task) = if let Some(run) = &caller.run
+            && let Some(request) = request_of(&call, &caller.masker())
+        {
+            let (events, recorder) = JournaledCall::begin(run, request)?;
+            let task = recorder.map(|recorder| async move {
+                let _halted = Box::pin(recorder.perform(caller, position, call)).await;
+            });
+            (
+                Events::Journaled(events),
+                task.map(|task| service.tasks.spawn_on(task, &service.runtime)),
+            )
+        } else if caller.run.as_deref().is_some_and(Run::is_halted) {
+            return Err(Halted);
+        } else {
+            let (sender, events) = mpsc::channel(1);
+            let task = async move { Box::pin(perform(caller, position, call, sender)).await };
+            (
+                Events::Direct(events),
+                Some(service.tasks.spawn_on(task, &service.runtime)),
+            )
+        };
+        Ok(Self {
+            events,
+            _task: task.map(AbortOnDropHandle::new),
+        })
+    }
+
+    const fn journaled(&self) -> Option<&JournaledCall> {
+        match &self.events {
+            Events::Journaled(call) => Some(call),
+            Events::Direct(_) => None,
+        }
+    }
+
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<ExternalEvent>> {
+        match &mut self.events {
+            Events::Direct(events) => events.poll_recv(context),
+            Events::Journaled(call) => call.poll_next(context),
+        }
+    }
 }
 
 type Calls = Arc<Mutex<BTreeMap<u32, OpenCall>>>;
@@ -35,6 +92,8 @@ pub(crate) struct OpenCalls {
     issued: u32,
     /// Keeps the partition from being moved only for balance.
     partition_mark: Option<Arc<()>>,
+    /// Set by the first call. From then on the actor ends the attempt when it is halted.
+    run: Option<Arc<Run>>,
 }
 
 fn lock(calls: &Calls) -> MutexGuard<'_, BTreeMap<u32, OpenCall>> {
@@ -63,37 +122,61 @@ impl OpenCalls {
         let target = target(&call);
         let number = self.counted_by_target.entry(target).or_default();
         *number += 1;
-        let ((sender, events), position) = (
-            mpsc::channel(1),
-            Position {
-                target,
-                number: *number,
-            },
-        );
-        let service = Arc::clone(&caller.node.external);
+        let position = Position {
+            target,
+            number: *number,
+        };
         if let Some(partition) = caller.partition {
             self.partition_mark
-                .get_or_insert_with(|| service.mark_calling(partition));
+                .get_or_insert_with(|| caller.node.external.mark_calling(partition));
         }
-        // The large future is made by the task: this runs on the program's small stack.
-        let task = async move { Box::pin(perform(caller, position, call, sender)).await };
-        let task = AbortOnDropHandle::new(service.tasks.spawn_on(task, &service.runtime));
-        calls.insert(
-            self.issued,
-            OpenCall {
-                events,
-                _task: task,
-            },
-        );
+        self.run.clone_from(&caller.run);
+        if let Ok(call) = OpenCall::start(caller, position, call) {
+            calls.insert(self.issued, call);
+        }
         Ok(self.issued)
     }
 
     pub(crate) fn end(&self, id: u32) {
-        lock(&self.calls).remove(&id);
+        let call = lock(&self.calls).remove(&id);
+        if let Some(call) = call.as_ref().and_then(OpenCall::journaled) {
+            call.close();
+        }
     }
 
     /// See [`Host::external_event`](caxton_sandbox::Host::external_event).
-    pub(crate) fn event(&self, ids: Vec<u32>, timeout: Option<Duration>) -> AwaitedEvent {
+    pub(crate) fn event(&self, mut ids: Vec<u32>, mut timeout: Option<Duration>) -> AwaitedEvent {
+        let Some(run) = self.run.clone() else {
+            return self.first_event(ids, timeout);
+        };
+        let numbers: BTreeMap<u32, u32> = {
+            let calls = lock(&self.calls);
+            ids.iter()
+                .filter_map(|id| Some((*id, calls.get(id)?.journaled()?.number())))
+                .collect()
+        };
+        let awaited: Vec<u32> = numbers.values().copied().collect();
+        let result = (!awaited.is_empty()).then(|| run.wait(&awaited, timeout.is_some()));
+        if let Some(Ok(WaitResult::Known(ready))) = result {
+            ids.retain(|id| ready.is_some() && numbers.get(id) == ready.as_ref());
+            timeout = None;
+        }
+        let event = self.first_event(ids, timeout);
+        Box::pin(async move {
+            let event = event.await;
+            if let Some(Ok(WaitResult::Open)) = result {
+                let _halted =
+                    run.ready(event.as_ref().and_then(|(id, _)| numbers.get(id).copied()));
+            }
+            if run.is_halted() {
+                // The program must not take this for an error of the call, and handle it.
+                pending::<()>().await;
+            }
+            event
+        })
+    }
+
+    fn first_event(&self, ids: Vec<u32>, timeout: Option<Duration>) -> AwaitedEvent {
         if ids.is_empty() {
             return Box::pin(ready(None));
         }
@@ -135,7 +218,7 @@ fn next(
     context: &mut Context<'_>,
 ) -> Poll<(u32, ExternalEvent)> {
     for id in ids {
-        let event = match calls.get_mut(id).map(|call| call.events.poll_recv(context)) {
+        let event = match calls.get_mut(id).map(|call| call.poll_next(context)) {
             Some(Poll::Pending) => continue,
             Some(Poll::Ready(Some(event))) => event,
             Some(Poll::Ready(None)) => {

@@ -1,0 +1,49 @@
+//! The node repeats calls that a server has refused for the moment.
+
+use anyhow::Result;
+
+use super::runs::{RIGHTS, site};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn models_are_retried_with_a_journal_and_other_calls_only_by_their_setting() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("plain", RIGHTS)?;
+    site.deploy(
+        "all",
+        &format!("{RIGHTS} --limit call_retries=2 --limit model_retries=1"),
+    )?;
+    let (model, post, tool) = (
+        "model default a",
+        "fetch POST URL/small",
+        r#"tool math/add {"a": 1, "b": 2}"#,
+    );
+    for (agent, script, (refusals, status, retry_after), requests, output) in [
+        ("job", model, (2, 429, 0), 3, "answer is a"),
+        (
+            "job",
+            "model-stream default a",
+            (1, 500, 0),
+            2,
+            "answer is a",
+        ),
+        ("job", model, (1, 400, 0), 1, "error invalid"),
+        ("job", model, (1, 402, 0), 1, "error quota"),
+        ("job", model, (1, 429, 3_600), 1, "error busy"),
+        ("job", post, (1, 503, 0), 1, "503 refused"),
+        ("job", tool, (1, 503, 0), 1, "error failed"),
+        ("plain", model, (1, 429, 0), 1, "error busy"),
+        ("all", model, (2, 429, 0), 2, "error busy"),
+        ("all", post, (2, 503, 0), 3, "200 small"),
+        ("all", "wasi POST URL/small", (3, 429, 0), 3, "429 refused"),
+        ("all", post, (1, 404, 0), 1, "404 refused"),
+        ("all", tool, (1, 502, 0), 2, r#""text":"3""#),
+    ] {
+        let before = site.server.calls().len();
+        site.server.refuse_next(refusals, status, retry_after);
+        site.expect(agent, script, output).await?;
+        let calls = site.server.calls().split_off(before);
+        assert_eq!(calls.len(), requests, "{agent}: {script}: {status}");
+        assert!(calls.iter().all(|call| call.key() == calls[0].key()));
+    }
+    Ok(())
+}

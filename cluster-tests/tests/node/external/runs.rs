@@ -1,0 +1,279 @@
+//! Runs with a journal: what their attempts repeat after kills, failovers and replays.
+
+use std::{collections::BTreeMap, fs};
+
+use anyhow::{Context as _, Result, ensure};
+use caxton_api::types::SendMessage;
+use caxton_cluster_tests::{
+    Home,
+    operator::{Operator, durable, until},
+};
+
+use super::{Site, configure, contains, server::Server};
+use crate::node::{
+    BINARY,
+    shell::{succeed, three_nodes},
+};
+
+pub(super) const RIGHTS: &str =
+    "--right 'model default' --right 'tool math' --right 'send default/*' --right 'secret key'";
+
+/// A node with a model, tools, and the agent `job`, which has a journal.
+pub(super) async fn site(settings: &str) -> Result<Site> {
+    let site = Site::with(settings).await?;
+    site.sh(
+        "caxton model add default --provider openai --url URL; caxton tool add math --url URL/mcp",
+    )?;
+    site.deploy("job", &format!("--journal --entities {RIGHTS}"))?;
+    Ok(site)
+}
+
+/// The reply to a run, which is started unless its key is known.
+async fn result(operator: &Operator, request: &SendMessage, key: &str) -> Result<String> {
+    let request = SendMessage {
+        wait_ms: Some(60_000),
+        ..request.clone()
+    };
+    let reply = operator.send(&request, Some(key)).await?.answer;
+    reply.and_then(|reply| reply.content).context("no reply")
+}
+
+async fn until_calls(server: &Server, count: usize) -> Result<()> {
+    until(&format!("{count} calls"), async || {
+        Ok((server.calls().len() >= count).then_some(()))
+    })
+    .await
+}
+
+/// Checks that each call was made twice with the same body: once in vain.
+fn assert_repeated_once(server: &Server, calls: usize) {
+    let mut by_key = BTreeMap::<String, Vec<String>>::new();
+    for call in server.calls() {
+        // MCP numbers the requests of a session.
+        let body = if call.path() == "/mcp" {
+            ""
+        } else {
+            &call.body
+        };
+        by_key
+            .entry(call.key().to_owned())
+            .or_default()
+            .push(body.to_owned());
+    }
+    let is_repeated = |bodies: &Vec<String>| matches!(&bodies[..], [one, other] if one == other);
+    assert!(
+        by_key.len() == calls && by_key.values().all(is_repeated),
+        "{by_key:#?}"
+    );
+}
+
+impl Site {
+    fn run_of(&self, script: &str) -> SendMessage {
+        durable("job", "request", &self.filled(script))
+    }
+
+    fn paths(&self) -> Vec<String> {
+        self.server
+            .calls()
+            .iter()
+            .map(|call| call.path().to_owned())
+            .collect()
+    }
+
+    /// Starts a run that fails, and returns the kind of its dead letter.
+    async fn fault_of(&self, request: &SendMessage, key: &str) -> Result<String> {
+        self.operator.send(request, Some(key)).await?;
+        self.fault().await
+    }
+
+    async fn fault(&self) -> Result<String> {
+        let letter = until("a dead letter", async || {
+            Ok(self.operator.dead_letters().await?.pop())
+        });
+        Ok(letter.await?.fault)
+    }
+
+    fn replay(&self) -> Result<()> {
+        self.sh("caxton message dead-letters replay --all --yes")
+            .map(drop)
+    }
+
+    /// Whether a backup has this text.
+    fn stores(&self, text: &str) -> Result<bool> {
+        self.sh("caxton api GET /api/v1/cluster/backup >plain.backup")?;
+        Ok(
+            String::from_utf8_lossy(&fs::read(self.home.path().join("plain.backup"))?)
+                .contains(text),
+        )
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_is_killed_at_each_step_makes_no_finished_call_again() -> Result<()> {
+    let mut site = site("").await?;
+    site.deploy("counter", "--right 'send default/*'")?;
+    site.server.hold_new_calls();
+    let request = site.run_of(
+        "model default plan $random\nask counter add n\\nsay $random\nwasi-all URL/small URL/small?b\n\
+         model-stream default draft $random\ntool math/add {\"a\": 1, \"b\": 2}\nfetch POST URL/small $random",
+    );
+    site.operator.send(&request, Some("one")).await?;
+    for calls in [1, 4, 7, 9, 11] {
+        until_calls(&site.server, calls).await?;
+        site.node.kill()?;
+        site.node = site.home.start_node(&[])?;
+    }
+    site.operator.client = site.home.client()?;
+    let output = result(&site.operator, &request, "one").await?;
+    ensure!(
+        !output.contains("error") && output.contains("answer is draft"),
+        "{output}"
+    );
+    assert_repeated_once(&site.server, 6);
+    assert_eq!(site.ask("counter", "get n").await?, "1");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_of_an_entity_continues_in_the_worker_of_another_node() -> Result<()> {
+    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    configure(&mut home, &server, "isolation: process")?;
+    let (nodes, url) = (three_nodes(&home)?, server.url());
+    succeed(
+        &home,
+        &format!(
+            "caxton agent deploy demo:script --name job --journal --entities --right 'http {url}/*' && caxton cluster status --wait healthy"
+        ),
+    )?;
+    let script = format!("fetch POST {url}/first $random\nfetch POST {url}/wait $random");
+    let request = durable("default/job/7", "request", &script);
+    Operator {
+        client: home.client()?,
+    }
+    .send(&request, Some("one"))
+    .await?;
+    server.until_waiting(1).await?;
+    let shown = succeed(&home, "caxton entity show default/job/7 --jq .node")?;
+    let leader = ["node-2", "node-3"]
+        .iter()
+        .position(|name| shown.contains(name))
+        .map_or(0, |at| at + 1);
+    let mut nodes = Vec::from_iter(nodes);
+    nodes.remove(leader).kill()?;
+    until_calls(&server, 3).await?;
+    server.release();
+    let client = home.client_of(Some(if leader == 0 { "node-2" } else { "dev" }))?;
+    let (output, calls) = (
+        result(&Operator { client }, &request, "one").await?,
+        server.calls(),
+    );
+    contains(&output, &calls[0].body)?;
+    assert!(
+        calls[1..]
+            .iter()
+            .all(|call| call.path() == "/wait" && call.body == calls[1].body),
+        "{calls:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_run_is_a_dead_letter_whose_replay_repeats_only_its_last_failure() -> Result<()> {
+    let site = site("").await?;
+    let request = site.run_of("fetch POST URL/paid $random\nmodel default refuse\nfail no answer");
+    assert_eq!(site.fault_of(&request, "one").await?, "failed");
+    site.replay()?;
+    site.fault().await?;
+    assert_eq!(
+        site.paths(),
+        ["/paid", "/v1/chat/completions", "/v1/chat/completions"]
+    );
+    site.sh("caxton message dead-letters purge --all --yes")?;
+    site.deploy("job", "--no-journal")?;
+    contains(&result(&site.operator, &request, "two").await?, "no answer")?;
+    assert!(site.operator.dead_letters().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_request_diverges_and_its_replay_sends_only_that_one() -> Result<()> {
+    let site = site("").await?;
+    let request =
+        site.run_of("fetch GET URL/a\nfetch POST URL/b $body\nfetch GET URL/c\ntrap-unless body");
+    assert_eq!(site.fault_of(&request, "one").await?, "trap");
+    site.ask("job", "set body changed").await?;
+    site.replay()?;
+    assert_eq!(site.fault().await?, "diverged");
+    contains(
+        &site.sh("caxton agent logs job")?,
+        "its call 2 (to `POST 127.0.0.1",
+    )?;
+    assert_eq!(site.paths(), ["/a", "/b", "/c"]);
+    site.replay()?;
+    contains(&result(&site.operator, &request, "one").await?, "changed")?;
+    assert_eq!(site.paths(), ["/a", "/b", "/c", "/b"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_beyond_its_limit_fails_and_continues_with_a_higher_one() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("job", "--limit journal=250000")?;
+    let request = site.run_of("fetch-times 4 GET URL/large");
+    assert_eq!(site.fault_of(&request, "one").await?, "journal-full");
+    assert_eq!(site.paths().len(), 3);
+    site.deploy("job", "--limit journal=1MiB --grant")?;
+    site.replay()?;
+    contains(&result(&site.operator, &request, "one").await?, "200 xxx")?;
+    assert_eq!(site.paths().len(), 5);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn journal_is_in_backups_has_no_secret_and_ends_with_its_run() -> Result<()> {
+    let site = site("").await?;
+    site.sh(
+        "echo canary-7f3a9c1e5b | caxton secret set key --stdin; caxton secret grant key --to job",
+    )?;
+    // The server gets the value from a message that is not stored.
+    site.ask(
+        "job",
+        "header authorization echoed-canary-7f3a9c1e5b\nfetch GET URL/small",
+    )
+    .await?;
+    let request = site.run_of("log-secret key\nfetch GET URL/stored\ntrap-unless go\nquiet");
+    site.fault_of(&request, "one").await?;
+    assert!(site.stores("echoed-[masked]")? && !site.stores("canary-7f3a9c1e5b")?);
+    site.ask("job", "set go 1").await?;
+    site.replay()?;
+    site.operator.ask(site.run_of("say next")).await?;
+    assert!(!site.stores("echoed-")? && site.operator.dead_letters().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_run_has_a_new_instance_and_other_random_numbers() -> Result<()> {
+    let site = site("").await?;
+    let marker = "left-in-memory";
+    let scan: String = marker
+        .bytes()
+        .map(|byte| format!("{:02x}", byte ^ 0x5a))
+        .collect();
+    let (scan, fill) = (
+        format!("scan-memory {scan}"),
+        format!("say {}", marker.repeat(1_000)),
+    );
+    site.ask("job", &fill).await?;
+    assert_eq!(site.ask("job", &scan).await?, "found");
+    let mut numbers = std::collections::BTreeSet::new();
+    for _ in 0..2 {
+        assert_eq!(site.operator.ask(site.run_of(&scan)).await?, "absent");
+        let output = site
+            .operator
+            .ask(site.run_of(&format!("say $random $random\n{fill}")))
+            .await?;
+        numbers.extend(output.split_whitespace().take(2).map(str::to_owned));
+    }
+    assert_eq!(numbers.len(), 4);
+    Ok(())
+}

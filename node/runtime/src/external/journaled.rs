@@ -1,0 +1,190 @@
+//! An external call of a run. Its events pass through a buffer in their stored format, which either the call fills, or the journal.
+//!
+//! The call does not wait for the program to read, so its result is stored as soon as it is complete. `external_bytes` bounds it.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll, ready},
+};
+
+use caxton_actors::{
+    agent::{CallRequest, Halted, Run, StoredResult},
+    own_keys::Bytes,
+};
+use caxton_egress::Masker;
+use caxton_sandbox::{ExternalCall, ExternalEvent};
+use serde::Deserialize;
+use tokio::sync::mpsc;
+
+use super::{
+    call::{Caller, Position, perform},
+    stored,
+};
+
+#[derive(Default)]
+struct Buffer {
+    events: Vec<u8>,
+    /// How many of these bytes the program has read, and may read.
+    read: usize,
+    readable: usize,
+    has_succeeded: bool,
+    is_recorded: bool,
+}
+
+impl Buffer {
+    fn push(&mut self, mut event: ExternalEvent, revealed: &Masker) {
+        #[derive(Deserialize)]
+        struct ToolResult {
+            #[serde(rename = "isError")]
+            is_error: bool,
+        }
+        // SECURITY: the session with a tool is shared, and does not mask the secrets that one program has read.
+        match &mut event {
+            ExternalEvent::Value(json) => *json = revealed.bytes(json),
+            ExternalEvent::Failed(error) => error.reason = revealed.text(&error.reason),
+            _ => {}
+        }
+        self.has_succeeded = match &event {
+            ExternalEvent::Head(response) | ExternalEvent::Response(response) => {
+                response.status < 400
+            }
+            ExternalEvent::Value(json) => {
+                !serde_json::from_slice(json).is_ok_and(|result: ToolResult| result.is_error)
+            }
+            ExternalEvent::Completion(_) | ExternalEvent::Tools(_) => true,
+            ExternalEvent::Failed(_) => false,
+            ExternalEvent::Data(_) | ExternalEvent::Text(_) | ExternalEvent::End => {
+                self.has_succeeded
+            }
+        };
+        stored::append(event, &mut self.events);
+    }
+
+    fn next(&mut self) -> Option<ExternalEvent> {
+        let (event, length) = stored::first(self.events.get(self.read..self.readable)?)?;
+        self.read += length;
+        Some(event)
+    }
+}
+
+/// What the program and the task of a call share.
+struct SharedCall {
+    run: Arc<Run>,
+    number: u32,
+    buffer: Mutex<Buffer>,
+}
+
+impl SharedCall {
+    fn buffer(&self) -> MutexGuard<'_, Buffer> {
+        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the events so far as the result, once.
+    fn record(&self) -> Result<(), Halted> {
+        let mut buffer = self.buffer();
+        if std::mem::replace(&mut buffer.is_recorded, true) {
+            return Ok(());
+        }
+        self.run.end(
+            self.number,
+            StoredResult {
+                events: Bytes(buffer.events.clone()),
+                is_failure: !buffer.has_succeeded,
+            },
+        )
+    }
+}
+
+/// The program's end of a call.
+pub(super) struct JournaledCall {
+    call: Arc<SharedCall>,
+    changed: mpsc::Receiver<()>,
+}
+
+/// The end that makes a call which has no result yet.
+pub(super) struct Recorder {
+    call: Arc<SharedCall>,
+    changed: mpsc::Sender<()>,
+}
+
+impl JournaledCall {
+    pub(super) fn begin(
+        run: &Arc<Run>,
+        request: CallRequest,
+    ) -> Result<(Self, Option<Recorder>), Halted> {
+        let (number, result) = run.begin(request)?;
+        let (is_recorded, events) = (
+            result.is_some(),
+            result.map(|result| result.events.0).unwrap_or_default(),
+        );
+        let buffer = Mutex::new(Buffer {
+            readable: events.len(),
+            events,
+            is_recorded,
+            ..Buffer::default()
+        });
+        let call = Arc::new(SharedCall {
+            run: Arc::clone(run),
+            number,
+            buffer,
+        });
+        let (sender, changed) = mpsc::channel(1);
+        let recorder = (!is_recorded).then(|| Recorder {
+            call: Arc::clone(&call),
+            changed: sender,
+        });
+        Ok((Self { call, changed }, recorder))
+    }
+
+    /// Its number in the journal.
+    pub(super) fn number(&self) -> u32 {
+        self.call.number
+    }
+
+    /// `None` if the call has ended without its last event.
+    pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<ExternalEvent>> {
+        loop {
+            let event = self.call.buffer().next();
+            if event.is_some() || ready!(self.changed.poll_recv(context)).is_none() {
+                return Poll::Ready(event);
+            }
+        }
+    }
+
+    /// Ends a call that the program no longer reads, so that a repetition does not make it again.
+    pub(super) fn close(&self) {
+        let _halted = self.call.record();
+    }
+}
+
+impl Recorder {
+    pub(super) async fn perform(
+        self,
+        caller: Caller,
+        position: Position,
+        request: ExternalCall,
+    ) -> Result<(), Halted> {
+        let (call, revealed) = (&self.call, caller.masker());
+        call.run.commit().await?;
+        let (sender, mut events) = mpsc::channel::<ExternalEvent>(1);
+        let recorded = async {
+            while let Some(event) = events.recv().await {
+                let is_last = event.is_last();
+                call.buffer().push(event, &revealed);
+                if is_last {
+                    call.record()?;
+                    call.run.commit().await?;
+                }
+                let mut buffer = call.buffer();
+                buffer.readable = buffer.events.len();
+                let _already_notified = self.changed.try_send(());
+            }
+            Ok(())
+        };
+        tokio::join!(
+            Box::pin(perform(caller, position, request, sender)),
+            recorded
+        )
+        .1
+    }
+}
