@@ -395,13 +395,15 @@ limits:
   # Bytes of an agent's HTTP requests and responses in one day (UTC), 1KiB to 512TiB.
   #external_bytes_per_day: 1GiB
 
-  # Size of the journal of one run, 0B to 64MiB. Above 0B an agent has a journal, and higher defaults for limits that are not set.
+  # Size of the journal of one run, 0B to 64MiB. Above 0B an agent has a journal, and higher defaults for limits
+  # that are not set.
   #journal_bytes: 0B
 
   # Retries of a model that is busy, cannot be reached or answers with 5xx, 0 to 20.
   #model_retries: 0
 
-  # The same for HTTP requests of any method and for tools, 0 to 20. A server that ignores Idempotency-Key may act twice.
+  # The same for HTTP requests of any method and for tools, 0 to 20. A server that ignores Idempotency-Key
+  # may act twice.
   #call_retries: 0
 
 # Compilation of a program, once at deployment, in a separate process.

@@ -229,8 +229,8 @@ limits! {
 /// The defaults of a program with a journal. They fit a chat with a history of some megabytes in one key, and an answer of 32,000
 /// tokens at 40 a second.
 const DEFAULTS_WITH_JOURNAL: &[(&str, u64)] = &[
-    ("wall", 30_000),
-    ("cpu", 10_000),
+    ("wall", 60_000),
+    ("cpu", 20_000),
     ("host_calls", 100_000),
     ("copy_bytes", 16 * MIB),
     ("kv_value_bytes", 8 * MIB),

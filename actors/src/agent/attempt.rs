@@ -126,7 +126,7 @@ impl AgentState {
         let _halts = run.as_deref().map(Run::halt_on_drop);
         let mut attempt = self.deliver(instance, job, role, run.as_deref()).await;
         if let Some(run) = run {
-            Box::pin(close(&run, &mut attempt)).await;
+            Box::pin(close(&run, &mut attempt, role == Role::Canary)).await;
             self.has_journal |= run.has_rows();
         }
         attempt
@@ -167,12 +167,12 @@ impl AgentState {
 }
 
 /// Ends the attempt of a run, whose journal may refuse its result.
-async fn close(run: &Run, attempt: &mut Attempt) {
+async fn close(run: &Run, attempt: &mut Attempt, is_canary: bool) {
     let Attempt::Ended(Delivered { result, .. }, _) = attempt else {
-        run.close(None).await;
+        run.close(None, is_canary).await;
         return;
     };
-    if let Some(fault) = run.close(Some(result.as_ref().map(drop))).await {
+    if let Some(fault) = run.close(Some(result.as_ref().map(drop)), is_canary).await {
         *result = Err(fault);
     }
 }

@@ -12,7 +12,7 @@ use super::{
     commits::Commits,
     core::Job,
     entity::take_deletion,
-    journal::Journal,
+    journal::{Journal, is_of_journal},
     release::{Reacted, not_durable, refused_message},
     subscriptions,
 };
@@ -179,6 +179,9 @@ impl AgentState {
     ) -> Result<(), LedgerError> {
         let journal = Journal(self.arguments.port.own_keys());
         match mark {
+            Mark::Done(id) if self.has_journal && job.attempts > 0 => {
+                journal.forget_failed(*id, writes)?
+            }
             Mark::Done(id) if self.has_journal => journal.forget(id, writes)?,
             Mark::Dead(letter) if self.has_journal => journal.dead_letter(letter, writes)?,
             Mark::None | Mark::Done(_) | Mark::Retry { .. } | Mark::Dead(_) => {}
@@ -250,7 +253,18 @@ impl AgentState {
         let replies = Vec::from_iter(answer.and_then(FinalAnswer::reply));
         let mut writes = Writes::new();
         self.close(job, &mark, TimerChanges::new(), &mut writes)?;
-        self.settle(mark, writes, outgoing, replies).await?;
+        let settlement = self.settlement(mark, writes, outgoing, replies, Vec::new());
+        let copy = settlement.as_ref().filter(|_| self.has_journal).cloned();
+        match (self.write_if_any(settlement).await, copy) {
+            // The journal has filled the storage, and is given up: otherwise the message would be repeated without end.
+            (Err(LedgerError::Quota { .. }), Some(mut settlement)) => {
+                let writes = &mut settlement.writes;
+                writes.retain(|key, value| value.is_none() || !is_of_journal(key));
+                Journal(self.arguments.port.own_keys()).forget_failed(job.envelope.id, writes)?;
+                self.write(settlement).await?
+            }
+            (written, _) => written?,
+        };
         Ok(())
     }
 

@@ -97,7 +97,9 @@ impl AgentState {
     /// Ends the instances, and returns the permit for them.
     pub(super) fn end_instances(&mut self) {
         (self.instance, self.canary_instance) = (None, None);
-        self.entity.permit = None;
+        if self.entity.permit.take().is_some() {
+            self.slot = None;
+        }
         self.memory.set(0);
         if let Some(counters) = self.arguments.port.entity_counters() {
             counters.memory_bytes.store(0, Ordering::Relaxed);

@@ -119,9 +119,11 @@ impl AgentState {
                     // The message would vanish without effect, answer or dead letter.
                     return self.give_up(&job, &fault, None).await;
                 }
+                let has_journal = |role| self.journal_limit(&job, role).is_some();
                 // The sender of a webhook repeats it with the same id, and gets this answer again: only a replay handles it. A run
                 // keeps its journal for the replay.
-                if envelope.is_hook() || self.journal_limit(&job, Role::Current).is_some() {
+                if envelope.is_hook() || [Role::Current, Role::Canary].into_iter().any(has_journal)
+                {
                     self.give_up(&job, &fault, answer.as_ref()).await?;
                 } else {
                     self.end(&job, Mark::Done(envelope.id), answer.as_ref())

@@ -4,9 +4,11 @@
 //! are kept, so that a replay repeats no effect.
 //!
 //! - this file: calls of other agents, which every agent has, and the end of a journal
+//! - `purge`: its deletion with a dead letter
 //! - `core`, `rows`, `run`: the external calls, clock readings and random numbers of an agent with `journal_bytes`
 
 mod core;
+mod purge;
 mod rows;
 mod run;
 
@@ -146,6 +148,11 @@ impl From<Asked> for CallRequest {
     }
 }
 
+/// Whether a key belongs to a journal.
+pub(super) fn is_of_journal(key: &str) -> bool {
+    key.starts_with(ENTRIES) || key.starts_with(DEAD_LETTERED)
+}
+
 /// Whether a key has an [`Entry`], and is neither a mark nor a row of a run.
 fn is_call(key: &str) -> bool {
     !key.ends_with(DIVERGED) && !key.contains("/run/")
@@ -193,7 +200,7 @@ impl Journal<'_> {
     }
 
     /// Whether a message has made a durable call.
-    pub(super) fn has_calls(&self, handled: impl Display) -> Result<bool, LedgerError> {
+    pub(super) fn has_calls(&self, handled: MessageId) -> Result<bool, LedgerError> {
         Ok(!self.0.list(&format!("{ENTRIES}{handled}/"), 1)?.is_empty())
     }
 
@@ -302,6 +309,27 @@ impl Journal<'_> {
         Ok(())
     }
 
+    /// The same for a message that may have been a dead letter.
+    pub(super) fn forget_failed(
+        &self,
+        handled: MessageId,
+        writes: &mut Writes,
+    ) -> Result<(), LedgerError> {
+        if !self.has_calls(handled)? {
+            return Ok(());
+        }
+        let (name, keys) = (
+            handled.to_string(),
+            self.0.list(DEAD_LETTERED, DEAD_LETTERED_MAX)?,
+        );
+        writes.extend(
+            keys.into_iter()
+                .filter(|key| key.ends_with(&name))
+                .map(|key| (key, None)),
+        );
+        self.forget(handled, writes)
+    }
+
     /// Keeps the entries of a dead letter, and deletes those of the oldest ones if there are too many.
     pub(super) fn dead_letter(
         &self,
@@ -328,15 +356,11 @@ impl Journal<'_> {
                     .kv_get(self.0.agent, &key)?
                     .unwrap_or_default();
                 let size: usize = postcard::from_bytes(&row).unwrap_or_default();
-                // The size of a run that was replayed with success no longer counts.
-                let is_done = size > 0 && !self.has_calls(other)?;
-                if !is_done {
-                    (count, bytes) = (count + 1, bytes + size);
-                    if count <= DEAD_LETTERED_MAX && bytes <= DEAD_LETTERED_BYTES_MAX {
-                        continue;
-                    }
-                    self.forget(other, writes)?;
+                (count, bytes) = (count + 1, bytes + size);
+                if count <= DEAD_LETTERED_MAX && bytes <= DEAD_LETTERED_BYTES_MAX {
+                    continue;
                 }
+                self.forget(other, writes)?;
             }
             writes.insert(key, None);
         }
@@ -344,8 +368,8 @@ impl Journal<'_> {
         let size: usize = rows.load(self.0)?.iter().map(core::Entry::bytes).sum();
         if !rows.is_empty() {
             rows.append(
-                &[core::Entry::DeadLettered {
-                    has_diverged: letter.kind == DIVERGED,
+                &[core::Entry::Failed {
+                    may_diverge: letter.kind == DIVERGED,
                 }],
                 writes,
             );

@@ -16,7 +16,7 @@ use caxton_actors::{
 use caxton_api::types::{DeadLetterBatch, DeadLetterSelection};
 use caxton_capabilities::{Address, AgentId, MessageId, PolicyAction};
 use caxton_store::{DeadLetterFilter, DeadLetterScan, ScanCursor, StoredLedger};
-use futures_util::future::ready;
+use futures_util::future::{ready, try_join_all};
 
 use super::{
     call::Call,
@@ -40,12 +40,25 @@ pub(crate) async fn purge_dead_letters(call: &Call) -> Answer<Plan<'_>> {
         let (mut done, mut result) = (0, Ok(()));
         for letters in part.scan.found.chunks(AT_ONCE) {
             let ids: Vec<MessageId> = letters.iter().map(|letter| letter.message).collect();
-            match part.ledger.purge_dead_letters(&ids).await {
-                Ok(purged) => done += purged,
-                Err(error) => {
-                    result = Err(error);
-                    break;
+            let purged = async {
+                let count = part.ledger.purge_dead_letters(&ids).await?;
+                done += count;
+                // Otherwise one of them may have been replayed meanwhile, and needs its journal.
+                if usize::try_from(count) == Ok(ids.len()) {
+                    let gateway = &part.node.tree.gateway;
+                    let journals: Vec<_> = letters
+                        .iter()
+                        .filter_map(|letter| {
+                            Some(gateway.purge_journal(letter.receiver.as_ref()?, letter.message))
+                        })
+                        .collect();
+                    try_join_all(journals).await?;
                 }
+                Ok(())
+            };
+            result = purged.await;
+            if result.is_err() {
+                break;
             }
         }
         Ok(part.done("deleted", done, result))

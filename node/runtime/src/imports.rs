@@ -300,7 +300,7 @@ impl Host for AgentHost {
         self.effects()
             .external
             .iter()
-            .for_each(|calls| calls.end(call));
+            .for_each(|calls| calls.end(&self.node.external, call));
     }
 }
 

@@ -12,7 +12,8 @@
 //! The next attempt reads the same time, gets the results 0 and 2 in this order, and makes only call 1 again.
 //!
 //! Inputs are *rewound* from the first one that cannot be repeated, such as the beginning of a stream that did not end. A later
-//! call that had succeeded is then found by its request, at any position.
+//! call that had succeeded is then found by its request, at any position. So that it has the same request, each call is
+//! preceded by the times and random numbers of the rewound call at its position.
 
 #[cfg(test)]
 mod tests;
@@ -70,8 +71,9 @@ pub(super) enum Entry {
         kept: usize,
         retried: Vec<u32>,
     },
-    DeadLettered {
-        has_diverged: bool,
+    /// The run is a dead letter, or a canary has failed on it.
+    Failed {
+        may_diverge: bool,
     },
 }
 
@@ -82,9 +84,7 @@ impl Entry {
                 Self::Input(Input::Reading(_, value)) => value.0.len(),
                 Self::Input(Input::Begun(_, request)) => request.target.len(),
                 Self::Result(_, result) => result.events.0.len(),
-                Self::Input(Input::Ready(_)) | Self::Rewound { .. } | Self::DeadLettered { .. } => {
-                    0
-                }
+                Self::Input(Input::Ready(_)) | Self::Rewound { .. } | Self::Failed { .. } => 0,
             }
     }
 }
@@ -115,6 +115,8 @@ pub(super) struct Core {
     inputs: VecDeque<Input>,
     /// Their number at its beginning.
     inputs_at_start: usize,
+    /// Rewound readings, each followed by its call, which new inputs have not replaced yet.
+    rewound: VecDeque<Input>,
     results: HashMap<u32, StoredResult>,
     /// Successful calls whose inputs were rewound, with the digests of their requests.
     unclaimed: Vec<(u32, [u8; 32])>,
@@ -140,7 +142,7 @@ impl Core {
             bytes_max,
             ..Self::default()
         };
-        let is_replay = matches!(entries.last(), Some(Entry::DeadLettered { .. }));
+        let is_replay = matches!(entries.last(), Some(Entry::Failed { .. }));
         entries.into_iter().for_each(|entry| core.apply(entry));
         let (mut kept, retried) = if is_replay {
             core.last_failures()
@@ -153,7 +155,7 @@ impl Core {
             .iter()
             .position(|input| matches!(input, Input::Ready(Some(call)) if !has_result(call)));
         kept = lost.map_or(kept, |lost| lost.min(kept));
-        // No call depends on the readings at the end.
+
         kept = core
             .inputs
             .range(..kept)
@@ -172,9 +174,10 @@ impl Core {
         self.bytes += entry.bytes();
         match entry {
             Entry::Input(input) => {
-                if let Input::Begun(call, _) = input {
-                    self.next_call = self.next_call.max(call.saturating_add(1));
-                    self.unclaimed.retain(|(other, _)| *other != call);
+                match input {
+                    Input::Begun(call, _) => self.note_begun(call),
+                    Input::Reading(source, _) => drop(take_reading(&mut self.rewound, source)),
+                    Input::Ready(_) => {}
                 }
                 self.may_diverge = false;
                 self.inputs.push_back(input);
@@ -186,21 +189,44 @@ impl Core {
                     .for_each(|call| drop(self.results.remove(call)));
                 self.truncate(kept);
             }
-            Entry::DeadLettered { has_diverged } => self.may_diverge |= has_diverged,
+            Entry::Failed { may_diverge } => self.may_diverge |= may_diverge,
         }
     }
 
+    fn note_begun(&mut self, call: u32) {
+        self.next_call = self.next_call.max(call.saturating_add(1));
+        self.unclaimed.retain(|(other, _)| *other != call);
+        while let Some(Input::Reading(..)) = self.rewound.pop_front() {}
+    }
+
     fn truncate(&mut self, kept: usize) {
-        for input in self.inputs.split_off(kept.min(self.inputs.len())) {
-            if let Input::Begun(call, request) = input
-                && self
-                    .results
-                    .get(&call)
-                    .is_some_and(|result| !result.is_failure)
-            {
-                self.unclaimed.push((call, request.digest));
+        let mut rewound = self.inputs.split_off(kept.min(self.inputs.len()));
+        let mut has_waited = false;
+        rewound.retain(|input| match input {
+            // Timeouts must follow the duration of a call that is made again.
+            Input::Reading(source, _) => *source != Source::MonotonicClock || !has_waited,
+            Input::Ready(_) => {
+                has_waited = true;
+                false
             }
-        }
+            Input::Begun(call, request) => {
+                if self
+                    .results
+                    .get(call)
+                    .is_some_and(|result| !result.is_failure)
+                {
+                    self.unclaimed.push((*call, request.digest));
+                }
+                has_waited = true;
+                true
+            }
+        });
+        rewound.append(&mut self.rewound);
+        while rewound
+            .pop_back_if(|input| matches!(input, Input::Reading(..)))
+            .is_some()
+        {}
+        self.rewound = rewound;
     }
 
     /// The number of inputs before the failures that no other call has followed, and the calls that have failed.
@@ -246,21 +272,12 @@ impl Core {
 
     /// The stored reading, or else `current`. Another version of the program may read more or less often between two calls.
     pub(super) fn read(&mut self, source: Source, current: Bytes) -> Result<Bytes, Halt> {
-        if self.inputs.is_empty() {
-            self.append(Entry::Input(Input::Reading(source, current.clone())), true)?;
+        if !self.inputs.is_empty() {
+            return Ok(take_reading(&mut self.inputs, source).unwrap_or(current));
         }
-        let mut readings = self
-            .inputs
-            .iter()
-            .take_while(|input| matches!(input, Input::Reading(..)));
-        let position = readings
-            .position(|input| matches!(input, Input::Reading(stored, _) if *stored == source));
-        Ok(
-            match position.and_then(|position| self.inputs.remove(position)) {
-                Some(Input::Reading(_, stored)) => stored,
-                _ => current,
-            },
-        )
+        let value = take_reading(&mut self.rewound, source).unwrap_or(current);
+        self.append(Entry::Input(Input::Reading(source, value.clone())), true)?;
+        Ok(value)
     }
 
     /// Takes the next input that is not a reading, which `expected` must accept. `None` if the attempt is past all of them.
@@ -313,10 +330,9 @@ impl Core {
                 let earlier = self
                     .unclaimed
                     .iter()
-                    .position(|(_, digest)| *digest == request.digest);
-                let call =
-                    earlier.map_or(self.next_call, |position| self.unclaimed.remove(position).0);
-                self.next_call = self.next_call.max(call + 1);
+                    .find(|(_, digest)| *digest == request.digest);
+                let call = earlier.map_or(self.next_call, |(call, _)| *call);
+                self.note_begun(call);
                 self.append(Entry::Input(Input::Begun(call, request)), false)?;
                 call
             }
@@ -365,8 +381,12 @@ impl Core {
     }
 
     /// Makes the next commit include what a failed attempt has received: its replay must know the failures.
-    pub(super) fn note_failure(&mut self) {
+    /// After a canary another version follows, whose calls may differ.
+    pub(super) fn note_failure(&mut self, is_canary: bool) {
         self.needs_commit = !self.targets.is_empty();
+        if is_canary {
+            self.unstored.push(Entry::Failed { may_diverge: true });
+        }
     }
 
     /// The entries that must be committed before a call leaves, or its result reaches the program.
@@ -376,5 +396,18 @@ impl Core {
         } else {
             Vec::new()
         }
+    }
+}
+
+/// Takes the first reading of `source` that precedes all other kinds of input.
+fn take_reading(inputs: &mut VecDeque<Input>, source: Source) -> Option<Bytes> {
+    let mut readings = inputs
+        .iter()
+        .take_while(|input| matches!(input, Input::Reading(..)));
+    let position = readings
+        .position(|input| matches!(input, Input::Reading(stored, _) if *stored == source))?;
+    match inputs.remove(position)? {
+        Input::Reading(_, value) => Some(value),
+        Input::Begun(..) | Input::Ready(_) => None,
     }
 }

@@ -202,7 +202,7 @@ impl Run {
     /// The attempt has diverged, or its journal is full.
     pub fn begin(&self, request: CallRequest) -> Result<(u32, Option<StoredResult>), Halted> {
         self.change(|state| {
-            // SECURITY: a call that is made again can have another result, which must not meet the same nonces.
+            // A new version that draws more numbers here leaves those of later calls unchanged.
             state.random = None;
             state.due.append(&mut state.deferred);
             state.core.begin(request)
@@ -321,11 +321,12 @@ impl Run {
     pub(in crate::agent) async fn close(
         &self,
         result: Option<Result<(), &ProgramFailure>>,
+        is_canary: bool,
     ) -> Option<ProgramFailure> {
         let _in_fault = match result {
             Some(Ok(())) => self.change(|state| state.core.check_complete()),
             Some(Err(fault)) if !fault.is_of_node() => {
-                self.state().core.note_failure();
+                self.state().core.note_failure(is_canary);
                 self.commit().await
             }
             Some(Err(_)) | None => Ok(()),

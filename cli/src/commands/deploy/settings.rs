@@ -46,6 +46,21 @@ fn set_journal(limits: &mut BTreeMap<String, u64>, has_journal: bool) {
     limits.insert(JOURNAL_LIMIT.to_owned(), bytes);
 }
 
+/// Refuses a limit that says the opposite of the switch beside it.
+fn check_journal(limits: &BTreeMap<String, u64>, has_journal: bool) -> Result<(), CliError> {
+    match limits.get(JOURNAL_LIMIT) {
+        Some(bytes) if (*bytes > 0) != has_journal => {
+            let switch = if has_journal { "on" } else { "off" };
+            let what = format!(
+                "the journal is turned {switch}, but the limit `{JOURNAL_LIMIT}` is {bytes}"
+            );
+            Err(CliError::new(&explain::INPUT, Exit::Usage, what)
+                .fix("remove one of the two settings"))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// The settings that flags name, all checked.
 #[derive(Clone, Default)]
 pub(crate) struct Overrides {
@@ -125,6 +140,7 @@ impl Overrides {
         let mut limits = base.limits;
         limits.extend(self.limits.clone());
         if self.flags.journal || self.flags.no_journal {
+            check_journal(&self.limits, self.flags.journal)?;
             set_journal(&mut limits, self.flags.journal);
         }
         let before = base.environment.filter(|_| !self.clears_environment);
@@ -244,6 +260,7 @@ pub(super) async fn of_project(
 ) -> Result<Deployment, CliError> {
     let mut limits = resolved(app, client, &file.limits).await?;
     if let Some(has_journal) = file.journal {
+        check_journal(&limits, has_journal)?;
         set_journal(&mut limits, has_journal);
     }
     overrides.apply(Deployment {

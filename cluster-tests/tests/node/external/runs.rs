@@ -130,6 +130,7 @@ async fn run_that_is_killed_at_each_step_makes_no_finished_call_again() -> Resul
         "{output}"
     );
     assert_repeated_once(&site.server, 6);
+    contains(&site.sh("caxton agent logs job")?, "the run is repeated")?;
     assert_eq!(site.ask("counter", "get n").await?, "1");
     Ok(())
 }
@@ -188,7 +189,18 @@ async fn failed_run_is_a_dead_letter_whose_replay_repeats_only_its_last_failure(
         site.paths(),
         ["/paid", "/v1/chat/completions", "/v1/chat/completions"]
     );
+    let of_entity = SendMessage {
+        to: "default/job/7".to_owned(),
+        ..request.clone()
+    };
+    result(&site.operator, &of_entity, "entity").await?;
+    assert!(site.stores("POST /paid")?);
     site.sh("caxton message dead-letters purge --all --yes")?;
+    assert!(!site.stores("POST /paid")? && !site.stores("buried/")?);
+    site.refuses(
+        "caxton agent deploy demo:script --name job --no-journal --limit journal=1MiB",
+        "the journal is turned off",
+    )?;
     site.deploy("job", "--no-journal")?;
     contains(&result(&site.operator, &request, "two").await?, "no answer")?;
     assert!(site.operator.dead_letters().await?.is_empty());
@@ -226,6 +238,40 @@ async fn run_beyond_its_limit_fails_and_continues_with_a_higher_one() -> Result<
     site.replay()?;
     contains(&result(&site.operator, &request, "one").await?, "200 xxx")?;
     assert_eq!(site.paths().len(), 5);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_repeats_a_failed_request_to_an_agent_with_its_random_numbers() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("bank", "--right 'send default/*'")?;
+    let request = site.run_of("ask bank fail $random\ntrap-unless go");
+    site.fault_of(&request, "one").await?;
+    site.ask("job", "set go 1").await?;
+    site.replay()?;
+    contains(
+        &result(&site.operator, &request, "one").await?,
+        "error agent-error",
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_whose_journal_fills_the_storage_is_a_dead_letter() -> Result<()> {
+    let site = site("store: {kv_bytes_max_per_agent: 64KiB}").await?;
+    // With at least one of these values, the last step leaves no room for the rows that a dead letter adds.
+    for bytes in [64_000, 64_070, 64_140, 64_210] {
+        let entity = format!("default/job/{bytes}");
+        site.ask(&entity, &format!("set large {}", "x".repeat(bytes)))
+            .await?;
+        let request = SendMessage {
+            to: entity,
+            ..site.run_of("fetch-times 20 GET URL/small")
+        };
+        contains(
+            &result(&site.operator, &request, &bytes.to_string()).await?,
+            "the journal cannot be stored",
+        )?;
+    }
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     borrow::Cow,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -38,6 +38,8 @@ pub(crate) struct CallEffects {
     pub(crate) outage: Mutex<Option<String>>,
     /// The values that the program has read, which are masked in its log.
     revealed: Mutex<Masker>,
+    /// Whether the program has received a result from a journal.
+    pub(super) has_stored_results: AtomicBool,
 }
 
 impl CallEffects {
@@ -296,8 +298,11 @@ impl Call<'_> {
             environment.bytes(),
             self.deadline.saturating_duration_since(Instant::now()),
         );
-        let pause = self.retries.pause(requested, left, chance)?;
-        Some(*self.pause.get_or_init(|| pause))
+        let pause = self.retries.pause(requested, left, chance);
+        if pause.is_none() && self.retries.has_next() {
+            self.caller.log("the call is not retried, because the pause would exceed its timeout or the limit `wait`");
+        }
+        pause.map(|pause| *self.pause.get_or_init(|| pause))
     }
 
     /// Passes on an event that is not the last, when the program has taken the one before.

@@ -3,7 +3,7 @@
 //! The call does not wait for the program to read, so its result is stored as soon as it is complete. `external_bytes` bounds it.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
     task::{Context, Poll, ready},
 };
 
@@ -28,6 +28,8 @@ struct Buffer {
     read: usize,
     readable: usize,
     has_succeeded: bool,
+    /// Whether the program has waited for a further event.
+    is_awaited: bool,
     is_recorded: bool,
 }
 
@@ -61,8 +63,10 @@ impl Buffer {
     }
 
     fn next(&mut self) -> Option<ExternalEvent> {
+        self.is_awaited = true;
         let (event, length) = stored::first(self.events.get(self.read..self.readable)?)?;
         self.read += length;
+        self.is_awaited = false;
         Some(event)
     }
 }
@@ -109,10 +113,24 @@ pub(super) struct Recorder {
 
 impl JournaledCall {
     pub(super) fn begin(
+        caller: &Caller,
         run: &Arc<Run>,
         request: CallRequest,
     ) -> Result<(Self, Option<Recorder>), Halted> {
+        let target = request.target.clone();
         let (number, result) = run.begin(request)?;
+        if let Some(result) = &result {
+            if !caller
+                .effects
+                .has_stored_results
+                .swap(true, Ordering::Relaxed)
+            {
+                caller.log("the run is repeated, and gets the results of its finished calls from its journal");
+            }
+            if result.is_failure {
+                caller.log(&format!("{target}: the journal has the failure of an earlier attempt, so the call is not made again"));
+            }
+        }
         let (is_recorded, events) = (
             result.is_some(),
             result.map(|result| result.events.0).unwrap_or_default(),
@@ -152,8 +170,15 @@ impl JournaledCall {
     }
 
     /// Ends a call that the program no longer reads, so that a repetition does not make it again.
-    pub(super) fn close(&self) {
-        let _halted = self.call.record();
+    /// The future commits this.
+    pub(super) fn close(&self) -> impl Future<Output = Result<(), Halted>> + use<> {
+        {
+            // A program that gives up waiting for the rest of a response has had a timeout.
+            let mut buffer = self.call.buffer();
+            buffer.has_succeeded &= !buffer.is_awaited;
+        }
+        let (_halted, run) = (self.call.record(), Arc::clone(&self.call.run));
+        async move { Box::pin(run.commit()).await }
     }
 }
 

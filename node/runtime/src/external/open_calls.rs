@@ -17,6 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     call::{Caller, Position, perform},
     journaled::JournaledCall,
+    service::External,
     stored::request_of,
 };
 
@@ -41,7 +42,7 @@ impl OpenCall {
         let (events, task) = if let Some(run) = &caller.run
             && let Some(request) = request_of(&call, &caller.masker())
         {
-            let (events, recorder) = JournaledCall::begin(run, request)?;
+            let (events, recorder) = JournaledCall::begin(&caller, run, request)?;
             let task = recorder.map(|recorder| async move {
                 let _halted = Box::pin(recorder.perform(caller, position, call)).await;
             });
@@ -137,10 +138,10 @@ impl OpenCalls {
         Ok(self.issued)
     }
 
-    pub(crate) fn end(&self, id: u32) {
+    pub(crate) fn end(&self, service: &External, id: u32) {
         let call = lock(&self.calls).remove(&id);
         if let Some(call) = call.as_ref().and_then(OpenCall::journaled) {
-            call.close();
+            service.tasks.spawn_on(call.close(), &service.runtime);
         }
     }
 

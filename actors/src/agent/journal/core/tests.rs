@@ -38,10 +38,10 @@ impl Attempts {
         self.core = Core::new(self.stored.clone(), 1 << 20);
     }
 
-    fn fail_and_replay(&mut self, has_diverged: bool) {
-        self.core.note_failure();
+    fn fail_and_replay(&mut self, may_diverge: bool) {
+        self.core.note_failure(false);
         self.commit();
-        self.stored.push(Entry::DeadLettered { has_diverged });
+        self.stored.push(Entry::Failed { may_diverge });
         self.crash();
     }
 
@@ -123,6 +123,39 @@ fn stream_that_did_not_end_is_repeated_and_later_calls_may_differ() {
 }
 
 #[test]
+fn calls_during_a_stream_that_is_repeated_have_the_same_readings() {
+    let mut run = Attempts::new();
+    // The second attempt ends between the two.
+    for (now, calls, answer) in [(10, 2, "first"), (20, 1, "second"), (30, 2, "third")] {
+        run.call("stream", "");
+        for number in 0..calls {
+            let time = run.clock(now + number);
+            assert_eq!(
+                run.core.read(Source::MonotonicClock, Bytes(vec![now])),
+                Ok(Bytes(vec![now]))
+            );
+            assert_eq!(run.call(&time.to_string(), answer), "first");
+        }
+        run.commit();
+        run.crash();
+    }
+}
+
+#[test]
+fn version_that_follows_a_failed_canary_may_make_other_calls() {
+    let mut run = Attempts::new();
+    run.call("new prompt", "first");
+    run.call("same", "first");
+    run.core.note_failure(true);
+    run.commit();
+    run.crash();
+    assert_eq!(
+        ["old prompt", "same"].map(|target| run.call(target, "second")),
+        ["second", "first"]
+    );
+}
+
+#[test]
 fn failures_stand_after_a_crash_and_a_replay_repeats_only_the_last_ones() {
     let mut run = Attempts::new();
     for answer in ["error", "ok"] {
@@ -139,8 +172,9 @@ fn failures_stand_after_a_crash_and_a_replay_repeats_only_the_last_ones() {
     for (now, answer) in [(7, "second"), (9, "third")] {
         assert_eq!(run.call("handled", answer), "error");
         assert_eq!(run.call("paid", answer), "first");
-        assert_eq!(run.clock(now), 7);
+        assert_eq!(run.clock(now), 1);
         assert_eq!(run.call("corrected", answer), "second");
+        assert_eq!(run.clock(now), now);
         run.crash();
     }
 }
@@ -202,7 +236,7 @@ fn new_version_may_read_the_clock_more_or_less_often() {
 fn pieces_of_a_stream_and_runs_without_calls_store_nothing() {
     let mut run = Attempts::new();
     run.clock(1);
-    run.core.note_failure();
+    run.core.note_failure(false);
     assert_eq!(run.core.take_unstored(), []);
     run.call("stream", "");
     let bytes = run.core.bytes;
@@ -234,7 +268,7 @@ fn stored_format_is_stable() {
             kept: 2,
             retried: vec![5],
         },
-        Entry::DeadLettered { has_diverged: true },
+        Entry::Failed { may_diverge: true },
         Entry::Input(Input::Begun(
             5,
             CallRequest {
