@@ -11,6 +11,7 @@ use caxton_actors::{
     own_keys::Bytes,
     ports::{Ids as _, ProgramFailure, Reaction},
 };
+use caxton_capabilities::Quota;
 
 use crate::{
     script::{pass, trap},
@@ -163,4 +164,60 @@ async fn journals_of_dead_letters_are_bounded_in_size() {
         start_run(&stage).await;
         assert_eq!(journal_bytes(&stage) >> 20, mebibytes);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn journal_counts_towards_the_storage_quota_of_its_tenant() {
+    let stage = Stage::new().await;
+    let quota = Quota {
+        storage_bytes: Some(2_000),
+        ..Quota::default()
+    };
+    stage
+        .change_snapshot(|access| {
+            access.quotas.insert("acme".parse().unwrap(), quota);
+        })
+        .await;
+    deploy(&stage, |_, run, _| {
+        call(run, 2_000);
+        Move::End(Err(trap()))
+    })
+    .await;
+    start_run(&stage).await;
+    assert_eq!(
+        (stage.letters(), journal_bytes(&stage)),
+        (vec!["quota".into()], 0)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_whose_label_names_a_row_of_a_run_is_a_dead_letter() {
+    let (stage, label) = (
+        Stage::new().await,
+        Arc::<Mutex<Option<Arc<str>>>>::default(),
+    );
+    let (world, noted) = (Arc::clone(&stage.world), Arc::clone(&label));
+    stage.play("acme/silent", move |request| {
+        noted.lock().unwrap().clone_from(&request.reply_with);
+        Ok(Reaction::default())
+    });
+    stage.deploy("acme/silent", &[]).await;
+    deploy(&stage, move |scene, _, _| match scene.replies {
+        [] => Move::Ask(draft(world.message(), Performative::Request, "acme/silent")),
+        _ => Move::End(Err(ProgramFailure::lasting("failed", String::new()))),
+    })
+    .await;
+    start_run(&stage).await;
+    pass(100).await;
+    let keys = stage.ledger.content.lock().unwrap().kv.clone();
+    let (_, row) = keys
+        .keys()
+        .find_map(|(_, key)| key.split_once("/run/"))
+        .unwrap();
+    let label = label.lock().unwrap().take().unwrap();
+    let mut forged = stage.order(JOB, "", Delivery::AtLeastOnce);
+    forged.in_reply_to = Some(format!("{}/run/{row}", label.split('/').next().unwrap()).into());
+    stage.tree.gateway.send(forged).await.unwrap();
+    pass(10).await;
+    assert_eq!(stage.letters(), ["failed", "too-late"]);
 }
