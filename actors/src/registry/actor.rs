@@ -284,6 +284,10 @@ impl RegistryState {
         let (now, kept) = (gateway.now(), self.arguments.versions_kept);
         let now_ms = unix_ms(now);
         let mut plan = deployment.plan(record, now_ms, kept, || gateway.parts().ids.agent())?;
+        if let Some(stored) = record.filter(|_| plan.outcome == PlanResult::Updated) {
+            let home = self.runner(stored.partition)?.home;
+            plan.record.keep_pinned(stored, gateway, &**home.ledger());
+        }
         if record.is_none() {
             plan.record.partition = partition;
             if deployment

@@ -40,6 +40,11 @@ pub enum RegistryError {
         "agent `{0}` is still handling a message, so its keys cannot be migrated: try again, or stop it first"
     )]
     Reacting(Address),
+    /// The keys cannot be migrated, because a run will continue with the version before.
+    #[error(
+        "agent `{0}` has a waiting run, so its keys cannot be migrated: deploy again when the run has ended, or cancel it; `caxton run list` shows it"
+    )]
+    WaitingRun(Address),
     /// The new version failed its test; the previous one keeps running.
     #[error("{}: {}", .0.kind, .0.reason)]
     Trial(ProgramFailure),

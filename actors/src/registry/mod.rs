@@ -10,6 +10,7 @@
 //! - `upkeep`: ends canaries, and lists the subscriptions of programs.
 //! - `moving`: loads and releases the agents of partitions, and withdraws an agent that moves into another ledger.
 //! - `shards`: stores the records of shards.
+//! - `pinned`: keeps the versions that unfinished runs use.
 //! - `page`: selects records for a list; pure.
 //! - `revived`: stops removed agents that a restored disk contains.
 //! - `room`: checks the tenant's quota; pure.
@@ -22,6 +23,7 @@ mod handle;
 mod moving;
 mod operation;
 mod page;
+mod pinned;
 mod renewal;
 mod revived;
 mod rollout;

@@ -66,7 +66,7 @@ impl Registry {
 impl RegistryState {
     pub(super) fn change_shard(
         &mut self,
-        wanted: AgentRecord,
+        mut wanted: AgentRecord,
         action: ShardAction,
         reply: Reply<AgentRecord>,
     ) {
@@ -88,6 +88,7 @@ impl RegistryState {
             }
             (ShardAction::Update(from), _) if found == Some((from, partition)) => {
                 self.change(&address, reply, |runner, stored| {
+                    wanted.keep_pinned(&stored, &runner.gateway, &**runner.home.ledger());
                     runner.save_shard(AgentRecord {
                         id: stored.id,
                         sequence: stored.sequence,

@@ -14,6 +14,7 @@ use crate::{
     gateway::{AgentPort, Handover, Pause, REACTION_ENDS_WITHIN},
     own_keys::Writes,
     ports::{AgentRecord, Desired, Instance, LedgerError, StartOrder, StateFormat, Version},
+    runs::suspension::Suspension,
 };
 
 impl Runner {
@@ -147,9 +148,11 @@ impl Runner {
             return Ok(None);
         };
         let paused = timeout(REACTION_ENDS_WITHIN, port.between_reactions()).await;
-        paused
-            .map(Some)
-            .map_err(|_elapsed| RegistryError::Reacting(record.address.clone()))
+        let paused = paused.map_err(|_elapsed| RegistryError::Reacting(record.address.clone()))?;
+        if Suspension::load(port.own_keys())?.is_some() {
+            return Err(RegistryError::WaitingRun(record.address.clone()));
+        }
+        Ok(Some(paused))
     }
 
     /// Makes the agent use the versions of a stored record from its next message on.

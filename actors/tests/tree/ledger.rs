@@ -10,7 +10,7 @@ use std::{
 
 use caxton_actors::{
     envelope::Envelope,
-    own_keys::Writes,
+    own_keys::{INDEXED, Writes},
     ports::{
         Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
         EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
@@ -92,6 +92,13 @@ impl Memory {
         })
     }
 
+    fn read_committed<T>(&self, read: impl FnOnce(&Content) -> T) -> T {
+        if let Some((committed, _)) = &*self.held.lock().unwrap() {
+            return read(committed);
+        }
+        read(&self.content.lock().unwrap())
+    }
+
     fn early<T>(&self, result: T) -> Early<T> {
         let committed = self.committed(());
         let committed = Box::pin(async move {
@@ -120,6 +127,18 @@ impl Memory {
 
     fn settle_now(&self, settlement: Settlement) -> Result<Vec<Acceptance>, LedgerError> {
         let mut content = self.write()?;
+        if let Mark::If {
+            message,
+            key,
+            value,
+        } = &settlement.mark
+        {
+            let owner = content.position_of(*message).map(|(owner, _)| owner);
+            let stored = content.kv.get(&(settlement.agent, key.clone()));
+            if owner != Some(settlement.agent) || stored.map(|bytes| Digest::of(bytes)) != *value {
+                return Err(LedgerError::Changed);
+            }
+        }
         if !content.mark(settlement.mark) {
             let before = Acceptance {
                 sequence: 0,
@@ -144,6 +163,11 @@ impl Memory {
     ) -> BoxFuture<'static, Result<T, LedgerError>> {
         match applied {
             Ok(result) => self.committed(result),
+            // The caller reads again, and must then find the change.
+            Err(LedgerError::Changed) => {
+                let committed = self.committed(());
+                Box::pin(async move { committed.await.and(Err(LedgerError::Changed)) })
+            }
             Err(error) => Box::pin(async move { Err(error) }),
         }
     }
@@ -177,6 +201,11 @@ impl Default for Memory {
 }
 
 impl Content {
+    fn position_of(&self, message: MessageId) -> Option<(AgentId, u64)> {
+        let mut all = self.pending.iter();
+        all.find_map(|(position, one)| (one.envelope.id == message).then_some(*position))
+    }
+
     fn accept(&mut self, agent: AgentId, envelope: Arc<Envelope>) -> Acceptance {
         let duplicate = !self.known.insert(envelope.id);
         if !duplicate {
@@ -236,14 +265,14 @@ impl Content {
         let id = match &mark {
             Mark::Done(id) => Some(*id),
             Mark::Dead(letter) => Some(letter.envelope.id),
-            Mark::None | Mark::Retry { .. } => None,
+            Mark::None | Mark::Retry { .. } | Mark::If { .. } => None,
         };
         let is_pending = |id| self.pending.values().any(|one| one.envelope.id == id);
         if id.is_some_and(|id| self.known.contains(&id) && !is_pending(id)) {
             return false;
         }
         match mark {
-            Mark::None => {}
+            Mark::None | Mark::If { .. } => {}
             Mark::Done(id) => self.pending.retain(|_, pending| pending.envelope.id != id),
             Mark::Retry { message, attempts } => self
                 .pending
@@ -388,6 +417,27 @@ impl Ledger for Memory {
         let content = self.content.lock().unwrap();
         let mut of_agent = content.pending.range((agent, 0)..=(agent, u64::MAX));
         Ok(of_agent.next_back().map_or(0, |(_, last)| last.sequence))
+    }
+
+    fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError> {
+        Ok(self.read_committed(|content| content.position_of(message)))
+    }
+
+    fn indexed(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(String, AgentId)>, LedgerError> {
+        let all: BTreeSet<_> = self.read_committed(|content| {
+            let keys = content.kv.keys();
+            keys.filter_map(|(owner, key)| Some((key.strip_prefix(INDEXED)?.to_owned(), *owner)))
+                .collect()
+        });
+        let wanted = all
+            .into_iter()
+            .filter(|(name, _)| name.starts_with(prefix) && Some(name.as_str()) > after);
+        Ok(wanted.take(limit).collect())
     }
 
     fn outboxes(&self) -> Result<Vec<OutboxId>, LedgerError> {

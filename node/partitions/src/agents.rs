@@ -44,13 +44,7 @@ impl Partitions {
         let wasm = &self.parts.wasm;
         let mut programs: Vec<_> = records
             .iter()
-            .flat_map(|record| {
-                record
-                    .current_version()
-                    .into_iter()
-                    .chain(record.canary_version())
-            })
-            .filter_map(|version| version.stored_program())
+            .flat_map(|record| record.needed_programs(&**home.ledger()))
             .collect();
         programs.sort_unstable();
         programs.dedup();

@@ -213,6 +213,7 @@ fn message(number: u128, agents: u128) -> (AgentId, Arc<Envelope>) {
         behalf: Vec::new(),
         delegated_token: None,
         callers: Vec::new(),
+        budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(number + 1).unwrap(),
             span: 0,

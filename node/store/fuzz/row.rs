@@ -23,7 +23,7 @@ const GROWTH_MAX: usize = 64;
 pub(crate) fn target(bytes: &[u8]) -> bool {
     let read = [
         same::<MessageRow>(bytes),
-        same::<UsageRow>(bytes),
+        round_trips(bytes, UsageRow::decode, UsageRow::encode),
         same::<Envelope>(bytes),
         round_trips(bytes, decode_agent, encode_agent),
         same::<DeadLetter>(bytes),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use caxton_actors::ports::{Digest, LedgerError};
 
 use super::{
+    index::index_row,
     keys::{KvExpected, KvWritten},
     tables::{IdKey, agent_key, kv_key, raw, stamped, value_row},
     transaction::{Applied, Group, KeyRow},
@@ -26,21 +27,16 @@ impl Group<'_> {
         let before = self.usage_of(agent)?;
         let mut after = before;
         for (key, value) in writes {
-            let bytes = |value: usize| u64::try_from(key.len() + value).unwrap_or(u64::MAX);
             // A row is its value and one byte of version.
             if let Some(old) = self.kv.get(&kv_key(agent, key))? {
-                after.keys = after.keys.saturating_sub(1);
-                after.bytes = after
-                    .bytes
-                    .saturating_sub(bytes(old.value().len().saturating_sub(1)));
+                after.remove_key(key.as_bytes(), old.value().len().saturating_sub(1));
             }
             if let Some(value) = value {
-                after.keys += 1;
-                after.bytes = after.bytes.saturating_add(bytes(value.len()));
+                after.add_key(key.as_bytes(), value.len());
             }
         }
         // Reducing the usage is always allowed, even above a limit that was lowered.
-        if after.bytes > self.bounds.kv_bytes_max && after.bytes > before.bytes {
+        if after.limited_bytes() > self.bounds.kv_bytes_max.max(before.limited_bytes()) {
             return Err(LedgerError::Quota {
                 what: "bytes in keys",
                 max: self.bounds.kv_bytes_max,
@@ -63,22 +59,18 @@ impl Group<'_> {
                 .filter(|record| record.deletion.is_none());
             record.ok_or(LedgerError::AgentRemoved)?;
         }
-        let row = self.kv.get(&kv_key(agent, &write.key))?;
         let expected = match write.expected {
             KvExpected::Anything => None,
             KvExpected::Nothing => Some(None),
             KvExpected::Value(digest) => Some(Some(digest)),
         };
         if let Some(expected) = expected {
-            let old = match &row {
-                Some(row) => Some(Digest::of(raw(KV_NAME, row.value())?)),
-                None => None,
-            };
+            let old = self.digest_of(agent, &write.key)?;
             if old != expected {
                 return Ok(KvWritten::Changed(old));
             }
         }
-        if row.is_none() && write.value.is_none() {
+        if write.value.is_none() && self.kv.get(&kv_key(agent, &write.key))?.is_none() {
             return Ok(KvWritten::Missing);
         }
         let writes = BTreeMap::from([(write.key.clone(), write.value.clone())]);
@@ -101,15 +93,35 @@ impl Group<'_> {
             return Ok(());
         }
         for (key, value) in writes {
-            match value {
-                Some(value) => drop(
-                    self.kv
-                        .insert(&kv_key(agent, key), value_row(value).as_slice())?,
-                ),
-                None => drop(self.kv.remove(&kv_key(agent, key))?),
-            }
+            self.put_key(&kv_key(agent, key), value.as_deref())?;
         }
         self.put_usage(agent, usage.after)
+    }
+
+    /// Writes or deletes a row of `kv`, with its row in the index. Nothing else may change that table.
+    pub(super) fn put_key(&mut self, key: &Vec<u8>, value: Option<&[u8]>) -> Applied<()> {
+        let existed = match value {
+            Some(value) => self.kv.insert(key, &value_row(value))?.is_some(),
+            None => self.kv.remove(key)?.is_some(),
+        };
+        if existed != value.is_some()
+            && let Some(name) = index_row(key)
+        {
+            if existed {
+                self.meta.remove(&name)?;
+            } else {
+                self.meta.insert(&name, &[])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The digest of a key's value, if it has one.
+    pub(super) fn digest_of(&self, agent: &IdKey, key: &str) -> Applied<Option<Digest>> {
+        let Some(row) = self.kv.get(&kv_key(agent, key))? else {
+            return Ok(None);
+        };
+        Ok(Some(Digest::of(raw(KV_NAME, row.value())?)))
     }
 
     /// [`Self::save_agent`] together with changes of its keys.

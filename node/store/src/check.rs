@@ -20,12 +20,13 @@ use serde::de::DeserializeOwned;
 use super::{
     agent_row::decode_agent,
     file::{DATABASE_FILE, OpenStoreError, storage},
+    index::{INDEX, index_row},
     medium::{FileMedium, Verify},
     programs::ProgramFolder,
     replay::open_offline,
     requests::RequestRow,
     tables::{
-        AGENTS, DEAD, KV, MESSAGES, MessageRow, PENDING, REQUESTS, USAGE, UsageRow, decode,
+        AGENTS, DEAD, KV, MESSAGES, META, MessageRow, PENDING, REQUESTS, USAGE, UsageRow, decode,
         message_key, raw, split_dead_key, split_pending_key, split_stamp,
     },
 };
@@ -107,6 +108,7 @@ fn check_database(mut database: Database, report: &mut Report) -> Result<(), Sto
     check_pending(&txn, report)?;
     check_dead(&txn, report)?;
     check_keys(&txn, report)?;
+    check_index(&txn, report)?;
     check_requests(&txn, report)?;
     for row in txn.open_table(AGENTS).map_err(storage)?.iter()? {
         report.agents += 1;
@@ -229,15 +231,14 @@ fn check_keys(txn: &ReadTransaction, report: &mut Report) -> Result<(), StorageE
             Ok(value) => {
                 let (agent, name) = key.value().split_at_checked(16).unwrap_or_default();
                 let usage = counted.entry(agent.to_vec()).or_default();
-                usage.keys += 1;
-                usage.bytes += u64::try_from(name.len() + value.len()).unwrap_or(u64::MAX);
+                usage.add_key(name, value.len());
             }
             Err(error) => report.add(error),
         }
     }
     for row in txn.open_table(USAGE).map_err(storage)?.iter()? {
         let (agent, row) = row?;
-        let Some(recorded) = read::<UsageRow>("usage", row.value(), report) else {
+        let Ok(recorded) = UsageRow::decode(row.value()).map_err(|error| report.add(error)) else {
             continue;
         };
         let found = counted.remove(agent.value().as_slice()).unwrap_or_default();
@@ -260,6 +261,34 @@ fn check_keys(txn: &ReadTransaction, report: &mut Report) -> Result<(), StorageE
     Ok(())
 }
 
+/// Checks that the index has a row for each indexed key, and no others.
+fn check_index(txn: &ReadTransaction, report: &mut Report) -> Result<(), StorageError> {
+    let meta = txn.open_table(META).map_err(storage)?;
+    let mut surplus = 0_u64;
+    for row in meta.range(INDEX..)? {
+        let (name, _) = row?;
+        if !name.value().starts_with(INDEX) {
+            break;
+        }
+        surplus += 1;
+    }
+    for row in txn.open_table(KV).map_err(storage)?.iter()? {
+        let (key, _) = row?;
+        let Some(name) = index_row(key.value()) else {
+            continue;
+        };
+        if meta.get(name.as_str())?.is_some() {
+            surplus = surplus.saturating_sub(1);
+        } else {
+            report.add(format_args!("the index lacks the row {name:?}"));
+        }
+    }
+    if surplus > 0 {
+        report.add(format_args!("rows of the index without a key: {surplus}"));
+    }
+    Ok(())
+}
+
 fn check_programs(folder: &Path, report: &mut Report) -> std::io::Result<()> {
     let programs = ProgramFolder::open(folder)?;
     let listed: Vec<Digest> = programs.list().unwrap_or_else(|error| {
@@ -273,4 +302,34 @@ fn check_programs(folder: &Path, report: &mut Report) -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use caxton_actors::own_keys::INDEXED;
+    use redb::{Builder, backends::InMemoryBackend};
+
+    use super::*;
+    use crate::tables::kv_key;
+
+    #[test]
+    fn missing_and_surplus_rows_of_the_index_are_found() {
+        let database = Builder::new()
+            .create_with_backend(InMemoryBackend::new())
+            .unwrap();
+        let (txn, row) = (database.begin_write().unwrap(), b"".as_slice());
+        let [key, other] = [1, 2].map(|owner| kv_key(&[owner; 16], INDEXED));
+        txn.open_table(KV)
+            .unwrap()
+            .insert(key.as_slice(), row)
+            .unwrap();
+        txn.open_table(META)
+            .unwrap()
+            .insert(index_row(&other).unwrap().as_str(), row)
+            .unwrap();
+        txn.commit().unwrap();
+        let mut report = Report::default();
+        check_index(&database.begin_read().unwrap(), &mut report).unwrap();
+        assert_eq!(report.wrong, 2, "{report:?}");
+    }
 }

@@ -253,7 +253,7 @@ fn export_tables(database: &Database, take: Take<'_>) -> Result<(), ExportError>
     }
     for row in txn.open_table(USAGE).map_err(storage)?.iter()? {
         let (key, row) = row?;
-        let usage: UsageRow = decode("usage", row.value())?;
+        let usage = UsageRow::decode(row.value())?;
         take(Row::StoredKeys {
             sequence: usage.sequence,
             agent: agent_id(*key.value()),

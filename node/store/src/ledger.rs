@@ -24,7 +24,7 @@ use super::{
     recent::Order,
     requests::{RequestRow, StoredReply},
     store::{KEY_BYTES_MAX, SMALL_BYTES},
-    tables::{agent_key, encode_sized, message_key},
+    tables::{MessageRow, agent_key, agent_of, encode_sized, message_key},
     transaction::{MarkRow, SettlementRow, StoredMessage},
     uncommitted::Uncommitted,
 };
@@ -125,6 +125,24 @@ impl Ledger for StoredLedger {
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
         let last = self.read(|reader| reader.end_of_pending(agent, 0, Order::Descending));
         Ok(last?.unwrap_or(0))
+    }
+
+    fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError> {
+        Ok(match self.read(|reader| reader.message(message))? {
+            Some(MessageRow::Pending {
+                agent, sequence, ..
+            }) => Some((agent_of(&agent), sequence)),
+            Some(_) | None => None,
+        })
+    }
+
+    fn indexed(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(String, AgentId)>, LedgerError> {
+        self.read(|reader| reader.indexed(prefix, after, limit))
     }
 
     fn outboxes(&self) -> Result<Vec<OutboxId>, LedgerError> {
@@ -293,6 +311,15 @@ pub(super) fn settlement_row(
     check_keys(&writes)?;
     let mark = match mark {
         Mark::None => MarkRow::None,
+        Mark::If {
+            message,
+            key,
+            value,
+        } => MarkRow::If {
+            id: message_key(message),
+            key,
+            value,
+        },
         Mark::Done(id) => MarkRow::Done(message_key(id)),
         Mark::Retry { message, attempts } => MarkRow::Retry {
             id: message_key(message),
@@ -348,7 +375,7 @@ pub(super) fn written_bytes(writes: &Writes) -> usize {
 fn settlement_bytes(row: &SettlementRow) -> usize {
     let letter = match &row.mark {
         MarkRow::Dead(letter) => letter.letter.len(),
-        MarkRow::None | MarkRow::Done(_) | MarkRow::Retry { .. } => 0,
+        MarkRow::None | MarkRow::Done(_) | MarkRow::Retry { .. } | MarkRow::If { .. } => 0,
     };
     let writes = written_bytes(&row.writes);
     let outgoing: usize = row

@@ -10,7 +10,7 @@
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `usage`, `letters`: the changes of each operation to them;
 //!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
-//! - `entities`: the records and indexes of entities.
+//! - `entities`: the records and indexes of entities; `index`: finds keys without their agent or entity.
 //! - `requests`: requests with an idempotency key and their replies; `outboxes`: messages for other ledgers; `arrivals`: the last
 //!   messages from those.
 //! - `tables`: names, keys and rows, and their encoding; `agent_row`: that of agents, which has three versions.
@@ -60,6 +60,7 @@ pub mod fuzz;
 mod fuzz_row;
 mod handle;
 pub mod history;
+mod index;
 mod keys;
 mod ledger;
 mod letters;

@@ -67,6 +67,12 @@ impl Group<'_> {
             MarkRow::None => {}
             MarkRow::Done(id) | MarkRow::Retry { id, .. } => self.refuse_lost(id)?,
             MarkRow::Dead(letter) => self.refuse_lost(&letter.id)?,
+            MarkRow::If { id, key, value } => {
+                let is_pending = matches!(self.message(id)?, Some(MessageRow::Pending { agent, .. }) if agent == settlement.agent);
+                if !is_pending || self.digest_of(&settlement.agent, key)? != *value {
+                    return Err(LedgerError::Changed.into());
+                }
+            }
         }
         // A remote agent chooses keys too.
         for new in &settlement.outgoing {
@@ -127,7 +133,7 @@ impl Group<'_> {
     /// Writes the mark. Returns `false`, and writes nothing, if the message is already settled.
     fn mark(&mut self, agent: &IdKey, mark: &MarkRow) -> Applied<bool> {
         match mark {
-            MarkRow::None => Ok(true),
+            MarkRow::None | MarkRow::If { .. } => Ok(true),
             MarkRow::Done(id) => self.mark_done(agent, id),
             MarkRow::Retry { id, attempts } => self.mark_retry(agent, id, *attempts),
             MarkRow::Dead(letter) => match self.message(&letter.id)? {

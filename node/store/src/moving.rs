@@ -416,7 +416,7 @@ impl Group<'_> {
             }
         }
         for key in keys {
-            self.kv.remove(&key)?;
+            self.put_key(&key, None)?;
         }
         *room = room.saturating_sub(bytes);
         let is_done = *room > 0;

@@ -388,7 +388,7 @@ impl Reader<'_> {
             )
         })?;
         let UsageRow { keys, bytes, .. } = match (found.row()?, &counted) {
-            (Some(row), _) => decode("usage", row.value())?,
+            (Some(row), _) => UsageRow::decode(row.value())?,
             (None, Some(keys)) => UsageRow::count(keys.rows()?)?,
             (None, None) => UsageRow::default(),
         };

@@ -26,7 +26,7 @@ pub(super) const FORMAT: u32 = 6;
 pub(super) const FORMAT_WITHOUT_QUEUES: u32 = 5;
 /// The format of a store without a log: one of an earlier version, or a new one. It gets its log when it is opened.
 pub(super) const FORMAT_WITHOUT_LOG: u32 = 4;
-/// Version of the rows that this code writes, except for some agents (`agent_row`).
+/// Version of the rows that this code writes, except for some agents (`agent_row`) and some of [`USAGE`].
 const ROW_VERSION: u8 = 1;
 
 /// An id as a key. Ids are UUIDs of version 7, whose byte order is roughly their order in time.
@@ -96,6 +96,31 @@ pub(super) struct UsageRow {
     pub(super) bytes: u64,
     /// Sequence number of their last change.
     pub(super) sequence: u64,
+    /// The part of `bytes` that is about runs.
+    #[serde(skip)]
+    pub(super) run_bytes: u64,
+}
+
+impl UsageRow {
+    /// The version in which `run_bytes` follows the other fields. It is written unless that is 0.
+    const WITH_RUNS: u8 = 2;
+
+    pub(super) fn encode(&self) -> Result<Vec<u8>, LedgerError> {
+        if self.run_bytes == 0 {
+            return encode(self);
+        }
+        encode_as(Self::WITH_RUNS, &(self, self.run_bytes))
+    }
+
+    pub(super) fn decode(row: &[u8]) -> Result<Self, RowError> {
+        let Some(body) = row.strip_prefix(&[Self::WITH_RUNS]) else {
+            return decode("usage", row);
+        };
+        match postcard::take_from_bytes::<(Self, u64)>(body) {
+            Ok(((usage, run_bytes), [])) => Ok(Self { run_bytes, ..usage }),
+            Ok(_) | Err(_) => Err(RowError::Damaged { table: "usage" }),
+        }
+    }
 }
 
 impl MessageRow {

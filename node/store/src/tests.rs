@@ -57,6 +57,7 @@ pub(super) fn message(number: u128) -> Envelope {
         behalf: Vec::new(),
         delegated_token: None,
         callers: Vec::new(),
+        budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
             span: 3,

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, mem};
 
-use caxton_actors::ports::{Clock, EntityEvent, EntityRef, LedgerError};
+use caxton_actors::ports::{Clock, Digest, EntityEvent, EntityRef, LedgerError};
 use caxton_capabilities::EntityId;
 use redb::StorageError;
 
@@ -72,8 +72,16 @@ pub(super) struct StoredMessage {
 pub(super) enum MarkRow {
     None,
     Done(IdKey),
-    Retry { id: IdKey, attempts: u32 },
+    Retry {
+        id: IdKey,
+        attempts: u32,
+    },
     Dead(LetterRow),
+    If {
+        id: IdKey,
+        key: String,
+        value: Option<Digest>,
+    },
 }
 
 /// An encoded dead letter.

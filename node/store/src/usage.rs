@@ -5,12 +5,15 @@
 
 use std::ops::Bound;
 
-use caxton_actors::ports::EntityRef;
+use caxton_actors::{
+    own_keys::{INDEXED, RUNS},
+    ports::EntityRef,
+};
 use redb::StorageError;
 
 use super::{
     recent::{Keys, Scanned},
-    tables::{IdKey, UsageRow, after_agent, decode, encode},
+    tables::{IdKey, UsageRow, after_agent},
     transaction::{Applied, Group},
 };
 
@@ -28,7 +31,34 @@ pub(super) fn keys_of(owner: &IdKey) -> Keys<Vec<u8>> {
     (Bound::Included(owner.to_vec()), end)
 }
 
+fn is_about_runs(name: &[u8]) -> bool {
+    name.starts_with(INDEXED.as_bytes()) || name.starts_with(RUNS.as_bytes())
+}
+
 impl UsageRow {
+    /// The bytes to which the storage limit applies. A program cannot delete the records of its runs, so they take none of its room.
+    pub(super) const fn limited_bytes(&self) -> u64 {
+        self.bytes.saturating_sub(self.run_bytes)
+    }
+
+    pub(super) fn add_key(&mut self, name: &[u8], value_bytes: usize) {
+        let bytes = (name.len() + value_bytes) as u64;
+        self.keys += 1;
+        self.bytes = self.bytes.saturating_add(bytes);
+        if is_about_runs(name) {
+            self.run_bytes = self.run_bytes.saturating_add(bytes);
+        }
+    }
+
+    pub(super) fn remove_key(&mut self, name: &[u8], value_bytes: usize) {
+        let bytes = (name.len() + value_bytes) as u64;
+        self.keys = self.keys.saturating_sub(1);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        if is_about_runs(name) {
+            self.run_bytes = self.run_bytes.saturating_sub(bytes);
+        }
+    }
+
     /// Whether `owner` must have a row with this usage.
     pub(super) fn is_stored_for(&self, owner: &[u8]) -> bool {
         !is_entity(owner) || self.keys > COUNTED_KEYS_MAX as u64 || self.bytes > COUNTED_BYTES_MAX
@@ -38,13 +68,12 @@ impl UsageRow {
     pub(super) fn count<'table>(
         rows: impl Iterator<Item = Scanned<'table, Vec<u8>>>,
     ) -> Result<Self, StorageError> {
-        /// The owner in the key, and the version in the row.
-        const OVERHEAD: usize = size_of::<IdKey>() + 1;
         let mut usage = Self::default();
         for row in rows {
             let (key, row) = row?;
-            usage.keys += 1;
-            usage.bytes += (key.len() + row.value().len()).saturating_sub(OVERHEAD) as u64;
+            // Without the owner in the key, and the version in the row.
+            let name = key.get(size_of::<IdKey>()..).unwrap_or_default();
+            usage.add_key(name, row.value().len().saturating_sub(1));
         }
         Ok(usage)
     }
@@ -53,7 +82,7 @@ impl UsageRow {
 impl Group<'_> {
     pub(super) fn usage_of(&self, owner: &IdKey) -> Applied<UsageRow> {
         Ok(match self.usage.get(owner)? {
-            Some(row) => decode("usage", row.value())?,
+            Some(row) => UsageRow::decode(row.value())?,
             None if is_entity(owner) => UsageRow::count(self.kv.range(keys_of(owner))?)?,
             None => UsageRow::default(),
         })
@@ -64,7 +93,7 @@ impl Group<'_> {
         let sequence = self.take_sequence();
         if usage.is_stored_for(owner) {
             self.usage
-                .insert(owner, &encode(&UsageRow { sequence, ..usage })?)?;
+                .insert(owner, &UsageRow { sequence, ..usage }.encode()?)?;
         } else {
             self.usage.remove(owner)?;
         }

@@ -117,6 +117,31 @@ fn only_one_version_is_kept_if_configured() {
 }
 
 #[test]
+fn versions_stay_while_runs_may_use_them() {
+    let mut record = deployment(1).plan(None, 0, 1, id).unwrap().record;
+    // The deployed program, whether versions have journals, the one with an open run, and the result.
+    for (program, has_journal, open, expected) in [
+        (2, true, None, vec![1, 2]),
+        (3, true, Some(1), vec![1, 2, 3]),
+        (4, true, Some(1), vec![1, 3, 4]),
+        (5, true, None, vec![4, 5]),
+        (5, true, None, vec![4, 5]),
+        (6, false, None, vec![6]),
+    ] {
+        let mut next = deployment(program)
+            .plan(Some(&record), 0, 1, id)
+            .unwrap()
+            .record;
+        // As a shard receives it.
+        next.versions.retain(|one| one.number == next.current);
+        next.keep_versions(&record, |_| has_journal, |one| Some(one.number) == open);
+        let kept: Vec<u64> = next.versions.iter().map(|one| one.number).collect();
+        assert_eq!(kept, expected);
+        record = next;
+    }
+}
+
+#[test]
 fn rollback_finds_only_retained_versions() {
     let mut record = deployment(0).plan(None, 0, KEPT, id).unwrap().record;
     for program in 1..=30 {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use caxton_actors::{
-    envelope::{CALLERS_MAX, Delivery, Envelope, Performative, Protocol, TraceParent},
+    envelope::{Budget, CALLERS_MAX, Delivery, Envelope, Performative, Protocol, TraceParent},
     ports::remote::{RepeatedRequest, WaitingOperator},
 };
 use caxton_capabilities::{
@@ -55,22 +55,24 @@ pub(super) struct Head<'a> {
     pub(super) flag: bool,
 }
 
-/// Delegated authority, and the callers of a request. The first two variants have the encoding of an option.
+/// Delegated authority, the callers of a request, and the budget of a run. The first two variants have the encoding of an option.
 #[derive(Debug, Serialize, Deserialize)]
 enum Attached<'a> {
     Nothing,
     Authority(&'a [u8]),
     Call(#[serde(borrow)] Option<&'a [u8]>, Vec<Actor<'a>>),
+    Budgeted(#[serde(borrow)] Option<&'a [u8]>, Vec<Actor<'a>>, Budget),
 }
 
 impl<'a> Attached<'a> {
     fn of(envelope: &'a Envelope) -> Self {
         let authority = envelope.delegated_token.as_deref();
-        if envelope.callers.is_empty() {
-            return authority.map_or(Self::Nothing, Self::Authority);
+        let callers = || envelope.callers.iter().map(Actor::of).collect();
+        match envelope.budget.as_deref() {
+            Some(budget) => Self::Budgeted(authority, callers(), *budget),
+            None if envelope.callers.is_empty() => authority.map_or(Self::Nothing, Self::Authority),
+            None => Self::Call(authority, callers()),
         }
-        let callers = envelope.callers.iter();
-        Self::Call(authority, callers.map(Actor::of).collect())
     }
 }
 
@@ -241,12 +243,17 @@ pub(super) fn decode_repeated(bytes: &[u8]) -> Result<RepeatedRequest, Malformed
 impl Head<'_> {
     /// The message, without the facts that the receiving gateway finds out itself.
     pub(super) fn envelope(&self, content: &[u8]) -> Result<Envelope, Malformed> {
-        let (delegated_token, callers) = match &self.attached {
-            Attached::Nothing => (None, &[][..]),
-            Attached::Authority(authority) => (Some(*authority), &[][..]),
-            Attached::Call(_, callers) if callers.len() > CALLERS_MAX => return Err(Malformed),
-            Attached::Call(authority, callers) => (*authority, callers.as_slice()),
+        let (delegated_token, callers, budget) = match &self.attached {
+            Attached::Nothing => (None, &[][..], None),
+            Attached::Authority(authority) => (Some(*authority), &[][..], None),
+            Attached::Call(authority, callers) => (*authority, callers.as_slice(), None),
+            Attached::Budgeted(authority, callers, budget) => {
+                (*authority, callers.as_slice(), Some(*budget))
+            }
         };
+        if callers.len() > CALLERS_MAX {
+            return Err(Malformed);
+        }
         let callers = callers.iter().map(Actor::address);
         Ok(Envelope {
             id: MessageId::from_uuid(Uuid::from_bytes(self.id)),
@@ -265,6 +272,7 @@ impl Head<'_> {
             behalf: Vec::new(),
             delegated_token: delegated_token.map(Arc::from),
             callers: callers.collect::<Result<_, _>>()?,
+            budget: budget.map(Box::new),
             trace: TraceParent {
                 trace: TraceId::from_u128(u128::from_be_bytes(self.trace)).ok_or(Malformed)?,
                 span: self.span,

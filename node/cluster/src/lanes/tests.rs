@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use caxton_actors::{
-    envelope::{Delivery, Envelope, Performative, Protocol, TraceParent},
+    envelope::{
+        Budget, CALLERS_MAX, Delivery, Envelope, Performative, Protocol, Spending, TraceParent,
+    },
     ports::remote::{RemoteMessage, RepeatedRequest, WaitingOperator},
 };
 use caxton_capabilities::{
@@ -39,6 +41,7 @@ fn envelope(content: &[u8]) -> Envelope {
         behalf: Vec::new(),
         delegated_token: Some(Arc::from([7; 300])),
         callers: vec!["acme/first".parse().unwrap()],
+        budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(3).unwrap(),
             span: 4,
@@ -74,6 +77,26 @@ fn message_is_read_as_it_was_written() {
         assert!(matches!(head.token, Some(TokenReference::New(3, [9, ..]))));
         assert!(matches!(head.own, Some(TokenReference::Known(63))));
         assert!(head.flag);
+    }
+}
+
+#[test]
+fn budget_is_read_as_written_and_permits_no_more_callers() {
+    for callers in [0, CALLERS_MAX, CALLERS_MAX + 1] {
+        let written = Envelope {
+            callers: vec!["acme/first".parse().unwrap(); callers],
+            budget: Some(Box::new(Budget::Allowed(Spending {
+                calls: 3,
+                tokens: 900,
+            }))),
+            ..envelope(b"hello")
+        };
+        let bytes = encode_message(&written, None, None, None, None, false).unwrap();
+        let (head, content) = decode_message(&bytes[1..]).unwrap();
+        assert_eq!(
+            head.envelope(content).ok(),
+            (callers <= CALLERS_MAX).then_some(written)
+        );
     }
 }
 

@@ -7,7 +7,10 @@ use std::{
 };
 
 use caxton_access::state::Access;
-use caxton_actors::ports::{AgentRecord, Digest, LedgerError};
+use caxton_actors::{
+    conversation::RESERVED,
+    ports::{AgentRecord, Digest, LedgerError},
+};
 use caxton_capabilities::{Address, AgentId};
 use caxton_files::DataFile;
 use caxton_metadata::Constraint;
@@ -218,11 +221,11 @@ impl Archive {
                 return Ok(());
             };
             match &part {
-                AgentPart::Keys(keys) => contents.keys += keys.len(),
+                AgentPart::Keys(keys) => { contents.keys += keys.iter().filter(|(key, _)| !key.starts_with(RESERVED)).count(); }
                 AgentPart::Entities(parts) => {
                     let keys = parts
                         .iter()
-                        .filter(|(_, part)| matches!(part, EntityPart::Key(..)));
+                        .filter(|(_, part)| matches!(part, EntityPart::Key(key, _) if !key.starts_with(RESERVED)));
                     contents.keys += keys.count();
                 }
                 AgentPart::Messages(messages) => contents.messages += messages.len(),

@@ -86,6 +86,7 @@ fn envelope(receiver: Agent, message: Message) -> Arc<Envelope> {
         behalf: Vec::new(),
         delegated_token: None,
         callers: Vec::new(),
+        budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
             span: 0,

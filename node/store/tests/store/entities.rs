@@ -12,14 +12,14 @@ use crate::sample::{NOON_MS, agent, id, message_to, open, record, settlement, wr
 
 const REACTED: EntityEvent = EntityEvent::Reacted(StateFormat(2));
 
-fn entity(id: &str) -> EntityRef {
+pub(crate) fn entity(id: &str) -> EntityRef {
     EntityRef {
         agent: agent(0),
         id: id.parse().unwrap(),
     }
 }
 
-fn of_entity(id: &str, event: EntityEvent, settlement: Settlement) -> Settlement {
+pub(crate) fn of_entity(id: &str, event: EntityEvent, settlement: Settlement) -> Settlement {
     Settlement {
         agent: entity(id).key(),
         entity: Some((entity(id), event)),

@@ -22,4 +22,5 @@ mod outboxes;
 mod released;
 mod removal;
 mod requests;
+mod runs;
 mod sample;

@@ -62,6 +62,7 @@ pub(crate) fn message(number: u128) -> Arc<Envelope> {
         behalf: Vec::new(),
         delegated_token: None,
         callers: Vec::new(),
+        budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
             span: 0,
