@@ -1,5 +1,6 @@
 //! The single point of authorization: only [`Trust::authorize`] makes a [`Permit`], and only a permit delivers.
 
+mod approvals;
 mod external;
 mod ways;
 
@@ -370,6 +371,8 @@ pub enum Refusal {
     Beyond,
     /// The operator who signed the manifest is not permitted to deploy it.
     Signer(Name),
+    /// These rules hold the call for approval, and the caller cannot wait for it.
+    NeedsApproval(Vec<String>),
 }
 
 impl Refusal {
@@ -378,7 +381,9 @@ impl Refusal {
     pub fn reason(&self) -> Reason {
         match self {
             Self::Restricted(reason) => *reason,
-            Self::NoRule | Self::Forbidden(_) | Self::Undecided(_) => Reason::Policy,
+            Self::NoRule | Self::Forbidden(_) | Self::Undecided(_) | Self::NeedsApproval(_) => {
+                Reason::Policy
+            }
             Self::TokenRefused(
                 TokenRefused::RevokedToken { .. } | TokenRefused::RevokedKey { .. },
             ) => Reason::TokenRevoked,
@@ -398,6 +403,7 @@ impl Refusal {
             Self::Forbidden(rules) => Ruling::Forbidden(Arc::clone(rules)).public_text(),
             Self::Undecided(rules) => Ruling::Undecided(Arc::clone(rules)).public_text(),
             Self::NoRule => Ruling::NoRule.public_text(),
+            Self::NeedsApproval(rules) => format!("{self} ({})", rules.join(", ")),
             Self::Behalf(principal, refusal) => {
                 format!("on behalf of `{principal}`: {}", refusal.public_text())
             }
@@ -413,6 +419,9 @@ impl fmt::Display for Refusal {
             Self::Restricted(reason) => reason.fmt(f),
             Self::NoRule | Self::Forbidden(_) | Self::Undecided(_) | Self::Scope | Self::Beyond => {
                 self.reason().fmt(f)
+            }
+            Self::NeedsApproval(_) => {
+                f.write_str("the call needs approval, for which only a run with a journal can wait")
             }
             Self::NoToken => {
                 f.write_str("the sender has no capability token: deploy the sender again")

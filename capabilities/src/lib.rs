@@ -13,6 +13,7 @@
 extern crate self as caxton_capabilities; // `cast` is also compiled as part of the tests.
 
 pub mod allow;
+mod approval;
 pub mod authorize;
 pub mod cache;
 #[cfg(any(test, fuzzing))]
@@ -60,6 +61,7 @@ pub mod vocabulary;
 mod wire;
 
 pub use allow::{Allowed, DeniedReason, Limit, Request, TokenDenied};
+pub use approval::{ApprovalTerms, CallFacts};
 pub use authorize::{Denied, ExternalCaller, Permit, Refusal, Said, Speech, Trust};
 pub use cache::{TokenCache, TokenDigest};
 pub use caveat::{Audience, Audiences, CaveatError, Caveats, Performatives, Rate};

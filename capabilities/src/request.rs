@@ -12,6 +12,7 @@ use std::{
 };
 
 use crate::{
+    approval::{ApprovalTerms, CallFacts},
     id::{Address, Name, Principal, TenantId},
     right::{Action, Resource, Right},
 };
@@ -29,6 +30,21 @@ pub trait Policies: fmt::Debug + Send + Sync {
     fn looks_at_context(&self, request: &PolicyRequest) -> bool {
         let _any = request;
         true
+    }
+
+    /// Whether [`approval_terms`](Self::approval_terms) can return any. An implementer MUST define both or neither.
+    fn has_approval_rules(&self) -> bool {
+        false
+    }
+
+    /// The terms of the rules that hold `call` for any of `requests`, which differ only in their principals. An
+    /// implementer MUST count a rule that it failed to evaluate.
+    fn approval_terms(
+        &self,
+        _requests: &[PolicyRequest],
+        _call: CallFacts<'_>,
+    ) -> Option<ApprovalTerms> {
+        None
     }
 }
 
@@ -155,6 +171,8 @@ words! {
         Route = "route",
         /// Change which agents are in a group.
         GroupAdmin = "group-admin",
+        /// Read the content of an agent's held calls, and approve or refuse them.
+        Approve = "approve",
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Digest, Principal};
+use caxton_capabilities::{CallFacts, Denied, Digest, Principal, Refusal as WhyDenied, Right};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
@@ -133,6 +133,30 @@ impl Gateway {
         }
     }
 
+    /// Denies a message that needs approval: a remote agent has no run that could wait for it.
+    fn deny_held_message(&self, from: &AgentPort, envelope: &Envelope) -> Result<(), Refusal> {
+        let Some(receiver) = envelope.receiver.as_agent() else {
+            return Ok(());
+        };
+        let call = CallFacts::Message {
+            receiver,
+            performative: envelope.performative,
+            content: &envelope.content,
+        };
+        let trust = self.parts().trust.latest();
+        let Some(terms) = trust.approval_terms(&from.address, &envelope.behalf, call, self.now())
+        else {
+            return Ok(());
+        };
+        let denied = Denied {
+            asked: Right::send(&envelope.receiver).to_string(),
+            refusal: WhyDenied::NeedsApproval(terms.rules),
+        };
+        let (denials, trace) = (&self.parts().denials, Some(envelope.trace.trace));
+        denials.denied(&envelope.sender, &envelope.receiver, trace, &denied);
+        Err(Refusal::Denied(denied))
+    }
+
     async fn commit_for(
         &self,
         from: &AgentPort,
@@ -143,6 +167,7 @@ impl Gateway {
         if self.is_draining() || from.home.is_closed() {
             return Err(Refusal::Draining);
         }
+        self.deny_held_message(from, &envelope)?;
         let prepared = self.prepare(&from.home, envelope, None, false, self.now());
         let mut prepared: Prepared = prepared.map_err(|(_unsent, refusal)| refusal)?;
         prepared.is_awaited = is_awaited;

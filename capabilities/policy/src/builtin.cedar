@@ -50,7 +50,7 @@ permit (principal in Role::"administrator", action, resource);
 permit (
   principal in Role::"project-manager",
   action in [Action::"manage", Action::"observe", Action::"send", Action::"replay", Action::"freeze",
-    Action::"token-create", Action::"revoke", Action::"audit-read", Action::"tenant-admin"],
+    Action::"token-create", Action::"revoke", Action::"audit-read", Action::"tenant-admin", Action::"approve"],
   resource
 )
 when { resource has tenant && (action != Action::"revoke" || resource is Token || resource is ApiKey) };
@@ -108,7 +108,7 @@ when {
 permit (
   principal,
   action in [Action::"manage", Action::"observe", Action::"send", Action::"replay", Action::"freeze",
-    Action::"token-create", Action::"revoke", Action::"audit-read", Action::"tenant-admin"],
+    Action::"token-create", Action::"revoke", Action::"audit-read", Action::"tenant-admin", Action::"approve"],
   resource
 )
 when {

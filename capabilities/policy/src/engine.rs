@@ -5,16 +5,19 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use caxton_capabilities::{Policies, PolicyRequest, RuleName, Ruling};
+use caxton_capabilities::{
+    ApprovalTerms, CallFacts, Name, Policies, PolicyRequest, RuleName, Ruling,
+};
 use cedar_policy::{Authorizer, Decision, PolicySet, Response, Schema};
 
 use crate::{
+    approval::{self, ApprovalRule},
     cache::{Cache, Key},
     clock::Zones,
     directory::Directory,
     facts::to_cedar,
-    load::{Rule, set},
-    problem::shown,
+    load::{Rule, ordinary, set},
+    problem::{Problem, Problems, shown},
     reads::{Reads, Sight},
     schema::{Kind, PrincipalKind},
     slice::{Slice, Slices},
@@ -41,6 +44,7 @@ struct Compiled {
     whole: OnceLock<Option<PolicySet>>,
     /// Whether any of the policies reads the directory.
     reads_directory: bool,
+    approvals: Vec<Arc<ApprovalRule>>,
 }
 
 impl fmt::Debug for Engine {
@@ -78,6 +82,21 @@ impl Policies for Engine {
     fn looks_at_context(&self, request: &PolicyRequest) -> bool {
         let slice = self.slice(request);
         slice.is_none_or(|slice| !slice.sight.reads.is_empty())
+    }
+
+    fn has_approval_rules(&self) -> bool {
+        !self.compiled.approvals.is_empty()
+    }
+
+    fn approval_terms(
+        &self,
+        requests: &[PolicyRequest],
+        call: CallFacts<'_>,
+    ) -> Option<ApprovalTerms> {
+        let Compiled {
+            approvals, zones, ..
+        } = &*self.compiled;
+        approval::terms(approvals, requests, call, zones, &self.directory)
     }
 }
 
@@ -125,6 +144,10 @@ impl Engine {
         schema: Schema,
     ) -> Self {
         let compiled = Compiled {
+            approvals: rules
+                .iter()
+                .filter_map(|rule| rule.approval.clone())
+                .collect(),
             reads_directory: rules.iter().any(|rule| rule.sight.others),
             epoch,
             rules,
@@ -183,6 +206,21 @@ impl Engine {
         }
     }
 
+    /// Checks a new or changed document more strictly than [`load`](crate::load), which must accept all stored ones.
+    ///
+    /// # Errors
+    /// One of its rules looks like an approval rule, but would hold nothing.
+    pub fn check_changed(&self, document: &Name) -> Result<(), Problems> {
+        let rules = self.compiled.rules.iter();
+        let problems = rules
+            .filter(|rule| rule.document == *document)
+            .filter_map(|rule| {
+                let problem = Problem::new(rule.approval_mistake()?).at(rule.place);
+                Some(problem.within(document).of_rule(rule.own_name()))
+            });
+        Problems::check(problems.collect())
+    }
+
     /// The names of all policies, in the order of their texts.
     pub fn rules(&self) -> impl Iterator<Item = &RuleName> {
         self.compiled.rules.iter().map(|rule| &rule.name)
@@ -210,7 +248,7 @@ impl Engine {
         let whole = self
             .compiled
             .whole
-            .get_or_init(|| set(&self.compiled.rules).ok());
+            .get_or_init(|| set(ordinary(&self.compiled.rules)).ok());
         let (Ok((asked, entities)), Some(all)) = (
             to_cedar(request, &everything, &self.compiled.zones, &self.directory),
             whole.as_ref(),

@@ -56,7 +56,7 @@ fn action_uid(id: &str) -> Result<EntityUid, ConvertError> {
     uid_at(Kind::ALL.len(), id)
 }
 
-fn principal_uid(id: &PrincipalId) -> Result<EntityUid, ConvertError> {
+pub(crate) fn principal_uid(id: &PrincipalId) -> Result<EntityUid, ConvertError> {
     match id {
         PrincipalId::Agent(address) => uid(Kind::Agent, &address.without_entity().to_string()),
         PrincipalId::Operator(name) => uid(Kind::Operator, name.as_str()),
@@ -65,7 +65,7 @@ fn principal_uid(id: &PrincipalId) -> Result<EntityUid, ConvertError> {
     }
 }
 
-fn resource_uid(id: &ResourceId) -> Result<EntityUid, ConvertError> {
+pub(crate) fn resource_uid(id: &ResourceId) -> Result<EntityUid, ConvertError> {
     let kind = Kind::of(id);
     match id {
         ResourceId::Agent(address) | ResourceId::Deployment(address) => {
@@ -94,10 +94,24 @@ pub(crate) fn to_cedar(
     zones: &Zones,
     directory: &Directory,
 ) -> Result<(Request, Entities), ConvertError> {
+    to_cedar_with(request, Vec::new(), sight, zones, directory)
+}
+
+/// Attributes of the context, by name.
+pub(crate) type Attributes = Vec<(&'static str, RestrictedExpression)>;
+
+/// The same for an approval rule, with the facts of a call in the context.
+pub(crate) fn to_cedar_with(
+    request: &PolicyRequest,
+    call: Attributes,
+    sight: &Sight,
+    zones: &Zones,
+    directory: &Directory,
+) -> Result<(Request, Entities), ConvertError> {
     let principal = principal_uid(&request.principal.id)?;
     let resource = resource_uid(&request.resource.id)?;
     let action = action_uid(request.action.as_str())?;
-    let context = context(request, sight, zones)?;
+    let context = context(request, call, sight, zones)?;
     let mut entities = entities(request, &principal, &resource, &action)?;
     if sight.others {
         if principal != resource
@@ -234,11 +248,17 @@ fn tenant_value(tenant: &TenantId) -> Result<RestrictedExpression, ConvertError>
     Ok(RestrictedExpression::new_entity_uid(uid))
 }
 
-fn context(request: &PolicyRequest, sight: &Sight, zones: &Zones) -> Result<Context, ConvertError> {
-    if sight.reads.is_empty() {
+fn context(
+    request: &PolicyRequest,
+    call: Attributes,
+    sight: &Sight,
+    zones: &Zones,
+) -> Result<Context, ConvertError> {
+    if sight.reads.is_empty() && call.is_empty() {
         return Ok(Context::empty());
     }
     let mut pairs = circumstances(request, sight.reads);
+    pairs.extend(call);
     if sight.reads.has("clock") {
         pairs.push(("clock", clocks(request.context.now_ms, sight, zones)?));
     }
@@ -249,10 +269,7 @@ fn context(request: &PolicyRequest, sight: &Sight, zones: &Zones) -> Result<Cont
 }
 
 /// The known facts of the context that policies read, without the clocks.
-fn circumstances(
-    request: &PolicyRequest,
-    reads: Reads,
-) -> Vec<(&'static str, RestrictedExpression)> {
+fn circumstances(request: &PolicyRequest, reads: Reads) -> Attributes {
     let text = |text: &str| RestrictedExpression::new_string(text.to_owned());
     let number = RestrictedExpression::new_long;
     let address = |address: &std::net::IpAddr| RestrictedExpression::new_ip(address.to_string());

@@ -7,6 +7,7 @@
 //! sending documents is done elsewhere.
 #![forbid(unsafe_code)]
 
+mod approval;
 mod cache;
 mod cases;
 mod clock;

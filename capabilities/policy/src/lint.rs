@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fmt};
 
 use caxton_capabilities::{Address, Name, PolicyAction, WebOrigin};
 use cedar_policy::{
-    ValidationMode, ValidationWarning, Validator,
+    ValidationResult, ValidationWarning,
     pst::{
         ActionConstraint, EntityOrSlot, EntityType, EntityUID, PrincipalConstraint,
         ResourceConstraint, Template,
@@ -16,7 +16,7 @@ use cedar_policy::{
 
 use crate::{
     document::PolicyDocument,
-    load::{Read, Rule, builtin, check, read, schema, set, zones},
+    load::{Read, Rule, builtin, check, read, schema, validate, zones},
     problem::{Position, Problem, shown},
     reads::asks_more_of_agents,
     schema::groups_of,
@@ -47,6 +47,8 @@ pub enum Code {
     UnknownFact,
     /// An unconditional deny that an import left out.
     DefaultDeny,
+    /// The rule looks like an approval rule, but is not one. It loads, because a stored policy may have this form.
+    NoApprovalRule,
 }
 
 impl Code {
@@ -63,6 +65,7 @@ impl Code {
         Self::LockOut,
         Self::UnknownFact,
         Self::DefaultDeny,
+        Self::NoApprovalRule,
     ];
 
     /// The code as text.
@@ -80,13 +83,17 @@ impl Code {
             Self::LockOut => "CX-POL-008",
             Self::UnknownFact => "CX-POL-009",
             Self::DefaultDeny => "CX-POL-012",
+            Self::NoApprovalRule => "CX-POL-013",
         }
     }
 
     /// Whether it is an error: the document must not be put in force.
     #[must_use]
     pub const fn is_error(self) -> bool {
-        matches!(self, Self::Invalid | Self::UnknownZone | Self::LockOut)
+        matches!(
+            self,
+            Self::Invalid | Self::UnknownZone | Self::LockOut | Self::NoApprovalRule
+        )
     }
 }
 
@@ -192,12 +199,14 @@ pub fn lint(documents: &[PolicyDocument], known: Option<&Known>) -> Vec<Lint> {
 }
 
 fn warnings(read: &Read, schema: &cedar_policy::Schema, lints: &mut Vec<Lint>) {
-    let Ok(set) = set(&read.rules) else {
+    let Ok(results) = validate(read, schema) else {
         return; // Two rules have the same name, which is reported elsewhere.
     };
-    let result = Validator::new(schema.clone()).validate(&set, ValidationMode::Strict);
     let mut seen = BTreeSet::new();
-    for warning in result.validation_warnings() {
+    for warning in results
+        .iter()
+        .flat_map(ValidationResult::validation_warnings)
+    {
         let (code, message) = match warning {
             ValidationWarning::ImpossiblePolicy(_)
             | ValidationWarning::InvalidActionApplication(_) => {
@@ -227,6 +236,9 @@ fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
                 let message = "the rule forbids everything to everyone, the owner included: no operator could remove it";
                 lints.push(Lint::of(Code::LockOut, rule, message));
             }
+        }
+        if let Some(message) = rule.approval_mistake() {
+            lints.push(Lint::of(Code::NoApprovalRule, rule, &message));
         }
         if asks_more_of_agents(body) {
             let message =
@@ -292,10 +304,10 @@ fn beside_each_other(rules: &[&Rule], lints: &mut Vec<Lint>) {
         let others = others.map(|(other, wider)| (other, *wider));
         let ours = builtin.rules.iter().map(|rule| (0, rule));
         for (other, wider) in others.chain(ours) {
-            if !covers(&wider.body, &rule.body) {
+            if !replaces(wider, rule) {
                 continue;
             }
-            let same = covers(&rule.body, &wider.body);
+            let same = replaces(rule, wider);
             if wider.permits() == rule.permits() {
                 // Of two equal rules, the later is reported.
                 if !same || other < at {
@@ -310,6 +322,18 @@ fn beside_each_other(rules: &[&Rule], lints: &mut Vec<Lint>) {
             }
         }
     }
+}
+
+/// Whether `wider` covers `rule`, and is not an approval rule that demands less than it.
+fn replaces(wider: &Rule, rule: &Rule) -> bool {
+    let is_as_strict = match (&wider.approval, &rule.approval) {
+        (None, _) => true,
+        (Some(_), None) => false,
+        (Some(wider), Some(rule)) => {
+            wider.approvers >= rule.approvers && wider.expires_after_ms <= rule.expires_after_ms
+        }
+    };
+    is_as_strict && covers(&wider.body, &rule.body)
 }
 
 /// Whether `wider` applies wherever `rule` does, judged by their form.

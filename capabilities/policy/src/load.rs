@@ -5,12 +5,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use caxton_capabilities::Name;
 use cedar_policy::{
-    Policy, PolicyId, PolicySet, Schema, ValidationMode, Validator,
+    Policy, PolicyId, PolicySet, Schema, ValidationMode, ValidationResult, Validator,
     pst::{Effect, Template},
 };
 use miette::Diagnostic;
 
 use crate::{
+    approval::{ApprovalRule, misplaced_fact},
     clock::{ZONES_MAX, Zones, zone},
     document::{BUILTIN, PolicyDocument, rule_name},
     engine::Engine,
@@ -51,6 +52,8 @@ pub(crate) struct Rule {
     pub(crate) policy: Policy,
     pub(crate) body: Arc<Template>,
     pub(crate) sight: Sight,
+    /// Set for an approval rule, which takes no part in decisions.
+    pub(crate) approval: Option<Arc<ApprovalRule>>,
 }
 
 impl Rule {
@@ -58,10 +61,24 @@ impl Rule {
         self.body.effect == Effect::Permit
     }
 
+    /// The error for an ordinary rule that was probably meant as an approval rule.
+    pub(crate) fn approval_mistake(&self) -> Option<String> {
+        match self.policy.annotation("approval") {
+            None => misplaced_fact(&self.body),
+            Some("") => None,
+            Some(_) => Some("`@approval` takes no value".to_owned()),
+        }
+    }
+
     /// The rule's own part of its name.
     pub(crate) fn own_name(&self) -> &str {
         self.name.split_once('/').map_or("", |(_, rule)| rule)
     }
+}
+
+/// The rules that take part in decisions.
+pub(crate) fn ordinary(rules: &[Rule]) -> impl Iterator<Item = &Rule> {
+    rules.iter().filter(|rule| rule.approval.is_none())
 }
 
 /// A document whose text was parsed.
@@ -129,10 +146,13 @@ fn without_owner() -> String {
 }
 
 pub(crate) fn schema(zones: &Zones) -> Result<Schema, Problems> {
-    let text = schema::text(zones.names());
-    match Schema::from_cedarschema_str(&text) {
+    parse_schema(&schema::text(zones.names())).map_err(Problems::from)
+}
+
+fn parse_schema(text: &str) -> Result<Schema, Problem> {
+    match Schema::from_cedarschema_str(text) {
         Ok((schema, _warnings)) => Ok(schema),
-        Err(error) => Err(Problem::new(format!("invalid built-in schema: {error}")).into()),
+        Err(error) => Err(Problem::new(format!("invalid built-in schema: {error}"))),
     }
 }
 
@@ -246,8 +266,11 @@ fn rule(document: &PolicyDocument, policy: &Policy) -> Result<Rule, Problem> {
         });
         sight.named = named.collect();
     }
+    let approval = ApprovalRule::parse(&policy, &body, &sight)
+        .map_err(|message| Problem::new(message).at(place).of_rule(own.as_str()))?;
     Ok(Rule {
         sight,
+        approval: approval.map(Arc::new),
         name: name.into(),
         document: document.name.clone(),
         place,
@@ -297,16 +320,37 @@ fn unknown_zone(read: &Read, rule: &Rule, name: &str) -> Problem {
 
 /// Validates strictly: an expression that Cedar cannot prove to be well typed is an error, such as a misspelt
 /// attribute.
+pub(crate) fn validate(read: &Read, schema: &Schema) -> Result<Vec<ValidationResult>, Problem> {
+    let strictly =
+        |schema, set: PolicySet| Validator::new(schema).validate(&set, ValidationMode::Strict);
+    let mut results = vec![strictly(schema.clone(), set(ordinary(&read.rules))?)];
+    for rule in &read.rules {
+        if let Some(approval) = &rule.approval {
+            results.push(strictly(
+                parse_schema(&approval.schema_text())?,
+                set([rule])?,
+            ));
+        }
+    }
+    Ok(results)
+}
+
+/// Adds the errors of [`validate`] to `problems`.
 pub(crate) fn check(read: &Read, schema: &Schema, problems: &mut Vec<Problem>) {
-    let result = match set(&read.rules) {
-        Ok(set) => Validator::new(schema.clone()).validate(&set, ValidationMode::Strict),
+    let results = match validate(read, schema) {
+        Ok(results) => results,
         Err(problem) => return problems.push(problem.within(&read.document.name)),
     };
-    let mut found: Vec<Problem> = result
-        .validation_errors()
+    let mut found: Vec<Problem> = results
+        .iter()
+        .flat_map(ValidationResult::validation_errors)
         .map(|error| {
-            let problem = Problem::of_cedar(error as &dyn Diagnostic, &read.document.text);
+            let mut problem = Problem::of_cedar(error as &dyn Diagnostic, &read.document.text);
             let id = error.policy_id().to_string();
+            let invalid = ordinary(&read.rules).find(|rule| *rule.name == *id);
+            if let Some(message) = invalid.and_then(Rule::approval_mistake) {
+                problem.message = message;
+            }
             let rule = id.split_once('/').map_or("", |(_, rule)| rule);
             problem.within(&read.document.name).of_rule(rule)
         })

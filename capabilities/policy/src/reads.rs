@@ -100,7 +100,7 @@ impl Sight {
     }
 }
 
-fn body(clause: &Clause) -> &Expr {
+pub(crate) fn body(clause: &Clause) -> &Expr {
     match clause {
         Clause::When(expression) | Clause::Unless(expression) => expression,
     }
@@ -204,7 +204,7 @@ fn is_of_context(mut expression: &Expr) -> bool {
     is_context(expression)
 }
 
-fn is_context(expression: &Expr) -> bool {
+pub(crate) fn is_context(expression: &Expr) -> bool {
     matches!(expression, Expr::Var(Var::Context))
 }
 
@@ -212,7 +212,7 @@ fn is_clock(expression: &Expr) -> bool {
     matches!(expression, Expr::GetAttr { expr, attr } if is_context(expr) && attr == "clock")
 }
 
-fn children<'expr>(expression: &'expr Expr, open: &mut Vec<&'expr Expr>) {
+pub(crate) fn children<'expr>(expression: &'expr Expr, open: &mut Vec<&'expr Expr>) {
     match expression {
         Expr::UnaryOp { expr, .. }
         | Expr::GetAttr { expr, .. }

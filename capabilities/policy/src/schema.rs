@@ -262,7 +262,10 @@ pub const fn resources(action: PolicyAction) -> &'static [Kind] {
         PolicyAction::OperatorAdmin => &[Operator, ApiKey],
         PolicyAction::ClusterAdmin => &[Cluster, Node],
         PolicyAction::Connect => &[Agent, Tenant, Node],
-        PolicyAction::KvRead | PolicyAction::KvWrite | PolicyAction::ContentRead => &[Agent],
+        PolicyAction::KvRead
+        | PolicyAction::KvWrite
+        | PolicyAction::ContentRead
+        | PolicyAction::Approve => &[Agent],
         PolicyAction::Register | PolicyAction::Configure => &[Secret, Model, Tool, Hook],
         PolicyAction::Execute => &[Secret, Model, Tool],
         PolicyAction::SecretRead => &[Secret],
@@ -338,6 +341,14 @@ pub const CONTEXT: &[Circumstance] = &[
 /// The Cedar schema, for policies that read the clocks of `zones`.
 #[must_use]
 pub fn text<'zones>(zones: impl IntoIterator<Item = &'zones str>) -> String {
+    text_with(zones, &[])
+}
+
+/// The same for an approval rule, whose context always has the attributes of `call`: names with their Cedar types.
+pub(crate) fn text_with<'zones>(
+    zones: impl IntoIterator<Item = &'zones str>,
+    call: &[(&str, String)],
+) -> String {
     let mut text = String::from("// Written from Caxton's own types; do not edit.\n");
     for kind in Kind::ALL {
         entity(&mut text, *kind);
@@ -346,7 +357,7 @@ pub fn text<'zones>(zones: impl IntoIterator<Item = &'zones str>) -> String {
         // INVARIANT: writing into a `String` cannot fail. That applies to each `let _` of this file.
         let _ = writeln!(text, "action \"{group}\";");
     }
-    context(&mut text, zones);
+    context(&mut text, zones, call);
     for action in PolicyAction::ALL {
         let groups: Vec<_> = groups_of(*action)
             .map(|group| format!("\"{group}\""))
@@ -393,10 +404,20 @@ fn entity(text: &mut String, kind: Kind) {
     text.push_str(";\n");
 }
 
-fn context<'zones>(text: &mut String, zones: impl IntoIterator<Item = &'zones str>) {
+fn context<'zones>(
+    text: &mut String,
+    zones: impl IntoIterator<Item = &'zones str>,
+    call: &[(&str, String)],
+) {
     text.push_str("type Circumstances = {\n");
     let mut zones = Some(zones);
+    for (name, cedar_type) in call {
+        let _ = writeln!(text, "  {name}: {cedar_type},");
+    }
     for one in CONTEXT {
+        if call.iter().any(|(name, _)| *name == one.name) {
+            continue;
+        }
         let may = if one.always { "" } else { "?" };
         let _ = write!(text, "  {}{may}: ", one.name);
         match (one.cedar_type, zones.take()) {

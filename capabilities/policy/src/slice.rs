@@ -2,7 +2,7 @@
 //!
 //! Cedar evaluates every policy of a set. A slice is the set for one type of principal, one action and one
 //! type of resource; equal slices are shared. A request whose combination is not in the schema has no
-//! slice, and is denied.
+//! slice, and is denied. Approval rules are in no slice, so neither decisions nor their cache depend on them.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -74,6 +74,7 @@ impl Slices {
             let members: Vec<usize> = rules
                 .iter()
                 .enumerate()
+                .filter(|(_, rule)| rule.approval.is_none())
                 .filter(|(_, rule)| may_apply(&rule.body, principal.kind(), action, resource))
                 .map(|(at, _)| at)
                 .collect();

@@ -1,5 +1,6 @@
 //! Decisions of the engine, and what they say about the rules that determine them.
 
+mod approvals;
 mod directory;
 mod entities;
 mod problems;

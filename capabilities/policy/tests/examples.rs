@@ -28,7 +28,7 @@ fn shipped_policies_pass_their_cases() {
         .iter()
         .map(|bytes| PolicyDocument::decode(bytes).unwrap())
         .collect();
-    assert_eq!(documents.len(), 2);
+    assert_eq!(documents.len(), 3);
     for bytes in files(".import.yaml") {
         let imported = import(&bytes, &author).unwrap();
         let codes: Vec<_> = imported.lints.iter().map(|lint| lint.code).collect();

@@ -43,6 +43,12 @@ impl AccessService {
     ) -> Result<(Arc<Engine>, Lockouts), ChangeAccessError> {
         let engine = load_engine(&self.parts.owner, access).await?;
         let (before, after) = (self.in_force(), Arc::clone(&engine));
+        for (name, row) in access.policies.iter() {
+            let stored = before.access.policies.get(name);
+            if stored.is_none_or(|stored| stored.text != row.text) {
+                engine.check_changed(name)?;
+            }
+        }
         let (access, snapshot) = (access.clone(), access.snapshot(self.parts.issuers.now()));
         let (owner, caller) = (self.parts.owner.clone(), by.operator.clone());
         let now = self.parts.environment.now();
