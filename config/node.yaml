@@ -406,6 +406,15 @@ limits:
   # may act twice.
   #call_retries: 0
 
+  # Calls of one run, with those of the agents that it asks, 1 to 1099511627776 (no limit).
+  #run_calls: 1099511627776
+
+  # Tokens of models in one run, with those of the agents that it asks, 1 to 1099511627776 (no limit).
+  #run_tokens: 1099511627776
+
+  # Time after which the node cancels a run, 1ms to 3660d.
+  #run_time: 366d
+
 # Compilation of a program, once at deployment, in a separate process.
 compile:
   # CPU time, 1s to 10m; not above wall_max.

@@ -7,7 +7,7 @@
 mod generated {
     wasmtime::component::bindgen!({
         path: "wit",
-        world: "connected-agent",
+        world: "durable-agent",
         // Only these wait, so other calls need no fiber switch; the program runs on a
         // fiber, because it is interrupted each millisecond.
         imports: {
@@ -18,6 +18,7 @@ mod generated {
             "caxton:agent/models.complete": async | trappable,
             "caxton:agent/models.next-piece": async | trappable,
             "caxton:agent/parts": async | trappable,
+            "caxton:agent/tasks.wait-any": async | trappable,
             default: trappable,
         },
         exports: { default: async },
@@ -26,10 +27,10 @@ mod generated {
 }
 
 pub(crate) use generated::caxton::agent::{
-    authority, calls, http, kv, log, messaging, models, parts, secrets, timers, tools, topics,
-    types,
+    authority, calls, http, kv, log, messaging, models, parts, secrets, tasks, timers, tools,
+    topics, types,
 };
-pub(crate) use generated::{ConnectedAgent as Agent, ConnectedAgentPre as AgentPre};
+pub(crate) use generated::{DurableAgent as Agent, DurableAgentPre as AgentPre};
 
 pub use generated::caxton::agent::authority::Narrowing;
 pub use generated::caxton::agent::calls::CallError;
@@ -56,7 +57,7 @@ pub(crate) const HANDLER: &str = "caxton:agent/handler@0.1.0";
 /// The function of [`HANDLER`] that handles one message.
 pub(crate) const HANDLE_MESSAGE: &str = "handle-message";
 /// The interfaces that a program may import.
-pub(crate) const IMPORTS: [&str; 13] = [
+pub(crate) const IMPORTS: [&str; 14] = [
     "caxton:agent/types@0.1.0",
     "caxton:agent/log@0.1.0",
     "caxton:agent/messaging@0.1.0",
@@ -70,9 +71,26 @@ pub(crate) const IMPORTS: [&str; 13] = [
     "caxton:agent/http@0.1.0",
     "caxton:agent/models@0.1.0",
     "caxton:agent/parts@0.1.0",
+    TASKS,
+];
+/// The interface that also makes the calls of [`IMPLIED_BY_TASKS`].
+pub(crate) const TASKS: &str = "caxton:agent/tasks@0.1.0";
+pub(crate) const IMPLIED_BY_TASKS: [&str; 4] = [
+    "caxton:agent/calls@0.1.0",
+    "caxton:agent/http@0.1.0",
+    "caxton:agent/models@0.1.0",
+    "caxton:agent/tools@0.1.0",
 ];
 
+/// The kind of the [`CallError`] with which a host answers a wait to end the reaction as [`crate::Fault::Suspended`]. The program
+/// does not receive it.
+pub const SUSPENDED: &str = "suspended";
+
 impl CallError {
+    pub(crate) fn is_suspension(&self) -> bool {
+        self.kind == SUSPENDED
+    }
+
     /// An error of this kind.
     #[must_use]
     pub fn new(kind: &str, reason: impl Into<String>) -> Self {

@@ -9,10 +9,11 @@ use std::time::Duration;
 use wasmtime::Result;
 
 use crate::bindings::{
-    AgentError, CallError, Completion, HttpRequest, HttpResponse, Prompt, Tool, http, models,
-    parts, secrets, tools,
+    AgentError, CallError, Completion, HttpRequest, HttpResponse, Message, Prompt, Tool, http,
+    models, parts, secrets, tools,
 };
-use crate::draft::Over;
+use crate::draft::{Over, ReactionDraft};
+use crate::fault::Fault;
 use crate::limits::Limits;
 use crate::state::State;
 
@@ -62,6 +63,10 @@ pub enum ExternalEvent {
     Tools(Vec<Tool>),
     /// The result of a tool, or the value of a secret.
     Value(Vec<u8>),
+    /// The reply to a [`crate::Task::Ask`].
+    Reply(Box<Message>),
+    /// The value of a [`crate::Task::Promise`].
+    Resolved(Vec<u8>),
     /// The call has failed.
     Failed(CallError),
 }
@@ -81,6 +86,19 @@ impl ExternalEvent {
     #[must_use]
     pub const fn is_last(&self) -> bool {
         !matches!(self, Self::Head(_) | Self::Data(_) | Self::Text(_))
+    }
+
+    pub(crate) fn is_suspension(&self) -> bool {
+        matches!(self, Self::Failed(error) if error.is_suspension())
+    }
+
+    /// Replaces a reply above the limit `message_bytes` by a failure.
+    pub(crate) fn checked(self, limits: &Limits) -> Self {
+        let Self::Reply(reply) = self else {
+            return self;
+        };
+        ReactionDraft::check_reply(limits, Ok(*reply))
+            .map_or_else(Self::Failed, |reply| Self::Reply(Box::new(reply)))
     }
 
     /// The error of a call that ends with this event instead of the expected one.
@@ -161,7 +179,16 @@ impl State {
         calls: Vec<u32>,
         timeout: Option<Duration>,
     ) -> Result<Option<(u32, ExternalEvent)>> {
-        self.wait(self.host.external_event(calls, timeout)).await
+        let Some((call, event)) = self.wait(self.host.external_event(calls, timeout)).await? else {
+            return Ok(None);
+        };
+        if event.is_suspension() {
+            return Err(self.stop(Fault::Suspended));
+        }
+        if matches!(event, ExternalEvent::Text(_)) {
+            self.calls = self.calls.saturating_sub(CALLS_OF_PIECE);
+        }
+        Ok(Some((call, event.checked(&self.limits))))
     }
 
     async fn next_event(&mut self, call: u32) -> Result<ExternalEvent> {
@@ -268,10 +295,7 @@ impl models::Host for State {
     async fn next_piece(&mut self, id: u32) -> Result<Result<models::Piece, models::ModelError>> {
         self.charge()?;
         Ok(match self.next_event(id).await? {
-            ExternalEvent::Text(text) => {
-                self.calls = self.calls.saturating_sub(CALLS_OF_PIECE);
-                Ok(models::Piece::Text(text))
-            }
+            ExternalEvent::Text(text) => Ok(models::Piece::Text(text)),
             ExternalEvent::Completion(completion) => Ok(models::Piece::Done(completion)),
             other => Err(other.into_error().into()),
         })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::bindings::AgentError;
+use crate::bindings::{AgentError, SUSPENDED};
 use crate::draft::{Over, QueueError};
 
 /// A reaction or a start failed. Nothing that the reaction sent or wrote has an effect.
@@ -70,6 +70,9 @@ pub enum Fault {
         /// The limit.
         max: usize,
     },
+    /// The host answered a wait with [`SUSPENDED`], and repeats the reaction later. The instance has ended.
+    #[error("the run was suspended")]
+    Suspended,
     /// The engine was stopped. The instance has ended.
     #[error("the engine was stopped")]
     Stopped,
@@ -123,6 +126,7 @@ impl Fault {
             Self::OverLimit { .. } => "over-limit",
             Self::Start { .. } => "start",
             Self::AtCapacity { .. } => "at-capacity",
+            Self::Suspended => SUSPENDED,
             Self::Stopped => "stopped",
             Self::WorkerLost { .. } => "worker-lost",
             Self::NoWorker { .. } => "no-worker",

@@ -27,6 +27,17 @@ pub struct NewTimer {
     pub content: Vec<u8>,
 }
 
+/// A task that calls no server, and the event that ends it unless it fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// [`ExternalEvent::Reply`].
+    Ask(Outgoing),
+    /// [`ExternalEvent::End`].
+    Sleep(Due),
+    /// [`ExternalEvent::Resolved`] has the value of the promise with this name.
+    Promise(String),
+}
+
 /// A clock that programs read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProgramClock {
@@ -159,6 +170,23 @@ pub trait Host: Send + Sync + 'static {
     /// The call was not started.
     fn begin_external(&self, _call: ExternalCall) -> Result<u32, AgentError> {
         Err(unsupported("external calls"))
+    }
+
+    /// Starts a task, which is numbered, awaited and cancelled as an external call. An implementer MUST limit the number of open
+    /// tasks, and outside a run MUST end each within the limit `wait`.
+    ///
+    /// # Errors
+    /// The task was not started.
+    fn begin_task(&self, _task: Task) -> Result<u32, AgentError> {
+        Err(unsupported("tasks"))
+    }
+
+    /// The URL that resolves a promise.
+    ///
+    /// # Errors
+    /// The run has not started the promise.
+    fn promise_url(&self, _name: &str) -> Result<String, AgentError> {
+        Err(unsupported("promises"))
     }
 
     /// The next event of one of these calls. A call that is not open fails at once.

@@ -17,6 +17,7 @@
 //! | `program`, `instance` | loading, starting, delivering |
 //! | `state`, `link`, `draft` | one reaction: its resources, host calls and effects |
 //! | `external` | calls of HTTP servers, models and tools |
+//! | `tasks` | calls, sleeps and promises that a program awaits later |
 //! | `wasi/` | clocks, random numbers, environment, output and HTTP |
 //! | `worker/` | the same in a confined process for each tenant |
 //! | `fault`, `backtrace` | why a reaction failed, and in which functions |
@@ -50,13 +51,14 @@ mod link;
 mod log_budget;
 mod program;
 mod state;
+mod tasks;
 mod ticker;
 mod wasi;
 mod worker;
 
 pub use bindings::{
     AgentError, CallError, Completion, Delivery, Due, HttpRequest, HttpResponse, Level, Message,
-    Narrowing, Outgoing, Performative, Prompt, Role, Timer, Tool, ToolCall, Turn,
+    Narrowing, Outgoing, Performative, Prompt, Role, SUSPENDED, Timer, Tool, ToolCall, Turn,
 };
 pub use capacity::{Capacity, Needs, Reservation, Room, agents_by_map_count};
 pub use caxton_capabilities::Digest;
@@ -68,9 +70,9 @@ pub use draft::Reaction;
 pub use engine::{Engine, EngineConfig, EngineError};
 pub use external::{AwaitedEvent, ExternalCall, ExternalEvent};
 pub use fault::Fault;
-pub use host::{AwaitedReply, Host, NewTimer, ProgramClock};
+pub use host::{AwaitedReply, Host, NewTimer, ProgramClock, Task};
 pub use instance::{Delivered, Instance, Usage};
-pub use limits::{LIMITS, LimitError, LimitInfo, Limits};
+pub use limits::{LIMITS, LimitError, LimitInfo, Limits, UNLIMITED};
 pub use program::{LoadError, Program};
 pub use worker::{
     Artifacts, Cgroup, CgroupError, Escape, IsolatedInstance, IsolatedStart, Workers,

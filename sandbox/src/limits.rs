@@ -99,6 +99,10 @@ impl Quantity for Duration {
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
+const DAY_MS: u64 = 86_400_000;
+
+/// The value of `run_calls` and `run_tokens` for a run without such a budget.
+pub const UNLIMITED: u64 = 1 << 40;
 
 /// Generates the struct, its defaults and the table from one list.
 macro_rules! limits {
@@ -224,6 +228,15 @@ limits! {
     /// The same for HTTP requests and tools, whose effect may then be repeated.
     call_retries: u64 = 0, 0 => 20, "retries",
         "requests to the server, within `wait`";
+    /// Calls of one run, with those of the agents that it asks.
+    run_calls: u64 = UNLIMITED, 1 => UNLIMITED, "calls",
+        "requests that one message can cause";
+    /// Tokens of models in one run, with those of the agents that it asks.
+    run_tokens: u64 = UNLIMITED, 1 => UNLIMITED, "tokens",
+        "the provider's charge for one message";
+    /// Time after which the node cancels a run.
+    run_time: Duration = 366 * DAY_MS, 1 => 3_660 * DAY_MS, "ms",
+        "how long a run can block its agent or entity, and keep its journal and its version";
 }
 
 /// The defaults of a program with a journal. They fit a chat with a history of some megabytes in one key, and an answer of 32,000

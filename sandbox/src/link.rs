@@ -9,6 +9,7 @@ use crate::bindings::{
     calls, kv, log, messaging, timers, topics, types,
 };
 use crate::draft::LIST_MAX;
+use crate::fault::Fault;
 use crate::host::NewTimer;
 use crate::state::State;
 use crate::wasi;
@@ -67,6 +68,9 @@ impl calls::Host for State {
             Err(error) => return Ok(Err(error)),
         };
         let reply = self.wait(self.host.ask(request, timeout)).await?;
+        if reply.as_ref().is_err_and(CallError::is_suspension) {
+            return Err(self.stop(Fault::Suspended));
+        }
         Ok(crate::draft::ReactionDraft::check_reply(
             &self.limits,
             reply,

@@ -220,7 +220,9 @@ impl State {
         if let Fault::Trap { exception, .. } | Fault::Exit { exception, .. } = &mut fault {
             *exception = self.exception();
         }
-        self.end_log();
+        if !matches!(fault, Fault::Suspended) {
+            self.end_log();
+        }
         fault
     }
 

@@ -5,5 +5,6 @@ mod common;
 mod compile;
 mod hostile;
 mod programs;
+mod tasks;
 mod wasi;
 mod worker;

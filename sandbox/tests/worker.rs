@@ -53,11 +53,11 @@ fn workers_in(cgroup: Option<Cgroup>) -> Workers {
     Workers::new(config, engine().clone(), Arc::new(Cache))
 }
 
-fn workers() -> Workers {
+pub(crate) fn workers() -> Workers {
     workers_in(None)
 }
 
-async fn isolated(
+pub(crate) async fn isolated(
     workers: &Workers,
     tenant: &str,
     wasm: &[u8],

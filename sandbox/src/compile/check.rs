@@ -8,7 +8,10 @@ use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, Linker};
 
 use super::refusal::{Refusal, detail};
-use crate::bindings::{AgentError, HANDLE_MESSAGE, HANDLER, IMPORTS, Message, Outgoing, PACKAGE};
+use crate::bindings::{
+    AgentError, HANDLE_MESSAGE, HANDLER, IMPLIED_BY_TASKS, IMPORTS, Message, Outgoing, PACKAGE,
+    TASKS,
+};
 use crate::capacity::Needs;
 use crate::limits::Limits;
 use crate::state::State;
@@ -152,12 +155,30 @@ fn missing_export(text: &str) -> Option<String> {
     (is_about_us && text.contains(HANDLE_MESSAGE)).then(handler_name)
 }
 
+/// Ignores versions: the linker decides later which are compatible.
+fn is_same_interface(one: &str, other: &str) -> bool {
+    one.split('@').next() == other.split('@').next()
+}
+
+/// The imports that are granted and signed.
+///
+/// SECURITY: toolchains import these interfaces with `tasks` for their types, but a component can define the types itself.
+pub(crate) fn with_implied(mut imports: Vec<String>) -> Vec<String> {
+    if imports.iter().any(|name| is_same_interface(name, TASKS)) {
+        for implied in IMPLIED_BY_TASKS {
+            if !imports.iter().any(|name| is_same_interface(name, implied)) {
+                imports.push(implied.to_owned());
+            }
+        }
+    }
+    imports
+}
+
 /// Checks imports and exports by name, before spending seconds on compiling.
 pub(crate) fn names(outline: &Outline) -> Result<(), Refusal> {
-    // Without versions: the linker decides later which versions are compatible.
-    let interface = |name: &str| name.split('@').next().map(str::to_owned);
-    let known: Vec<_> = IMPORTS.iter().map(|name| interface(name)).collect();
-    let is_known = |name: &str| known.contains(&interface(name)) || wasi::is_provided(name);
+    let is_known = |name: &str| {
+        IMPORTS.iter().any(|known| is_same_interface(known, name)) || wasi::is_provided(name)
+    };
     if let Some(unknown) = outline.imports.iter().find(|name| !is_known(name)) {
         return Err(Refusal::unknown_import(unknown));
     }

@@ -67,7 +67,7 @@ fn compile(wasm: &[u8]) -> Result<(Accepted, Vec<u8>), Refusal> {
     let code = component.serialize().map_err(ours)?;
     let accepted = Accepted {
         needs,
-        imports: outline.imports,
+        imports: check::with_implied(outline.imports),
         code_bytes: u64::try_from(code.len()).unwrap_or(u64::MAX),
     };
     Ok((accepted, code))

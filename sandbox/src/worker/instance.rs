@@ -161,8 +161,9 @@ impl IsolatedInstance {
             memory_peak: answer.usage.memory_peak.min(self.limits.memory_bytes),
             ..answer.usage
         };
+        let is_alive = answer.is_alive && !matches!(result, Err(Fault::Suspended));
         Delivered {
-            instance: answer.is_alive.then_some(self),
+            instance: is_alive.then_some(self),
             recycle: answer.recycle,
             result,
             usage,

@@ -15,7 +15,7 @@ use super::wire::{Wire, wire_as, wire_enum, wire_struct};
 use crate::{
     AgentError, CallError, Completion, Delivery, Due, ExternalCall, ExternalEvent, Fault,
     HttpRequest, HttpResponse, LIMITS, Level, Limits, Message, Narrowing, NewTimer, Outgoing,
-    Performative, ProgramClock, Prompt, Role, Timer, Tool, ToolCall, Turn, Usage,
+    Performative, ProgramClock, Prompt, Role, Task, Timer, Tool, ToolCall, Turn, Usage,
 };
 
 /// Whether Landlock is enforced, or why the worker cannot run.
@@ -95,6 +95,8 @@ pub(super) enum Call {
     SetSubscribed(String, bool),
     Time(ProgramClock, u64),
     Random(usize),
+    BeginTask(Task),
+    PromiseUrl(String),
 }
 
 /// The resources in [`Fault::AtCapacity`], and the fixed limits in [`Fault::OverLimit`].
@@ -148,8 +150,9 @@ wire_enum!(Call {
     0 Log(level, text), 1 Admit(message), 2 Narrow(limits), 3 Delegate(receiver, limits), 4 ActForSender,
     5 Find(service), 6 Get(key), 7 Keys(prefix, after, limit), 8 Placeholder(name), 9 BeginExternal(call),
     10 SetTimer(timer), 11 CancelTimer(name), 12 Timers(prefix, after, limit), 13 SetSubscribed(topic, is_subscribed),
-    14 EndExternal(call), 15 Time(clock, now_ns), 16 Random(length),
+    14 EndExternal(call), 15 Time(clock, now_ns), 16 Random(length), 17 BeginTask(task), 18 PromiseUrl(name),
 });
+wire_enum!(Task { 0 Ask(request), 1 Sleep(due), 2 Promise(name), });
 wire_enum!(ProgramClock { 0 Wall, 1 Monotonic, });
 wire_enum!(ExternalCall {
     0 Fetch(request), 1 FetchStream(request), 2 Complete(prompt), 3 CompleteStream(prompt), 4 Tool(name, arguments),
@@ -157,7 +160,7 @@ wire_enum!(ExternalCall {
 });
 wire_enum!(ExternalEvent {
     0 Head(head), 1 Data(bytes), 2 Text(text), 3 End, 4 Response(response), 5 Completion(completion), 6 Tools(tools),
-    7 Value(bytes), 8 Failed(error),
+    7 Value(bytes), 8 Failed(error), 9 Reply(reply), 10 Resolved(value),
 });
 wire_enum!(Role { 0 System, 1 User, 2 Assistant, 3 Tool, });
 wire_enum!(Level { 0 Debug, 1 Info, 2 Warn, 3 Error, });
@@ -170,5 +173,5 @@ wire_enum!(AgentError { 0 Denied(text), 1 NotFound(text), 2 Quota(text), 3 Inval
 wire_enum!(Fault {
     0 Agent(error), 1 Trap { code, exception }, 2 Exit { status, exception }, 3 OutOfTime { limit, max },
     4 OutOfMemory { max }, 5 OverLimit { limit, value, max }, 6 Start { detail }, 7 AtCapacity { what, max }, 8 Stopped,
-    9 WorkerLost { detail }, 10 NoWorker { detail },
+    9 WorkerLost { detail }, 10 NoWorker { detail }, 11 Suspended,
 });

@@ -15,7 +15,7 @@ use super::protocol::{Call, Order, Report};
 use super::wire::Wire;
 use crate::{
     AgentError, AwaitedEvent, AwaitedReply, CallError, ExternalCall, Host, Level, Narrowing,
-    NewTimer, Outgoing, ProgramClock, Timer,
+    NewTimer, Outgoing, ProgramClock, Task, Timer,
 };
 
 /// The ways to the node.
@@ -171,6 +171,14 @@ impl Host for Proxy {
 
     fn begin_external(&self, call: ExternalCall) -> Result<u32, AgentError> {
         self.call(Call::BeginExternal(call))
+    }
+
+    fn begin_task(&self, task: Task) -> Result<u32, AgentError> {
+        self.call(Call::BeginTask(task))
+    }
+
+    fn promise_url(&self, name: &str) -> Result<String, AgentError> {
+        self.call(Call::PromiseUrl(name.to_owned()))
     }
 
     fn external_event(&self, calls: Vec<u32>, timeout: Option<Duration>) -> AwaitedEvent {

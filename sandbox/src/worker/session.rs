@@ -15,6 +15,7 @@ use crate::link::FOUND_MAX;
 use crate::log_budget::{LineDecision, LogBudget, one_line};
 use crate::{
     AgentError, CallError, ExternalEvent, Fault, Host, Limits, Message, Outgoing, Reaction, clock,
+    tasks,
 };
 
 /// The longest text of a fault: an exception has at most 2 KiB.
@@ -31,6 +32,8 @@ pub(super) struct Session {
     calls: u32,
     /// Waits of the reaction for external calls.
     waits: u32,
+    /// Whether the host has suspended the reaction. The worker may then only report its usage.
+    is_suspended: bool,
 }
 
 impl Session {
@@ -43,11 +46,15 @@ impl Session {
             logs: LogBudget::new(lines, clock::now()),
             calls: 0,
             waits: 0,
+            is_suspended: false,
         }
     }
 
     /// Appends the frame with the result of a call.
     pub(super) fn serve(&mut self, call: Call, out: &mut Vec<u8>) {
+        if self.is_suspended && !matches!(call, Call::Log(..)) {
+            return refuse(AgentError::Failed(Fault::Suspended.to_string()), out);
+        }
         let host = &*self.host;
         if matches!(
             call,
@@ -58,6 +65,7 @@ impl Session {
                 | Call::CancelTimer(_)
                 | Call::SetSubscribed(..)
                 | Call::BeginExternal(_)
+                | Call::BeginTask(_)
         ) {
             self.calls = self.calls.saturating_add(1);
             if let Err(over) = Over::calls(self.calls, &self.limits) {
@@ -94,6 +102,13 @@ impl Session {
                 let checked = call.check(&self.limits);
                 reply(&checked.and_then(|()| host.begin_external(call)), out);
             }
+            Call::BeginTask(task) => {
+                reply(
+                    &tasks::begin(&mut self.draft, &self.limits, host, task),
+                    out,
+                );
+            }
+            Call::PromiseUrl(name) => reply(&tasks::promise_url(host, &name), out),
             Call::EndExternal(call) => {
                 host.end_external(call);
                 reply(&Ok(()), out);
@@ -121,14 +136,15 @@ impl Session {
     ) -> Result<Result<Message, CallError>, Fault> {
         let reply = {
             let this = &mut *lock(session);
+            this.check_not_suspended()?;
             let timeout = this.draft.begin_call(&this.limits, &request);
-            let timeout = timeout.map_err(|error| Fault::WorkerLost {
-                detail: error.reason,
-            })?;
+            let timeout = timeout.map_err(unchecked_by_worker)?;
             this.host.ask(request, timeout)
         };
         let reply = reply.await;
-        Ok(ReactionDraft::check_reply(&lock(session).limits, reply))
+        let this = &mut *lock(session);
+        this.is_suspended = reply.as_ref().is_err_and(CallError::is_suspension);
+        Ok(ReactionDraft::check_reply(&this.limits, reply))
     }
 
     /// Waits for an event of external calls. An error ends the reaction: each wait is a host call, which the worker should have
@@ -140,24 +156,43 @@ impl Session {
     ) -> Result<Option<(u32, ExternalEvent)>, Fault> {
         let event = {
             let this = &mut *lock(session);
+            this.check_not_suspended()?;
+            tasks::check_awaited(&calls).map_err(unchecked_by_worker)?;
             this.waits = this.waits.saturating_add(1);
             Over::calls(this.waits, &this.limits)?;
             this.host.external_event(calls, timeout)
         };
-        let event = event.await;
-        if matches!(event, Some((_, ExternalEvent::Text(_)))) {
-            let this = &mut *lock(session);
+        let Some((call, event)) = event.await else {
+            return Ok(None);
+        };
+        let this = &mut *lock(session);
+        this.is_suspended = event.is_suspension();
+        if matches!(event, ExternalEvent::Text(_)) {
             for count in [&mut this.waits, &mut this.calls] {
                 *count = count.saturating_sub(crate::external::CALLS_OF_PIECE);
             }
         }
-        Ok(event)
+        Ok(Some((call, event.checked(&this.limits))))
+    }
+
+    fn check_not_suspended(&self) -> Result<(), Fault> {
+        if self.is_suspended {
+            return Err(Fault::Suspended);
+        }
+        Ok(())
     }
 
     /// Ends a reaction, or a start, with the result that the worker reports.
     pub(super) fn conclude(&mut self, result: Result<Effects, Fault>) -> Result<Reaction, Fault> {
         let mut draft = std::mem::take(&mut self.draft);
         (self.calls, self.waits) = (0, 0);
+        // SECURITY: only the host decides whether a reaction is suspended, and so repeated.
+        if std::mem::take(&mut self.is_suspended) {
+            return Err(Fault::Suspended);
+        }
+        if matches!(result, Err(Fault::Suspended)) {
+            return Err(Fault::Stopped);
+        }
         let Effects { returned, writes } = result?;
         for (key, value) in writes {
             let written = draft.write(&self.limits, key, value);
@@ -167,6 +202,13 @@ impl Session {
             draft.add(&self.limits, &*self.host, message)?;
         }
         Ok(draft.finish())
+    }
+}
+
+/// The fault for a wait that the worker should have refused itself.
+fn unchecked_by_worker(error: CallError) -> Fault {
+    Fault::WorkerLost {
+        detail: error.reason,
     }
 }
 

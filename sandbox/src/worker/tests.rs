@@ -1,13 +1,17 @@
 //! The node against a worker that sends what no honest one would.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use proptest::prelude::*;
 
 use super::protocol::{Answer, Call, Effects};
 use super::session::{Session, bounded};
 use super::wire::{Wire, decode};
-use crate::{AgentError, Fault, Host, Level, Limits, Outgoing, Performative};
+use crate::{
+    AgentError, AwaitedReply, CallError, Due, Fault, Host, Level, Limits, Outgoing, Performative,
+    SUSPENDED, Task,
+};
 
 #[derive(Default)]
 struct Recorder(Mutex<Vec<String>>);
@@ -21,6 +25,12 @@ impl Host for Recorder {
             return Err(AgentError::Denied(String::new()));
         }
         Ok(message.receiver.clone())
+    }
+    fn ask(&self, _: Outgoing, _: Duration) -> AwaitedReply {
+        Box::pin(std::future::ready(Err(CallError::new(SUSPENDED, ""))))
+    }
+    fn begin_task(&self, _: Task) -> Result<u32, AgentError> {
+        Ok(1)
     }
     fn find(&self, _: &str) -> Vec<String> {
         Vec::new()
@@ -129,6 +139,58 @@ fn worker_cannot_have_its_message_repeated_without_end() {
 }
 
 #[test]
+fn tasks_are_limited_again() {
+    let limits = Limits::default();
+    let started = |task: Task| {
+        let (mut session, _) = session();
+        let starts = (0..20_000).map(|_| call::<u32>(&mut session, Call::BeginTask(task.clone())));
+        starts.take_while(Result::is_ok).count()
+    };
+    assert_eq!(
+        started(Task::Ask(outgoing("peer", 0))),
+        limits.outgoing_messages
+    );
+    assert_eq!(
+        started(Task::Ask(outgoing("peer", limits.message_bytes))),
+        0
+    );
+    assert_eq!(started(Task::Sleep(Due::AfterMs(1))), 10_000);
+    assert_eq!(started(Task::Promise("aZ_-".repeat(16))), 10_000);
+    for name in [String::new(), "a/b".to_owned(), "a".repeat(65)] {
+        assert_eq!(started(Task::Promise(name.clone())), 0);
+        let refused = call::<String>(&mut session().0, Call::PromiseUrl(name));
+        assert_eq!(refused.unwrap_err().kind(), "invalid");
+    }
+}
+
+#[tokio::test]
+async fn wait_for_no_task_ends_the_reaction() {
+    let session = Mutex::new(session().0);
+    let waited = Session::event(&session, Vec::new(), None).await;
+    assert_eq!(waited.unwrap_err().kind(), "worker-lost");
+}
+
+#[tokio::test]
+async fn worker_can_neither_ignore_nor_invent_a_suspension() {
+    let session = Mutex::new(session().0);
+    let asked = Session::ask(&session, outgoing("peer", 0)).await;
+    assert!(asked.unwrap().unwrap_err().is_suspension());
+    let asked = Session::ask(&session, outgoing("peer", 0)).await;
+    assert_eq!(asked, Err(Fault::Suspended));
+    assert_eq!(
+        Session::event(&session, vec![1], None).await,
+        Err(Fault::Suspended)
+    );
+    let mut session = session.into_inner().unwrap();
+    call::<u32>(&mut session, Call::BeginTask(Task::Sleep(Due::AfterMs(1)))).unwrap_err();
+    assert_eq!(
+        session.conclude(Ok(Effects::default())),
+        Err(Fault::Suspended)
+    );
+    assert_eq!(session.conclude(Err(Fault::Suspended)), Err(Fault::Stopped));
+}
+
+#[test]
 fn list_of_empty_elements_is_refused_beyond_its_limit() {
     let mut frame = Vec::new();
     vec![String::new(); String::LIST_MAX + 1].put(&mut frame);
@@ -139,7 +201,7 @@ proptest! {
     /// Small values are valid tags and lengths, so they reach the inner fields.
     #[test]
     fn decoded_bytes_are_encoded_as_they_were(
-        bytes in prop::collection::vec(prop_oneof![20 => Just(0_u8), 4 => 0..13_u8, 1 => any::<u8>()], 0..200),
+        bytes in prop::collection::vec(prop_oneof![20 => Just(0_u8), 4 => 0..19_u8, 1 => any::<u8>()], 0..200),
     ) {
         fn check<T: Wire>(bytes: &[u8]) -> bool {
             let (mut rest, mut again) = (bytes, Vec::new());

@@ -17,9 +17,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use caxton_sandbox::{
-    AgentError, CompileError, CompileLimits, Compiled, Compiler, CompilerConfig, Delivered,
-    Delivery, Engine, EngineConfig, Fault, Host, Instance, Level, Limits, Message, Outgoing,
-    Performative, Program,
+    AgentError, AwaitedEvent, AwaitedReply, CallError, CompileError, CompileLimits, Compiled,
+    Compiler, CompilerConfig, Delivered, Delivery, Engine, EngineConfig, ExternalEvent, Fault,
+    Host, Instance, Level, Limits, Message, Outgoing, Performative, Program, SUSPENDED, Task,
 };
 
 /// A host that allows nearly everything and records its calls.
@@ -28,6 +28,8 @@ pub struct TestHost {
     pub lines: Mutex<Vec<(Level, String)>>,
     pub store: Mutex<BTreeMap<String, Vec<u8>>>,
     pub admitted: Mutex<usize>,
+    /// The answer to each wait for a task.
+    pub event: OnceLock<ExternalEvent>,
 }
 
 impl TestHost {
@@ -52,6 +54,16 @@ impl Host for TestHost {
         let mut admitted = self.admitted.lock().unwrap();
         *admitted += 1;
         Ok(format!("msg_{admitted}"))
+    }
+    fn ask(&self, _: Outgoing, _: std::time::Duration) -> AwaitedReply {
+        Box::pin(std::future::ready(Err(CallError::new(SUSPENDED, ""))))
+    }
+    fn begin_task(&self, _: Task) -> Result<u32, AgentError> {
+        Ok(1)
+    }
+    fn external_event(&self, calls: Vec<u32>, _: Option<std::time::Duration>) -> AwaitedEvent {
+        let event = self.event.get().cloned();
+        Box::pin(std::future::ready(calls.first().copied().zip(event)))
     }
     fn find(&self, service: &str) -> Vec<String> {
         vec![format!("acme/{service}")]
