@@ -24,7 +24,7 @@ use caxton_actors::{
     tree::{Tree, TreeParts},
 };
 use caxton_audit::EventType;
-use caxton_audit_service::{Audit, StartAuditError, observer};
+use caxton_audit_service::{Audit, StartAuditError, observer, runs::RunEvents};
 use caxton_cluster::{
     authority,
     checks::{self, Phase},
@@ -291,6 +291,7 @@ impl Node {
         };
         let mut devices = None;
         let tree = Tree::start(parts, |gateway| {
+            gateway.observe_runs(RunEvents(Arc::clone(&audit)));
             let limits = Arc::clone(&wasm);
             gateway.limit_receivers(move |version| {
                 (!version.is_remote()).then(|| limits.message_bytes(&version.limits))

@@ -20,6 +20,7 @@
 //!   log begins after that
 //! - `verify`: [`verify()`] and [`verify_export`], and their findings
 //! - `export`: NDJSON, OCSF and syslog; `flood`: [`Flood`], repeated denials
+//! - `receipt`: the event that proves the statement of a run, and the search for it
 //! - `recorder`: [`Recorder`], a log that recovers from disk failures and reports repairs
 
 #![forbid(unsafe_code)]
@@ -38,6 +39,7 @@ mod log;
 mod merkle;
 mod note;
 mod reader;
+pub mod receipt;
 mod recorder;
 mod segment;
 mod verify;

@@ -30,6 +30,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub(crate) use archive::stamp;
 pub use open::{OpenLogError, Opened, Repair};
 pub use retention::{ExpireError, Expired, Request, Serve, Upkeep};
 pub(crate) use retention::{SEGMENT, Tally};

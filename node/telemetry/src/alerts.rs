@@ -23,9 +23,15 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{position::Position, rules::Rules, webhook::Webhook};
 
-/// Files of the data folder: the next line for the rules, and for the webhook.
+/// The file of the data folder with the next line for the rules.
 const CHECKED: &str = "audit.alerted";
-const DELIVERED: &str = "audit.alerted.webhook";
+/// The same for each type of event that the webhook receives.
+///
+/// SECURITY: approvals have their own position, so that thousands of them do not delay an alert.
+const DELIVERED: [(EventType, &str); 2] = [
+    (EventType::AlertRaised, "audit.alerted.webhook"),
+    (EventType::ApprovalRequested, "audit.alerted.approvals"),
+];
 /// Alerts in memory.
 const RECENT_MAX: usize = 100;
 /// The pause while the audit log cannot be written.
@@ -84,21 +90,21 @@ impl Alerts {
         let window_ms = u64::try_from(parts.config.window.as_millis()).unwrap_or(u64::MAX);
         let rules = Rules::new(parts.config.denials, window_ms);
         if let Some(to) = parts.to {
-            let webhook = Webhook {
+            let webhook = Arc::new(Webhook {
                 to,
                 secret: parts.secret,
                 client: parts.client.clone(),
                 source: parts.source.to_owned(),
                 environment: Arc::clone(parts.environment),
                 alerts: Arc::clone(&alerts),
-            };
-            let (position, follower) = Position::open(parts.data.join(DELIVERED), parts.audit);
-            parts.tasks.spawn(
+            });
+            for (kind, file) in DELIVERED {
+                let (position, follower) = Position::open(parts.data.join(file), parts.audit);
+                let delivering = Arc::clone(&webhook).run(kind, position, follower);
                 parts
-                    .stop
-                    .clone()
-                    .run_until_cancelled_owned(webhook.run(position, follower)),
-            );
+                    .tasks
+                    .spawn(parts.stop.clone().run_until_cancelled_owned(delivering));
+            }
         }
         let (position, follower) = Position::open(parts.data.join(CHECKED), parts.audit);
         let raising = Arc::clone(&alerts).raise(rules, Arc::clone(parts.audit), position, follower);

@@ -2,6 +2,7 @@
 //! them. An action that must be audited waits for the acknowledgement and is refused without it; only permitted messages
 //! may be accepted before (`messages`).
 //!
+//! `runs` records approvals and the ends of runs, and `receipt` defines the statement of a run.
 //! `export` forwards the log to a receiver, and `follower` reads new events. The crate `caxton_audit` defines events, their format on disk and their
 //! verification.
 #![forbid(unsafe_code)]
@@ -14,6 +15,9 @@ mod growth;
 mod messages;
 pub mod observer;
 mod queue;
+pub mod receipt;
+mod run_shares;
+pub mod runs;
 mod summaries;
 mod upkeep;
 mod writer;
@@ -317,6 +321,15 @@ impl Audit {
         match self.messages.summarize(event) {
             Ok(()) => Ok(()),
             Err(event) => self.record_message(*event).await,
+        }
+    }
+
+    /// Records an event of a run with the next events of messages. Beyond its tenant's share it is dropped and counted.
+    fn append_of_run(&self, event: Event) {
+        match self.messages.push_of_run(event) {
+            Ok(true) => self.notify(LogCommand::Wake),
+            Ok(false) => {}
+            Err(event) => self.pending.missed(&event),
         }
     }
 

@@ -7,6 +7,8 @@
 //! with any event that enters the log after it, so the newest event in the log shows up to when nothing is missing.
 //!
 //! When the log cannot be written or too many events wait, a message waits for its own event, like any other action.
+//!
+//! Events of runs wait in the same queue, within their shares (`run_shares`) and without the marker.
 
 use std::{
     borrow::Cow,
@@ -19,10 +21,10 @@ use std::{
 use caxton_audit::{BATCH_BYTES_MAX, Event, LINE_BYTES_MAX, Timestamp};
 use caxton_files::{FileError, durable};
 
-use super::summaries::Summaries;
+use super::{run_shares::RunShares, summaries::Summaries};
 
 /// The longest line of an event that may wait.
-const EVENT_BYTES_MAX: usize = 1_664;
+pub(super) const EVENT_BYTES_MAX: usize = 1_664;
 /// What a summary adds to a line: a count and a hash.
 const SUMMARY_BYTES_MAX: usize = 96;
 /// The longest actor and resource together with which any event of a message fits: `operator:NAME` and `TENANT/AGENT`.
@@ -59,6 +61,7 @@ pub(super) struct MessageEvents {
 struct Queue {
     events: VecDeque<Event>,
     summaries: Summaries,
+    runs: RunShares,
     /// Whether the marker is on disk and the log is open.
     is_accepting: bool,
 }
@@ -131,6 +134,20 @@ impl MessageEvents {
         Ok(queue.events.len() == 1)
     }
 
+    /// The same for an event of a run, whose line MUST be shorter than [`EVENT_BYTES_MAX`].
+    ///
+    /// # Errors
+    /// The event itself, if its tenant has used its share.
+    pub(super) fn push_of_run(&self, event: Event) -> Result<bool, Box<Event>> {
+        let mut queue = self.lock();
+        if !queue.runs.has_room(&event) {
+            return Err(Box::new(event));
+        }
+        queue.runs.add(&event);
+        queue.events.push_back(event);
+        Ok(queue.events.len() == 1)
+    }
+
     /// Counts an event in the summary of its second.
     ///
     /// # Errors
@@ -169,13 +186,16 @@ impl MessageEvents {
     pub(super) fn take(&self, count: usize) -> Vec<Event> {
         let mut queue = self.lock();
         let count = count.min(queue.events.len());
-        queue.events.drain(..count).collect()
+        let taken: Vec<Event> = queue.events.drain(..count).collect();
+        taken.iter().for_each(|event| queue.runs.remove(event));
+        taken
     }
 
     /// Returns events that could not be written to their place.
     pub(super) fn put_back(&self, events: Vec<Event>) {
         let mut queue = self.lock();
         for event in events.into_iter().rev() {
+            queue.runs.add(&event);
             queue.events.push_front(event);
         }
     }

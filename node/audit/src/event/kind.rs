@@ -111,6 +111,10 @@ kinds! {
     AuthenticationLocked = "authentication.locked" in Authentication, "Authentication is locked after too many failures.";
     AuthorizationAllow = "authorization.allow" in Authorization, "An action was allowed.";
     AuthorizationDeny = "authorization.deny" in Authorization, "An action was denied.";
+    ApprovalRequested = "authorization.approval_requested" in Authorization, "A call of a run was held for approval.";
+    ApprovalGranted = "authorization.approval_granted" in Authorization, "An operator approved a held call.";
+    ApprovalRefused = "authorization.approval_refused" in Authorization, "An operator refused a held call.";
+    ApprovalExpired = "authorization.approval_expired" in Authorization, "A held call was not approved in time.";
     ResourceCreated = "resource.created" in Resource, "A resource was created.";
     ResourceRead = "resource.read" in Resource, "A resource was read.";
     ResourceUpdated = "resource.updated" in Resource, "A resource was updated.";
@@ -126,6 +130,9 @@ kinds! {
     AgentUnenrolled = "agent.unenrolled" in Agent, "A remote agent gave up its identity.";
     AgentRevoked = "agent.revoked" in Agent, "An agent's authority was revoked, for all its versions or for one.";
     AgentCompromised = "agent.compromised" in Agent, "An agent is considered compromised.";
+    RunEnded = "agent.run_ended" in Agent, "A run ended. The event has the hash of the statement in its receipt.";
+    RunCancelled = "agent.run_cancelled" in Agent, "The cancellation of a run was requested.";
+    PromiseResolved = "agent.promise_resolved" in Agent, "A promise of a run received its value.";
     SessionOpened = "session.opened" in Session, "A remote agent connected.";
     SessionRenewed = "session.renewed" in Session, "A remote agent's session has a new token.";
     SessionSuspended = "session.suspended" in Session, "A remote agent missed a heartbeat.";

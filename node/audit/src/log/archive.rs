@@ -30,7 +30,7 @@ pub(super) struct Times {
 }
 
 /// The time and the class of an event. Both are at the start of its line, and parsing all of it costs ten times as much.
-pub(super) fn stamp(line: &[u8]) -> Option<(i64, Retention)> {
+pub(crate) fn stamp(line: &[u8]) -> Option<(i64, Retention)> {
     let mut fields = line
         .strip_prefix(br#"{"timestamp":""#)?
         .split(|byte| *byte == b'"');

@@ -1,15 +1,14 @@
-//! Delivers the alerts in the audit log to a webhook: in order, at least once, as CloudEvents 1.0 in JSON.
+//! Delivers the alerts and requested approvals in the audit log to a webhook: in order, at least once, as CloudEvents 1.0 in JSON.
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_api::types::Alert;
-use caxton_audit::{EventType, Record};
+use caxton_audit::{Event, EventType, Record, Text};
 use caxton_audit_service::follower::Follower;
 use caxton_config::Secret;
 use caxton_egress::{Client, Destination, webhook::signature_headers};
 use caxton_environment::Environment;
 use http::{HeaderMap, HeaderValue, Method, header};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{Alerts, event_of, position::Position, shape};
@@ -32,14 +31,17 @@ pub(super) struct Webhook {
 }
 
 impl Webhook {
-    pub(super) async fn run(self, mut position: Position, mut follower: Follower) {
+    pub(super) async fn run(
+        self: Arc<Self>,
+        kind: EventType,
+        mut position: Position,
+        mut follower: Follower,
+    ) {
         position.advance(follower.position()).await;
         while let Some(records) = follower.next().await {
             for record in &records {
-                if let Some(event) =
-                    event_of(record).filter(|event| event.event_type == EventType::AlertRaised)
-                {
-                    self.deliver(record, &shape(&event)).await;
+                if let Some(event) = event_of(record).filter(|event| event.event_type == kind) {
+                    self.deliver(record, &event).await;
                     position.save(record.sequence + 1).await;
                 }
             }
@@ -47,27 +49,36 @@ impl Webhook {
         }
     }
 
-    /// Returns when the receiver has accepted the alert.
-    async fn deliver(&self, record: &Record, alert: &Alert) {
+    /// Returns when the receiver has accepted the event.
+    async fn deliver(&self, record: &Record, event: &Event) {
+        let (kind, data) = if event.event_type == EventType::ApprovalRequested {
+            ("caxton.approval.requested".to_owned(), approval(event))
+        } else {
+            (
+                format!("caxton.alert.{}", event.action),
+                json!(shape(event)),
+            )
+        };
         // The hash of its line is unique in all logs, and the same in each attempt.
         let id = record.line.leaf().to_string();
         let body = json!({
             "specversion": "1.0",
             "id": id,
             "source": self.source,
-            "type": format!("caxton.alert.{}", alert.rule),
-            "time": alert.at,
-            "subject": alert.actor,
+            "type": kind,
+            "time": event.timestamp,
+            "subject": event.actor,
             "datacontenttype": "application/json",
             "sequence": record.sequence.to_string(),
-            "data": alert,
+            "data": data,
         });
         let (body, mut pause) = (body.to_string().into_bytes(), PAUSE_FIRST);
         while let Err(error) = self.post(&id, &body).await {
             if pause == PAUSE_FIRST {
                 tracing::warn!(
                     error,
-                    "a security alert cannot be delivered to `alerts.webhook_url`, and is retried"
+                    kind,
+                    "an alert cannot be delivered to `alerts.webhook_url`, and is retried"
                 );
             }
             self.alerts.note_delivery(Some(error));
@@ -107,4 +118,15 @@ impl Webhook {
             Err(_elapsed) => Err("the receiver did not respond in time".to_owned()),
         }
     }
+}
+
+fn approval(event: &Event) -> Value {
+    let reason = event.outcome.reason.as_ref().map_or("", Text::as_str);
+    let (digest, target) = reason.split_once(' ').unwrap_or_default();
+    json!({
+        "approval": event.resource.as_str().strip_prefix("approval:"),
+        "agent": event.actor,
+        "target": target,
+        "digest": digest,
+    })
 }

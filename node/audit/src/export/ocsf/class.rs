@@ -37,17 +37,18 @@ impl Class {
             E::AuthenticationLogout | E::SessionEnded => class(AUTHENTICATION, 2),
             E::AuthenticationRefresh | E::SessionRenewed => class(AUTHENTICATION, 5),
             E::SessionSuspended => class(AUTHENTICATION, OTHER),
-            E::AuthorizationAllow => Self {
+            E::AuthorizationAllow | E::ApprovalGranted => Self {
                 action: Some(1),
                 ..class(API, OTHER)
             },
-            E::AuthorizationDeny => Self {
+            E::AuthorizationDeny | E::ApprovalRefused | E::ApprovalExpired => Self {
                 action: Some(2),
                 ..class(API, OTHER)
             },
-            E::ResourceCreated => class(API, 1),
+            E::RunEnded => class(API, OTHER),
+            E::ResourceCreated | E::ApprovalRequested => class(API, 1),
             E::ResourceRead => class(API, 2),
-            E::ResourceUpdated => class(API, 3),
+            E::ResourceUpdated | E::RunCancelled | E::PromiseResolved => class(API, 3),
             E::ResourceDeleted => class(API, 4),
             E::AgentDeployed => class(APPLICATION, 1),
             E::AgentRemoved => class(APPLICATION, 2),

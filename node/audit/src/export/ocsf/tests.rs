@@ -58,3 +58,20 @@ fn ocsf_class_category_and_type_numbers_agree() {
         );
     }
 }
+
+#[test]
+fn events_of_runs_are_exported_as_api_activity() {
+    for (kind, type_uid, action) in [
+        (EventType::ApprovalRequested, 600_301, None),
+        (EventType::ApprovalGranted, 600_399, Some(1)),
+        (EventType::ApprovalRefused, 600_399, Some(2)),
+        (EventType::ApprovalExpired, 600_399, Some(2)),
+        (EventType::RunEnded, 600_399, None),
+        (EventType::RunCancelled, 600_303, None),
+        (EventType::PromiseResolved, 600_303, None),
+    ] {
+        let (_, json) = document(kind);
+        assert_eq!(json["type_uid"], type_uid, "{kind}");
+        assert_eq!(json["action_id"].as_u64(), action, "{kind}");
+    }
+}
