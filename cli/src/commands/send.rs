@@ -1,6 +1,9 @@
 //! `caxton message send`: the content of the reply goes to standard output unchanged; sender, duration and trace go to
 //! standard error.
 
+#[path = "send_stream.rs"]
+mod stream;
+
 use std::{
     io::{self, Write as _},
     path::Path,
@@ -10,7 +13,7 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use caxton_api::{
     paths,
-    types::{Message, ReplyEvent, SendMessage, Sent, Trace},
+    types::{Message, SendMessage, Sent, Trace},
 };
 use caxton_capabilities::{Principal, Reason};
 use reqwest::Method;
@@ -36,9 +39,6 @@ use crate::{
 const TRANSFER: Duration = Duration::from_secs(15);
 /// A text with more control characters is sent as base64.
 const CONTROLS_MAX: usize = 1_024;
-
-/// Printed parts that are kept for the comparison with the reply. No reply is longer.
-const PRINTED_BYTES_MAX: usize = 64 << 20;
 
 const WAIT_LONGER: &str = "wait longer with --timeout";
 
@@ -131,48 +131,7 @@ async fn send(
     if !args.stream {
         return client.call(request).await;
     }
-    let (mut events, mut printed) = (client.stream(request).await?, Vec::new());
-    while let Some(event) = events.next().await? {
-        event.refuse_lagged()?;
-        // An unknown event of a newer node has none of the fields.
-        let ReplyEvent {
-            part,
-            sent,
-            problem,
-        } = serde_json::from_str(&event.data).unwrap_or_default();
-        if let Some(result) = sent.map(Ok).or(problem.map(Err)) {
-            let mut sent = result?;
-            // A program that streams an answer also replies with all of it, for senders that receive no parts.
-            if let Some(answer) = sent
-                .answer
-                .as_mut()
-                .filter(|answer| !is_negative(&answer.performative))
-                && let Some(rest) = content(answer)?
-                    .strip_prefix(&*printed)
-                    .filter(|_| !printed.is_empty())
-            {
-                (answer.content, answer.content_base64) =
-                    (None, Some(BASE64_STANDARD.encode(rest)));
-            }
-            return Ok(sent);
-        }
-        match part {
-            Some(part) if app.terminal.format.is_human() => {
-                let bytes = content(&part)?;
-                app.terminal.raw(&bytes)?;
-                if printed.len() < PRINTED_BYTES_MAX {
-                    printed.extend(bytes);
-                }
-            }
-            Some(part) => app.terminal.item(&shapes::PART, &part)?,
-            None => {}
-        }
-    }
-    Err(CliError::new(
-        &explain::STREAM_ENDED,
-        Exit::Failed,
-        "the node closed the stream before the reply",
-    ))
+    Box::pin(stream::receive(app, client, args, request)).await
 }
 
 /// Advises to wait longer if no answer arrived in time. The node names the command that shows the trace.

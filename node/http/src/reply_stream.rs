@@ -1,19 +1,31 @@
 //! A request whose reply is streamed in parts.
+//!
+//! The parts of a run come from its log, by `follower`. Those of other reactions are messages, which come from a listener. The client
+//! receives the run's parts first, then those messages, and then the result.
 
-use std::sync::Arc;
+mod follower;
+
+use std::{collections::HashSet, sync::Arc};
 
 use axum::{http::Method, response::Response};
 use caxton_actors::{
+    envelope::Envelope,
     gateway::{Channel, Lagged, Listener},
     ports::{Ids as _, with_stored_reply},
+    runs::parts::PartPosition,
 };
 use caxton_api::{
     paths,
     types::{ReplyEvent, SendMessage, Sent},
 };
-use caxton_capabilities::{PolicyAction, ResourceId, TraceId};
-use futures_util::{FutureExt as _, future::BoxFuture};
+use caxton_capabilities::{MessageId, PolicyAction, ResourceId, TraceId};
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, OptionFuture},
+    stream::BoxStream,
+};
 
+use self::follower::{FollowedEvent, FollowedRequest, Progress};
 use super::{
     call::Call,
     convert,
@@ -22,6 +34,7 @@ use super::{
     new_message::{id_of, key_of, receiver},
     permit::RequestedAction,
     problem::{Answer, Failure},
+    run_stream::{last_position, named},
     streams::{self, Next, Source, StreamRights},
 };
 
@@ -55,10 +68,15 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
     // `send_here` authorizes the request; until then the listener receives nothing.
     let node = context.seen(caller);
     let keyed = key_of(headers, &body)?.map(|key| id_of(&caller.principal, &key));
+    let position = if keyed.is_some() {
+        last_position(headers)?
+    } else {
+        PartPosition::default()
+    };
+    let is_durable = keyed.is_some() || body.delivery.as_deref() == Some("at-least-once");
     let id = keyed.unwrap_or_else(|| {
         let id = node.environment.message();
         // The next leader of a partition finds a durable request by its stored reply.
-        let is_durable = body.delivery.as_deref() == Some("at-least-once");
         if is_durable {
             with_stored_reply(id)
         } else {
@@ -70,6 +88,20 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
         action: PolicyAction::Send,
         resource: context.resource(ResourceId::Agent(receiver.clone())),
     };
+    let progress = Progress::default();
+    // SECURITY: the run of a repeated request has parts before `send_here` has refused the repetition.
+    let run = (is_durable && context.may(caller, &requested)).then(|| {
+        let request = FollowedRequest {
+            context: Arc::clone(context),
+            caller: caller.clone(),
+            headers: headers.clone(),
+            receiver: receiver.clone(),
+            id,
+            trace,
+            progress: progress.clone(),
+        };
+        request.follow(position)
+    });
     let (sending, sender, sent_with) = (Arc::clone(context), caller.clone(), headers.clone());
     let request = async move {
         let sent = send_here(
@@ -89,6 +121,12 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
         request: Some(request.boxed()),
         result: None,
         first: None,
+        id,
+        run,
+        progress,
+        position: (position.count > 0).then_some(position),
+        logged: HashSet::new(),
+        message: None,
         trace,
         sent: 0,
     };
@@ -105,16 +143,28 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
 }
 
 enum Step {
-    Part(Result<caxton_api::types::Message, Lagged>),
+    /// A part or a reset.
+    Event(Box<ReplyEvent>),
+    Lagged(u64),
     /// With the result of the request, the first time.
-    Ended(Option<Answer<Sent>>),
+    Ended(Option<Answer<Box<Sent>>>),
 }
 
 struct Parts {
+    id: MessageId,
+    /// The events of the request's run, until they end or it is known to have none.
+    run: Option<BoxStream<'static, FollowedEvent>>,
+    progress: Progress,
+    /// After the last of these events.
+    position: Option<PartPosition>,
+    /// The run's parts that also arrive as messages.
+    logged: HashSet<String>,
     listener: Listener,
+    /// The listener's next message, while parts of the run may be left.
+    message: Option<Result<Arc<Envelope>, Lagged>>,
     request: Option<BoxFuture<'static, Answer<Sent>>>,
     /// The result of the request, while parts before it are left.
-    result: Option<Answer<Sent>>,
+    result: Option<Answer<Box<Sent>>>,
     /// The step that has decided the status of the response.
     first: Option<Step>,
     trace: TraceId,
@@ -123,17 +173,66 @@ struct Parts {
 
 impl Parts {
     async fn step(&mut self) -> Step {
-        if let Some(request) = &mut self.request {
+        loop {
+            if self.run.is_none()
+                && let Some(step) = self.step_after_run()
+            {
+                return step;
+            }
             tokio::select! {
                 biased;
-                result = request => (self.request, self.result) = (None, Some(result)),
-                part = self.listener.recv() => return Step::Part(part.map(|part| convert::message(&part))),
+                Some(result) = OptionFuture::from(self.request.as_mut()) => self.end(result),
+                message = self.listener.recv(), if self.message.is_none() => {
+                    self.message = Some(message);
+                    self.progress.accepted.cancel();
+                }
+                Some(event) = OptionFuture::from(self.run.as_mut().map(|run| run.next())) => match event {
+                    Some(Ok((position, event))) => return self.step_of_run(position, event),
+                    Some(Err(failure)) => self.end(Err(failure)),
+                    None => self.run = None,
+                },
             }
         }
-        match self.listener.try_recv() {
-            Some(part) => Step::Part(part.map(|part| convert::message(&part))),
-            None => Step::Ended(self.result.take()),
+    }
+
+    fn end(&mut self, result: Answer<Sent>) {
+        self.progress.accepted.cancel();
+        self.progress.answered.cancel();
+        if result.is_err() && self.run.take().is_some() && self.position.is_some() {
+            // Parts of the run are left, and no message may overtake them.
+            self.message = None;
+            while matches!(self.listener.try_recv(), Some(Ok(_))) {}
         }
+        (self.request, self.result) = (None, Some(result.map(Box::new)));
+    }
+
+    fn step_of_run(&mut self, position: PartPosition, event: ReplyEvent) -> Step {
+        self.position = Some(position);
+        if let Some(part) = &event.part
+            && part.id != position.part_id(self.id).to_string()
+        {
+            self.logged.insert(part.id.clone());
+        }
+        Step::Event(Box::new(event))
+    }
+
+    /// The next step, if it needs no wait.
+    fn step_after_run(&mut self) -> Option<Step> {
+        while let Some(message) = self.message.take().or_else(|| self.listener.try_recv()) {
+            let part = match message {
+                Ok(part) => convert::message(&part),
+                Err(Lagged { lost }) => return Some(Step::Lagged(lost)),
+            };
+            if !self.logged.contains(&part.id) {
+                return Some(Step::Event(Box::new(ReplyEvent {
+                    part: Some(part),
+                    ..ReplyEvent::default()
+                })));
+            }
+        }
+        self.request
+            .is_none()
+            .then(|| Step::Ended(self.result.take()))
     }
 }
 
@@ -148,13 +247,16 @@ impl Source for Parts {
         };
         let mut event = ReplyEvent::default();
         match step {
-            Step::Part(Ok(part)) => event.part = Some(part),
-            Step::Part(Err(Lagged { lost })) => return Next::Lagged(lost),
-            Step::Ended(Some(Ok(sent))) => event.sent = Some(sent),
+            Step::Event(next) => event = *next,
+            Step::Lagged(lost) => return Next::Lagged(lost),
+            Step::Ended(Some(Ok(sent))) => event.sent = Some(*sent),
             Step::Ended(Some(Err(failure))) => event.problem = Some(failure.problem(self.trace)),
             Step::Ended(None) => return Next::End,
         }
         self.sent += 1;
-        Next::Item(self.sent, event)
+        match self.position {
+            Some(position) => named(position.to_string(), event),
+            None => Next::Item(self.sent, event),
+        }
     }
 }

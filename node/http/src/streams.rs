@@ -34,6 +34,12 @@ const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering
 pub(super) enum Next<T> {
     /// An event with its id.
     Item(u64, T),
+    /// An event with a name and an id of its own.
+    Named {
+        name: &'static str,
+        id: String,
+        item: T,
+    },
     /// This many events were lost, because the client is too slow.
     Lagged(u64),
     /// The stream has ended.
@@ -105,23 +111,17 @@ impl<S: Source> Open<S> {
         if !self.access.holds() {
             return None;
         }
-        match next {
-            Next::Item(id, item) => {
-                let data = serde_json::to_string(&item).ok()?;
-                Some((
-                    Event::default()
-                        .event(S::EVENT)
-                        .id(S::id(id, &item))
-                        .data(data),
-                    true,
-                ))
-            }
+        let (name, id, item) = match next {
+            Next::Item(number, item) => (S::EVENT, S::id(number, &item), item),
+            Next::Named { name, id, item } => (name, id, item),
             Next::Lagged(lost) => {
                 let data = format!("{{\"lost\":{lost}}}");
-                Some((Event::default().event("lagged").data(data), false))
+                return Some((Event::default().event("lagged").data(data), false));
             }
-            Next::End => None,
-        }
+            Next::End => return None,
+        };
+        let data = serde_json::to_string(&item).ok()?;
+        Some((Event::default().event(name).id(id).data(data), true))
     }
 }
 

@@ -120,7 +120,7 @@ pub struct Sent {
     /// The partition that has committed it, in which `sequence` counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u64>,
-    /// `queued` if only this node has it, which is no acknowledgement.
+    /// `queued` if only this node has it, which is no acknowledgement. In the stream of a run: `succeeded`, `failed` or `cancelled`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// The node that leads the receiver's partition, if that is another one. Later messages are faster there.
@@ -145,12 +145,23 @@ pub struct ReplyEvent {
     /// A part of the reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<Message>,
+    /// The run was repeated, and some of the parts so far are invalid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset: Option<Reset>,
     /// The request with its reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<Sent>,
     /// Why there is no reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<super::Problem>,
+}
+
+/// Tells a client to drop the last parts that it has received.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct Reset {
+    /// The number of parts that stay valid, from the first part of the run.
+    pub keep: usize,
 }
 
 /// A message.

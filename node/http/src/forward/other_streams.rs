@@ -7,7 +7,11 @@ use std::{
     time::Duration,
 };
 
-use axum::{body::Bytes, response::Response};
+use axum::{
+    body::Bytes,
+    http::{HeaderMap, response::Parts},
+    response::Response,
+};
 use caxton_mesh::{PeerName, membership::State};
 use futures_util::{
     Stream, StreamExt as _,
@@ -17,15 +21,45 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::{
     body::RequestBody,
+    forwarding::{Forwarding, add_authorization},
     peers::{Outgoing, Peers, SendError},
-    streams::events,
+    streams::{events, events_up_to},
 };
+use crate::{extract::Caller, problem::Answer};
 
 /// How long a node may take to begin its stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often streams are opened to members that have none.
 const OPEN_EVERY: Duration = Duration::from_secs(1);
 const LAST_EVENT_ID: &str = "last-event-id";
+
+/// Largest event of one member's stream: a message of 64 MiB in base 64.
+const EVENT_BYTES_MAX: usize = 96 << 20;
+
+impl Forwarding {
+    /// Opens a stream of one member after the event `last`. `headers` are those of the caller's request.
+    ///
+    /// # Errors
+    /// The member does not answer, or does not accept the caller's credential from this node.
+    pub(crate) async fn open_stream(
+        &self,
+        caller: &Caller,
+        headers: &HeaderMap,
+        member: &PeerName,
+        path: String,
+        last: String,
+    ) -> Answer<(Parts, BoxStream<'static, Bytes>)> {
+        let mut request = behind(&self.outgoing(caller, "GET", path)?, Some(&last));
+        add_authorization(&mut request, headers);
+        let mut body = RequestBody::EMPTY;
+        let (head, body) = self
+            .peers()
+            .send(member, &request, &mut body)
+            .await?
+            .into_parts();
+        Ok((head, events_up_to(body, EVENT_BYTES_MAX).boxed()))
+    }
+}
 
 /// The answer of a member to a request for its stream.
 pub(super) enum MemberStream {

@@ -21,22 +21,38 @@ const MESSAGES_MAX: usize = 4_096;
 
 /// Splits a body into events. A comment is an event, too.
 pub(super) fn events(body: Body) -> impl Stream<Item = Bytes> + Send + 'static {
+    events_up_to(body, EVENT_BYTES_MAX)
+}
+
+/// The same with another limit. A longer event ends the stream.
+pub(super) fn events_up_to(
+    body: Body,
+    bytes_max: usize,
+) -> impl Stream<Item = Bytes> + Send + 'static {
     let begin = (body.into_data_stream(), Bytes::new());
-    stream::unfold(begin, async |rest: (BodyDataStream, Bytes)| {
-        let (mut data, mut buffer) = rest;
+    stream::unfold(begin, move |rest: (BodyDataStream, Bytes)| async move {
+        let (mut data, mut chunk) = rest;
+        let mut event = Vec::new();
         loop {
-            let end = buffer.windows(2).position(|pair| pair == b"\n\n");
-            if let Some(end) = end {
-                // Without a copy: a node may send thousands of events at once.
-                let event = buffer.split_to(end + 2);
-                return Some((event, (data, buffer)));
+            let end = if event.ends_with(b"\n") && chunk.starts_with(b"\n") {
+                Some(1)
+            } else {
+                chunk
+                    .windows(2)
+                    .position(|pair| pair == b"\n\n")
+                    .map(|at| at + 2)
+            };
+            // The rest is not copied: a node may send thousands of events at once.
+            let length = end.unwrap_or(chunk.len());
+            event.extend_from_slice(&chunk.split_to(length));
+            if end.is_some() {
+                return Some((Bytes::from(event), (data, chunk)));
             }
-            match data.next().await {
-                Some(Ok(bytes)) if buffer.len() < EVENT_BYTES_MAX => {
-                    buffer = [&*buffer, &*bytes].concat().into();
-                }
-                Some(_) | None => return None,
-            }
+            chunk = data
+                .next()
+                .await?
+                .ok()
+                .filter(|_| event.len() < bytes_max)?;
         }
     })
 }
@@ -137,6 +153,15 @@ mod tests {
         );
         assert!(joined.contains("data: one\n\n"), "{joined}");
         assert!(!joined.contains("cut"), "{joined}");
+    }
+
+    #[tokio::test]
+    async fn events_span_chunks_up_to_their_limit() {
+        let body = response(&["a", "b\n", "\nc\n\nlong", "er\n\n"]).into_body();
+        assert_eq!(
+            events_up_to(body, 4).collect::<Vec<_>>().await,
+            ["ab\n\n", "c\n\n"]
+        );
     }
 
     #[test]

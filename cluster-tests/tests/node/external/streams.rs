@@ -1,0 +1,244 @@
+//! Streams of runs: clients that reconnect, through other nodes and after kills.
+
+use std::{io::Read as _, process::Stdio, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use caxton_api::{
+    paths,
+    types::{ReplyEvent, SendMessage, Sent, Trace},
+};
+use caxton_cli::client::{Client, Request, sse::Events};
+use caxton_cluster_tests::{
+    Home,
+    operator::{durable, until},
+};
+use tokio::time::timeout;
+
+use super::{configure, contains, runs::site, server::Server};
+use crate::node::{
+    BINARY,
+    shell::{succeed, three_nodes},
+};
+
+/// The first part is stored with the result of the first call. In the second one, the model writes `The ` and waits.
+const SCRIPT: &str = "part-now a\nmodel default hello\nmodel-stream default please wait\npart !";
+const REST: &str = "answer is please wait!";
+const EVENT_TIMEOUT: Duration = Duration::from_secs(90);
+
+fn post(script: &str) -> Result<Request> {
+    let message = SendMessage {
+        wait_ms: Some(90_000),
+        ..durable("job", "request", script)
+    };
+    let request = Request::new("POST".parse()?, paths::REPLY_STREAM).json(&message)?;
+    Ok(request.header_if("idempotency-key", Some("one".to_owned())))
+}
+
+fn get(run: &str) -> Request {
+    Request::get(paths::fill(paths::RUN_STREAM, &[run]))
+}
+
+struct Stream {
+    events: Events,
+    last_id: Option<String>,
+    run: String,
+    sent: Option<Sent>,
+}
+
+impl Stream {
+    async fn open(client: &Client, request: Request, last_id: Option<String>) -> Result<Self> {
+        let events = client
+            .stream(request.header_if("last-event-id", last_id.clone()))
+            .await?;
+        Ok(Self {
+            events,
+            last_id,
+            run: String::new(),
+            sent: None,
+        })
+    }
+
+    /// Reads so many events, or up to the result. A reset is shown as `<KEEP>`.
+    async fn read(&mut self, count: usize) -> Result<String> {
+        let mut text = String::new();
+        for _ in 0..count {
+            let event = timeout(EVENT_TIMEOUT, self.events.next())
+                .await??
+                .context("no result")?;
+            let data: ReplyEvent = serde_json::from_str(&event.data)?;
+            let kind = if data.reset.is_some() {
+                "reset"
+            } else {
+                "reply"
+            };
+            ensure!(
+                data.problem.is_none() && event.kind.as_deref() == Some(kind),
+                "{event:?}"
+            );
+            (self.last_id, self.sent) = (event.id, data.sent);
+            text.extend(data.reset.map(|reset| format!("<{}>", reset.keep)));
+            if let Some(part) = data.part {
+                text.extend(part.content);
+                self.run = part.in_reply_to.unwrap_or_default();
+            }
+            if self.sent.is_some() {
+                break;
+            }
+        }
+        Ok(text)
+    }
+
+    async fn rest(&mut self) -> Result<String> {
+        self.read(usize::MAX).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_that_reconnects_gets_every_part_once_also_after_the_end() -> Result<()> {
+    let site = site("").await?;
+    let client = &site.operator.client;
+    let mut first = Stream::open(client, post(SCRIPT)?, None).await?;
+    assert_eq!(first.read(1).await?, "a");
+    let Stream {
+        events,
+        last_id,
+        run,
+        ..
+    } = first;
+    drop(events);
+    let mut resumed = Vec::new();
+    for request in [get(&run), post(SCRIPT)?] {
+        let mut stream = Stream::open(client, request, last_id.clone()).await?;
+        assert_eq!(stream.read(1).await?, "The ");
+        resumed.push(stream);
+    }
+    site.server.release();
+    for mut stream in resumed {
+        assert_eq!(stream.rest().await?, REST);
+        let reply = stream.sent.and_then(|sent| sent.answer?.content);
+        contains(&reply.context("no reply")?, "10+5 tokens")?;
+    }
+    for request in [get(&run), post(SCRIPT)?] {
+        let mut whole = Stream::open(client, request.clone(), None).await?;
+        assert_eq!(whole.rest().await?, format!("aThe {REST}"));
+        let mut nothing = Stream::open(client, request.clone(), whole.last_id).await?;
+        assert_eq!(nothing.rest().await?, "");
+        let malformed = request.header_if("last-event-id", Some("x".to_owned()));
+        assert_eq!(
+            client.stream(malformed).await.unwrap_err().status,
+            Some(400)
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kill_resets_only_the_parts_of_the_repeated_call() -> Result<()> {
+    let mut site = site("").await?;
+    let mut first = Stream::open(&site.operator.client, post(SCRIPT)?, None).await?;
+    assert_eq!(first.read(2).await?, "aThe ");
+    site.node.kill()?;
+    site.node = site.home.start_node(&[])?;
+    site.server.release();
+    let mut second = Stream::open(&site.home.client()?, post(SCRIPT)?, first.last_id).await?;
+    assert_eq!(second.rest().await?, format!("<1>The {REST}"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_resumes_after_a_kill_and_prints_equal_text_once() -> Result<()> {
+    let mut site = site("").await?;
+    let words =
+        "message send --to job --delivery at-least-once --stream -q --timeout 90s --content";
+    let mut command = site
+        .home
+        .command(words.split(' ').chain([SCRIPT]))
+        .stdout(Stdio::piped())
+        .spawn()?;
+    let (mut output, mut rest) = (command.stdout.take().context("no output")?, String::new());
+    output.read_exact(&mut [0; "aThe ".len()])?;
+    site.node.kill()?;
+    site.node = site.home.start_node(&[])?;
+    site.server.release();
+    output.read_to_string(&mut rest)?;
+    ensure!(
+        command.wait()?.success() && rest.starts_with(REST),
+        "{rest}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_wakes_causes_no_reset() -> Result<()> {
+    let site = site("").await?;
+    let request = post("part-now a\nnap 1500\npart-now b")?;
+    assert_eq!(
+        Stream::open(&site.operator.client, request, None)
+            .await?
+            .rest()
+            .await?,
+        "ab"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_resumes_through_every_node_and_continues_over_a_failover() -> Result<()> {
+    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    configure(&mut home, &server, "")?;
+    let (mut nodes, url) = (Vec::from(three_nodes(&home)?), server.url());
+    succeed(
+        &home,
+        &format!("caxton model add default --provider openai --url {url}"),
+    )?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name job --journal --right 'model default' && caxton cluster status --wait healthy",
+    )?;
+    let mut first = Stream::open(&home.client()?, post(SCRIPT)?, None).await?;
+    assert_eq!(first.read(1).await?, "a");
+    let (contexts, mut streams) = (["dev", "node-2", "node-3"], Vec::new());
+    for context in contexts {
+        let client = home.client_of(Some(context))?;
+        let mut of_run = Stream::open(&client, get(&first.run), first.last_id.clone()).await?;
+        assert_eq!(of_run.read(1).await?, "The ");
+        let mut repeated = Stream::open(&client, post(SCRIPT)?, None).await?;
+        assert_eq!(repeated.read(2).await?, "aThe ");
+        streams.push(repeated);
+    }
+    let shown = succeed(&home, "caxton agent show job --jq .node")?;
+    let leader = contexts
+        .iter()
+        .position(|name| shown.contains(name))
+        .unwrap_or(0);
+    nodes.remove(leader).kill()?;
+    streams.remove(leader);
+    server.release();
+    for mut stream in streams {
+        assert_eq!(stream.rest().await?, format!("<1>The {REST}"));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_is_one_row_of_its_trace() -> Result<()> {
+    let site = site("").await?;
+    let client = &site.operator.client;
+    let mut stream = Stream::open(client, post("model-stream default many")?, None).await?;
+    assert_eq!(stream.rest().await?.matches("long").count(), 200);
+    let path = paths::fill(paths::TRACE, &[&stream.sent.context("no result")?.trace]);
+    let rows = until("the reply in the trace", async || {
+        let trace = client.call::<Trace>(Request::get(&path)).await.ok();
+        Ok(trace
+            .map(|trace| trace.messages)
+            .filter(|rows| rows.iter().any(|row| row.performative == "inform")))
+    })
+    .await?;
+    assert_eq!(
+        rows.iter()
+            .filter(|row| row.performative == "agree")
+            .count(),
+        1
+    );
+    Ok(())
+}

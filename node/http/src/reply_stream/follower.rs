@@ -1,0 +1,232 @@
+//! Follows the run of a streamed request, on whichever node has it, also over failovers.
+//!
+//! Only the receiver's node knows whether a durable request is a run. So that node is asked at growing intervals, and a last time
+//! when a message in reply proves that it has accepted the request.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use caxton_actors::runs::parts::{PartPosition, PartReader};
+use caxton_api::{codes, paths, types::ReplyEvent};
+use caxton_capabilities::{Address, MessageId, TraceId};
+use caxton_mesh::PeerName;
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    extract::Caller,
+    permit::HandlerContext,
+    problem::{Answer, Failure},
+    run_stream::{self, ENDED_TRACE, RunEvents},
+};
+
+/// Before the first search: about the time to commit a request. It is tripled for each further one.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// Between searches in this node, and for a run that is known to exist.
+const RETRY: Duration = Duration::from_millis(250);
+/// How often a silent stream checks where the receiver runs. The connection to a killed node looks open for seconds.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How long a reply waits for each part before it: longer than an election.
+const CATCH_UP: Duration = Duration::from_secs(10);
+
+pub(super) type FollowedEvent = Answer<(PartPosition, ReplyEvent)>;
+
+/// What has arrived for a request.
+#[derive(Clone, Default)]
+pub(super) struct Progress {
+    /// Any message in reply.
+    pub(super) accepted: CancellationToken,
+    /// Its result.
+    pub(super) answered: CancellationToken,
+}
+
+/// A durable request that its caller may send.
+pub(super) struct FollowedRequest {
+    pub(super) context: Arc<HandlerContext>,
+    pub(super) caller: Caller,
+    pub(super) headers: HeaderMap,
+    pub(super) receiver: Address,
+    pub(super) id: MessageId,
+    pub(super) trace: TraceId,
+    pub(super) progress: Progress,
+}
+
+enum Search {
+    /// With its [`ENDED_TRACE`].
+    Found(RunEvents, Option<HeaderValue>),
+    NotFound,
+    /// A limit has refused the search.
+    Busy,
+}
+
+impl FollowedRequest {
+    /// The parts and resets of its run after `position`; none if it is no run. An error is the last item.
+    pub(super) fn follow(self, position: PartPosition) -> BoxStream<'static, FollowedEvent> {
+        let follower = Follower {
+            request: self,
+            position,
+            is_run: position.count > 0,
+            is_busy: false,
+            node: None,
+            events: None,
+        };
+        let events = stream::unfold(Some(Box::new(follower)), |follower| async move {
+            let mut follower = follower?;
+            let event = follower.next().await?;
+            let rest = event.is_ok().then_some(follower);
+            Some((event, rest))
+        });
+        events.boxed()
+    }
+
+    /// The receiver's node, if that is another one. A forwarded request is never forwarded again.
+    fn other_node(&self) -> Option<PeerName> {
+        let forwarding = self.context.forwarding.as_ref();
+        forwarding
+            .filter(|_| self.caller.origin.forwarded_by.is_none())?
+            .node_of(&self.receiver)
+    }
+
+    async fn search(&self, node: Option<&PeerName>, position: PartPosition) -> Search {
+        let Some((forwarding, node)) = self.context.forwarding.as_ref().zip(node) else {
+            return self.search_here(position);
+        };
+        let path = paths::fill(paths::RUN_STREAM, &[&self.id.to_string()]);
+        match forwarding
+            .open_stream(
+                &self.caller,
+                &self.headers,
+                node,
+                path,
+                position.to_string(),
+            )
+            .await
+        {
+            Ok((mut head, events)) if head.status.is_success() => {
+                let events = events.filter_map(|event| std::future::ready(parse(&event)));
+                Search::Found(events.boxed(), head.headers.remove(ENDED_TRACE))
+            }
+            Ok((head, _)) if head.status == StatusCode::TOO_MANY_REQUESTS => Search::Busy,
+            Err(failure) if failure.code() == codes::BUSY => Search::Busy,
+            Ok(_) | Err(_) => Search::NotFound,
+        }
+    }
+
+    fn search_here(&self, position: PartPosition) -> Search {
+        let node = self.context.seen(&self.caller);
+        match node.tree.gateway.find_run(self.id) {
+            // SECURITY: the key may have been used for another receiver, to which the caller may no longer send.
+            Ok(Some(run))
+                if run.record.sender == self.caller.principal
+                    && run.record.receiver == self.receiver =>
+            {
+                let ended_trace = run_stream::ended_trace(&run.record);
+                Search::Found(
+                    run_stream::events(PartReader::new(&node.tree.gateway, run, position)),
+                    ended_trace,
+                )
+            }
+            Ok(_) | Err(_) => Search::NotFound,
+        }
+    }
+}
+
+/// An event of another node; `None` for a comment.
+fn parse(event: &[u8]) -> Option<(PartPosition, ReplyEvent)> {
+    let text = str::from_utf8(event).ok()?;
+    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+    Some((
+        PartPosition::parse(field("id: ")?)?,
+        serde_json::from_str(field("data: ")?).ok()?,
+    ))
+}
+
+struct Follower {
+    request: FollowedRequest,
+    position: PartPosition,
+    /// Whether the request is known to be a run.
+    is_run: bool,
+    /// Whether a limit has refused the last search.
+    is_busy: bool,
+    /// The other node from which the events come.
+    node: Option<PeerName>,
+    events: Option<RunEvents>,
+}
+
+impl Follower {
+    async fn next(&mut self) -> Option<FollowedEvent> {
+        let answered = self.request.progress.answered.clone();
+        let overdue = async {
+            answered.cancelled().await;
+            sleep(CATCH_UP).await;
+        };
+        tokio::select! {
+            biased;
+            event = self.next_event() => return event.map(Ok),
+            () = overdue => {}
+        }
+        let failure = Failure::new(
+            codes::NOT_READY,
+            "the request was answered, but the parts of its reply cannot be read",
+        );
+        (self.is_run || self.is_busy)
+            .then(|| Err(failure.command(format!("caxton run show {}", self.request.id))))
+    }
+
+    async fn next_event(&mut self) -> Option<(PartPosition, ReplyEvent)> {
+        loop {
+            let Some(events) = &mut self.events else {
+                self.events = Some(self.connect().await?);
+                continue;
+            };
+            let next = timeout(CHECK_EVERY, events.next()).await;
+            match next {
+                Ok(Some((position, event))) => {
+                    self.position = position;
+                    return event.sent.is_none().then_some((position, event));
+                }
+                Err(_silent) if self.request.other_node() == self.node => {}
+                Ok(None) | Err(_) => self.events = None,
+            }
+        }
+    }
+
+    /// Waits until the run is found; `None` if there is none.
+    async fn connect(&mut self) -> Option<RunEvents> {
+        let (request, mut pause) = (&self.request, FIRST_PAUSE);
+        loop {
+            if self.is_run || self.is_busy {
+                sleep(RETRY).await;
+            } else {
+                let _accepted_or_due = timeout(pause, request.progress.accepted.cancelled()).await;
+            }
+            let is_accepted = request.progress.accepted.is_cancelled();
+            self.node = request.other_node();
+            let search = request.search(self.node.as_ref(), self.position).await;
+            self.is_busy = matches!(search, Search::Busy);
+            match search {
+                // An ended run of another request may belong to an expired use of the same key.
+                Search::Found(events, ended_trace)
+                    if is_accepted
+                        || self.is_run
+                        || ended_trace.as_ref().is_none_or(|trace| {
+                            trace.as_bytes() == request.trace.to_string().as_bytes()
+                        }) =>
+                {
+                    self.is_run = true;
+                    return Some(events);
+                }
+                Search::NotFound if is_accepted && !self.is_run => return None,
+                Search::Found(..) | Search::NotFound | Search::Busy => {}
+            }
+            pause = pause.saturating_mul(3);
+            if self.node.is_none() {
+                pause = pause.min(RETRY);
+            }
+        }
+    }
+}
