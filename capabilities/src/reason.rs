@@ -69,6 +69,7 @@ reasons! {
     UnknownKey = "unknown-key", "the agent has no such key";
     UnknownTimer = "unknown-timer", "the agent has no such timer";
     UnknownSubscription = "unknown-subscription", "the agent has no such subscription";
+    UnknownStep = "unknown-step", "the run has no such promise or approval";
     NoEntities = "no-entities", "the agent is deployed without entities";
     EntityLimit = "entity-limit", "the agent has reached its limit of entities";
     AmbiguousId = "ambiguous-id", "several ids have this prefix";

@@ -8,7 +8,7 @@ import { deadLetter } from "../sample.mjs";
 const BOTH = ["light", "dark"];
 const HOSTILE = `<img src=https://elsewhere.invalid/x onerror=alert(1)>"'</td></section><script>alert(2)</script>`;
 export const SCREENS = `cluster nodes/node-2 agents all-agents agents/shop/billing conversations traces dead-letters access policies
-  credentials sessions emergency audit alerts trust account`.split(/\s+/);
+  runs approvals credentials sessions emergency audit alerts trust account`.split(/\s+/);
 
 export default async function (test, { cluster, browser, keys, order }) {
   const open = (id, more) => signIn(browser, cluster, { id, key: keys.ada, ...more });

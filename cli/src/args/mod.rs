@@ -21,6 +21,7 @@ mod policy;
 #[cfg(test)]
 mod reference;
 mod remote;
+mod run;
 mod security;
 mod token;
 mod tools;
@@ -74,6 +75,7 @@ pub use remote::{
     CreateEnrollToken, EnrollTokenCommand, GroupCommand, GroupMember, IncidentOptions,
     ListSessions, SessionCommand, SessionRef,
 };
+pub use run::{ApprovalCommand, Decide, ListByAgent, RunCommand, Until};
 pub use security::{
     CaLocation, Crl, EmergencyRotate, GenCert, InitCa, ListFormat, MoveKeys, PassphraseFrom,
     Reason, RenewCert, Retire, Revoke, RotateIntermediate, RotateRoot, SecurityCommand,
@@ -226,6 +228,12 @@ pub enum Command {
     /// Send messages, follow their delivery and replay dead letters
     #[command(subcommand)]
     Message(MessageCommand),
+    /// List, await and cancel the runs of durable messages
+    #[command(subcommand, alias = "runs")]
+    Run(RunCommand),
+    /// Approve or refuse the calls that policies hold
+    #[command(subcommand, alias = "approvals")]
+    Approval(ApprovalCommand),
     /// Store credentials that agents use without seeing them
     #[command(subcommand)]
     Secret(SecretCommand),

@@ -124,6 +124,7 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "limits",
         "logs",
         "subscribe",
+        "wait",
         "get",
         "trace",
         "head",

@@ -12,9 +12,9 @@ use serde_json::Value;
 use super::App;
 use crate::{
     args::{
-        AgentCommand, Command, DeadLetterCommand, EnrollTokenCommand, EntityCommand, GroupCommand,
-        KvCommand, MessageCommand, RevokeCommand, SessionCommand, SubscriptionCommand,
-        TimerCommand,
+        AgentCommand, ApprovalCommand, Command, DeadLetterCommand, EnrollTokenCommand,
+        EntityCommand, GroupCommand, KvCommand, MessageCommand, RevokeCommand, RunCommand,
+        SessionCommand, SubscriptionCommand, TimerCommand,
     },
     client::{Client, Request},
     error::CliError,
@@ -124,6 +124,8 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
             DeadLetterCommand::Show { .. } => Vec::new(),
         },
         Command::EnrollToken(EnrollTokenCommand::Create(args)) => args.agent.iter_mut().collect(),
+        Command::Run(RunCommand::List { list, .. })
+        | Command::Approval(ApprovalCommand::List(list)) => list.agent.iter_mut().collect(),
         Command::Session(SessionCommand::List(args)) => args.agent.iter_mut().collect(),
         Command::Session(
             SessionCommand::Show { session, .. } | SessionCommand::Terminate { session, .. },

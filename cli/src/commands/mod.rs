@@ -3,6 +3,7 @@
 mod agent;
 mod api;
 mod apikey;
+mod approval;
 mod audit;
 mod authority;
 mod backup;
@@ -43,6 +44,7 @@ mod plain;
 mod policy;
 mod project;
 mod revoke;
+mod run;
 mod security;
 mod send;
 mod session;
@@ -177,6 +179,8 @@ async fn dispatch(app: &App, command: Option<Command>) -> Result<Exit, CliError>
         Command::Session(command) => session::run(app, command).await,
         Command::Group(command) => group::run(app, command).await,
         Command::Message(command) => message::run(app, command).await,
+        Command::Run(command) => run::run(app, command).await,
+        Command::Approval(command) => approval::run(app, command).await,
         Command::Trace(command) => trace::run(app, command).await,
         Command::Operator(command) => operator::run(app, command).await,
         Command::Secret(command) => external::secret::run(app, command).await,

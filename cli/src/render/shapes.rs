@@ -18,6 +18,7 @@ mod node;
 mod operations;
 mod policy;
 mod remote;
+mod run;
 mod token;
 
 pub use access::{
@@ -39,6 +40,7 @@ pub use node::{ACTOR, LIMIT, NODE, NODE_READY};
 pub use operations::{AGENT_LOAD, BUNDLE_FILE, DRY_RUN, ENTITY_LOAD, OVERVIEW, RELOADED};
 pub use policy::{APPLIED, CASE, CHANGED_DECISION, CONSIDERED, LINT, POLICY, RULING};
 pub use remote::{ENROLLMENT_TOKEN, REINSTATED, SESSION, TERMINATED};
+pub use run::{APPROVAL, RUN, RUN_STEP};
 pub use token::{CAPABILITY_TOKEN, TOKEN_BLOCK, TOKEN_VERDICT};
 
 /// How a kind of object is shown.
@@ -94,6 +96,7 @@ mod tests {
             include_str!("../../../node/api/src/types/messages.rs"),
             include_str!("../../../node/api/src/types/operations.rs"),
             include_str!("../../../node/api/src/types/remote.rs"),
+            include_str!("../../../node/api/src/types/runs.rs"),
         ]
         .concat();
         for shape in [
@@ -109,6 +112,9 @@ mod tests {
             MESSAGE_EVENT,
             TRACE_SUMMARY,
             DEAD_LETTER,
+            RUN,
+            RUN_STEP,
+            APPROVAL,
             CLUSTER,
             MEMBER,
             JOIN_TOKEN,

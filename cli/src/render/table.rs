@@ -37,13 +37,13 @@ impl Tone {
         match state {
             "running" | "ready" | "pass" | "done" | "handled" | "answered" | "created"
             | "updated" | "info" | "ok" | "met" | "alive" | "healthy" | "active" | "current"
-            | "valid" | "success" => Self::Good,
+            | "valid" | "success" | "succeeded" | "approved" => Self::Good,
             "failed" | "fail" | "dead" | "dead-lettered" | "refused" | "error" | "missed"
             | "not-ready" | "down" | "isolated" | "minority" | "blocked" | "revoked"
             | "expired" | "denied" | "failure" => Self::Bad,
             "starting" | "restarting" | "draining" | "warn" | "pending" | "accepted"
             | "started" | "suspect" | "degraded" | "stopped" | "left" | "unknown" | "frozen"
-            | "drained" | "suspended" | "offline" | "disconnected" => Self::Notable,
+            | "drained" | "suspended" | "offline" | "disconnected" | "cancelled" => Self::Notable,
             _ => Self::Plain,
         }
     }

@@ -8,6 +8,7 @@ pub(crate) mod callers;
 mod console;
 mod external;
 mod remote;
+pub(crate) mod runs;
 mod table;
 
 use std::collections::BTreeSet;

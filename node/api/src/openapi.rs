@@ -270,7 +270,8 @@ fn parameters(row: &Operation) -> Vec<Parameter> {
 /// The description of a parameter of a path, unless its row has one.
 fn describe(name: &str) -> String {
     let noun = match name {
-        "message" => return "`msg_…`".to_owned(),
+        "message" | "run" => return "`msg_…`".to_owned(),
+        "approval" => return "`msg_….STEP`".to_owned(),
         "policy" => "policy document",
         "tool" => "server of tools",
         "hook" => "webhook",

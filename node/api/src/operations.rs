@@ -10,6 +10,7 @@ pub(crate) mod nodes;
 pub(crate) mod observation;
 pub(crate) mod remote;
 mod row;
+pub(crate) mod runs;
 mod shape;
 
 use std::{collections::HashMap, sync::LazyLock};
@@ -174,6 +175,8 @@ pub enum Merge {
     Status,
     /// The response of the only node that has the resource.
     Only,
+    /// The response of the node that has the run, also a stream. A run is unknown only if every partition was searched.
+    Run,
     /// Events that only one node has, such as the lines of its logs.
     LogStream,
     /// Events with the messages of all gateways.
@@ -191,6 +194,10 @@ pub enum List {
     Tokens,
     /// The newest first.
     DeadLetters,
+    /// The newest first.
+    Runs,
+    /// The newest first.
+    Approvals,
     /// The newest first.
     Traces,
     /// The oldest first.
@@ -268,6 +275,7 @@ pub fn all() -> &'static [Operation] {
         let groups = [
             agents::sections,
             messages::sections,
+            runs::sections,
             observation::sections,
             external::sections,
             remote::sections,

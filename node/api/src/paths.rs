@@ -1,7 +1,8 @@
 //! Paths of the API. Clients fill them, the server mounts them. Each stands beside its operations.
 
 pub use crate::operations::{
-    access::*, agents::*, cluster::*, external::*, messages::*, nodes::*, observation::*, remote::*,
+    access::*, agents::*, cluster::*, external::*, messages::*, nodes::*, observation::*,
+    remote::*, runs::*,
 };
 
 /// Prefix of all paths, except health and metrics.

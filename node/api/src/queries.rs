@@ -131,6 +131,44 @@ pub struct DeadLettersQuery {
     pub cursor: Option<String>,
 }
 
+/// Filters for runs.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct RunsQuery {
+    /// Only those of this tenant.
+    pub tenant: Option<String>,
+    /// Only those of agents with this name, and of their entities.
+    pub agent: Option<String>,
+    /// Only those of entities with this id.
+    pub entity: Option<String>,
+    /// Only those in this state: `running`, `waiting`, `succeeded`, `failed` or `cancelled`.
+    pub state: Option<String>,
+    /// Maximum number of items on the page, 1 to 1,000; absent: 100.
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
+    pub limit: Option<usize>,
+    /// `next` of the previous page.
+    pub cursor: Option<String>,
+}
+
+/// Filters for pending approvals.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct ApprovalsQuery {
+    /// Only those of this tenant.
+    pub tenant: Option<String>,
+    /// Only those of agents with this name, and of their entities.
+    pub agent: Option<String>,
+    /// Only those of entities with this id.
+    pub entity: Option<String>,
+    /// Maximum number of items on the page, 1 to 1,000; absent: 100.
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
+    pub limit: Option<usize>,
+    /// `next` of the previous page.
+    pub cursor: Option<String>,
+}
+
 /// A page of rows.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

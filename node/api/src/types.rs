@@ -20,6 +20,7 @@ mod operations;
 mod problems;
 mod questions;
 mod remote;
+mod runs;
 mod triggers;
 
 pub use access::{
@@ -63,6 +64,9 @@ pub use questions::{AccessAnswer, AccessAnswers, AccessQuestion, AccessQuestions
 pub use remote::{
     EnrollmentToken, Group, Incident, NewEnrollmentToken, Posture, Reinstated, RemoteAgent,
     Session, TerminateAll, Terminated,
+};
+pub use runs::{
+    Approval, ApprovalDecision, CancelRun, NewDecision, PromiseValue, Run, RunCancellation, RunStep,
 };
 pub use triggers::{Publication, Publish, Published, RefusedCopy, Schedule, Timer};
 

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use caxton_api::{
     codes,
     paths::{self, fill},
-    types::{Agent, DryRun},
+    types::{Agent, Approval, DryRun},
 };
 use http::Method;
 use serde_json::{Value, json};
@@ -79,6 +79,11 @@ fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
             back,
         )
     };
+    // The target is `APPROVAL@DIGEST`. The API refuses an empty digest.
+    let decide = |title, command, path| Plan {
+        body: json!({ "reason": reason, "digest": version }),
+        ..post(title, command, path, "approvals/{}")
+    };
     let agent = "agents/{}/{}";
     let back_to_subject = |plan: Plan| Plan {
         back: agent_page(subject).unwrap_or(plan.back),
@@ -120,6 +125,23 @@ fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
             paths::DEAD_LETTER_REPLAY,
             "dead-letters",
         ),
+        "cancel-run" => with_reason(post(
+            "Cancel run {}",
+            "run cancel {}",
+            paths::RUN_CANCEL,
+            "runs/{}",
+        )),
+        "end-run" => Plan {
+            body: json!({ "reason": reason, "force": true }),
+            ..post(
+                "End run {} at once",
+                "run cancel {} --force",
+                paths::RUN_CANCEL,
+                "runs/{}",
+            )
+        },
+        "approve" => decide("Approve {}", "approval approve {}", paths::APPROVAL_APPROVE),
+        "refuse" => decide("Refuse {}", "approval refuse {}", paths::APPROVAL_REFUSE),
         "restart" => post(
             "Restart {}",
             "node actors restart {}",
@@ -203,8 +225,16 @@ fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
 
 /// The page that asks for a confirmation.
 pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
-    let target = visit.fields.get("target");
-    let plan = plan(name, target, "")?;
+    let (mut target, mut sections) = (visit.fields.get("target").to_owned(), Vec::new());
+    // SECURITY: the form has the digest of the content on its own page, whichever link has led there.
+    if matches!(name, "approve" | "refuse") {
+        let approval = visit
+            .get::<Approval>(&fill(paths::APPROVAL, &[&target]))
+            .await?;
+        sections.push(screens::runs::held_call(&approval));
+        target = format!("{}@{}", approval.id, approval.digest);
+    }
+    let plan = plan(name, &target, "")?;
     let tried = visit
         .api()
         .send(
@@ -231,7 +261,7 @@ pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
         },
     );
     if !is_refused {
-        let mut fields = vec![Field::hidden("target", target)];
+        let mut fields = vec![Field::hidden("target", &target)];
         fields.extend(
             plan.body
                 .get("reason")
@@ -243,11 +273,13 @@ pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
             fields,
         ));
     }
-    Ok(Page::new(
-        "",
-        format!("{}?", plan.title),
-        vec![section.with(Block::Links(vec![Cell::link("Cancel", plan.back)]))],
-    ))
+    let back = if name == "cancel-run" {
+        "Back"
+    } else {
+        "Cancel"
+    };
+    sections.push(section.with(Block::Links(vec![Cell::link(back, plan.back)])));
+    Ok(Page::new("", format!("{}?", plan.title), sections))
 }
 
 pub(crate) async fn perform(visit: &Visit, name: &str) -> Fetched<Response> {
@@ -301,6 +333,14 @@ async fn require_canary(visit: &Visit) -> Fetched<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn decision_always_names_a_digest() {
+        let approve = plan("approve", "msg_1.2@sha256:ab", "").unwrap();
+        assert_eq!(approve.path, "/api/v1/approvals/msg_1.2/approve");
+        assert_eq!(approve.body["digest"], "sha256:ab");
+        assert_eq!(plan("approve", "msg_1.2", "").unwrap().body["digest"], "");
+    }
 
     #[test]
     fn action_on_an_entity_reaches_only_that_entity() {

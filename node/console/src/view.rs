@@ -187,13 +187,14 @@ impl Tone {
     pub(crate) fn of(state: &str) -> Self {
         match state {
             "running" | "alive" | "ready" | "healthy" | "active" | "pass" | "success"
-            | "handled" | "answered" | "permitted" | "current" | "renewed" | "set" => Self::Good,
+            | "handled" | "answered" | "permitted" | "current" | "renewed" | "set"
+            | "succeeded" | "approved" => Self::Good,
             "down" | "failed" | "fail" | "failure" | "denied" | "refused" | "dead-lettered"
             | "revoked" | "lost" | "unavailable" | "minority" | "isolated" | "high" | "frozen"
             | "blocked" | "not-ready" | "locked" => Self::Bad,
             "suspect" | "degraded" | "warn" | "restarting" | "starting" | "suspended"
             | "medium" | "draining" | "expired" | "waiting" | "offline" | "disconnected"
-            | "raised" | "canary" => Self::Warning,
+            | "raised" | "canary" | "cancelled" => Self::Warning,
             _ => Self::Plain,
         }
     }

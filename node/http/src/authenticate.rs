@@ -17,6 +17,7 @@ use caxton_access::service_tokens;
 use caxton_api::{
     codes,
     operations::{self, Access, LimitClass, Operation, Responder},
+    paths,
 };
 use caxton_capabilities::{PolicyAction, Reason, ResourceId};
 use caxton_jwt::TOKEN_BYTES_MAX;
@@ -122,7 +123,7 @@ pub(crate) fn require_access_state(context: &HandlerContext) -> Result<(), Failu
 }
 
 /// Passes on authenticated requests, all requests for the health probes, and requests whose handlers authenticate them:
-/// deliveries of webhooks by their signatures, WebSockets by the token of their session.
+/// deliveries of webhooks by their signatures, promises and WebSockets by their tokens.
 pub(super) async fn authenticate(
     State(context): State<Arc<HandlerContext>>,
     request: Request,
@@ -194,6 +195,28 @@ pub(super) async fn authenticate(
     answer
 }
 
+/// Audits a public request with a wrong signature or token, and counts it like one without a valid key.
+pub(super) async fn refuse_stranger(
+    context: &HandlerContext,
+    origin: &UnauthenticatedRequest,
+    failure: Failure,
+) -> Failure {
+    context.unknown(origin, failure.detail()).await;
+    match context
+        .limits()
+        .unauthenticated(origin.address, context.now_ns())
+    {
+        Ok(_left) => failure,
+        Err(soon) => soon.into(),
+    }
+}
+
+/// A path without the token of a promise, also if the client has added something to the URL.
+fn audited_path(path: &str) -> &str {
+    let has_token = path.contains("/promises/msg_") || path.starts_with("/promises/");
+    if has_token { paths::PROMISE } else { path }
+}
+
 /// The row of the table that `observe` has found for a request.
 fn operation(request: &Request) -> Option<&'static Operation> {
     request.extensions().get().copied()
@@ -209,7 +232,11 @@ pub(super) fn origin(context: &HandlerContext, request: &Request) -> Unauthentic
     let is_console = request.extensions().get::<FromConsole>().is_some()
         || (forwarded_by.is_some() && request.headers().contains_key(CONSOLE));
     let via = if is_console { " via console" } else { "" };
-    let operation = format!("{} {}{mark}{via}", request.method(), request.uri().path());
+    let operation = format!(
+        "{} {}{mark}{via}",
+        request.method(),
+        audited_path(request.uri().path())
+    );
     let trace = request.extensions().get().map(|RequestTrace(trace)| *trace);
     let is_emergency = limit_class(request) == LimitClass::Emergency;
     if let Some(by) = forwarded_by {
@@ -330,6 +357,19 @@ mod tests {
     fn check(values: &[&str], expected: Option<&str>) {
         let expected = expected.map(|key| Some(key.to_owned()));
         assert_eq!(found(values).ok(), expected, "{values:?}");
+    }
+
+    #[test]
+    fn token_of_a_promise_is_not_audited() {
+        for path in [
+            "/promises/x",
+            "/promises/msg_1.paid.00/",
+            "/api/v1/promises/msg_1.paid.00",
+        ] {
+            assert_eq!(audited_path(path), paths::PROMISE);
+        }
+        let by_name = "/api/v1/runs/msg_1/promises/paid";
+        assert_eq!(audited_path(by_name), by_name);
     }
 
     #[test]

@@ -114,6 +114,7 @@ impl From<LedgerError> for Failure {
                 error.to_string(),
             )
             .remedy("raise store.idempotency_bytes_max, or shorten store.dedupe_window"),
+            LedgerError::Changed => Self::new(codes::CONFLICT, error.to_string()),
             LedgerError::AgentRemoved => Self::new(codes::NOT_FOUND, "the agent was removed"),
             LedgerError::Deposed => Self::new(
                 codes::NO_ANSWER,
@@ -208,6 +209,7 @@ impl From<RegistryError> for Failure {
             }
             RegistryError::UnderWay(_)
             | RegistryError::Reacting(_)
+            | RegistryError::WaitingRun(_)
             | RegistryError::Plan(PlanError::NoCanary(_) | PlanError::EntitiesOfLost(_))
             | RegistryError::Unsent(_)
             | RegistryError::Directory(DirectoryError::Taken { .. } | DirectoryError::Exists(_)) => {

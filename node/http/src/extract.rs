@@ -286,6 +286,25 @@ pub(super) async fn any_body(
     Ok((head.headers, bytes))
 }
 
+/// A body that is read before its handler runs.
+pub(super) async fn bounded_body(
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: usize,
+    time: Duration,
+) -> Answer<Bytes> {
+    read(
+        headers,
+        body,
+        &Bounds {
+            bytes_max,
+            time,
+            pause: time,
+        },
+    )
+    .await
+}
+
 /// Size and time limits for a body.
 struct Bounds {
     bytes_max: usize,

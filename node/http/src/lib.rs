@@ -28,6 +28,7 @@
 //!   access ................ operators, API keys, tenants, policies, revocations and the freeze
 //!   agents, deploy, deploy_checks ... agents and their deployments
 //!   messages, traces, trace_search, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
+//!   runs .................. runs, promises and approvals
 //!   external .............. secrets, models, tools and webhooks
 //!   remote ................ enrolment tokens, sessions and groups of remote agents
 //!   websocket ............. messages of a session, for browsers
@@ -143,6 +144,7 @@ mod request_body;
 mod request_events;
 mod request_timeout;
 mod routes;
+mod runs;
 mod server;
 mod shareable;
 pub mod signatures;

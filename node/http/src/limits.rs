@@ -18,7 +18,7 @@ use std::{
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use caxton_actors::rates::{Left, Quota, Rates, Refused};
 use caxton_api::{codes, operations::LimitClass};
-use caxton_capabilities::Name;
+use caxton_capabilities::{Address, Name};
 use caxton_config::ApiLimits;
 
 use super::{extract::Caller, problem::Failure};
@@ -70,6 +70,15 @@ impl Budget {
     /// The budget of the credential that `caller` presented.
     pub(super) fn of(caller: &Caller) -> Self {
         Self::new(&caller.credential, &caller.key_owner.operator)
+    }
+
+    /// The budget that the URLs of all promises of an agent and its entities share.
+    pub(super) fn of_promises(agent: &Address) -> Self {
+        let key: Arc<str> = format!("promises:{}", agent.without_entity()).into();
+        Self {
+            ordinary: Arc::clone(&key),
+            emergency: key,
+        }
     }
 
     /// A service token shares the budget of the credential that it was obtained with: anyone can obtain more of them.

@@ -41,7 +41,10 @@ use super::{
     problem::{Answer, Failure},
     streams::{self, Next, Source, StreamRights},
 };
-use crate::ledgers::{number, unless_deposed};
+use crate::{
+    ledgers::{number, unless_deposed},
+    runs,
+};
 
 /// Most agents that one stream can be filtered by.
 const AGENTS_MAX: usize = 64;
@@ -227,7 +230,7 @@ pub(super) async fn send_here(
             Ok((StatusCode::ACCEPTED, sent(&node, &accepted)))
         }
         Err(error @ (RequestError::NoAnswer { .. } | RequestError::NodeStopped { .. })) => {
-            let failure = Failure::from(error);
+            let failure = runs::status::no_reply(&node, &receiver, error);
             let is_frozen = node.tree.trust.now().snapshot().is_frozen;
             Err(if is_frozen {
                 failure.findings(vec![FROZEN.to_owned()])

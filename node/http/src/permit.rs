@@ -3,6 +3,7 @@
 //! compile.
 
 mod facts;
+mod promises;
 
 use std::{
     ops::Deref,

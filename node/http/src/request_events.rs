@@ -7,7 +7,7 @@ use caxton_api::codes;
 use caxton_audit::{Context, Ending, Event, EventType, Severity, Text, Timestamp};
 use caxton_audit_service::Unaudited;
 use caxton_capabilities::{
-    Name, PolicyAction, PolicyResource, Reason, Refusal, ResourceId, RuleName,
+    Address, Name, PolicyAction, PolicyResource, Reason, Refusal, ResourceId, RuleName,
 };
 use caxton_files::full_disk::NO_SPACE;
 
@@ -129,6 +129,29 @@ pub(super) fn resource(resource: &PolicyResource) -> String {
         ResourceId::Message(tenant, id) => format!("{tenant}/{id}"),
         ResourceId::External(kind, tenant, name) => format!("{kind}:{tenant}/{name}"),
     }
+}
+
+/// The event for a promise that was resolved through its URL.
+pub(super) fn promise_resolved(
+    origin: &UnauthenticatedRequest,
+    agent: &Address,
+    details: &str,
+    node: &Name,
+    now: SystemTime,
+) -> Event {
+    let (kind, resource) = (EventType::PromiseResolved, agent.to_string());
+    let mut event = Event::new(
+        moment(now),
+        kind,
+        "promise-url",
+        &origin.operation,
+        &resource,
+    );
+    event.context = Context {
+        tenant: Some(Text::escape(agent.tenant.as_str())),
+        ..context(origin, node)
+    };
+    event.ended(Ending::Success, details)
 }
 
 /// The event for a failed authentication.

@@ -33,7 +33,7 @@ use crate::{
     problem::{Answer, Failure},
     problems, programs,
     remote::{enrollment_tokens, groups, sessions, terminations},
-    reply_stream, subscriptions, telemetry, timers, topics, trace_search, traces, traffic,
+    reply_stream, runs, subscriptions, telemetry, timers, topics, trace_search, traces, traffic,
     websocket,
 };
 
@@ -55,6 +55,7 @@ pub(super) fn routes(is_served: fn(&Operation) -> bool) -> Router<Arc<HandlerCon
             "live" => on(method, health::live),
             "ready" => on(method, health::ready),
             "deliver_hook" => on(method, deliveries::deliver_hook),
+            "deliver_promise" => on(method, runs::promises::deliver_promise),
             "session_socket" => on(method, websocket::session_socket),
             _ => on(method, dispatch),
         };
@@ -105,6 +106,10 @@ pub(super) fn respond(call: &Call) -> BoxFuture<'_, Answer<Response>> {
         "get_trace" => read(call, traces::get_trace),
         "list_dead_letters" => read(call, dead_letters::list_dead_letters),
         "get_dead_letter" => read(call, dead_letters::get_dead_letter),
+        "list_runs" => read(call, runs::lists::list_runs),
+        "get_run" => read(call, runs::status::get_run),
+        "list_approvals" => read(call, runs::lists::list_approvals),
+        "get_approval" => read(call, runs::approvals::get_approval),
         "list_operators" => read(call, operators::list_operators),
         "get_operator" => read(call, operators::get_operator),
         "check_access" => read(call, questions::check_access),
@@ -168,6 +173,10 @@ pub(super) fn plan(call: &Call) -> BoxFuture<'_, Answer<Plan<'_>>> {
         "purge_dead_letters" => change(call, dead_letter_batches::purge_dead_letters),
         "replay_dead_letters" => change(call, dead_letter_batches::replay_dead_letters),
         "replay_dead_letter" => change(call, dead_letters::replay_dead_letter),
+        "cancel_run" => change(call, runs::status::cancel_run),
+        "resolve_promise" => change(call, runs::promises::resolve_promise),
+        "grant_approval" => change(call, runs::approvals::grant_approval),
+        "refuse_approval" => change(call, runs::approvals::refuse_approval),
         "set_operator" => change(call, operators::set_operator),
         "add_deployer_key" => change(call, operators::add_deployer_key),
         "remove_deployer_key" => change(call, operators::remove_deployer_key),

@@ -23,7 +23,10 @@ use crate::{
         BINARY,
         calls::script,
         external::server::Server,
-        permissions::callers::{call, text, with_key},
+        permissions::{
+            callers::{call, text, with_key},
+            runs::{deploy_job, waiting_run},
+        },
         shell::{succeed, three_nodes},
     },
     remote::device::Device,
@@ -62,6 +65,7 @@ async fn every_change_needs_its_action_and_has_a_dry_run_and_an_audit_event() ->
     };
     Box::pin(agents(&mut walk, &operator)).await?;
     Box::pin(dead_letters(&mut walk, &home, &operator)).await?;
+    Box::pin(runs(&mut walk, &home)).await?;
     Box::pin(external(&mut walk, &server, &operator)).await?;
     Box::pin(operators(&mut walk, &home)).await?;
     Box::pin(incidents(&mut walk)).await?;
@@ -166,6 +170,23 @@ async fn dead_letters(walk: &mut Walk, home: &Home, operator: &Operator) -> Resu
         )
     })
     .await
+}
+
+async fn runs(walk: &mut Walk, home: &Home) -> Result<()> {
+    deploy_job(home).await?;
+    let held = waiting_run(home, &walk.owner, "a", "ask bank say x").await?;
+    let approval = succeed(home, "caxton approval list -o name")?;
+    for id in ["grant_approval", "refuse_approval"] {
+        walk.change(step(id, &[&approval])).await?;
+    }
+    succeed(home, &format!("caxton run wait {held} --timeout 60s"))?;
+    let run = waiting_run(home, &walk.owner, "b", "promise paid\npromise never").await?;
+    walk.change(step("resolve_promise", &[&run, "paid"]).json(&json!({"content": "x"})))
+        .await?;
+    walk.change(step("cancel_run", &[&run])).await?;
+    walk.no_change(step("cancel_run", &[&run])).await?;
+    // A later step removes the key that has signed these deployments.
+    succeed(home, &format!("caxton run wait {run} --timeout 60s; caxton agent delete acme/job --yes && caxton agent delete acme/bank --yes")).map(drop)
 }
 
 async fn external(walk: &mut Walk, server: &Server, operator: &Operator) -> Result<()> {

@@ -6,7 +6,7 @@
 use caxton_api::paths;
 
 /// Well-formed ids that do not exist.
-const NO_MESSAGE: &str = "msg_00000000000000000000000001";
+pub(super) const NO_MESSAGE: &str = "msg_00000000000000000000000001";
 const NO_TRACE: &str = "00000000000000000000000000000001";
 const NO_TOKEN: &str = "tok_00000000000000000000000001";
 /// An invalid program: who may upload is told so.
@@ -144,6 +144,7 @@ pub(super) fn table() -> Vec<Row> {
     for more in [
         agents(),
         messages(),
+        super::runs::rows(),
         super::external::rows(),
         super::remote::rows(),
         super::console::rows(),

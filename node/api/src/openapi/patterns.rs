@@ -55,6 +55,9 @@ const IF_DIGEST: &str = "^(none|sha256:[0-9a-f]{64})$";
 const STATE: &str = "^(running|starting|restarting|stopped|failed)$";
 const RESULT: &str = "^(success|denied|failure)$";
 const MESSAGE_STATE: &str = "^(handled|answered|refused|failed|dead-lettered)$";
+const RUN_STATE: &str = "^(running|waiting|succeeded|failed|cancelled)$";
+const APPROVAL: &str = r"^msg_[0-7][0-9a-hjkmnp-tv-z]{25}\.[0-9]{1,9}$";
+const DIGEST: &str = "^sha256:[0-9a-f]{64}$";
 const SESSION_STATE: &str = "^(active|suspended|disconnected)$";
 
 /// Cursors are opaque to clients, but a value that no list can have written is refused.
@@ -62,6 +65,7 @@ const NUMBER_CURSOR: &str = "^[0-9]{1,19}$";
 const DEAD_LETTER_CURSOR: &str = "^[0-9]{1,19}-msg_[0-7][0-9a-hjkmnp-tv-z]{25}$";
 const LINE_CURSOR: &str = "^[0-9TZ:.-]{1,32}@[a-z0-9][a-z0-9-]{1,62}[a-z0-9]/[a-z0-9][a-z0-9-]{1,62}[a-z0-9]@[0-9]{1,19}$";
 const DEAD_LETTER_BATCH_CURSOR: &str = "^[0-9]{1,19}-[0-9]{1,19}-msg_[0-7][0-9a-hjkmnp-tv-z]{25}$";
+const RUN_CURSOR: &str = r"^[0-9a-f]{16}-msg_[0-7][0-9a-hjkmnp-tv-z]{25}(\.[0-9]{10})?$";
 const SESSION_CURSOR: &str = "^ses_[0-7][0-9a-hjkmnp-tv-z]{25}$";
 const TRACE_CURSOR: &str = "^[0-9]{1,19}-(?!0{32}$)[0-9a-f]{32}$";
 
@@ -89,6 +93,11 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("list_sessions", "agent", ADDRESS),
     ("list_sessions", "state", SESSION_STATE),
     ("list_sessions", "cursor", SESSION_CURSOR),
+    ("list_runs", "state", RUN_STATE),
+    ("list_runs", "cursor", RUN_CURSOR),
+    ("list_approvals", "cursor", RUN_CURSOR),
+    ("", "run", MESSAGE),
+    ("", "approval", APPROVAL),
     ("get_group", "group", GROUP),
     ("", "group", NAME),
     ("", "tenant", NAME),
@@ -163,6 +172,10 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("NewEnrollmentToken", "groups", NAME),
     ("NewEnrollmentToken", "services", NAME),
     ("NewEnrollmentToken", "topics", TOPIC),
+    ("CancelRun", "reason", SOURCE),
+    ("NewDecision", "reason", SOURCE),
+    ("NewDecision", "digest", DIGEST),
+    ("PromiseValue", "content_base64", BASE64),
     ("Incident", "reason", SOURCE),
     ("TerminateAll", "reason", SOURCE),
     ("TerminateAll", "tenant", NAME),

@@ -98,6 +98,7 @@ fn only_sent_messages_use_the_limit_of_messages() {
         ids,
         [
             "deliver_hook",
+            "deliver_promise",
             "send_message",
             "send_messages",
             "stream_reply"

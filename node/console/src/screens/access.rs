@@ -27,7 +27,7 @@ pub(super) const TABS: &[(&str, &str)] = &[
     ("Emergency stop", "/console/emergency"),
 ];
 /// The actions of policies.
-pub(super) const ACTIONS: [&str; 31] = [
+pub(super) const ACTIONS: [&str; 32] = [
     "send",
     "deploy",
     "start",
@@ -59,6 +59,7 @@ pub(super) const ACTIONS: [&str; 31] = [
     "secret-read",
     "fetch",
     "route",
+    "approve",
 ];
 /// Pages of agents that are read for their owners.
 const OWNER_PAGES_MAX: usize = 20;

@@ -5,7 +5,7 @@ use caxton_api::{
     types::{Agent, AgentLoad, Canary, CanarySample, DeadLetter, NodeLoad, Page as List, Reason},
 };
 
-use super::{ALL, agents::mailbox, conversations::letter_table, entities};
+use super::{ALL, agents::mailbox, conversations::letter_table, entities, runs};
 use crate::{
     format::{self, quoted},
     live::LOG_TAIL,
@@ -261,6 +261,7 @@ fn about(agent: &Agent, address: &str, sees_cluster: bool) -> Section {
         },
         Cell::link("Its traces", url("/console/traces", &[("agent", address)])),
     ]);
+    actions.extend(runs::links(address));
     let changes = url("/console/audit", &[("resource", address)]);
     actions.extend(sees_cluster.then(|| Cell::link("Who changed it", changes)));
     section

@@ -13,9 +13,11 @@ use crate::{
     visit::{Fetched, Visit},
 };
 
-const TABS: &[(&str, &str)] = &[
+pub(super) const TABS: &[(&str, &str)] = &[
     ("Agents", "/console/agents"),
     ("All by name", "/console/all-agents"),
+    ("Runs", "/console/runs"),
+    ("Approvals", "/console/approvals"),
 ];
 /// Agents in the live list.
 const SHOWN_MAX: usize = 50;

@@ -7,7 +7,7 @@ use caxton_api::{
 
 use super::{
     agent::{dead_letters, log},
-    unknown,
+    runs, unknown,
 };
 use crate::{
     format::{self, quoted},
@@ -94,6 +94,7 @@ pub(super) async fn page(visit: &Visit, tenant: &str, name: &str) -> Fetched<Pag
         Cell::link("Its traces", url("/console/traces", &[("agent", &address)])),
         Cell::link("Its agent", agent),
     ]);
+    links.extend(runs::links(&address));
     let about = Section::new("entity", "Entity", format!("caxton entity show {word}"))
         .show(entity, |section, entity| section.with(facts(&entity)))
         .with(Block::Links(links));

@@ -12,6 +12,7 @@ mod entities;
 mod history;
 mod node;
 mod resources;
+pub(crate) mod runs;
 mod trace;
 mod trust;
 
@@ -46,6 +47,10 @@ pub(crate) async fn page(visit: &Visit) -> Fetched<Page> {
         ["all-agents"] => agents::all(visit).boxed(),
         ["agents", tenant, name] => agent::page(visit, tenant, name).boxed(),
         ["agents", tenant, name, "entity"] => entities::page(visit, tenant, name).boxed(),
+        ["runs"] => runs::runs(visit).boxed(),
+        ["runs", id] => runs::run(visit, id).boxed(),
+        ["approvals"] => runs::approvals(visit).boxed(),
+        ["approvals", id] => runs::approval(visit, id).boxed(),
         ["conversations"] => conversations::traffic(visit).boxed(),
         ["traces"] => conversations::traces(visit).boxed(),
         ["traces", id] => trace::page(visit, id).boxed(),
@@ -115,6 +120,9 @@ pub(crate) async fn find(visit: &Visit) -> String {
         matches!(visit.who.roles.as_slice(), [only] if only.starts_with("agent-designer"));
     if id.starts_with("cnv_") && !is_designer {
         return url("/console/traces", &[("conversation", &id)]);
+    }
+    if id.starts_with("msg_") && id.contains('.') {
+        return fill("/console/approvals/{}", &[&id]);
     }
     if id.starts_with("msg_") || id.starts_with("cnv_") {
         return trace;

@@ -25,32 +25,14 @@ use caxton_capabilities::{Address, Digest, Name, Principal, Reason, hex::hex};
 use caxton_egress::webhook::{Scheme, Verified};
 
 use crate::{
-    authenticate::{origin, require_access_state},
-    extract::{
-        Caller, Method, OCTETS, PathParam, RequestTrace, UnauthenticatedRequest, any_body, name,
-    },
+    authenticate::{origin, refuse_stranger, require_access_state},
+    extract::{Caller, Method, OCTETS, PathParam, RequestTrace, any_body, name},
     limits::Budget,
     messages::send_here,
     new_message::IDEMPOTENCY_KEY,
     permit::{HandlerContext, Shared},
     problem::{Answer, Failure},
 };
-
-/// Audits a request that is not from a sender, and counts it like one without a valid key.
-async fn refused(
-    context: &HandlerContext,
-    origin: &UnauthenticatedRequest,
-    failure: Failure,
-) -> Failure {
-    context.unknown(origin, failure.detail()).await;
-    match context
-        .limits()
-        .unauthenticated(origin.address, context.now_ns())
-    {
-        Ok(_left) => failure,
-        Err(soon) => soon.into(),
-    }
-}
 
 /// The delivery, and the secret's name and version as the credential in the audit log.
 async fn verify(
@@ -107,7 +89,7 @@ pub(crate) async fn deliver_hook(
         name::<Name>("hook", &hook)?,
     );
     let Some(((address, row), sender)) = access.hook(&hook).zip(hook_sender(&hook)) else {
-        return Err(refused(
+        return Err(refuse_stranger(
             &context,
             &origin,
             Failure::not_found(format!("unknown webhook `{hook}`")),
@@ -118,7 +100,7 @@ pub(crate) async fn deliver_hook(
     let (verified, credential) =
         match verify(&context, &access, (address, row), &headers, &body).await {
             Ok(verified) => verified,
-            Err(failure) => return Err(refused(&context, &origin, failure).await),
+            Err(failure) => return Err(refuse_stranger(&context, &origin, failure).await),
         };
     let caller = Caller {
         principal: Principal::Operator(sender.clone()),

@@ -172,6 +172,10 @@ impl Forwarding {
         if let Merge::List(List::Agents | List::Tokens | List::EntitySubscriptions) = merge {
             missing.retain(|node| self.locations().may_have_agents(node));
         }
+        if let Merge::List(List::Runs | List::Approvals) = merge {
+            missing.retain(|node| self.locations().may_have_agents(node));
+            missing.extend(self.locations().missing_leaders());
+        }
         match merge {
             Merge::Only => return self.first_found(&asked, missing, request, next).await,
             Merge::LogStream | Merge::MessageStream => {
@@ -179,7 +183,12 @@ impl Forwarding {
                 let response = self.streams(asked, missing, is_of_messages, request, next);
                 return Ok(response.await);
             }
-            Merge::List(_) | Merge::Audit | Merge::Trace | Merge::TraceParts | Merge::Status => {}
+            Merge::List(_)
+            | Merge::Audit
+            | Merge::Trace
+            | Merge::TraceParts
+            | Merge::Status
+            | Merge::Run => {}
         }
         let paging = Query::<Paging>::try_from_uri(request.uri());
         let paging = paging.map(|Query(paging)| paging).unwrap_or_default();
@@ -462,7 +471,7 @@ fn merged(
             })
             .into_response()
         }
-        Merge::Status | Merge::Only | Merge::LogStream | Merge::MessageStream => {
+        Merge::Status | Merge::Only | Merge::Run | Merge::LogStream | Merge::MessageStream => {
             let all = found.iter().map(Found::parse::<MessageStatus>);
             let all = all.collect::<Answer<Vec<_>>>()?;
             let status = merge::status(all);

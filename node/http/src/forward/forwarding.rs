@@ -11,7 +11,7 @@ use axum::{
 use caxton_access::service::AccessService;
 use caxton_api::{
     codes,
-    operations::{Operation, Responder},
+    operations::{Merge, Operation, Responder},
     paths,
 };
 use caxton_capabilities::{Address, Name, Reason};
@@ -346,7 +346,12 @@ impl Forwarding {
     }
 }
 
-fn head(origin: &UnauthenticatedRequest, method: &str, path: String, proof: Proof) -> Outgoing {
+pub(super) fn head(
+    origin: &UnauthenticatedRequest,
+    method: &str,
+    path: String,
+    proof: Proof,
+) -> Outgoing {
     let mut headers = Headers::default();
     if let Some(trace) = origin.trace {
         let (name, value) = traceparent(trace);
@@ -396,10 +401,15 @@ pub(crate) async fn pass(
 ) -> Response {
     let caller = request.extensions().get::<Caller>();
     let is_forwarded = caller.is_none_or(|caller| caller.origin.forwarded_by.is_some());
-    let Some(forwarding) = forwarding.filter(|_| !is_forwarded) else {
+    let Some(forwarding) = forwarding else {
         return next.run(request).await;
     };
     let answered = match place {
+        Responder::Everywhere(Merge::Run) if is_forwarded => {
+            Ok(forwarding.search_here(request, next).await)
+        }
+        _ if is_forwarded => Ok(next.run(request).await),
+        Responder::Everywhere(Merge::Run) => Box::pin(forwarding.to_run(request, next)).await,
         Responder::Here => Ok(next.run(request).await),
         Responder::Agent => Box::pin(forwarding.to_agent(request, next)).await,
         Responder::Leader => {

@@ -1,6 +1,6 @@
 //! Where in the cluster requests can be answered: the node that leads, and the nodes that run agents.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use caxton_actors::{gateway::Gateway, ports::PartitionId};
 use caxton_capabilities::{Address, Name, TenantId};
@@ -129,6 +129,33 @@ impl Locations {
         layout.partitions.is_empty()
             || pinned.iter().any(|(_, member)| member.as_str() == node)
             || (layout.partitions.iter()).any(|(id, row)| row.has_copy(node) && is_stopped(*id))
+    }
+
+    /// The partitions that have agents or entities.
+    pub(super) fn used_partitions(&self) -> Vec<PartitionId> {
+        self.partitions
+            .as_ref()
+            .map_or_else(Vec::new, |all| all.used())
+    }
+
+    /// Those without a leader, as a list names them among its missing nodes.
+    pub(super) fn missing_leaders(&self) -> Vec<String> {
+        let stopped = self
+            .used_partitions()
+            .into_iter()
+            .filter(|id| self.gateway.running_leader_of(*id).is_none());
+        stopped
+            .map(|id| format!("the leader of partition {id}"))
+            .collect()
+    }
+
+    /// The partitions whose current rows this node can read.
+    pub(super) fn led(&self) -> BTreeSet<PartitionId> {
+        let homes = self.gateway.partition_homes().into_iter();
+        homes
+            .filter(|home| home.is_open() && home.ledger().is_leased())
+            .filter_map(|home| home.partition())
+            .collect()
     }
 
     /// Whether this node leads.

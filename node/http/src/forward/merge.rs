@@ -37,7 +37,9 @@ impl Order for List {
     /// The text by which a cursor is sorted; none for a cursor that the list cannot have.
     fn key(self, cursor: &str) -> Option<String> {
         match self {
-            Self::Nodes | Self::EntitySubscriptions => Some(cursor.to_owned()),
+            Self::Nodes | Self::EntitySubscriptions | Self::Runs | Self::Approvals => {
+                Some(cursor.to_owned())
+            }
             Self::Agents | Self::Tokens => Some(agent_key(cursor)),
             Self::DeadLetters | Self::Traces => {
                 let (at, id) = cursor.split_once('-')?;
@@ -55,11 +57,18 @@ impl Order for List {
     fn cursor(self, item: &Value) -> Option<String> {
         let text = |field: &str| item.get(field).and_then(Value::as_str);
         let time = |field: &str| text(field)?.parse::<Timestamp>().ok();
+        // As the index of the ledgers has it, where the newest comes first.
+        let age = |field: &str| Some(u64::MAX - u64::try_from(time(field)?.as_millisecond()).ok()?);
         match self {
             Self::Nodes => text("name").map(str::to_owned),
             Self::Agents => Some(format!("{}/{}", text("tenant")?, text("name")?)),
             Self::EntitySubscriptions => Some(format!("{} {}", text("topic")?, text("entity")?)),
             Self::Tokens => text("agent").map(str::to_owned),
+            Self::Runs => Some(format!("{:016x}-{}", age("started_at")?, text("id")?)),
+            Self::Approvals => {
+                let (run, step) = (text("run")?, item.get("step")?.as_u64()?);
+                Some(format!("{:016x}-{run}.{step:010}", age("requested_at")?))
+            }
             Self::DeadLetters => {
                 let at_ms = time("at")?.as_millisecond();
                 Some(format!("{at_ms}-{}", text("message")?))

@@ -12,6 +12,7 @@
 //! - `serve`: requests that other nodes forwarded to this one
 //! - `everywhere`: asks all nodes; `merge`, `trace_parts`, `streams`: make one response of theirs
 //! - `agent_list`: asks again while a partition is handed over
+//! - `runs`: finds the node that has a run
 //! - `deployments`: waits until this node can reach the entities of a deployed agent
 //! - `trace_list`: searches traces whose parts are on several nodes
 //! - `other_streams`: keeps the streams of the other nodes open
@@ -30,6 +31,7 @@ mod merge;
 mod other_streams;
 mod peers;
 mod routes;
+mod runs;
 mod serve;
 mod streams;
 mod trace_list;

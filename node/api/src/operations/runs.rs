@@ -1,0 +1,126 @@
+//! Operations on runs, promises and approvals.
+
+#![expect(missing_docs, reason = "the rows describe the paths")]
+
+use caxton_audit::EventType::{ApprovalGranted, ApprovalRefused, PromiseResolved, RunCancelled};
+use caxton_capabilities::PolicyAction::{Approve, Read, Send, Stop};
+
+use super::{
+    Access, Content, LimitClass, List, Merge, Operation,
+    row::{get, post, section},
+};
+use crate::{
+    queries::{ApprovalsQuery, RunsQuery},
+    types::{Approval, CancelRun, NewDecision, PromiseValue, Run},
+};
+
+pub const RUNS: &str = "/api/v1/runs";
+pub const RUN: &str = "/api/v1/runs/{run}";
+pub const RUN_CANCEL: &str = "/api/v1/runs/{run}/cancel";
+pub const RUN_PROMISE: &str = "/api/v1/runs/{run}/promises/{promise}";
+pub const PROMISE: &str = "/promises/{token}";
+pub const APPROVALS: &str = "/api/v1/approvals";
+pub const APPROVAL: &str = "/api/v1/approvals/{approval}";
+pub const APPROVAL_APPROVE: &str = "/api/v1/approvals/{approval}/approve";
+pub const APPROVAL_REFUSE: &str = "/api/v1/approvals/{approval}/refuse";
+
+const NOT_SEARCHED: &str = "A node or partition that may have the run does not answer";
+
+pub(super) fn sections() -> Vec<Vec<Operation>> {
+    vec![section("runs", runs()), section("approvals", approvals())]
+}
+
+fn runs() -> Vec<Operation> {
+    vec![
+        get("list_runs", RUNS)
+            .doc("Lists the runs that the caller may see, newest first, without queued ones.")
+            .access(Access::Filtered(Read))
+            .merged_list(List::Runs)
+            .query::<RunsQuery>()
+            .page::<Run>("A page of runs"),
+        get("get_run", RUN)
+            .doc(
+                "Shows a run with its steps and its result.\n\n\
+                 Its sender needs only `send`. Others need `read`, and `content-read` for the \
+                 content of the result.",
+            )
+            .access(Access::OneOf(&[Read, Send]))
+            .merged(Merge::Run)
+            .json::<Run>(200, "The run")
+            .status(503, NOT_SEARCHED),
+        post("cancel_run", RUN_CANCEL)
+            .doc(
+                "Cancels a run: its open calls fail, and its program can compensate.\n\n\
+                 Its sender needs only `send`; others need `stop`.",
+            )
+            .access(Access::OneOf(&[Stop, Send]))
+            .changes(&[RunCancelled])
+            .merged(Merge::Run)
+            .limit(LimitClass::Emergency)
+            .optional_body::<CancelRun>()
+            .status(204, "The cancellation is stored")
+            .status(409, "The run has succeeded or failed")
+            .status(503, NOT_SEARCHED),
+        post("resolve_promise", RUN_PROMISE)
+            .doc("Resolves a promise of a run.")
+            .access(Access::OneOf(&[Send]))
+            .changes(&[PromiseResolved])
+            .merged(Merge::Run)
+            .body::<PromiseValue>()
+            .status(204, "The value is stored")
+            .status(409, "The promise has another value, or the run has ended")
+            .status(503, NOT_SEARCHED),
+        post("deliver_promise", PROMISE)
+            .doc(
+                "Resolves the promise that has this URL.\n\n\
+                 The URL is the only credential. The request can be repeated with the same body \
+                 until the run ends.",
+            )
+            .access(Access::Public)
+            .sends()
+            .limit(LimitClass::Message)
+            .parameter("token", "The secret end of the promise's URL")
+            .raw_body(Content::Text("*/*"), "The value, at most 256 KiB")
+            .status(204, "The value is stored")
+            .status(403, "The tenant is blocked")
+            .status(404, "The token is wrong, or the run has ended")
+            .status(409, "The promise has another value")
+            .status(429, "Too many requests")
+            .status(503, NOT_SEARCHED),
+    ]
+}
+
+fn approvals() -> Vec<Operation> {
+    let decision = |id, path| {
+        post(id, path)
+            .access(Access::OneOf(&[Approve]))
+            .merged(Merge::Run)
+            .optional_body::<NewDecision>()
+            .json::<Approval>(200, "The approval with this decision")
+            .status(
+                409,
+                "The approval is not pending, has another digest, or needs another operator",
+            )
+            .status(503, NOT_SEARCHED)
+    };
+    vec![
+        get("list_approvals", APPROVALS)
+            .doc("Lists the pending approvals that the caller may decide, newest first.")
+            .access(Access::Filtered(Approve))
+            .merged_list(List::Approvals)
+            .query::<ApprovalsQuery>()
+            .page::<Approval>("A page of approvals, without their contents"),
+        get("get_approval", APPROVAL)
+            .doc("Shows an approval with the exact content of the held call.")
+            .access(Access::OneOf(&[Approve]))
+            .merged(Merge::Run)
+            .json::<Approval>(200, "The approval")
+            .status(503, NOT_SEARCHED),
+        decision("grant_approval", APPROVAL_APPROVE)
+            .doc("Approves a held call. Each operator counts once, whichever credential they use.")
+            .changes(&[ApprovalGranted]),
+        decision("refuse_approval", APPROVAL_REFUSE)
+            .doc("Refuses a held call, which then fails as `denied`.")
+            .changes(&[ApprovalRefused]),
+    ]
+}

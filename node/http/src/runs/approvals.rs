@@ -1,0 +1,100 @@
+//! Shows, approves and refuses held calls.
+
+use axum::Json;
+use caxton_actors::runs::{Approval, ApprovalState, Decision, FoundRun, SignalError};
+use caxton_api::types::{self, NewDecision};
+use caxton_capabilities::{Digest, PolicyAction};
+
+use super::{access::find_by_id, view};
+use crate::{
+    access::{change_record, with_reason},
+    call::Call,
+    convert,
+    extract::shown,
+    plan::{Done, Plan},
+    problem::{Answer, Failure},
+};
+
+async fn find_approval(call: &Call) -> Answer<(FoundRun, Approval)> {
+    let text = call.text("approval");
+    let (run, step) = Approval::parse_id(text).ok_or_else(|| {
+        Failure::invalid(format!(
+            "approval `{}` must have the form msg_….STEP",
+            shown(text)
+        ))
+    })?;
+    let run = find_by_id(call, run, PolicyAction::Approve)
+        .await?
+        .ok_or_else(|| {
+            Failure::not_found(format!("unknown approval `{}`", shown(text)))
+                .command("caxton approval list")
+        })?;
+    let approval = run.approval(step)?.ok_or(SignalError::UnknownApproval)?;
+    Ok((run, approval))
+}
+
+pub(crate) async fn get_approval(call: &Call) -> Answer<Json<types::Approval>> {
+    let (_, approval) = find_approval(call).await?;
+    let (mut shown, content) = (view::approval(&approval), &approval.call.content.0);
+    // The end of the run deletes the content.
+    if !content.is_empty() || approval.state == ApprovalState::Pending {
+        (shown.content, shown.content_base64) = convert::content(content);
+    }
+    Ok(Json(shown))
+}
+
+pub(crate) async fn grant_approval(call: &Call) -> Answer<Plan<'_>> {
+    decide(call, true).await
+}
+
+pub(crate) async fn refuse_approval(call: &Call) -> Answer<Plan<'_>> {
+    decide(call, false).await
+}
+
+fn parse_digest(text: &str) -> Answer<Digest> {
+    let digest = text.strip_prefix("sha256:").and_then(Digest::from_hex);
+    digest.ok_or_else(|| Failure::invalid("digest must be `sha256:` and 64 hexadecimal digits"))
+}
+
+async fn decide(call: &Call, is_approved: bool) -> Answer<Plan<'_>> {
+    let NewDecision { reason, digest } = call.body()?;
+    let digest = digest.as_deref().map(parse_digest).transpose()?;
+    let change = change_record(&call.context.seen(&call.caller), reason)?;
+    let (run, mut planned) = find_approval(call).await?;
+    let (node, step, digest) = (
+        call.node()?,
+        planned.step,
+        digest.unwrap_or(planned.call.digest),
+    );
+    // The digest comes before the target, which can be longer than the text of an event.
+    let details = with_reason(
+        format!(
+            "approval {}, digest {digest}, target {}",
+            planned.id(),
+            planned.call.target
+        ),
+        &change,
+    );
+    // SECURITY: every key, token, certificate and session of an operator has the same principal, so each operator counts once.
+    let decision = Decision {
+        by: node.principal().clone(),
+        at_ms: change.at_ms,
+        is_approved,
+        reason: change.reason,
+    };
+    planned.decide(digest, decision.clone())?;
+    let held = format!("the call `{}` of {}", planned.call.target, planned.agent);
+    let effect = match planned.state {
+        ApprovalState::Approved => format!("permits {held} once"),
+        ApprovalState::Pending => format!("approves {held}, which then waits for another operator"),
+        _ => format!("refuses {held}"),
+    };
+    Ok(Plan::new(effect, async move {
+        let decided = node
+            .tree
+            .gateway
+            .decide_approval(&run, step, digest, &decision)
+            .await?;
+        Ok(Done::new(details, Json(view::approval(&decided))))
+    }))
+}
