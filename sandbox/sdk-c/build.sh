@@ -10,9 +10,9 @@ trap 'rm -rf "$work"' EXIT
 
 case ${1:-} in
   test)
-    for tests in test.c test_external.c; do
+    for tests in test.c test_external.c test_tasks.c; do
       "${CC:-cc}" -std=c11 -g -Wall -Wextra -Werror -fsanitize=address,undefined -fno-sanitize-recover=all \
-        "$tests" caxton.c http.c models.c tools.c fake/*.c -o "$work/test"
+        "$tests" caxton.c http.c models.c tasks.c tools.c fake/*.c -o "$work/test"
       "$work/test"
     done ;;
   imports)
@@ -20,7 +20,7 @@ case ${1:-} in
     cp ../sdk-rust/wit/wasi.wit "$work/wit/"
     cp ../wit/agent.wit "$work/wit/deps/agent/"
     printf '%s\n' 'package caxton:sdk;' 'world c-imports {' 'include wasi-imports;' \
-      'import caxton:agent/'{authority,calls,timers,topics,http,models,parts}'@0.1.0;' '}' >"$work/wit/c.wit"
+      'import caxton:agent/'{authority,calls,timers,topics,http,models,parts,tasks}'@0.1.0;' '}' >"$work/wit/c.wit"
     wasm-tools component embed "$work/wit" --world c-imports --only-custom -o "$work/type.wasm"
     printf '%s\n' '.section ".custom_section.component-type:caxton-sdk","",@' '.incbin "type.wasm"' >"$work/imports.s"
     (cd "$work" && clang-19 --target=wasm32-wasi -c imports.s -o imports.o)

@@ -76,7 +76,7 @@ const char *caxton_take_error(void) {
 }
 
 // Converts a message for the node. Returns false if it cannot be passed.
-static bool set_outgoing(caxton_agent_types_outgoing_t *out, caxton_outgoing_t message) {
+bool caxton_internal_set_outgoing(caxton_agent_types_outgoing_t *out, caxton_outgoing_t message) {
   const char *type = message.content_type ? message.content_type : "text/plain";
   if (!is_text("receiver", message.receiver) || !is_text("content_type", type) ||
       !set_option(&out->conversation_id, "conversation", message.conversation) ||
@@ -99,7 +99,7 @@ static bool set_outgoing(caxton_agent_types_outgoing_t *out, caxton_outgoing_t m
 
 const char *caxton_send(caxton_outgoing_t message) {
   caxton_agent_types_outgoing_t out = {0};
-  if (!set_outgoing(&out, message)) return NULL;
+  if (!caxton_internal_set_outgoing(&out, message)) return NULL;
   agent_string_t id;
   caxton_agent_messaging_agent_error_t error;
   if (caxton_agent_messaging_send(&out, &id, &error)) return take_text(id);
@@ -415,7 +415,7 @@ static const char *after_prefix(const char *text, const char *prefix) {
   return text && strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
 }
 
-static caxton_message_t take_message(caxton_agent_types_message_t *from) {
+caxton_message_t caxton_internal_take_message(caxton_agent_types_message_t *from) {
   caxton_message_t message = {
       .id = take_text(from->id),
       .performative = (caxton_performative_t)from->performative,
@@ -448,8 +448,17 @@ static const caxton_call_error_t *new_call_error(const char *kind, const char *r
 
 bool caxton_internal_has_failed(void) { return has_failed; }
 
+// By the text, because a blocking call of a tool has only the kinds of caxton_error_t.
+bool caxton_is_cancelled(void) {
+  return has_failed && error_kind == CAXTON_FAILED && after_prefix(error_text, "cancelled: ");
+}
+
 void *caxton_internal_fail_call(host_call_error_t error) {
-  call_error = new_call_error(take_text(error.kind), take_text(error.reason));
+  return caxton_internal_fail_as(take_text(error.kind), take_text(error.reason));
+}
+
+void *caxton_internal_fail_as(const char *kind, const char *reason) {
+  call_error = new_call_error(kind, reason);
   caxton_fail(CAXTON_FAILED, caxton_format("%s: %s", call_error->kind, call_error->reason));
   return NULL;
 }
@@ -464,10 +473,10 @@ const caxton_message_t *caxton_ask_with(caxton_outgoing_t request) {
   caxton_agent_types_message_t received;
   host_call_error_t error;
   if (has_failed) return NULL;
-  if (!set_outgoing(&out, request)) return caxton_internal_name_error();
+  if (!caxton_internal_set_outgoing(&out, request)) return caxton_internal_name_error();
   if (!host_ask(&out, &received, &error)) return caxton_internal_fail_call(error);
   caxton_message_t *reply = caxton_alloc(sizeof *reply);
-  *reply = take_message(&received);
+  *reply = caxton_internal_take_message(&received);
   return reply;
 }
 
@@ -549,7 +558,7 @@ bool exports_caxton_agent_handler_handle_message(exports_caxton_agent_handler_me
   returned->len = 0;
   has_failed = false;
   call_error = NULL;
-  caxton_message_t message = take_message(from);
+  caxton_message_t message = caxton_internal_take_message(from);
   if (strcmp(message.content_type, CAXTON_HEALTH_CONTENT_TYPE) == 0)
     answer_probe(&message);
   else if (is_migration(&message))

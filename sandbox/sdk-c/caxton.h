@@ -178,7 +178,7 @@ typedef struct {
 //
 // The request leaves at once and stands if the reaction fails. So nothing is sent while an earlier error is pending. If
 // a durable message is handled again, its durable requests are not sent again and get the stored replies. They must
-// then be the same, so they must not contain the time or random numbers. They may depend on keys,
+// then be the same, so they may contain the time or random numbers only with a journal. They may depend on keys,
 // but other messages can change those before the replay of a dead letter.
 const caxton_message_t *caxton_ask(const char *receiver, const char *text);
 // The same with other content, another performative or delivery, or a timeout (`reply_within_ms`).
@@ -225,5 +225,7 @@ bool caxton_narrow(caxton_narrowing_t limits);
 bool caxton_delegate(const char *receiver, caxton_narrowing_t limits);
 // Later messages carry the authority that the sender of the message being handled delegated.
 bool caxton_act_for_sender(void);
+
+#include "tasks.h" // Calls in parallel, sleeps and promises.
 
 #endif

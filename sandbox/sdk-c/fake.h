@@ -49,7 +49,7 @@ void fake_select_entity(const char *id);
 void fake_offer(const char *service, const char *agent);
 // Sets an environment variable of the agent.
 void fake_set_env(const char *name, const char *value);
-// Sets the clock, which otherwise stands still at 2026-01-01.
+// Sets the clock, which starts at 2026-01-01. Only `fake_advance` and waits for tasks move it.
 void fake_set_now(uint64_t ms);
 // Enforces a protocol, as `caxton agent deploy --protocol` does.
 void fake_declare(const char *protocol);
@@ -70,6 +70,15 @@ void fake_on_ask(const char *receiver, fake_response_t (*responder)(const caxton
 // The requests of all reactions, failed ones included. A request with a stored reply is not sent again.
 size_t fake_asked_len(void);
 const caxton_outgoing_t *fake_asked(size_t index);
+
+// Raises the default limits as a journal does, and makes the handling of a CAXTON_AT_LEAST_ONCE message a run.
+void fake_enable_journal(void);
+// Resolves the promise with this name in each run, this long after its start. A wait only for other promises fails the
+// reaction with `stuck`, even if the program takes the error.
+void fake_on_promise(const char *name, const char *content, uint64_t after_ms);
+// Cancels the next run at this wait for a task, counted from 1. `caxton_all` waits once for each task, and blocking
+// calls do not count.
+void fake_cancel_at_wait(size_t number);
 
 // The timers that are set, sorted by name. One whose name is NULL follows the last one.
 const caxton_timer_t *fake_timers(void);

@@ -16,6 +16,7 @@
 #define HTTP "caxton:agent/http@0.1.0"
 #define MODELS "caxton:agent/models@0.1.0"
 #define PARTS "caxton:agent/parts@0.1.0"
+#define TASKS "caxton:agent/tasks@0.1.0"
 
 typedef struct {
   uint64_t seconds;
@@ -197,7 +198,7 @@ bool host_unsubscribe(const char *topic, host_error_t *error) {
       bool has_temperature, double temperature
 #define PROMPT_ARGUMENTS(prompt)                                                                                       \
   (prompt)->model.ptr, (prompt)->model.len, (prompt)->turns, (prompt)->turns_len, (prompt)->tools.ptr,                 \
-      (prompt)->tools.len, (prompt)->max_tokens > 0, (prompt)->max_tokens, (prompt)->has_temperature,                  \
+      (prompt)->tools.len, (prompt)->has_max_tokens, (prompt)->max_tokens, (prompt)->has_temperature,                  \
       (prompt)->temperature
 
 IMPORT(HTTP, "fetch")
@@ -215,7 +216,7 @@ void import_send_now(const char *content_type, size_t content_type_len, const vo
 bool host_fetch(const host_request_t *request, host_response_t *response, host_call_error_t *error) {
   RESULT(host_response_t) result;
   import_fetch(request->method.ptr, request->method.len, request->url.ptr, request->url.len, request->headers.ptr,
-               request->headers.len, request->body, request->body_len, request->timeout_ms > 0, request->timeout_ms,
+               request->headers.len, request->body, request->body_len, request->has_timeout, request->timeout_ms,
                request->follows_redirects, &result);
   return UNPACK(result, response, error);
 }
@@ -244,4 +245,29 @@ bool host_send_part(const char *content_type, const void *content, size_t len, h
   result_t result;
   import_send_now(content_type, strlen(content_type), content, len, &result);
   return is_ok(&result, error);
+}
+
+IMPORT(TASKS, "start") void import_start_task(const host_work_t *work, void *result);
+IMPORT(TASKS, "wait-any") void import_wait_any(const uint32_t *ids, size_t len, void *result);
+IMPORT(TASKS, "cancel") void import_cancel_task(uint32_t id);
+IMPORT(TASKS, "promise-url") void import_promise_url(const char *name, size_t name_len, void *result);
+
+bool host_start_task(const host_work_t *work, uint32_t *id, host_call_error_t *error) {
+  RESULT(uint32_t) result;
+  import_start_task(work, &result);
+  return UNPACK(result, id, error);
+}
+
+bool host_wait_any(const uint32_t *ids, size_t len, host_task_event_t *next, host_call_error_t *error) {
+  RESULT(host_task_event_t) result;
+  import_wait_any(ids, len, &result);
+  return UNPACK(result, next, error);
+}
+
+void host_cancel_task(uint32_t id) { import_cancel_task(id); }
+
+bool host_promise_url(const char *name, agent_string_t *url, host_call_error_t *error) {
+  RESULT(agent_string_t) result;
+  import_promise_url(name, strlen(name), &result);
+  return UNPACK(result, url, error);
 }

@@ -58,12 +58,12 @@ typedef struct {
   size_t len;
 } host_headers_t;
 
-// Passed field by field, as a prompt is, so its layout is free. Zero: no timeout.
 typedef struct {
   agent_string_t method, url;
   host_headers_t headers;
   const void *body;
   size_t body_len;
+  bool has_timeout;
   uint64_t timeout_ms;
   bool follows_redirects;
 } host_request_t;
@@ -95,7 +95,8 @@ typedef struct {
   host_turn_t *turns;
   size_t turns_len;
   caxton_agent_tools_list_tool_t tools;
-  uint32_t max_tokens; // Zero: none.
+  bool has_max_tokens;
+  uint32_t max_tokens;
   bool has_temperature;
   double temperature;
 } host_prompt_t;
@@ -121,6 +122,69 @@ bool host_start_stream(const host_prompt_t *prompt, uint32_t *id, host_call_erro
 bool host_next_piece(uint32_t id, host_piece_t *piece, host_call_error_t *error);
 void host_close_stream(uint32_t id);
 bool host_send_part(const char *content_type, const void *content, size_t len, host_error_t *error);
+
+// The cases of the contract's `variant work` and `variant event`.
+enum {
+  HOST_WORK_ASK,
+  HOST_WORK_FETCH,
+  HOST_WORK_FETCH_STREAM,
+  HOST_WORK_COMPLETE,
+  HOST_WORK_COMPLETE_STREAM,
+  HOST_WORK_CALL_TOOL,
+  HOST_WORK_SLEEP,
+  HOST_WORK_PROMISE,
+};
+
+enum {
+  HOST_EVENT_REPLY,
+  HOST_EVENT_RESPONSE,
+  HOST_EVENT_HEAD,
+  HOST_EVENT_DATA,
+  HOST_EVENT_TEXT,
+  HOST_EVENT_COMPLETION,
+  HOST_EVENT_TOOL_RESULT,
+  HOST_EVENT_RESOLVED,
+  HOST_EVENT_END,
+  HOST_EVENT_FAILED,
+};
+
+typedef struct {
+  uint8_t tag;
+  union {
+    caxton_agent_types_outgoing_t ask;
+    host_request_t request;
+    host_prompt_t prompt;
+    struct {
+      agent_string_t name, arguments;
+    } tool;
+    struct {
+      uint8_t due; // A host_due_t.
+      uint64_t ms;
+    } sleep;
+    agent_string_t promise;
+  };
+} host_work_t;
+
+typedef struct {
+  uint8_t tag;
+  union {
+    caxton_agent_types_message_t reply;
+    host_response_t response; // Also of `head`.
+    agent_string_t content;   // Of `data`, `text`, `tool-result` and `resolved`.
+    host_completion_t completion;
+    host_call_error_t error;
+  };
+} host_event_t;
+
+typedef struct {
+  uint32_t id;
+  host_event_t event;
+} host_task_event_t;
+
+bool host_start_task(const host_work_t *work, uint32_t *id, host_call_error_t *error);
+bool host_wait_any(const uint32_t *ids, size_t len, host_task_event_t *next, host_call_error_t *error);
+void host_cancel_task(uint32_t id);
+bool host_promise_url(const char *name, agent_string_t *url, host_call_error_t *error);
 
 bool host_narrow(const caxton_narrowing_t *limits, host_error_t *error);
 bool host_delegate(const char *receiver, const caxton_narrowing_t *limits, host_error_t *error);

@@ -27,7 +27,7 @@ static bool set_headers(host_headers_t *out, const caxton_request_t *request) {
 }
 
 // Converts a request for the node. Returns false if it cannot be passed.
-static bool set_request(host_request_t *out, const caxton_request_t *request) {
+bool caxton_internal_set_request(host_request_t *out, const caxton_request_t *request) {
   const char *method = request->method ? request->method : "GET", *text = request->json ? request->json : request->text;
   if (!is_text("method", method) || !is_text("url", request->url)) return false;
   *out = (host_request_t){
@@ -35,13 +35,14 @@ static bool set_request(host_request_t *out, const caxton_request_t *request) {
       .url = text_of(request->url),
       .body = request->bytes ? request->bytes : text,
       .body_len = request->bytes ? request->bytes_len : text_len(text),
+      .has_timeout = request->timeout_ms > 0,
       .timeout_ms = request->timeout_ms,
       .follows_redirects = !request->no_redirects,
   };
   return set_headers(&out->headers, request);
 }
 
-static const caxton_response_t *take_response(host_response_t from) {
+const caxton_response_t *caxton_internal_take_response(host_response_t from) {
   caxton_header_t *headers = caxton_alloc((from.headers.len + 1) * sizeof *headers);
   for (size_t at = 0; at < from.headers.len; at++)
     headers[at] = (caxton_header_t){take_text(from.headers.ptr[at].name), take_text(from.headers.ptr[at].value)};
@@ -56,8 +57,9 @@ const caxton_response_t *caxton_fetch_with(caxton_request_t request) {
   host_response_t response;
   host_call_error_t error;
   if (caxton_internal_has_failed()) return NULL;
-  if (!set_request(&out, &request)) return caxton_internal_name_error();
-  return host_fetch(&out, &response, &error) ? take_response(response) : caxton_internal_fail_call(error);
+  if (!caxton_internal_set_request(&out, &request)) return caxton_internal_name_error();
+  if (!host_fetch(&out, &response, &error)) return caxton_internal_fail_call(error);
+  return caxton_internal_take_response(response);
 }
 
 const caxton_response_t *caxton_fetch(const char *url) { return caxton_fetch_with((caxton_request_t){.url = url}); }

@@ -10,8 +10,18 @@
 bool caxton_internal_has_failed(void);
 // Fails the reaction with `KIND: REASON`. Returns NULL.
 void *caxton_internal_fail_call(host_call_error_t error);
+void *caxton_internal_fail_as(const char *kind, const char *reason);
 // Lets `caxton_take_call_error` take the error of the function that is running, with its own kind. Returns NULL.
 void *caxton_internal_name_error(void);
+
+// The conversions that a blocking call shares with its task.
+bool caxton_internal_set_outgoing(caxton_agent_types_outgoing_t *out, caxton_outgoing_t message);
+bool caxton_internal_set_request(host_request_t *out, const caxton_request_t *request);
+bool caxton_internal_set_prompt(host_prompt_t *out, const caxton_prompt_t *prompt);
+caxton_message_t caxton_internal_take_message(caxton_agent_types_message_t *from);
+const caxton_response_t *caxton_internal_take_response(host_response_t from);
+const caxton_completion_t *caxton_internal_take_completion(host_completion_t from);
+const caxton_tool_result_t *caxton_internal_result_of(const char *json);
 
 // A copy with a zero byte behind it.
 static inline char *copy_of(const void *bytes, size_t len) {

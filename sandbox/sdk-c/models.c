@@ -67,9 +67,10 @@ static bool append_turn(host_prompt_t *prompt, caxton_turn_t turn) {
          set_option(&out->tool_call_id, "tool_call_id", turn.tool_call_id);
 }
 
-static bool set_prompt(host_prompt_t *out, const caxton_prompt_t *prompt) {
+bool caxton_internal_set_prompt(host_prompt_t *out, const caxton_prompt_t *prompt) {
   *out = (host_prompt_t){
       .turns = caxton_alloc((prompt->turns_len + 2) * sizeof *out->turns),
+      .has_max_tokens = prompt->max_tokens > 0,
       .max_tokens = prompt->max_tokens,
       .has_temperature = prompt->has_temperature || prompt->temperature != 0,
       .temperature = prompt->temperature,
@@ -81,7 +82,7 @@ static bool set_prompt(host_prompt_t *out, const caxton_prompt_t *prompt) {
   return set_text(&out->model, "model", prompt->model) && set_tools(&out->tools, prompt->tools);
 }
 
-static const caxton_completion_t *take_completion(host_completion_t from) {
+const caxton_completion_t *caxton_internal_take_completion(host_completion_t from) {
   caxton_tool_call_t *calls = caxton_alloc((from.tool_calls.len + 1) * sizeof *calls);
   for (size_t at = 0; at < from.tool_calls.len; at++) {
     host_tool_call_t call = from.tool_calls.ptr[at];
@@ -99,15 +100,16 @@ const caxton_completion_t *caxton_complete(caxton_prompt_t prompt) {
   host_completion_t completion;
   host_call_error_t error;
   if (caxton_internal_has_failed()) return NULL;
-  if (!set_prompt(&out, &prompt)) return caxton_internal_name_error();
-  return host_complete(&out, &completion, &error) ? take_completion(completion) : caxton_internal_fail_call(error);
+  if (!caxton_internal_set_prompt(&out, &prompt)) return caxton_internal_name_error();
+  if (!host_complete(&out, &completion, &error)) return caxton_internal_fail_call(error);
+  return caxton_internal_take_completion(completion);
 }
 
 caxton_stream_t *caxton_stream(caxton_prompt_t prompt) {
   host_prompt_t out;
   host_call_error_t error;
   if (caxton_internal_has_failed()) return NULL;
-  if (!set_prompt(&out, &prompt)) return caxton_internal_name_error();
+  if (!caxton_internal_set_prompt(&out, &prompt)) return caxton_internal_name_error();
   caxton_stream_t *stream = caxton_alloc(sizeof *stream);
   stream->is_open = host_start_stream(&out, &stream->id, &error);
   return stream->is_open ? stream : caxton_internal_fail_call(error);
@@ -120,7 +122,7 @@ const char *caxton_stream_next(caxton_stream_t *stream) {
   bool is_ok = host_next_piece(stream->id, &piece, &error);
   if (is_ok && !piece.is_done) return take_text(piece.text);
   stream->is_open = false;
-  stream->completion = is_ok ? take_completion(piece.completion) : caxton_internal_fail_call(error);
+  stream->completion = is_ok ? caxton_internal_take_completion(piece.completion) : caxton_internal_fail_call(error);
   return NULL;
 }
 

@@ -94,7 +94,7 @@ static char *write_string(char *out, const char *at) {
   return out;
 }
 
-static const caxton_tool_result_t *result_of(const char *json) {
+const caxton_tool_result_t *caxton_internal_result_of(const char *json) {
   const char *object = skip_space(json), *separator = "";
   char *text = caxton_alloc(strlen(json) + 1), *end = text;
   for (const char *block = first_inside(member(object, "\"content\""), '['); block; block = next_behind(block, ',')) {
@@ -113,7 +113,8 @@ const caxton_tool_result_t *caxton_call_tool(const char *name, const char *argum
   if (!is_text("name", name) || !is_text("arguments", arguments)) return caxton_internal_name_error();
   agent_string_t tool = text_of(name), given = text_of(arguments), json;
   host_error_t error;
-  return caxton_agent_tools_call(&tool, &given, &json, &error) ? result_of(take_text(json)) : refuse_call(error);
+  if (!caxton_agent_tools_call(&tool, &given, &json, &error)) return refuse_call(error);
+  return caxton_internal_result_of(take_text(json));
 }
 
 const caxton_tool_t *caxton_tools(void) {

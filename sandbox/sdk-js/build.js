@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Compiles an agent: caxton-build agent.js -o agent.wasm [--authority] [--http] [--models] [--parts]
+// Compiles an agent: caxton-build agent.js -o agent.wasm [--authority] [--http] [--models] [--parts] [--tasks]
 //
 // jco takes one module, so Rolldown, which comes with jco, bundles the agent with the SDK and the imported packages. Both
 // are searched from the agent's folder. A table of lines goes into the bundle, so that exceptions name the author's lines.
@@ -34,6 +34,7 @@ const OPTIONAL = {
   http: 'src/no-external.js',
   models: 'src/no-external.js',
   parts: 'src/no-external.js',
+  tasks: 'src/no-external.js',
 };
 
 /** The file of a package, searched from a folder upwards. @param {string} folder @param {string} path @returns {string} */
@@ -225,7 +226,7 @@ async function compile(agent, output, imports, folder) {
   throw new Error(`jco failed:\n${(done.stdout + done.stderr).replace(/\/agent\.js:(\d+):(\d+)/g, place)}`);
 }
 
-const USAGE = 'usage: caxton-build agent.js -o agent.wasm [--authority] [--http] [--models] [--parts]';
+const USAGE = 'usage: caxton-build agent.js -o agent.wasm [--authority] [--http] [--models] [--parts] [--tasks]';
 const folder = mkdtempSync(join(tmpdir(), 'caxton-build-'));
 try {
   const { values, positionals } = parseArgs({

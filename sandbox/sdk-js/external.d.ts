@@ -1,5 +1,5 @@
-// HTTP, secrets, tools and models. These calls are synchronous, take effect at once, and stand if the reaction fails. A
-// repeated reaction makes them again.
+// HTTP, secrets, tools and models. These calls are synchronous, take effect at once, and stand if the reaction fails.
+// Without a journal, a repeated reaction makes them again.
 
 import type { Content, ContentOptions } from './index.js';
 

@@ -1,4 +1,5 @@
 export * from './external.js';
+export * as tasks from './tasks.js';
 
 /** Speech acts after FIPA SC00037J. */
 export type Performative =
@@ -159,7 +160,7 @@ export function send(message: Outgoing): string;
 /**
  * Sends a `request` to an agent at once and waits for its reply: its first answer that is not `agree`, also `refuse` or
  * `failure`. Throws `CallError` if there is none. The request stands if the reaction fails. A repeated durable reaction
- * receives the same replies and must ask the same, so a request must not contain the time or random numbers.
+ * receives the same replies and must ask the same, so it may use the time or random numbers only with a journal.
  */
 export function ask(receiver: string, content?: Content, options?: OutgoingOptions): Message;
 /** The same with any performative. */

@@ -12,6 +12,7 @@
 // - src/program.js: how a message reaches the agent's function, and a migration its `migrate`.
 // - src/host.js: what a node offers to a program.
 // - src/http.js, src/tools.js, src/models.js: HTTP requests, tools and language models.
+// - src/tasks.js: calls in parallel, sleeps and promises.
 // - src/logs.js: the agent's log, and the text of an exception in it.
 // - src/text.js: UTF-8.
 // - src/component.js, src/globals.js: the node that runs a compiled program. fake/ replaces it in tests.
@@ -26,5 +27,6 @@ export { fetch } from './src/http.js';
 export { log } from './src/logs.js';
 export { HEALTH_CONTENT_TYPE, Message, Outgoing, subConversation } from './src/messages.js';
 export { complete, runToolCall, stream, toolTurn } from './src/models.js';
+export * as tasks from './src/tasks.js';
 export { decode, encode } from './src/text.js';
 export { callTool, tools } from './src/tools.js';

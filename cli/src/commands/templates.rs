@@ -77,12 +77,14 @@ const RUST_SDK: &[File] = copies!("sdk-rust" => "sdk":
     "src/fake/models.rs",
     "src/fake/protocol.rs",
     "src/fake/secrets.rs",
+    "src/fake/tasks.rs",
     "src/fake/tests.rs",
     "src/fake/tests/calls.rs",
     "src/fake/tests/entities.rs",
     "src/fake/tests/http.rs",
     "src/fake/tests/migration.rs",
     "src/fake/tests/models.rs",
+    "src/fake/tests/tasks.rs",
     "src/fake/tests/timers.rs",
     "src/fake/tests/tools.rs",
     "src/fake/tests/topics.rs",
@@ -99,6 +101,9 @@ const RUST_SDK: &[File] = copies!("sdk-rust" => "sdk":
     "src/lib.rs",
     "src/migration.rs",
     "src/models.rs",
+    "src/tasks.rs",
+    "src/tasks/handle.rs",
+    "src/tasks/streams.rs",
     "src/tools.rs",
     "wit/wasi.wit",
 );
@@ -130,6 +135,7 @@ const C_SDK: &[File] = copies!("sdk-c" => "sdk":
     "fake/node.h",
     "fake/protocol.c",
     "fake/protocol.h",
+    "fake/tasks.c",
     "fake/timers.c",
     "fake/tools.c",
     "fake/topics.c",
@@ -138,6 +144,8 @@ const C_SDK: &[File] = copies!("sdk-c" => "sdk":
     "http.c",
     "internal.h",
     "models.c",
+    "tasks.c",
+    "tasks.h",
     "tools.c",
 );
 
@@ -164,6 +172,7 @@ const PYTHON_SDK: &[File] = copies!("sdk-python/src" => "sdk":
     "caxton/fake/reaction.py",
     "caxton/fake/script.py",
     "caxton/fake/secrets.py",
+    "caxton/fake/tasks.py",
     "caxton/fake/timers.py",
     "caxton/fake/tools.py",
     "caxton/fake/topics.py",
@@ -175,6 +184,7 @@ const PYTHON_SDK: &[File] = copies!("sdk-python/src" => "sdk":
     "caxton/models.py",
     "caxton/program.py",
     "caxton/py.typed",
+    "caxton/tasks.py",
 );
 
 const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
@@ -194,6 +204,7 @@ const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
     "fake/reaction.js",
     "fake/script.js",
     "fake/secrets.js",
+    "fake/tasks.js",
     "fake/timers.js",
     "fake/tools.js",
     "fake/topics.js",
@@ -212,8 +223,10 @@ const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
     "src/no-authority.js",
     "src/no-external.js",
     "src/program.js",
+    "src/tasks.js",
     "src/text.js",
     "src/tools.js",
+    "tasks.d.ts",
     "wit/world.wit",
 );
 
@@ -308,7 +321,13 @@ mod tests {
             (
                 "sdk-c",
                 &[C_SDK, C_OBJECTS],
-                &["README.md", "build.sh", "test.c", "test_external.c"],
+                &[
+                    "README.md",
+                    "build.sh",
+                    "test.c",
+                    "test_external.c",
+                    "test_tasks.c",
+                ],
             ),
             ("sdk-python/src", &[PYTHON_SDK], &[]),
             (

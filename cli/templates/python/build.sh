@@ -2,7 +2,7 @@
 # Builds {{name}}.wasm: CPython with app.py, the SDK, and the imported packages of .venv, 18 MB.
 set -eu
 cd "$(dirname "$0")"
-# `connected-agent` adds the imports for `fetch`, `complete`, `stream` and `send_part`.
+# `connected-agent` adds the imports for `fetch`, `complete`, `stream` and `send_part`, and `durable-agent` also `tasks`.
 world=calling-agent
 python=.venv/bin/python
 if [ ! -x $python ] && ! python3 -m venv .venv; then

@@ -212,8 +212,9 @@ bool run_reaction(caxton_message_t message) {
   // Timers are copied at their first change, because there may be many.
   table_t keys = table_copy(&actor->keys), topics = table_copy(&actor->topics), timers = actor->timers;
   bool is_ok = react(&message);
-  // A node ends the program for these two errors, so it cannot clear them.
-  const char *fatal = calls_error();
+  close_tasks();
+  // On a node the program does not continue after these errors, so it cannot clear them.
+  const char *fatal = reaction.stuck ? reaction.stuck : calls_error();
   if (!fatal) fatal = settle_calls(is_ok);
   if (fatal) reaction.error = fatal;
   if (is_ok && !fatal) {

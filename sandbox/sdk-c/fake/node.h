@@ -7,13 +7,14 @@
 
 // Defaults of a node.
 #define KEY_BYTES_MAX 256
-#define VALUE_BYTES_MAX (64 << 10)
-#define WRITE_BYTES_MAX (1 << 20)
+#define VALUE_BYTES_MAX (node.has_journal ? 8u << 20 : 64u << 10)
+#define WRITE_BYTES_MAX (node.has_journal ? 16u << 20 : 1u << 20)
 #define MESSAGE_BYTES_MAX (256 << 10)
 #define SENT_MAX 100
 #define SENT_BYTES_MAX (1 << 20)
 #define LIST_MAX 1000
-#define CALLS_MAX 10000
+#define CALLS_MAX (node.has_journal ? 100000u : 10000u)
+#define WAIT_MS_MAX (node.has_journal ? 900000u : 60000u)
 #define AUTHORITY_CALLS_MAX 16
 #define TIMERS_MAX 10000
 #define TOPICS_MAX 64
@@ -46,7 +47,8 @@ typedef struct {
   table_t declared_topics;
   table_t responders;   // By receiver, as the test named it.
   table_t stored_calls; // By the id of a durable message whose reaction has not succeeded yet.
-  table_t secrets, tools, models;
+  table_t secrets, tools, models, promises;
+  size_t cancelled_wait; // Of the next run; 0: none.
   records_t servers, fetched, called_tools, prompted;
   messages_t asked;
   messages_t sent; // By the last reaction, or by all reactions of `fake_advance`.
@@ -55,7 +57,7 @@ typedef struct {
   size_t received_bytes_max; // Content of the largest received message.
   uint64_t ids, now_ms, random;
   bool declared[PROTOCOL_CONTRACT_NET + 1];
-  bool is_delegated, is_migrating;
+  bool is_delegated, is_migrating, has_journal;
 } node_t;
 
 typedef struct {
@@ -70,7 +72,9 @@ typedef struct {
   size_t asked_len, durable_calls;
   const char *divergence; // How the calls differ from those of an earlier reaction to the same message.
   bool has_changed_timers;
-  records_t streams, parts;
+  records_t streams, parts, tasks;
+  size_t waits;
+  const char *stuck; // The error of a wait that would not have ended.
   const char *error;
 } reaction_t;
 
@@ -131,6 +135,8 @@ bool is_part(caxton_performative_t performative, const char *reply_with);
 void drop_unanswered_calls(void);
 // The error of a reaction whose calls diverged; otherwise NULL. A successful reaction drops its stored replies.
 const char *settle_calls(bool is_ok);
+// Cancels the open tasks at the end of a reaction.
+void close_tasks(void);
 
 // Records a message between the agent and `peer`. Returns NULL, or why it is illegal. A message that `is_apart` from
 // the exchange being handled may have any performative, unless it names a protocol or a conversation is open.

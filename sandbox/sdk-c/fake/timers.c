@@ -111,7 +111,7 @@ bool fake_advance(uint64_t ms) {
     if (++simultaneous > 10 * TIMERS_MAX) end_test("timers without a delay set each other without end");
     if (!run_reaction(timer->message)) return false;
   }
-  node.now_ms = end_ms;
+  if (end_ms > node.now_ms) node.now_ms = end_ms;
   return true;
 }
 

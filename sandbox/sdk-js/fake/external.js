@@ -1,7 +1,7 @@
 // The external calls of one reaction. They take effect at once, so they change the node's records and no draft.
 
 import { ContractError, FetchError, ModelError, Quota } from '../src/errors.js';
-import { EXTERNAL_CALLS_MAX, MESSAGE_BYTES_MAX, checkContentType, checkLimit } from './limits.js';
+import { MESSAGE_BYTES_MAX, checkContentType, checkLimit } from './limits.js';
 
 /** Streams and requests that are open at a time, as in the contract. */
 const OPEN_MAX = 16;
@@ -27,13 +27,16 @@ export class External {
   #outside;
   #received;
   #count;
+  #callsMax;
 
   /**
    * @param {Outside} outside
    * @param {import('../index.js').Message} received
    * @param {() => void} count Counts a call, and throws if the reaction may not make it.
+   * @param {number} callsMax
    */
-  constructor(outside, received, count) {
+  constructor(outside, received, count, callsMax) {
+    this.#callsMax = callsMax;
     this.#outside = outside;
     this.#received = received;
     this.#count = count;
@@ -41,7 +44,7 @@ export class External {
 
   #countExternal() {
     this.#count();
-    checkLimit('external_calls', this.#externalCalls + 1, EXTERNAL_CALLS_MAX);
+    checkLimit('external_calls', this.#externalCalls + 1, this.#callsMax);
     this.#externalCalls += 1;
   }
 

@@ -110,6 +110,8 @@ export interface NodeOptions {
   topics?: string[];
   /** The start of the clock for timers. The default is the present. */
   now?: Date;
+  /** Raises the default limits, and makes the handling of a durable message a run. */
+  journal?: boolean;
   /** Denies a call by throwing `Denied`. */
   rule?: (call: Call) => void;
 }
@@ -157,7 +159,7 @@ export class Node {
   readonly subscriptions: string[];
   /** The timers that are set, sorted by name. */
   readonly timers: Timer[];
-  /** The clock for timers. Only `advance` moves it, and `Date` does not follow it. */
+  /** The clock for timers. `advance` and waits for tasks move it; `Date` does not follow it. */
   readonly now: Date;
   /** Scripts the replies of a receiver and its entities to `ask`. Any other receiver is an `unknown-receiver`. */
   onAsk(receiver: string, responder: Responder): void;
@@ -182,6 +184,13 @@ export class Node {
   onTool(name: string, responder: ToolResponder, options?: Partial<Omit<Tool, 'name'>>): void;
   /** Scripts a model; any other is `denied`. The responders answer in order, and the last one repeats. */
   onPrompt(model: string, ...responders: PromptResponder[]): void;
+  /** Resolves the promise with this name in each run, `after` milliseconds from its start. */
+  onPromise(name: string, content?: Content, options?: { after?: number }): void;
+  /**
+   * Cancels the next run at this wait for a task, counted from 1. `all` waits once for each task, and blocking calls do not
+   * count.
+   */
+  cancelAtWait(number: number): void;
   /** The existing keys, sorted. */
   keys(): string[];
   /**
@@ -213,3 +222,6 @@ export class Refused extends Error {}
 
 /** A repeated reaction made other calls than the stored ones. On a node the message becomes a dead letter `diverged`. */
 export class Diverged extends Error {}
+
+/** The program waits only for promises that the test does not resolve. */
+export class Stuck extends Error {}

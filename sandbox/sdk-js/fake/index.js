@@ -8,6 +8,7 @@
 // - timers.js, topics.js: timers and subscriptions.
 // - external.js: the HTTP requests, secrets, tools, models and parts of one reaction.
 // - http.js, secrets.js, tools.js, models.js, script.js: their scripted answers and records.
+// - tasks.js: tasks in virtual time, scripted promises and cancellation.
 // - conversations.js: the interaction protocols that a node enforces.
 // - authority.js: records how an agent uses its authority. A test can deny such calls.
 
@@ -15,3 +16,4 @@ export { Diverged } from './calls.js';
 export { Refused } from './conversations.js';
 export { message, publication, schedule } from './messages.js';
 export { Node } from './node.js';
+export { Stuck } from './tasks.js';

@@ -6,15 +6,17 @@ import { encode } from '../src/text.js';
 import { PROTOCOLS } from './conversations.js';
 
 const KEY_BYTES_MAX = 256;
-export const VALUE_BYTES_MAX = 64 << 10;
-export const WRITE_BYTES_MAX = 1 << 20;
-export const CALLS_MAX = 10_000;
-export const EXTERNAL_CALLS_MAX = 100;
 export const MESSAGE_BYTES_MAX = 256 << 10;
 export const MESSAGES_MAX = 100;
 export const SENT_BYTES_MAX = 1 << 20;
 const LABEL_BYTES_MAX = 128;
 const ENTITY_BYTES_MAX = 256;
+
+/** The default limits that a journal raises. @param {boolean} hasJournal */
+export const limitsOf = (hasJournal) =>
+  hasJournal
+    ? { valueBytes: 8 << 20, writeBytes: 16 << 20, hostCalls: 100_000, externalCalls: 1000, waitMs: 900_000 }
+    : { valueBytes: 64 << 10, writeBytes: 1 << 20, hostCalls: 10_000, externalCalls: 100, waitMs: 60_000 };
 
 const CONVERSATION = /^cnv_[0-7][0-9a-hjkmnp-tv-z]{25}$/;
 const NAME = '[a-z0-9][a-z0-9-]{1,62}[a-z0-9]';

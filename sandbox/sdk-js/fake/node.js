@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { ContractError } from '../src/errors.js';
 import { MIGRATE_CONTENT_TYPE, TOPIC_RECEIVER, milliseconds } from '../src/messages.js';
 import { agentOf } from '../src/program.js';
+import { toBytes, withOnly } from '../src/text.js';
 import { Authority } from './authority.js';
 import { Calls } from './calls.js';
 import { Conversations, Refused } from './conversations.js';
@@ -53,7 +54,8 @@ export class Node {
   /** @type {Map<string, Actor>} */
   entities = new Map();
   #agent;
-  #nowMs;
+  /** @type {import('./tasks.js').Timeline} */
+  #timeline;
   /** @type {import('./external.js').Outside} */
   #outside;
   /** @type {Map<string, import('./index.js').Responder>} */
@@ -65,7 +67,7 @@ export class Node {
   #failed = [];
 
   /** @param {import('./index.js').NodeOptions} [options] */
-  constructor({ services = {}, environment = {}, protocols = [], topics = [], now = new Date(), rule } = {}) {
+  constructor({ services = {}, environment = {}, protocols = [], topics = [], now = new Date(), rule, journal } = {}) {
     this.services = services;
     this.environment = environment;
     this.rule = rule;
@@ -87,7 +89,7 @@ export class Node {
     this.sentParts = this.#outside.parts;
     this.#agent = new Actor(protocols);
     this.#agent.topics = new Topics(topics);
-    this.#nowMs = now.getTime();
+    this.#timeline = { nowMs: now.getTime(), hasJournal: journal ?? false, promises: new Map() };
   }
 
   get kv() {
@@ -99,7 +101,7 @@ export class Node {
   }
 
   get now() {
-    return new Date(this.#nowMs);
+    return new Date(this.#timeline.nowMs);
   }
 
   get timers() {
@@ -139,6 +141,20 @@ export class Node {
   /** @type {import('./index.js').Node['onPrompt']} */
   onPrompt(model, ...responders) {
     this.#outside.models.add(model, responders);
+  }
+
+  /** @type {import('./index.js').Node['onPromise']} */
+  onPromise(name, content = '', options = {}) {
+    const { after = 0 } = withOnly(['after'], options);
+    this.#timeline.promises.set(name, { delayMs: milliseconds(after), content: toBytes(content) });
+  }
+
+  /** @param {number} number */
+  cancelAtWait(number) {
+    if (!this.#timeline.hasJournal || !Number.isInteger(number) || number < 1) {
+      throw new RangeError('expected a number from 1, on a `new Node({ journal: true })`');
+    }
+    this.#timeline.cancelledWait = number;
   }
 
   /** @param {string} id */
@@ -215,17 +231,17 @@ export class Node {
 
   /** @param {number} duration @param {Program} program */
   advance(duration, program) {
-    const endMs = this.#nowMs + milliseconds(duration);
+    const endMs = this.#timeline.nowMs + milliseconds(duration);
     /** @type {Outgoing[]} */
     const sent = [];
     let simultaneous = 0;
     for (let timer; (timer = this.#firstDue(endMs));) {
-      simultaneous = timer.dueMs > this.#nowMs ? 1 : simultaneous + 1;
+      simultaneous = timer.dueMs > this.#timeline.nowMs ? 1 : simultaneous + 1;
       if (simultaneous > TIMERS_MAX) throw new Error(`timer \`${timer.message.timer}\` is set without delay endlessly`);
-      this.#nowMs = Math.max(this.#nowMs, timer.dueMs);
+      this.#timeline.nowMs = Math.max(this.#timeline.nowMs, timer.dueMs);
       sent.push(...this.deliver(program, timer.message));
     }
-    this.#nowMs = endMs;
+    this.#timeline.nowMs = Math.max(this.#timeline.nowMs, endMs);
     return sent;
   }
 
@@ -278,6 +294,7 @@ export class Node {
       calls: new Calls(this.#responders, this.asked, received, stored),
       authority: new Authority(this.calls, this.rule, delegated),
       outside: this.#outside,
+      timeline: this.#timeline,
     };
     return new Reaction(this, received, draft, isMigration);
   }

@@ -7,9 +7,10 @@ import { Message, YEAR_MS } from '../src/messages.js';
 import { agentOf, react, refusePromise } from '../src/program.js';
 import { encode, toBytes, wellFormed } from '../src/text.js';
 import { External } from './external.js';
-import { CALLS_MAX, MESSAGES_MAX, SENT_BYTES_MAX, VALUE_BYTES_MAX, WRITE_BYTES_MAX } from './limits.js';
+import { MESSAGES_MAX, SENT_BYTES_MAX, limitsOf } from './limits.js';
 import { checkKey, checkLimit, checkMessage, isDeletion, pageOf, sorted } from './limits.js';
 import { copyOf } from './messages.js';
+import { Tasks } from './tasks.js';
 
 const ONLY_KEYS = 'a migration may change only keys';
 
@@ -45,6 +46,7 @@ function refusingPromises(run) {
  * @property {import('./calls.js').Calls} calls
  * @property {import('./authority.js').Authority} authority
  * @property {import('./external.js').Outside} outside Shared with the node: external calls are not undone.
+ * @property {import('./tasks.js').Timeline} timeline Shared with the node too.
  */
 
 /**
@@ -68,7 +70,7 @@ export class Reaction {
    * @param {Draft} draft
    * @param {boolean} isMigration
    */
-  constructor(node, received, { kv, timers, topics, calls, authority, outside }, isMigration) {
+  constructor(node, received, { kv, timers, topics, calls, authority, outside, timeline }, isMigration) {
     this.kv = kv;
     this.timers = timers;
     this.topics = topics;
@@ -77,7 +79,10 @@ export class Reaction {
     this.node = node;
     this.received = received;
     this.authority = authority;
-    this.external = new External(outside, received, () => this.#countEffect());
+    this.limits = limitsOf(timeline.hasJournal);
+    this.external = new External(outside, received, () => this.#countEffect(), this.limits.externalCalls);
+    /** @type {Tasks} */
+    this.tasks = new Tasks(timeline, received, this, () => this.#countEffect());
   }
 
   /** Calls the program and queues the messages that it returns. @param {import('../index.js').Program} program */
@@ -90,6 +95,7 @@ export class Reaction {
       // A node ends the program at this limit, so catching the error does not help.
       this.#checkCalls();
       this.calls.checkDivergence();
+      this.tasks.checkProgress();
     }
     this.calls.checkComplete();
   }
@@ -107,14 +113,14 @@ export class Reaction {
   }
 
   #checkCalls() {
-    checkLimit('host_calls', Math.min(this.#calls, CALLS_MAX + 1), CALLS_MAX);
+    checkLimit('host_calls', Math.min(this.#calls, this.limits.hostCalls + 1), this.limits.hostCalls);
   }
 
   /** @param {string} key @param {number} valueBytes */
   #countWrite(key, valueBytes) {
     const bytes = encode(key).length + valueBytes;
     const total = this.#writeBytes - (this.#writes.get(key) ?? 0) + bytes;
-    checkLimit('kv_write_bytes', total, WRITE_BYTES_MAX);
+    checkLimit('kv_write_bytes', total, this.limits.writeBytes);
     this.#writes.set(key, bytes);
     this.#writeBytes = total;
   }
@@ -158,9 +164,12 @@ export class Reaction {
   /** @type {Host['setTimer']} */
   setTimer(name, { tag, val }, contentType, content) {
     this.#countEffect();
+    if (content.length > this.limits.valueBytes) {
+      throw new Quota(`the content of timer \`${name}\` is larger than ${this.limits.valueBytes} bytes`);
+    }
     const dueMs = tag === 'after-ms' ? this.node.now.getTime() + val : val;
     const total = this.#writeBytes + encode(name + contentType).length + content.length;
-    checkLimit('kv_write_bytes', total, WRITE_BYTES_MAX);
+    checkLimit('kv_write_bytes', total, this.limits.writeBytes);
     this.timers.set(name, dueMs, { contentType, content }, this.received);
     this.#writeBytes = total;
   }
@@ -207,8 +216,8 @@ export class Reaction {
   set(key, value) {
     this.#count();
     checkKey(key);
-    if (value.length > VALUE_BYTES_MAX)
-      throw new Quota(`the value of \`${key}\` is larger than ${VALUE_BYTES_MAX} bytes`);
+    if (value.length > this.limits.valueBytes)
+      throw new Quota(`the value of \`${key}\` is larger than ${this.limits.valueBytes} bytes`);
     this.#countWrite(key, value.length);
     this.kv.set(key, new Uint8Array(value));
   }

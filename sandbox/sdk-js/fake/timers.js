@@ -1,8 +1,8 @@
 // The timers of the agent under test.
 
-import { Invalid, Quota } from '../src/errors.js';
+import { Invalid } from '../src/errors.js';
 import { TIMER_MARK } from '../src/messages.js';
-import { VALUE_BYTES_MAX, checkContentType, checkLimit, compare, isLabel, pageOf } from './limits.js';
+import { checkContentType, checkLimit, compare, isLabel, pageOf } from './limits.js';
 import { message, newId } from './messages.js';
 
 /** A node's default limit. */
@@ -38,9 +38,6 @@ export class Timers {
     checkName(name);
     checkContentType(contentType);
     if (dueMs > DUE_MS_MAX) throw new Invalid('a timer must be due before 30 December 9999, 22:00 UTC');
-    if (content.length > VALUE_BYTES_MAX) {
-      throw new Quota(`the content of timer \`${name}\` is larger than ${VALUE_BYTES_MAX} bytes`);
-    }
     if (!this.#timers.delete(name)) checkLimit('timers', this.#timers.size + 1, TIMERS_MAX);
     const fields = { id: newId(), sender: 'node', receiver, conversationId, contentType, replyWith: TIMER_MARK + name };
     const delivered = message(new Uint8Array(content), 'inform', { ...fields, delivery: 'at-least-once' });

@@ -14,11 +14,12 @@ import { getEnvironment } from 'wasi:cli/environment@0.2.12';
 import { exit } from 'wasi:cli/exit@0.2.12';
 import { getStderr } from 'wasi:cli/stderr@0.2.12';
 
-// build.js resolves these: a program has each of the four interfaces only if it was built with its option.
+// build.js resolves these: a program has each of the five interfaces only if it was built with its option.
 import * as authority from 'caxton-authority';
 import * as http from 'caxton-http';
 import * as models from 'caxton-models';
 import * as parts from 'caxton-parts';
+import * as tasks from 'caxton-tasks';
 import program, * as exported from 'caxton-program';
 
 import { CallError, ContractError, Denied, FetchError, ModelError, errorOf } from './errors.js';
@@ -104,6 +105,12 @@ const node = {
     nextPiece: optional('models', models.nextPiece, ModelError),
     close: optional('models', models.close),
     sendPart: optional('parts', parts.sendNow),
+  },
+  tasks: {
+    start: optional('tasks', tasks.start),
+    waitAny: optional('tasks', tasks.waitAny),
+    cancel: optional('tasks', tasks.cancel),
+    promiseUrl: optional('tasks', tasks.promiseUrl),
   },
 };
 

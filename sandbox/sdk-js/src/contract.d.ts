@@ -79,6 +79,13 @@ declare module 'caxton-parts' {
   export const sendNow: import('./host.js').ExternalHost['sendPart'] | undefined;
 }
 
+declare module 'caxton-tasks' {
+  export const start: import('./host.js').TasksHost['start'] | undefined;
+  export const waitAny: import('./host.js').TasksHost['waitAny'] | undefined;
+  export const cancel: import('./host.js').TasksHost['cancel'] | undefined;
+  export const promiseUrl: import('./host.js').TasksHost['promiseUrl'] | undefined;
+}
+
 declare module 'caxton-program' {
   const program: import('../index.js').Handler;
   export default program;

@@ -25,6 +25,29 @@ import { nameOf, toBytes, toOptions, toText, withOnly } from './text.js';
  * @property {(topic: string) => void} subscribe
  * @property {(topic: string) => void} unsubscribe
  * @property {ExternalHost} external
+ * @property {TasksHost} tasks
+ *
+ * The import `tasks`, with the events of streams. Its refusals are `CallError`.
+ * @typedef {object} TasksHost
+ * @property {(work: Work) => number} start
+ * @property {(ids: number[]) => [number, TaskEvent]} waitAny
+ * @property {(id: number) => void} cancel
+ * @property {(name: string) => string} promiseUrl
+ *
+ * @typedef {{ tag: 'ask', val: Outgoing }
+ *   | { tag: 'fetch' | 'fetch-stream', val: import('./http.js').RawRequest }
+ *   | { tag: 'complete' | 'complete-stream', val: import('./models.js').RawPrompt }
+ *   | { tag: 'call-tool', val: [string, string] }
+ *   | { tag: 'sleep', val: Due }
+ *   | { tag: 'promise', val: string }} Work
+ *
+ * @typedef {{ tag: 'reply', val: import('../index.js').Received }
+ *   | { tag: 'response' | 'head', val: import('./http.js').RawResponse }
+ *   | { tag: 'data' | 'resolved', val: Uint8Array }
+ *   | { tag: 'text' | 'tool-result', val: string }
+ *   | { tag: 'completion', val: import('./models.js').RawCompletion }
+ *   | { tag: 'end', val?: undefined }
+ *   | { tag: 'failed', val: { kind: string, reason: string } }} TaskEvent
  *
  * The imports `http`, `secrets`, `tools`, `models` and `parts`.
  * @typedef {object} ExternalHost
@@ -144,26 +167,35 @@ function allPages(pageAfter) {
  * @param {string | Uint8Array} [content]
  * @param {import('../index.js').OutgoingOptions} [options]
  */
-export function ask(receiver, content, options) {
+export function outgoingOf(receiver, content, options) {
   const isWhole = receiver instanceof Outgoing;
   if (isWhole && (content !== undefined || options !== undefined)) {
     throw new TypeError('`ask` takes a receiver with content and options, or only an `Outgoing`');
   }
-  return new Message(current().ask(isWhole ? checked(receiver) : new Outgoing('request', receiver, content, options)));
+  return isWhole ? checked(receiver) : new Outgoing('request', receiver, content, options);
 }
 
+/** @param {Parameters<typeof outgoingOf>} request */
+export const ask = (...request) => new Message(current().ask(outgoingOf(...request)));
+
 /** @type {typeof import('../index.js').after} */
-export function after(delay, name, content, options) {
+export const after = (delay, name, content, options) => setTimer(name, dueAfter(delay), content, options);
+
+/** @param {number} delay @returns {Due} */
+export function dueAfter(delay) {
   if (typeof delay !== 'number') throw new TypeError(`delay: expected milliseconds, not ${nameOf(delay)}`);
-  setTimer(name, { tag: 'after-ms', val: milliseconds(delay) }, content, options);
+  return { tag: 'after-ms', val: milliseconds(delay) };
 }
 
 /** @type {typeof import('../index.js').at} */
-export function at(time, name, content, options) {
+export const at = (time, name, content, options) => setTimer(name, dueAt(time), content, options);
+
+/** @param {Date | number} time @returns {Due} */
+export function dueAt(time) {
   const ms = time instanceof Date ? time.getTime() : time;
   if (typeof ms !== 'number') throw new TypeError(`time: expected a Date or milliseconds, not ${nameOf(time)}`);
   if (Number.isNaN(ms)) throw new RangeError('time: invalid date');
-  setTimer(name, { tag: 'at-ms', val: milliseconds(Math.max(ms, 0)) }, content, options);
+  return { tag: 'at-ms', val: milliseconds(Math.max(ms, 0)) };
 }
 
 /**

@@ -71,7 +71,7 @@ export class HttpContent {
   }
 }
 
-class HttpResponse extends HttpContent {
+export class HttpResponse extends HttpContent {
   /** @param {RawResponse} response */
   constructor(response) {
     super(response);
@@ -81,7 +81,10 @@ class HttpResponse extends HttpContent {
 }
 
 /** @type {typeof import('../index.js').fetch} */
-export function fetch(url, options = {}) {
+export const fetch = (url, options) => new HttpResponse(current().external.fetch(requestOf(url, options)));
+
+/** @param {string} url @param {import('../index.js').FetchOptions} [options] @returns {RawRequest} */
+export function requestOf(url, options = {}) {
   const { body, json, timeout, followRedirects = true } = withOnly(OPTIONS, options);
   const { method = body === undefined && json === undefined ? 'GET' : 'POST' } = options;
   if (timeout !== undefined && typeof timeout !== 'number') {
@@ -90,14 +93,13 @@ export function fetch(url, options = {}) {
   if (typeof followRedirects !== 'boolean') {
     throw new TypeError(`followRedirects: expected a boolean, not ${nameOf(followRedirects)}`);
   }
-  const request = {
+  return {
     method: toText(method, 'method').toUpperCase(),
     url: toText(url, 'url'),
     ...contentOf(options),
     timeoutMs: timeout === undefined ? undefined : milliseconds(timeout),
     followRedirects,
   };
-  return new HttpResponse(current().external.fetch(request));
 }
 
 /**

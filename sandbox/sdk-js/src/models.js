@@ -112,7 +112,7 @@ export function runToolCall(call) {
 }
 
 /** @param {RawCompletion} completion @returns {Completion} */
-function completionOf({ text, toolCalls, stopReason, inputTokens, outputTokens }) {
+export function completionOf({ text, toolCalls, stopReason, inputTokens, outputTokens }) {
   return { text, toolCalls, stopReason, inputTokens, outputTokens, turn: { role: 'assistant', text, toolCalls } };
 }
 
@@ -122,7 +122,7 @@ function completionOf({ text, toolCalls, stopReason, inputTokens, outputTokens }
  * @param {import('../index.js').PromptOptions} [options]
  * @returns {RawPrompt}
  */
-function promptOf(model, prompt, options = {}) {
+export function promptOf(model, prompt, options = {}) {
   const { system, tools = [], maxTokens, temperature } = withOnly(OPTIONS, options);
   if (maxTokens !== undefined && !(Number.isInteger(maxTokens) && maxTokens >= 1 && maxTokens <= TOKENS_MAX)) {
     throw new RangeError(`maxTokens: expected a whole number from 1 to ${TOKENS_MAX}, not ${maxTokens}`);

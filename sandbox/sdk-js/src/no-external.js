@@ -1,4 +1,4 @@
-// Stands for the imports `http`, `models` and `parts` in a program that was built without them.
+// Stands for the imports `http`, `models`, `parts` and `tasks` in a program that was built without them.
 
 export const fetch = undefined;
 export const complete = undefined;
@@ -6,3 +6,6 @@ export const start = undefined;
 export const nextPiece = undefined;
 export const close = undefined;
 export const sendNow = undefined;
+export const waitAny = undefined;
+export const cancel = undefined;
+export const promiseUrl = undefined;

@@ -29,7 +29,12 @@ export const tools = () => current().external.listTools().map(toolOf);
 
 /** @type {typeof import('../index.js').callTool} */
 export function callTool(name, values = {}) {
-  const result = JSON.parse(current().external.callTool(toText(name, 'name'), objectText(values, 'arguments')));
+  return resultOf(current().external.callTool(toText(name, 'name'), objectText(values, 'arguments')));
+}
+
+/** @param {string} json @returns {import('../index.js').ToolResult} */
+export function resultOf(json) {
+  const result = JSON.parse(json);
   /** @type {import('../index.js').ContentBlock[]} */
   const content = result.content ?? [];
   return {

@@ -15,6 +15,7 @@ program's memory may be discarded between two messages: store durable state in `
 - `program`: `agent`, and how a message reaches the decorated function, and a migration its `migrate`.
 - `host`: what a node offers to a program (`kv`, `send`, `find`, `ask`, timers, topics, secrets).
 - `http`, `mcp`, `models`: HTTP requests, tools and language models.
+- `tasks`: calls in parallel, sleeps and promises.
 - `logs`: the agent's log.
 - `authority`: narrowing and delegating the agent's authority.
 - `component`: the node that runs a compiled program. `fake` replaces it in tests.
@@ -22,7 +23,7 @@ program's memory may be discarded between two messages: store durable state in `
 
 from os import environ as env
 
-from . import authority
+from . import authority, tasks
 from .errors import CallError, Denied, Error, Failed, FetchError, Invalid, ModelError, NotFound, Quota
 from .host import (
     Timer,
@@ -100,6 +101,7 @@ __all__ = [
     "stream",
     "sub_conversation",
     "subscribe",
+    "tasks",
     "timers",
     "tool_turn",
     "tools",

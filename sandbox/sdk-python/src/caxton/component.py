@@ -15,7 +15,7 @@ from wit_world.imports import kv, log, messaging, secrets, tools, types
 
 from . import errors
 from .authority import Narrowing
-from .host import Due, Timer, time_of
+from .host import Due, Event, Timer, Work, time_of
 from .http import Headers, Request, Response
 from .mcp import Tool
 from .messages import Delivery, Message, Outgoing, Performative, to_bytes, to_json, well_formed
@@ -30,12 +30,17 @@ except ImportError:
 try:
     from wit_world.imports import calls, timers, topics
 except ImportError:
-    calls = timers = topics = None  # Only the worlds `calling-agent` and `connected-agent` have them.
+    calls = timers = topics = None  # They need at least the world `calling-agent`.
 
 try:
     from wit_world.imports import http, models, parts
 except ImportError:
-    http = models = parts = None  # Only the world `connected-agent` has them.
+    http = models = parts = None  # They need at least the world `connected-agent`.
+
+try:
+    from wit_world.imports import tasks
+except ImportError:
+    tasks = None  # Only the world `durable-agent` has it.
 
 # The standard library imports these modules at their first use, when a program has no files.
 _ENCODINGS = "ascii latin_1 iso8859_15 cp1252 utf_8_sig utf_16 utf_16_be utf_16_le utf_32 utf_32_be utf_32_le"
@@ -124,10 +129,7 @@ class External:
     """The imports of the contract as an `ExternalHost`."""
 
     def fetch(self, request: Request) -> Response:
-        interface = _connected(http, "http")
-        made = interface.Request(**{**vars(request), "headers": list(request.headers.pairs)})
-        response = _call_with(errors.FetchError, interface.fetch, made)
-        return Response(status=response.status, headers=Headers(response.headers), body=response.body)
+        return _response(_call_with(errors.FetchError, _connected(http, "http").fetch, _request(request)))
 
     def secret(self, name: str) -> bytes:
         return _call(secrets.get, name)
@@ -158,10 +160,31 @@ class External:
         _call(_connected(parts, "parts").send_now, content_type, content)
 
 
+class Tasks:
+    """The imports of the contract as a `TasksHost`."""
+
+    def start(self, work: Work) -> int:
+        interface = _imported(tasks, "tasks", "durable-agent")
+        case, value = work
+        name, convert = _WORK[case]
+        return _call_with(errors.CallError, interface.start, getattr(interface, name)(convert(value)))
+
+    def wait_any(self, ids: list[int]) -> tuple[int, Event]:
+        task_id, event = _call_with(errors.CallError, tasks.wait_any, ids)
+        return task_id, _EVENTS[type(event).__name__](getattr(event, "value", None))
+
+    def cancel(self, task_id: int) -> None:
+        tasks.cancel(task_id)
+
+    def promise_url(self, name: str) -> str:
+        return _call_with(errors.CallError, tasks.promise_url, name)
+
+
 class Node:
     """The imports of the contract as a `Host`."""
 
     external = External()
+    tasks = Tasks()
 
     def send(self, message: Outgoing) -> str:
         return _call(messaging.send, _outgoing(message))
@@ -203,10 +226,7 @@ class Node:
         return _message(_call_with(errors.CallError, _imported(calls, "calls").ask, _outgoing(request)))
 
     def set_timer(self, name: str, due: Due, content_type: str, content: bytes) -> None:
-        interface = _imported(timers, "timers")
-        case, ms = due
-        made = interface.Due_AfterMs if case == "after-ms" else interface.Due_AtMs
-        _call(interface.set, name, made(ms), content_type, content)
+        _call(_imported(timers, "timers").set, name, _due(due), content_type, content)
 
     def cancel_timer(self, name: str) -> bool:
         return _call(_imported(timers, "timers").cancel, name)
@@ -248,6 +268,19 @@ def _connected(interface: Any, name: str) -> Any:
     return _imported(interface, name, "connected-agent")
 
 
+def _due(due: Due) -> Any:
+    case, ms = due
+    return timers.Due_AfterMs(ms) if case == "after-ms" else timers.Due_AtMs(ms)
+
+
+def _request(request: Request) -> Any:
+    return http.Request(**{**vars(request), "headers": list(request.headers.pairs)})
+
+
+def _response(response: Any) -> Response:
+    return Response(status=response.status, headers=Headers(response.headers), body=response.body)
+
+
 def _prompt(prompt: Prompt) -> Any:
     turns = [
         models.Turn(
@@ -266,5 +299,29 @@ def _completion(completion: Any) -> Completion:
     tool_calls = [ToolCall(**vars(call)) for call in completion.tool_calls]
     return Completion(**{**vars(completion), "tool_calls": tool_calls})
 
+
+# The classes are named, because only one world has them.
+_WORK: dict[str, tuple[str, Callable[[Any], Any]]] = {
+    "ask": ("Work_Ask", _outgoing),
+    "fetch": ("Work_Fetch", _request),
+    "fetch-stream": ("Work_FetchStream", _request),
+    "complete": ("Work_Complete", _prompt),
+    "complete-stream": ("Work_CompleteStream", _prompt),
+    "call-tool": ("Work_CallTool", tuple),
+    "sleep": ("Work_Sleep", _due),
+    "promise": ("Work_Promise", str),
+}
+_EVENTS: dict[str, Callable[[Any], Event]] = {
+    "Event_Reply": lambda value: ("reply", _message(value)),
+    "Event_Response": lambda value: ("response", _response(value)),
+    "Event_Head": lambda value: ("head", _response(value)),
+    "Event_Data": lambda value: ("data", value),
+    "Event_Text": lambda value: ("text", value),
+    "Event_Completion": lambda value: ("completion", _completion(value)),
+    "Event_ToolResult": lambda value: ("tool-result", value),
+    "Event_Resolved": lambda value: ("resolved", value),
+    "Event_End": lambda _: ("end", None),
+    "Event_Failed": lambda value: ("failed", (value.kind, value.reason)),
+}
 
 _NODE = Node()

@@ -29,6 +29,15 @@ class Failed(Error):
     """Any other failure."""
 
 
+BY_KIND: dict[str, type[Error]] = {
+    "denied": Denied,
+    "not-found": NotFound,
+    "quota": Quota,
+    "invalid": Invalid,
+    "failed": Failed,
+}
+
+
 class _KindError(Failed):
     """An error with a stable word for its cause."""
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Literal, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
 
 from .messages import (
     DELETE_ENTITY_CONTENT_TYPE,
@@ -76,11 +76,33 @@ class ExternalHost(Protocol):
     def send_part(self, content_type: str, content: bytes) -> None: ...
 
 
+Work = tuple[
+    Literal["ask", "fetch", "fetch-stream", "complete", "complete-stream", "call-tool", "sleep", "promise"], Any
+]
+"""A case of the contract's `work`, and its value in the types of the SDK."""
+
+Event = tuple[
+    Literal["reply", "response", "head", "data", "text", "completion", "tool-result", "resolved", "end", "failed"], Any
+]
+"""The same for `event`. The value of `failed` is a kind and a reason."""
+
+
+class TasksHost(Protocol):
+    """The import `tasks`, with the events of streams. Its refusals are `CallError`."""
+
+    def start(self, work: Work) -> int: ...
+    def wait_any(self, ids: list[int]) -> tuple[int, Event]: ...
+    def cancel(self, task_id: int) -> None: ...
+    def promise_url(self, name: str) -> str: ...
+
+
 class Host(Protocol):
     """The imports of the contract. Each method may raise the errors of `errors`."""
 
     @property
     def external(self) -> ExternalHost: ...
+    @property
+    def tasks(self) -> TasksHost: ...
     def send(self, message: Outgoing) -> str: ...
     def find(self, service: str) -> list[str]: ...
     def get(self, key: str) -> bytes | None: ...
@@ -180,13 +202,24 @@ def ask(
     not `agree`, also `refuse` or `failure`. Raises `CallError` if there is none.
 
     The request stands if the reaction fails. A repeated durable reaction receives the same replies and must ask the
-    same, so a request must not contain the time or random numbers.
+    same, so a request may contain the time or random numbers only with a journal.
     """
+    return current().ask(outgoing_of(receiver, content, content_type, reply_within, delivery))
+
+
+def outgoing_of(
+    receiver: str | Outgoing,
+    content: str | bytes,
+    content_type: str,
+    reply_within: float | timedelta | None,
+    delivery: Delivery | str | None,
+) -> Outgoing:
+    """The request for the arguments of `ask`."""
     if not isinstance(receiver, Outgoing):
         receiver = Outgoing("request", receiver, content, content_type, delivery=delivery, reply_within=reply_within)
     elif (content, content_type, reply_within, delivery) != (b"", "text/plain", None, None):
         raise TypeError("`ask` takes a receiver with content and options, or only an `Outgoing`")
-    return current().ask(receiver)
+    return receiver
 
 
 def after(delay: float | timedelta, name: str, content: str | bytes = b"", *, content_type: str = "text/plain") -> None:

@@ -100,12 +100,25 @@ def fetch(
     application/json` unless the headers have a type. `timeout` is in seconds for the whole exchange; its default and
     maximum is the limit `wait`. The node follows up to five redirects, each of which a right must allow.
 
-    The request leaves at once and stands if the reaction fails. A repeated reaction makes it again.
+    The request leaves at once and stands if the reaction fails. Without a journal, a repeated reaction makes it again.
     """
+    return current().external.fetch(request_of(url, method, headers, body, json, timeout, follow_redirects))
+
+
+def request_of(
+    url: str,
+    method: str | None,
+    headers: HeaderFields | None,
+    body: str | bytes | None,
+    json: object,
+    timeout: float | timedelta | None,
+    follow_redirects: bool,
+) -> Request:
+    """The request for the arguments of `fetch`."""
     if method is None:
         method = "GET" if body is None and json is None else "POST"
     fields, content = content_of(headers, body, json)
-    request = Request(
+    return Request(
         method=to_text(method, "method").upper(),
         url=to_text(url, "url"),
         headers=fields,
@@ -113,7 +126,6 @@ def fetch(
         timeout_ms=None if timeout is None else milliseconds(timeout),
         follow_redirects=bool(follow_redirects),
     )
-    return current().external.fetch(request)
 
 
 def content_of(headers: HeaderFields | None, body: str | bytes | None, value: object) -> tuple[Headers, bytes]:

@@ -50,9 +50,14 @@ def call_tool(name: str, arguments: Mapping[str, Any] | str | None = None) -> To
     """Calls the tool `SERVER/TOOL` with a mapping or its JSON text. Needs a right `tool SERVER/TOOL`.
 
     Raises `Invalid` if the arguments do not match the schema. Of all errors, only `Failed` means that the tool may have
-    run. A call stands if the reaction fails, and a repeated reaction makes it again.
+    run. A call stands if the reaction fails. Without a journal, a repeated reaction makes it again.
     """
-    result = json.loads(current().external.call_tool(to_text(name, "name"), arguments_text(arguments)))
+    return result_of(current().external.call_tool(to_text(name, "name"), arguments_text(arguments)))
+
+
+def result_of(text: str) -> ToolResult:
+    """The result of a tool from its JSON."""
+    result = json.loads(text)
     return ToolResult(result.get("content") or [], result.get("structuredContent"), result.get("isError") is True)
 
 

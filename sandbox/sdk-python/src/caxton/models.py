@@ -1,7 +1,7 @@
 """The language models of the tenant.
 
-A call needs the right `model NAME` and the world `connected-agent`. It stands if the reaction fails, and a repeated
-reaction makes it again.
+A call needs the right `model NAME` and the world `connected-agent`. It stands if the reaction fails. Without a
+journal, a repeated reaction makes it again.
 """
 
 import math
@@ -161,7 +161,7 @@ def complete(
     `system` is a turn before all others, and `tools` are those that the model may request. The default and maximum of
     `max_tokens` is the model's setting.
     """
-    return current().external.complete(_prompt(model, _turns(system, prompt), tools, max_tokens, temperature))
+    return current().external.complete(prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature))
 
 
 def stream(
@@ -174,7 +174,7 @@ def stream(
     temperature: float | None = None,
 ) -> Stream:
     """As `complete`, but gives the text while the model writes it. Reading a piece may raise `ModelError` too."""
-    return Stream(_prompt(model, _turns(system, prompt), tools, max_tokens, temperature))
+    return Stream(prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature))
 
 
 def tool_turn(call: ToolCall, result: str | ToolResult) -> Turn:
@@ -197,12 +197,12 @@ def run_tool_call(call: ToolCall) -> Turn:
         return tool_turn(call, f"error: {error}")
 
 
-def _turns(system: str | None, prompt: str | Iterable[Turn]) -> list[Turn]:
+def turns_of(system: str | None, prompt: str | Iterable[Turn]) -> list[Turn]:
     turns = [Turn("user", prompt)] if isinstance(prompt, str) else _list_of(Turn, prompt, "prompt")
     return turns if system is None else [Turn("system", system), *turns]
 
 
-def _prompt(
+def prompt_of(
     model: str, turns: list[Turn], tools: Iterable[Tool], max_tokens: int | None, temperature: float | None
 ) -> Prompt:
     if max_tokens is not None and (type(max_tokens) is not int or not 1 <= max_tokens <= _TOKENS_MAX):

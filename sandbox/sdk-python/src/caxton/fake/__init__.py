@@ -14,6 +14,7 @@
 - `timers`, `topics`: timers and subscriptions.
 - `external`: the HTTP requests, secrets, tools, models and parts of a reaction, and the node's methods for them.
 - `http`, `secrets`, `tools`, `models`, `script`: their scripted answers and records.
+- `tasks`: tasks in virtual time, scripted promises and cancellation.
 - `conversations`: the interaction protocols that a node enforces.
 - `authority`: records how an agent uses its authority. A test can deny such calls.
 """
@@ -27,6 +28,7 @@ from .http import FetchResponder, response
 from .messages import message, publication, schedule
 from .models import PromptResponder, completion
 from .node import Node
+from .tasks import Stuck
 from .tools import ToolResponder, tool_result
 
 __all__ = [
@@ -39,6 +41,7 @@ __all__ = [
     "Refused",
     "Request",
     "Responder",
+    "Stuck",
     "ToolResponder",
     "completion",
     "message",

@@ -10,7 +10,7 @@ from ..mcp import Tool
 from ..messages import Message, Outgoing, to_bytes
 from ..models import Completion, Prompt
 from .http import FetchResponder, Servers
-from .limits import EXTERNAL_CALLS_MAX, MESSAGE_BYTES_MAX, check_content_type, check_limit
+from .limits import MESSAGE_BYTES_MAX, check_content_type, check_limit
 from .models import Models, PromptResponder
 from .secrets import HEADERS, Secrets
 from .tools import ToolResponder, Tools
@@ -79,7 +79,8 @@ class Outside:
 class External:
     """The external calls of one reaction. `count_call` raises if the reaction may not make a call."""
 
-    def __init__(self, outside: Outside, received: Message, count_call: Callable[[], None]) -> None:
+    def __init__(self, outside: Outside, received: Message, count_call: Callable[[], None], calls_max: int) -> None:
+        self._calls_max = calls_max
         self._outside = outside
         self._received = received
         self._count = count_call
@@ -89,7 +90,7 @@ class External:
 
     def _count_external(self) -> None:
         self._count()
-        check_limit("external_calls", self._external_calls + 1, EXTERNAL_CALLS_MAX)
+        check_limit("external_calls", self._external_calls + 1, self._calls_max)
         self._external_calls += 1
 
     def _admit(self, refusal: type[FetchError | ModelError]) -> None:

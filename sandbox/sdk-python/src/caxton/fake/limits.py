@@ -2,16 +2,13 @@
 
 import re
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from ..errors import Invalid, Quota
 from ..messages import DELETE_ENTITY_CONTENT_TYPE, PART_MARK, TOPIC_RECEIVER, Message, Outgoing, split_address, to_bytes
 from .conversations import PROTOCOLS
 
 _KEY_BYTES_MAX = 256
-VALUE_BYTES_MAX = 64 << 10
-WRITE_BYTES_MAX = 1 << 20
-CALLS_MAX = 10_000
-EXTERNAL_CALLS_MAX = 100
 MESSAGE_BYTES_MAX = 256 << 10
 MESSAGES_MAX = 100
 SENT_BYTES_MAX = 1 << 20
@@ -26,6 +23,22 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 _FORBIDDEN_IN_ID = re.compile(r"^\*$|^\s|\s$|[\u2028-\u202e\u2066-\u2069\ufeff]")
 """The wildcard, white space at an end, line separators, overrides of the direction, and the byte order mark."""
 _CONTENT_TYPE = re.compile(r"(?=.{1,127}$)[\w!#$%&'*+.^`|~-]+/[\w!#$%&'*+.^`|~-]+ *(;[ -~]*)?", re.ASCII)
+
+
+@dataclass(frozen=True)
+class Limits:
+    """The default limits that a journal raises."""
+
+    kv_value_bytes: int = 64 << 10
+    kv_write_bytes: int = 1 << 20
+    host_calls: int = 10_000
+    external_calls: int = 100
+    wait_ms: int = 60_000
+
+
+JOURNAL_LIMITS = Limits(
+    kv_value_bytes=8 << 20, kv_write_bytes=16 << 20, host_calls=100_000, external_calls=1_000, wait_ms=900_000
+)
 
 
 def page_of(names: Iterable[str], prefix: str, start_after: str | None, limit: int) -> list[str]:

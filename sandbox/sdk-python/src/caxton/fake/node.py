@@ -6,13 +6,13 @@ from datetime import UTC, datetime, timedelta
 
 from ..errors import Error
 from ..host import Timer, epoch_ms_of, time_of
-from ..messages import MIGRATE_CONTENT_TYPE, TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds
+from ..messages import MIGRATE_CONTENT_TYPE, TOPIC_RECEIVER, Delivery, Message, Outgoing, milliseconds, to_bytes
 from ..program import Instance, Program
 from .authority import Authority, Call, Rule
 from .calls import Calls, Responder, StoredCall
 from .conversations import Conversations, Refused
 from .external import Outside
-from .limits import check_entity_id, is_deletion, is_part
+from .limits import JOURNAL_LIMITS, Limits, check_entity_id, is_deletion, is_part
 from .messages import address_of, message
 from .reaction import Draft, Reaction
 from .timers import TIMERS_MAX, Pending, Timers
@@ -58,7 +58,7 @@ class Node(Outside):
     `services` are the agents that `find` returns, `environment` the agent's only variables, `protocols` the protocols
     that the agent declares, `topics` the topics of its deployment, and `now` the start of the clock for timers, by
     default the present. `rule` may raise `Denied` for a call about authority. `Outside` has the methods for HTTP,
-    secrets, tools and models.
+    secrets, tools and models. `journal` raises the default limits, and makes the handling of a durable message a run.
     """
 
     def __init__(
@@ -70,6 +70,7 @@ class Node(Outside):
         topics: Iterable[str] = (),
         now: datetime | None = None,
         rule: Rule | None = None,
+        journal: bool = False,
     ) -> None:
         super().__init__()
         self.services = {service: sorted(agents) for service, agents in (services or {}).items()}
@@ -87,6 +88,11 @@ class Node(Outside):
         """The calls of the last reaction about authority, including denied ones."""
         self.asked: list[Outgoing] = []
         """The requests of `ask` in all reactions, failed ones included. One with a stored reply is not sent again."""
+        self._has_journal = journal
+        self._limits = JOURNAL_LIMITS if journal else Limits()
+        self._promises: dict[str, tuple[int, bytes]] = {}
+        """The delay in milliseconds and the content, by name."""
+        self._cancelled_wait: int | None = None
         self._protocols = tuple(protocols)
         self._agent = Actor(self._protocols)
         self._agent.topics = Topics(frozenset(topics))
@@ -106,7 +112,7 @@ class Node(Outside):
 
     @property
     def now(self) -> datetime:
-        """The clock for timers. Only `advance` moves it, and `time` and `datetime` do not follow it."""
+        """The clock for timers. `advance` and waits for tasks move it; `time` and `datetime` do not follow it."""
         return time_of(self._now_ms)
 
     @property
@@ -138,6 +144,17 @@ class Node(Outside):
         # The last entry wins among `agent` and `tenant/agent`.
         self._responders.pop(receiver, None)
         self._responders[receiver] = responder
+
+    def on_promise(self, name: str, content: str | bytes = b"", *, after: float | timedelta = 0) -> None:
+        """Resolves the promise with this name in each run, `after` seconds from its start."""
+        self._promises[name] = (milliseconds(after), to_bytes(content))
+
+    def cancel_at_wait(self, number: int) -> None:
+        """Cancels the next run at this wait for a task, counted from 1. `all` waits once for each task, and blocking
+        calls do not count."""
+        if not self._has_journal or number < 1:
+            raise ValueError("expected a number from 1, on a `Node(journal=True)`")
+        self._cancelled_wait = number
 
     def deliver(self, program: Program, received: Message, *, delegated: bool = False) -> list[Outgoing]:
         """Runs one reaction and returns its messages. An exception of the agent undoes its writes and is raised.
@@ -211,7 +228,7 @@ class Node(Outside):
                 raise RuntimeError(f"timer `{timer.message.timer}` is set without delay endlessly")
             self._now_ms = max(self._now_ms, timer.due_ms)
             sent += self.deliver(program, timer.message)
-        self._now_ms = end_ms
+        self._now_ms = max(self._now_ms, end_ms)
         return sent
 
     def _first_due(self, time_ms: int) -> Pending | None:

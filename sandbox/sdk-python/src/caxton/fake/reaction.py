@@ -14,17 +14,15 @@ from .authority import Authority, Call
 from .calls import Calls
 from .external import External
 from .limits import (
-    CALLS_MAX,
     MESSAGES_MAX,
     SENT_BYTES_MAX,
-    VALUE_BYTES_MAX,
-    WRITE_BYTES_MAX,
     check_key,
     check_limit,
     check_message,
     is_deletion,
     page_of,
 )
+from .tasks import Tasks
 from .timers import Timers
 from .topics import Topics
 
@@ -49,7 +47,9 @@ class Reaction:
     def __init__(self, node: "Node", received: Message, draft: Draft, *, is_migration: bool = False) -> None:
         self.kv = draft.kv
         self.sent: list[Outgoing] = []
-        self.external = External(node, received, self._count_effect)
+        self._limits = node._limits
+        self.external = External(node, received, self._count_effect, self._limits.external_calls)
+        self.tasks = Tasks(node, received, self, self._count_effect)
         self._node = node
         self._received = received
         self._draft = draft
@@ -73,6 +73,7 @@ class Reaction:
             # A node ends the program at this limit, so catching the error does not help.
             self._check_calls()
             self._draft.calls.check_divergence()
+            self.tasks.check_progress()
         self._draft.calls.check_complete()
 
     def _count(self) -> None:
@@ -90,12 +91,12 @@ class Reaction:
             raise Denied("a migration may change only keys")
 
     def _check_calls(self) -> None:
-        check_limit("host_calls", min(self._calls, CALLS_MAX + 1), CALLS_MAX)
+        check_limit("host_calls", min(self._calls, self._limits.host_calls + 1), self._limits.host_calls)
 
     def _count_write(self, key: str, value_bytes: int) -> None:
         size = len(key.encode()) + value_bytes
         total = self._write_bytes - self._writes.get(key, 0) + size
-        check_limit("kv_write_bytes", total, WRITE_BYTES_MAX)
+        check_limit("kv_write_bytes", total, self._limits.kv_write_bytes)
         self._writes[key] = size
         self._write_bytes = total
 
@@ -134,10 +135,12 @@ class Reaction:
 
     def set_timer(self, name: str, due: Due, content_type: str, content: bytes) -> None:
         self._count_effect()
+        if len(content) > self._limits.kv_value_bytes:
+            raise Quota(f"the content of timer `{name}` is larger than {self._limits.kv_value_bytes} bytes")
         case, ms = due
         due_ms = epoch_ms_of(self._node.now) + ms if case == "after-ms" else ms
         total = self._write_bytes + len((name + content_type).encode()) + len(content)
-        check_limit("kv_write_bytes", total, WRITE_BYTES_MAX)
+        check_limit("kv_write_bytes", total, self._limits.kv_write_bytes)
         self._draft.timers.set(name, due_ms, content_type, content, self._received)
         self._write_bytes = total
 
@@ -169,8 +172,8 @@ class Reaction:
     def set(self, key: str, value: bytes) -> None:
         self._count()
         check_key(key)
-        if len(value) > VALUE_BYTES_MAX:
-            raise Quota(f"the value of `{key}` is larger than {VALUE_BYTES_MAX} bytes")
+        if len(value) > self._limits.kv_value_bytes:
+            raise Quota(f"the value of `{key}` is larger than {self._limits.kv_value_bytes} bytes")
         self._count_write(key, len(value))
         self.kv[key] = value
 

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from ..errors import Invalid, Quota
+from ..errors import Invalid
 from ..host import Timer, time_of
 from ..messages import TIMER_MARK, Delivery, Message
-from .limits import VALUE_BYTES_MAX, check_content_type, check_limit, is_label, page_of
+from .limits import check_content_type, check_limit, is_label, page_of
 from .messages import message, new_id
 
 TIMERS_MAX = 10_000
@@ -42,8 +42,6 @@ class Timers:
         check_content_type(content_type)
         if due_ms > _DUE_MS_MAX:
             raise Invalid("a timer must be due before 30 December 9999, 22:00 UTC")
-        if len(content) > VALUE_BYTES_MAX:
-            raise Quota(f"the content of timer `{name}` is larger than {VALUE_BYTES_MAX} bytes")
         if not self.cancel(name):
             check_limit("timers", len(self._timers) + 1, TIMERS_MAX)
         delivered = message(

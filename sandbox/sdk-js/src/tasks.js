@@ -1,0 +1,136 @@
+// Blocking handles over the host's `start` and `waitAny`. tasks.d.ts describes them.
+
+import { CallError, Failed, FetchError, ModelError, errorOf } from './errors.js';
+import { currentScope, dueAfter, dueAt, outgoingOf } from './host.js';
+import { HttpResponse, requestOf } from './http.js';
+import { Message } from './messages.js';
+import { completionOf, promptOf } from './models.js';
+import { nameOf, toText } from './text.js';
+import { objectText, resultOf } from './tools.js';
+
+/** @typedef {import('./host.js').Work} Work */
+
+/** @template T */
+class Task {
+  #scope = currentScope();
+  #id;
+  #tag;
+  #convert;
+  /** @type {{ value: T } | { error: Error } | undefined} */
+  #outcome;
+
+  /** @param {Work} work @param {(value: any) => T} convert Makes the result from the value of the last event. */
+  constructor(work, convert) {
+    this.#tag = work.tag;
+    this.#convert = convert;
+    try {
+      this.#id = hostOf(this.#scope).start(work);
+    } catch (error) {
+      throw error instanceof CallError ? failureOf(work.tag, error) : error;
+    }
+  }
+
+  get isDone() {
+    return this.#outcome !== undefined;
+  }
+
+  wait() {
+    while (!this.#outcome) Task.next([this]);
+    if ('error' in this.#outcome) throw this.#outcome.error;
+    return this.#outcome.value;
+  }
+
+  cancel() {
+    if (this.isDone || this.#scope.isOver) return;
+    hostOf(this.#scope).cancel(this.#id);
+    this.#outcome = { error: failureOf(this.#tag, { kind: 'cancelled', reason: 'the program cancelled the task' }) };
+  }
+
+  /** Waits until one of these open tasks ends, and returns it. @param {Task<unknown>[]} tasks */
+  static next(tasks) {
+    const [host] = tasks.map((task) => hostOf(task.#scope));
+    const ids = tasks.map((task) => task.#id);
+    const [id, { tag, val }] = host.waitAny([...new Set(ids)]);
+    const task = tasks[ids.indexOf(id)];
+    task.#outcome = tag === 'failed' ? { error: failureOf(task.#tag, val) } : { value: task.#convert(val) };
+    return task;
+  }
+}
+
+/** @extends {Task<Uint8Array>} */
+class PromiseTask extends Task {
+  #scope = currentScope();
+
+  /** @param {string} name */
+  constructor(name) {
+    super({ tag: 'promise', val: toText(name, 'name') }, (content) => content);
+    this.name = name;
+  }
+
+  get url() {
+    return hostOf(this.#scope).promiseUrl(this.name);
+  }
+}
+
+/** @param {ReturnType<typeof currentScope>} scope */
+function hostOf(scope) {
+  // INVARIANT: an id is used only in its reaction. In another one it may be that of another task.
+  if (scope.isOver || scope !== currentScope()) throw new Error('the task belongs to another reaction');
+  return scope.host.tasks;
+}
+
+/** The error that the blocking function throws. @param {Work['tag']} tag @param {{ kind: string, reason: string }} failure */
+function failureOf(tag, { kind, reason }) {
+  if (tag === 'fetch') return new FetchError(kind, reason);
+  if (tag === 'complete') return new ModelError(kind, reason);
+  if (tag === 'call-tool') {
+    const error = errorOf({ tag: kind, val: reason }, CallError);
+    if (error.tag === kind) return error;
+  }
+  return new CallError(kind, reason);
+}
+
+/** @param {Parameters<typeof outgoingOf>} request */
+export const ask = (...request) => new Task({ tag: 'ask', val: outgoingOf(...request) }, (reply) => new Message(reply));
+
+/** @type {typeof import('../tasks.js').fetch} */
+export const fetch = (url, options) =>
+  new Task({ tag: 'fetch', val: requestOf(url, options) }, (response) => new HttpResponse(response));
+
+/** @type {typeof import('../tasks.js').complete} */
+export const complete = (model, prompt, options) =>
+  new Task({ tag: 'complete', val: promptOf(model, prompt, options) }, completionOf);
+
+/** @type {typeof import('../tasks.js').callTool} */
+export const callTool = (name, values = {}) =>
+  new Task({ tag: 'call-tool', val: [toText(name, 'name'), objectText(values, 'arguments')] }, resultOf);
+
+/** @param {number} delay */
+export const sleep = (delay) => new Task({ tag: 'sleep', val: dueAfter(delay) }, () => undefined);
+
+/** @param {Date | number} time */
+export const sleepUntil = (time) => new Task({ tag: 'sleep', val: dueAt(time) }, () => undefined);
+
+/** @param {string} name */
+export const promise = (name) => new PromiseTask(name);
+
+/** @param {Task<unknown>[]} tasks */
+export function first(...tasks) {
+  if (tasks.length === 0) throw new TypeError('`first` needs at least one task');
+  for (const task of tasks) {
+    if (!(task instanceof Task)) throw new TypeError(`expected tasks as separate arguments, not ${nameOf(task)}`);
+  }
+  const done = tasks.find((task) => task.isDone) ?? Task.next(tasks);
+  done.wait();
+  return done;
+}
+
+/** @param {Task<unknown>[]} tasks */
+export function all(...tasks) {
+  const waiting = new Set(tasks);
+  while (waiting.size > 0) waiting.delete(first(...waiting));
+  return tasks.map((task) => task.wait());
+}
+
+/** By the text, because the error of a blocking call of a tool has no kind. @param {unknown} error */
+export const isCancelled = (error) => error instanceof Failed && error.message.startsWith('cancelled: ');
