@@ -115,7 +115,7 @@ check_imports() {
   local agent=$1 file="$OUT/$1.wasm" allowed='caxton:agent/(types|log|messaging|kv|secrets|tools)' foreign
   case $agent in
     relay) allowed+='|caxton:agent/(calls|timers|topics)|wasi:cli/environment' ;;
-    script) allowed+='|caxton:agent/(calls|timers|topics|http|models|parts)|wasi:(cli/environment|random/random)'
+    script) allowed+='|caxton:agent/(calls|timers|topics|http|models|parts|tasks)|wasi:(cli/environment|random/random)'
       allowed+='|wasi:(http/(types|outgoing-handler)|io/(error|poll|streams)|clocks/monotonic-clock)' ;;
     assistant | chat) allowed+='|caxton:agent/(models|parts)|wasi:cli/environment' ;;
   esac

@@ -36,6 +36,7 @@ export const models = { complete, nextPiece: () => pieces.shift(), close: () => 
   start: (prompt) => { pieces = [{ tag: 'text', val: 'piece' }, { tag: 'done', val: complete(prompt) }]; return 1; } };
 export const parts = { sendNow: (type, content) => globalThis.parts.push(String(Buffer.from(content))) };
 export const calls = { ask: (request) => globalThis.respond(request) };
+export const tasks = { start: () => 1, waitAny: ([id]) => [id, { tag: 'end' }], cancel: () => {}, promiseUrl: (name) => name };
 export const timers = { set: denied, cancel: denied, listTimers: () => [] };
 export const topics = { subscribe: denied, unsubscribe: denied };
 export const environment = { getEnvironment: () => [] };
@@ -49,7 +50,7 @@ async function load(agent) {
   writeFileSync(join(dir, 'package.json'), '{"type":"module"}');
   writeFileSync(join(dir, 'stubs.js'), STUBS);
   symlinkSync(join(jco, '../..'), join(dir, 'node_modules')); // jco's implementation of `wasi:http`.
-  const names = ['log', 'messaging', 'secrets', 'tools', 'kv', 'authority', 'calls', 'timers', 'topics', 'http', 'models', 'parts'];
+  const names = ['log', 'messaging', 'secrets', 'tools', 'kv', 'authority', 'calls', 'timers', 'topics', 'http', 'models', 'parts', 'tasks'];
   const maps = names.flatMap((name) =>
     ['--map', `caxton:agent/${name}=./stubs.js#${name === 'kv' ? 'kvStore' : name}`]);
   maps.push('--map', 'wasi:cli/environment=./stubs.js#environment', '--map', 'wasi:random/random=./stubs.js#random');
@@ -163,6 +164,7 @@ function checkScript(handle) {
   const answer = handle(message('request', Buffer.from('add n\nask echo $n $random\nask other hello')))[0];
   assert.equal(text(answer.content), '1\n1 4\nerror unknown-receiver: other');
   const output = (script) => text(handle(message('request', Buffer.from(script)))[0].content);
+  assert.equal(output('nap 1\npromise-url paid'), 'ok\npaid');
   assert.equal(output('header a {{key}}\nfetch-headers GET u\nfetch PUT u a b'), '200\na: cxph_key\n200 PUT a b');
   assert.equal(output('tools\nmodel-stream m a'), 'sky/now: Weather\na (end, 3+5 tokens)');
   assert.deepEqual(globalThis.parts, ['piece']);

@@ -93,7 +93,7 @@ const RELAY: &[&str] = &[
     "caxton:agent/types@0.1.0",
     "wasi:cli/environment@0.2.12",
 ];
-/// The world `connected-agent` without `authority`, and environment variables, random numbers and `wasi:http`.
+/// The world `durable-agent` without `authority`, and environment variables, random numbers and `wasi:http`.
 const SCRIPT: &[&str] = &[
     "caxton:agent/calls@0.1.0",
     "caxton:agent/http@0.1.0",
@@ -103,6 +103,7 @@ const SCRIPT: &[&str] = &[
     "caxton:agent/models@0.1.0",
     "caxton:agent/parts@0.1.0",
     "caxton:agent/secrets@0.1.0",
+    "caxton:agent/tasks@0.1.0",
     "caxton:agent/timers@0.1.0",
     "caxton:agent/tools@0.1.0",
     "caxton:agent/topics@0.1.0",

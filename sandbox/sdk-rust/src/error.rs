@@ -4,6 +4,9 @@ use std::fmt;
 
 use crate::Error;
 
+/// How a cancellation starts in [`Error::Failed`], which has no kind.
+const CANCELLED_PREFIX: &str = "cancelled: ";
+
 /// Why a call of an agent, an HTTP server or a model has no answer. With `?` it becomes [`Error::Failed`] with the text
 /// `KIND: REASON`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +33,14 @@ impl CallError {
             kind: kind.to_owned(),
             reason: reason.to_owned(),
         }
+    }
+
+    /// Whether the run was cancelled. The call may have had an effect, and later calls are made, so they can undo it.
+    #[must_use]
+    #[inline]
+    pub fn is_cancelled(&self) -> bool {
+        self.kind == "cancelled"
+            || (self.kind == "failed" && self.reason.starts_with(CANCELLED_PREFIX))
     }
 }
 
@@ -59,5 +70,14 @@ impl From<Error> for CallError {
         };
         let kind = kind.to_owned();
         Self { kind, reason }
+    }
+}
+
+impl Error {
+    /// [`CallError::is_cancelled`] after `?`, and for [`Context::call_tool`](crate::Context::call_tool).
+    #[must_use]
+    #[inline]
+    pub fn is_cancelled(&self) -> bool {
+        matches!(self, Self::Failed(text) if text.starts_with(CANCELLED_PREFIX))
     }
 }

@@ -5,6 +5,7 @@
 //! HTTP servers, models, tools and secrets exist only as a test registers them; all others are denied.
 //! With the feature `authority` it records how an agent uses its authority, and a test can deny such calls.
 //! With the feature `calls` a test scripts the replies of other agents and moves the clock of timers.
+//! With the feature `tasks` it scripts promises and cancellations.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,6 +27,8 @@ mod migration;
 mod models;
 mod protocol;
 mod secrets;
+#[cfg(feature = "tasks")]
+mod tasks;
 #[cfg(feature = "calls")]
 mod timers;
 mod tools;
@@ -66,6 +69,8 @@ struct State {
     authority: authority::Authority,
     #[cfg(feature = "calls")]
     calls: calls::Calls,
+    #[cfg(feature = "tasks")]
+    tasks: tasks::Tasks,
     #[cfg(feature = "calls")]
     timers: timers::Timers,
     #[cfg(feature = "calls")]
@@ -110,6 +115,12 @@ impl Node {
         let known = PROTOCOLS.into_iter().find(|known| *known == protocol);
         let known = known.expect("the protocols are request, query and contract-net");
         self.state.borrow_mut().conversations.declared.push(known);
+    }
+
+    /// As `journal = true`: raises the default limits, and makes each durable message a run. The fake node stores no
+    /// results of HTTP requests, models and tools.
+    pub fn set_journal(&self, has_journal: bool) {
+        self.state.borrow_mut().limits.has_journal = has_journal;
     }
 
     /// Sets an environment variable of the agent.
@@ -184,6 +195,10 @@ impl Node {
         let answer = state.limits.check_calls().and(answer);
         #[cfg(feature = "calls")]
         let answer = state.calls.end(answer);
+        #[cfg(feature = "tasks")]
+        let durable = durable.filter(|_| !state.tasks.is_cancelled());
+        #[cfg(feature = "tasks")]
+        state.tasks.end();
         state.failed = durable.filter(|_| answer.is_err());
         if let Err(error) = answer {
             state
@@ -212,7 +227,7 @@ impl Node {
     /// than before, or succeeds with fewer calls.
     ///
     /// # Panics
-    /// If the last reaction succeeded or its message was not [`Delivery::AtLeastOnce`].
+    /// If the last reaction succeeded or was cancelled, or its message was not [`Delivery::AtLeastOnce`].
     pub fn redeliver(&self, agent: &mut impl Agent) -> Result<Vec<Outgoing>, Error> {
         let failed = self.state.borrow().failed.clone();
         let failed = failed.expect("only a durable message whose reaction failed is repeated");
@@ -245,6 +260,8 @@ impl Node {
         #[cfg(feature = "calls")]
         {
             state.calls.begin(message);
+            #[cfg(feature = "tasks")]
+            state.begin_tasks(message);
             state.timers.begin(message);
             state.own_topics().begin();
         }
@@ -266,6 +283,14 @@ impl Node {
     fn admit_effect(&self) -> Result<(), Error> {
         self.admit_call()?;
         self.state.borrow().check_not_migrating()
+    }
+
+    /// The same for a blocking call, which fails if the agent has not yet received a cancellation that is due.
+    fn admit_wait(&self) -> Result<(), Error> {
+        self.admit_effect()?;
+        #[cfg(feature = "tasks")]
+        self.state.borrow_mut().receive_cancellation()?;
+        Ok(())
     }
 
     /// Checks a message and adds it to those of the reaction.

@@ -23,7 +23,7 @@
 //! This file has the messages and the trait. [`Context`] has the functions of a node (`host.rs`), and [`fake`] replaces
 //! the node in native tests. The feature `calls` adds calls of other agents, timers and subscriptions, `wasi` a clock,
 //! random numbers and environment variables, and `authority` lets a program narrow, delegate and act for others.
-//! HTTP ([`Context::fetch`]), models ([`Context::complete`]) and tools ([`Context::tools`]) need no feature.
+//! HTTP ([`Context::fetch`]), models ([`Context::complete`]) and tools ([`Context::tools`]) need none; `tasks` overlaps them.
 
 #[cfg(feature = "authority")]
 pub mod authority;
@@ -366,6 +366,10 @@ impl Outgoing {
         self
     }
 }
+
+// Declared last: released demos contain line numbers of this file, and must keep their hashes.
+#[cfg(feature = "tasks")]
+pub mod tasks;
 
 #[cfg(test)]
 mod tests {

@@ -12,6 +12,8 @@ pub(crate) struct Interpreter<'a> {
     ctx: &'a Context,
     external: ExternalCommands<'a>,
     output: Vec<String>,
+    /// `KIND: REASON` of the first output that is an error.
+    error: Option<String>,
     is_quiet: bool,
 }
 
@@ -22,6 +24,7 @@ impl<'a> Interpreter<'a> {
             ctx,
             external: ExternalCommands::new(ctx),
             output: Vec::new(),
+            error: None,
             is_quiet: false,
         }
     }
@@ -31,15 +34,32 @@ impl<'a> Interpreter<'a> {
         let lines = script.lines().map(str::trim_start);
         for line in lines.filter(|line| !line.is_empty()) {
             let line = self.substitute(line)?;
-            let (command, rest) = line.split_once(' ').unwrap_or((&line, ""));
-            let args = Arguments { command, rest };
-            let output = match self.external.execute(&args) {
-                Some(lines) => lines?,
-                None => Vec::from_iter(self.execute(args)?),
-            };
+            let output = self.run_command(Arguments::of(&line))?;
             self.output.extend(output);
         }
         Ok(())
+    }
+
+    fn run_command(&mut self, mut args: Arguments<'_>) -> Result<Vec<String>, Error> {
+        let output = match args.command {
+            "into" => {
+                let key = args.word()?;
+                let output = self.run_command(args.nested()?)?;
+                self.ctx.kv().set(key, output.join("\n"))?;
+                vec![]
+            }
+            "if-error" if self.error.is_none() => vec![],
+            "if-ok" if self.error.is_some() => vec![],
+            "if-error" | "if-ok" => self.run_command(args.nested()?)?,
+            _ => match self.external.execute(&args) {
+                Some(lines) => lines?,
+                None => Vec::from_iter(self.execute(args)?),
+            },
+        };
+        if let Some(error) = output.iter().find_map(|line| line.strip_prefix("error ")) {
+            self.error.get_or_insert_with(|| error.to_owned());
+        }
+        Ok(output)
     }
 
     /// The output, if the message is a request.
@@ -51,14 +71,26 @@ impl<'a> Interpreter<'a> {
         })
     }
 
-    /// Replaces each word `$KEY` by the key's value, and `$random` by a random number.
+    /// Replaces each word `$KEY` and each `${KEY}` by the key's value, and `$random` by a random number.
     fn substitute(&self, line: &str) -> Result<String, Error> {
         let words = line.split(' ').map(|word| match word.strip_prefix('$') {
+            _ if word.contains("${") => self.substitute_inside(word),
             None | Some("") => Ok(word.to_owned()),
             Some("random") => Ok(self.ctx.random().to_string()),
             Some(key) => read(self.ctx, key),
         });
         Ok(words.collect::<Result<Vec<_>, _>>()?.join(" "))
+    }
+
+    fn substitute_inside(&self, mut word: &str) -> Result<String, Error> {
+        let mut replaced = String::new();
+        while let Some((before, behind)) = word.split_once("${")
+            && let Some((key, behind)) = behind.split_once('}')
+        {
+            replaced.extend([before, &read(self.ctx, key)?]);
+            word = behind;
+        }
+        Ok(replaced + word)
     }
 
     /// Runs one command. Returns its output line, if it has one.
@@ -68,12 +100,8 @@ impl<'a> Interpreter<'a> {
             "say" => args.text(),
             "add" => increment(ctx, args.word()?)?.to_string(),
             "get" => read(ctx, args.word()?)?,
-            "ask" => self.ask(args.request()?),
-            "ask-once" => self.ask(args.request()?.delivery(Delivery::AtMostOnce)),
-            "ask-within" => {
-                let timeout = Duration::from_millis(args.number()?);
-                self.ask(args.request()?.reply_within(timeout))
-            }
+            "ask" | "ask-once" | "ask-within" => self.ask(args.request()?),
+            "send-id" => ctx.send(args.message(Performative::Inform)?)?,
             "cancel" => ctx.cancel_timer(args.word()?)?.to_string(),
             "timers" => {
                 let names = ctx.timers("")?.into_iter().map(|timer| timer.name);
@@ -94,10 +122,7 @@ impl<'a> Interpreter<'a> {
         match args.command {
             "set" => ctx.kv().set(args.word()?, args.text())?,
             "append" => append(ctx, args.word()?, &args.text())?,
-            "send" => {
-                let inform = Outgoing::new(Performative::Inform, args.word()?, args.text());
-                ctx.send(inform)?;
-            }
+            "send" => drop(ctx.send(args.message(Performative::Inform)?)?),
             "after" => {
                 let delay = Duration::from_millis(args.number()?);
                 ctx.after(delay, args.word()?, args.text())?;
@@ -127,6 +152,7 @@ impl<'a> Interpreter<'a> {
                 let key = args.word()?;
                 assert!(ctx.kv().get(key)?.is_some(), "key `{key}` does not exist");
             }
+            "check" => return self.error.take().map(Error::Failed).map_or(Ok(()), Err),
             "fail" => return Err(Error::Failed(args.text())),
             unknown => return Err(Error::Invalid(format!("unknown command `{unknown}`"))),
         }
@@ -148,6 +174,17 @@ pub(crate) struct Arguments<'a> {
 }
 
 impl<'a> Arguments<'a> {
+    fn of(line: &'a str) -> Self {
+        let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
+        Self { command, rest }
+    }
+
+    /// The rest of the line as a command.
+    pub(crate) fn nested(mut self) -> Result<Self, Error> {
+        self.command = self.word()?;
+        Ok(self)
+    }
+
     pub(crate) fn word(&mut self) -> Result<&'a str, Error> {
         let rest = self.rest.trim_start_matches(' ');
         let (word, rest) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -173,9 +210,22 @@ impl<'a> Arguments<'a> {
     }
 
     /// `AGENT TEXT`.
-    fn request(&mut self) -> Result<Outgoing, Error> {
-        let agent = self.word()?;
-        Ok(Outgoing::new(Performative::Request, agent, self.text()))
+    fn message(&mut self, performative: Performative) -> Result<Outgoing, Error> {
+        Ok(Outgoing::new(performative, self.word()?, self.text()))
+    }
+
+    /// The request of `ask`, `ask-once` or `ask-within`.
+    pub(crate) fn request(&mut self) -> Result<Outgoing, Error> {
+        Ok(match self.command {
+            "ask-once" => self
+                .message(Performative::Request)?
+                .delivery(Delivery::AtMostOnce),
+            "ask-within" => {
+                let timeout = Duration::from_millis(self.number()?);
+                self.message(Performative::Request)?.reply_within(timeout)
+            }
+            _ => self.message(Performative::Request)?,
+        })
     }
 }
 

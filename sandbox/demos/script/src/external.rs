@@ -8,6 +8,8 @@ use caxton_sdk::{CallError, Completion, Context, Error, Prompt, Request, Respons
 use crate::commands::Arguments;
 use crate::{memory, wasi};
 
+mod tasks;
+
 /// Bytes of a body in the output.
 const SHOWN_BYTES_MAX: usize = 4_096;
 
@@ -19,6 +21,7 @@ pub(crate) struct ExternalCommands<'a> {
     ctx: &'a Context,
     /// The settings of the next request.
     pending: Settings,
+    tasks: tasks::OpenTasks<'a>,
 }
 
 #[derive(Default)]
@@ -49,8 +52,11 @@ impl From<CallError> for Failure {
 
 impl<'a> ExternalCommands<'a> {
     pub(crate) fn new(ctx: &'a Context) -> Self {
-        let pending = Settings::default();
-        Self { ctx, pending }
+        Self {
+            ctx,
+            pending: Settings::default(),
+            tasks: tasks::OpenTasks::default(),
+        }
     }
 
     /// Runs a command and returns its output. `None` if it is not one of this file.
@@ -63,7 +69,12 @@ impl<'a> ExternalCommands<'a> {
             run(self, Arguments { command, rest })
         });
         // A request uses up the settings, also if it was not made.
-        if command.starts_with("fetch") || command.starts_with("wasi") {
+        let made = if command == "start" {
+            args.rest.trim_start()
+        } else {
+            command
+        };
+        if made.starts_with("fetch") || made.starts_with("wasi") {
             self.pending = Settings::default();
         }
         Some(match result {
@@ -93,6 +104,12 @@ impl<'a> ExternalCommands<'a> {
             "tool" => Self::tool,
             "part-now" => Self::part_now,
             "scan-memory" => Self::scan_memory,
+            "nap" | "promise" => Self::start_and_wait,
+            "promise-url" => Self::promise_url,
+            "start" => Self::start,
+            "any" => Self::any,
+            "all" => Self::all,
+            "drop" => Self::drop_task,
             _ => return None,
         })
     }
@@ -222,11 +239,9 @@ impl<'a> ExternalCommands<'a> {
         Ok(lines.collect())
     }
 
-    fn tool(&mut self, mut args: Arguments<'_>) -> Result<Lines, Failure> {
-        let name = args.word()?;
-        // Verbatim, because JSON has its own escapes.
-        let json = Some(args.rest.trim()).filter(|json| !json.is_empty());
-        let result = self.ctx.call_tool(name, json.unwrap_or("{}"));
+    fn tool(&mut self, args: Arguments<'_>) -> Result<Lines, Failure> {
+        let (name, json) = read_tool_call(args)?;
+        let result = self.ctx.call_tool(name, json);
         Ok(vec![result.map_err(CallError::from)?])
     }
 
@@ -246,7 +261,19 @@ fn read_prompt(mut args: Arguments<'_>) -> Result<Prompt, Error> {
     Ok(Prompt::new(args.word()?).user(args.text()))
 }
 
+/// `NAME [JSON]`.
+fn read_tool_call<'a>(mut args: Arguments<'a>) -> Result<(&'a str, &'a str), Error> {
+    let name = args.word()?;
+    // Verbatim, because JSON has its own escapes.
+    let json = Some(args.rest.trim()).filter(|json| !json.is_empty());
+    Ok((name, json.unwrap_or("{}")))
+}
+
 fn error_line(error: &CallError) -> String {
+    if error.is_cancelled() && error.kind == "failed" {
+        // The error of a blocking tool has this kind in its reason.
+        return format!("error {}", error.reason);
+    }
     format!("error {error}")
 }
 

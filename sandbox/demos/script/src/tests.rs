@@ -6,6 +6,7 @@ use caxton_sdk::fake::{self, Node};
 use super::*;
 
 mod external;
+mod tasks;
 
 fn deliver(node: &Node, script: &str) -> Result<Vec<Outgoing>, Error> {
     node.deliver(

@@ -92,7 +92,6 @@ impl Node {
 
     /// Serves a call. Nothing is borrowed while the responder runs, so it may read the node.
     pub(super) fn call(&self, request: Outgoing) -> Result<Message, CallError> {
-        self.admit_effect().map_err(refusal)?;
         #[cfg(feature = "authority")]
         self.record_deed(super::Deed::Send(request.receiver.clone()))
             .map_err(refusal)?;

@@ -8,6 +8,8 @@ use std::fmt;
 use std::rc::Rc;
 
 use super::{Node, http, limits, models, secrets, tools};
+#[cfg(feature = "tasks")]
+use crate::tasks::{Event, Work};
 use crate::{CallError, Completion, Error, External, Piece, Prompt, Request, Response, Tool};
 
 #[derive(Debug, Default)]
@@ -68,7 +70,7 @@ impl Node {
 
 impl External for Node {
     fn fetch(&self, request: &Request) -> Result<Response, CallError> {
-        self.admit_effect()?;
+        self.admit_wait()?;
         self.serve_request(request)
     }
     fn placeholder(&self, name: &str) -> Result<String, Error> {
@@ -80,7 +82,7 @@ impl External for Node {
         Ok(self.state.borrow().outside.tools.list())
     }
     fn complete(&self, prompt: &Prompt) -> Result<Completion, CallError> {
-        self.admit_effect()?;
+        self.admit_wait()?;
         self.serve_prompt(prompt)
     }
     fn start(&self, prompt: &Prompt) -> Result<u32, CallError> {
@@ -100,5 +102,25 @@ impl External for Node {
         limits::check_content_type(content_type)?;
         self.state.borrow_mut().outside.parts.push(content.to_vec());
         Ok(())
+    }
+    #[cfg(feature = "tasks")]
+    fn start_task(&self, work: Work) -> Result<u32, CallError> {
+        self.admit_effect()?;
+        self.open_task(work)
+    }
+    #[cfg(feature = "tasks")]
+    fn wait_any(&self, ids: &[u32]) -> Result<(u32, Event), CallError> {
+        self.admit_call()?;
+        self.state.borrow_mut().next_event(ids)
+    }
+    #[cfg(feature = "tasks")]
+    fn cancel_task(&self, id: u32) {
+        self.count_call();
+        self.state.borrow_mut().tasks.close(id);
+    }
+    #[cfg(feature = "tasks")]
+    fn promise_url(&self, name: &str) -> Result<String, CallError> {
+        self.admit_call()?;
+        self.state.borrow().tasks.promise_url(name)
     }
 }

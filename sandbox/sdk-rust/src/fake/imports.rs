@@ -61,7 +61,7 @@ impl Host for Node {
         self.state.borrow().outside.secrets.value(name)
     }
     fn call_tool(&self, name: &str, arguments: &str) -> Result<String, Error> {
-        self.admit_effect()?;
+        self.admit_wait()?;
         self.serve_tool(name, arguments)
     }
     fn external(&self) -> &dyn External {
@@ -114,6 +114,7 @@ impl Host for Node {
     }
     #[cfg(feature = "calls")]
     fn ask(&self, request: Outgoing) -> Result<Message, CallError> {
+        self.admit_wait()?;
         self.call(request)
     }
     #[cfg(feature = "calls")]

@@ -9,11 +9,6 @@ use crate::{Error, Message, Outgoing, entities, labels};
 
 /// Longest key: a node's default, as the other limits.
 const KEY_BYTES_MAX: usize = 256;
-const VALUE_BYTES_MAX: usize = 64 << 10;
-/// Bytes of the keys and values that one reaction writes.
-const WRITE_BYTES_MAX: usize = 1 << 20;
-/// Calls of one reaction to the node.
-const CALLS_MAX: usize = 10_000;
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// Bytes of all messages of one reaction.
 const SENT_BYTES_MAX: usize = 1 << 20;
@@ -31,6 +26,7 @@ pub(super) struct Limits {
     /// Content of the largest received message. A node delivers a message above its default limit only to an agent
     /// whose limits were raised.
     received_bytes_max: usize,
+    pub(super) has_journal: bool,
     reaction: Usage,
 }
 
@@ -59,6 +55,26 @@ fn invalid(text: &str) -> Error {
 }
 
 impl Limits {
+    fn value_bytes_max(&self) -> usize {
+        if self.has_journal { 8 << 20 } else { 64 << 10 }
+    }
+
+    /// Bytes of the keys and values that one reaction writes.
+    fn write_bytes_max(&self) -> usize {
+        if self.has_journal { 16 << 20 } else { 1 << 20 }
+    }
+
+    /// Calls of one reaction to the node.
+    fn calls_max(&self) -> usize {
+        if self.has_journal { 100_000 } else { 10_000 }
+    }
+
+    /// The limit `wait`.
+    #[cfg(feature = "tasks")]
+    pub(super) fn wait_ms(&self) -> u64 {
+        if self.has_journal { 900_000 } else { 60_000 }
+    }
+
     /// Records a message that the agent receives, and starts its reaction.
     pub(super) fn received(&mut self, message: &Message) {
         self.reaction = Usage::default();
@@ -86,8 +102,8 @@ impl Limits {
 
     /// Checks the number of calls. A node ends the program at the first call above the limit, so no later one counts.
     pub(super) fn check_calls(&self) -> Result<(), Error> {
-        let calls = self.reaction.calls.min(CALLS_MAX + 1);
-        within("host_calls", calls, CALLS_MAX)
+        let calls = self.reaction.calls.min(self.calls_max() + 1);
+        within("host_calls", calls, self.calls_max())
     }
 
     /// Checks and counts a write. A deletion counts as an empty value.
@@ -96,11 +112,15 @@ impl Limits {
             return Err(invalid("a key must not be empty"));
         }
         within("kv_key_bytes", key.len(), KEY_BYTES_MAX)?;
-        within("kv_value_bytes", value.len(), VALUE_BYTES_MAX)?;
+        within("kv_value_bytes", value.len(), self.value_bytes_max())?;
         let bytes = key.len() + value.len();
         let replaced = self.reaction.writes.get(key).copied().unwrap_or(0);
         let total = self.reaction.write_bytes - replaced + bytes;
-        within("kv_write_bytes", total, WRITE_BYTES_MAX.max(self.raised()))?;
+        within(
+            "kv_write_bytes",
+            total,
+            self.write_bytes_max().max(self.raised()),
+        )?;
         self.reaction.writes.insert(key.to_owned(), bytes);
         self.reaction.write_bytes = total;
         Ok(())
@@ -114,9 +134,13 @@ impl Limits {
         content: &[u8],
         set: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
-        within("kv_value_bytes", content.len(), VALUE_BYTES_MAX)?;
+        within("kv_value_bytes", content.len(), self.value_bytes_max())?;
         let total = self.reaction.write_bytes + text_bytes + content.len();
-        within("kv_write_bytes", total, WRITE_BYTES_MAX.max(self.raised()))?;
+        within(
+            "kv_write_bytes",
+            total,
+            self.write_bytes_max().max(self.raised()),
+        )?;
         set()?;
         self.reaction.write_bytes = total;
         Ok(())

@@ -7,7 +7,7 @@ use super::external::Handler;
 use crate::{CallError, Completion, Piece, Prompt};
 
 /// Streams and requests that are open at a time, as in the contract.
-const OPEN_MAX: usize = 16;
+pub(super) const OPEN_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Models {

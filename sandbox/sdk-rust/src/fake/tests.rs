@@ -7,6 +7,8 @@ mod entities;
 mod http;
 mod migration;
 mod models;
+#[cfg(feature = "tasks")]
+mod tasks;
 #[cfg(feature = "calls")]
 mod timers;
 mod tools;

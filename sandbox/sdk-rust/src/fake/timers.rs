@@ -84,7 +84,8 @@ impl Node {
             );
             sent.extend(self.deliver(agent, timer.message)?);
         }
-        self.set_now(end_ms);
+        // A reaction may have slept beyond the end.
+        self.set_now(end_ms.max(now_ms()));
         Ok(sent)
     }
 }

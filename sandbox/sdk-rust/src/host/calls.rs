@@ -13,8 +13,8 @@ impl Context {
     /// Sends a `request` to an agent and waits for its reply, which may be its `refuse` or `failure`.
     ///
     /// The agent handles no other message meanwhile. If a durable message is handled again, its durable requests are not
-    /// sent again and get the stored replies. They must then be the same, so they must not contain the time or random
-    /// numbers.
+    /// sent again and get the stored replies. They must then be the same, so without a journal they must not contain the
+    /// time or random numbers.
     ///
     /// # Errors
     /// See [`CallError`].

@@ -1,7 +1,7 @@
-//! The imports for HTTP, models, tools, placeholders and immediate parts.
+//! The imports for HTTP, models, tools, tasks, placeholders and immediate parts.
 //!
 //! A compiled program calls them directly and not through [`Host`](super::Host), so it imports only the functions that
-//! it calls, and they need no cargo feature. In native builds [`External`] is the part of the host that serves them.
+//! it calls, and only tasks need a cargo feature. In native builds [`External`] is the part of the host that serves them.
 
 use super::{Context, TheNode};
 use crate::bindings::caxton::agent::{secrets, tools};
@@ -29,7 +29,33 @@ mod bindings {
     });
 }
 
+/// What the world `durable-agent` adds.
+#[cfg(feature = "tasks")]
+mod durable {
+    wit_bindgen::generate!({
+        path: "../wit",
+        inline: "
+            package caxton:sdk-durable;
+            world durable {
+                import caxton:agent/tasks@0.1.0;
+            }
+        ",
+        world: "caxton:sdk-durable/durable",
+        with: {
+            "caxton:agent/types@0.1.0": crate::bindings::caxton::agent::types,
+            "caxton:agent/tools@0.1.0": crate::bindings::caxton::agent::tools,
+            "caxton:agent/calls@0.1.0": crate::bindings::caxton::agent::calls,
+            "caxton:agent/timers@0.1.0": crate::bindings::caxton::agent::timers,
+            "caxton:agent/http@0.1.0": crate::host::external::http,
+            "caxton:agent/models@0.1.0": crate::host::external::models,
+        },
+        generate_all,
+    });
+}
+
 pub(crate) use bindings::caxton::agent::{http, models, parts};
+#[cfg(feature = "tasks")]
+pub(crate) use durable::caxton::agent::tasks;
 
 /// These imports as a trait, so that a test can replace them: see [`Host::external`](super::Host::external). Each
 /// function is `denied` unless it is implemented.
@@ -85,6 +111,33 @@ pub trait External {
     fn send_part(&self, _content_type: &str, _content: &[u8]) -> Result<(), Error> {
         Err(unsupported("parts"))
     }
+    /// Starts a task, and returns its id.
+    ///
+    /// # Errors
+    /// See [`CallError`]. At most 256 are open at a time.
+    #[cfg(feature = "tasks")]
+    fn start_task(&self, _work: tasks::Work) -> Result<u32, CallError> {
+        Err(unsupported("tasks").into())
+    }
+    /// Waits for the next event of one of these tasks.
+    ///
+    /// # Errors
+    /// `invalid` unless there are 1 to 256.
+    #[cfg(feature = "tasks")]
+    fn wait_any(&self, _ids: &[u32]) -> Result<(u32, tasks::Event), CallError> {
+        Err(unsupported("tasks").into())
+    }
+    /// Ends a task, unless it has ended.
+    #[cfg(feature = "tasks")]
+    fn cancel_task(&self, _id: u32) {}
+    /// The URL that resolves a promise.
+    ///
+    /// # Errors
+    /// The run has not started the promise.
+    #[cfg(feature = "tasks")]
+    fn promise_url(&self, _name: &str) -> Result<String, CallError> {
+        Err(unsupported("tasks").into())
+    }
 }
 
 fn unsupported(what: &str) -> Error {
@@ -122,6 +175,22 @@ impl External for TheNode {
     }
     fn send_part(&self, content_type: &str, content: &[u8]) -> Result<(), Error> {
         parts::send_now(content_type, content)
+    }
+    #[cfg(feature = "tasks")]
+    fn start_task(&self, work: tasks::Work) -> Result<u32, CallError> {
+        Ok(tasks::start(&work)?)
+    }
+    #[cfg(feature = "tasks")]
+    fn wait_any(&self, ids: &[u32]) -> Result<(u32, tasks::Event), CallError> {
+        Ok(tasks::wait_any(ids)?)
+    }
+    #[cfg(feature = "tasks")]
+    fn cancel_task(&self, id: u32) {
+        tasks::cancel(id);
+    }
+    #[cfg(feature = "tasks")]
+    fn promise_url(&self, name: &str) -> Result<String, CallError> {
+        Ok(tasks::promise_url(name)?)
     }
 }
 
