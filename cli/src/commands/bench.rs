@@ -147,7 +147,9 @@ pub(super) async fn run(app: &App, args: Bench) -> Result<Exit, CliError> {
             }
             BenchPart::Durable => figures.extend(inside(&args, &progress, Part::Durable).await?),
             BenchPart::Fetch => figures.extend(inside(&args, &progress, Part::Fetch).await?),
-            BenchPart::Runs => figures.extend(inside(&args, &progress, Part::Runs).await?),
+            BenchPart::Runs => {
+                figures.extend(inside(&args, &progress, Part::Runs(args.count.get())).await?)
+            }
             BenchPart::Calls => figures.extend(inside(&args, &progress, Part::Calls).await?),
             BenchPart::Neighbour => {
                 figures.extend(inside(&args, &progress, Part::Neighbour).await?);
@@ -282,7 +284,7 @@ fn word(part: Part) -> String {
         Part::Throughput => "throughput".to_owned(),
         Part::Durable => "durable messages".to_owned(),
         Part::Fetch => "HTTP requests of agents".to_owned(),
-        Part::Runs => "runs with a journal".to_owned(),
+        Part::Runs(_) => "runs with a journal".to_owned(),
         Part::Entities { count, .. } => format!("{count} entities"),
         Part::Access(_) => "changes of access".to_owned(),
         Part::Calls => "calls, timers and topics".to_owned(),

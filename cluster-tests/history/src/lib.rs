@@ -2,7 +2,11 @@
 //!
 //! Each client sends numbered messages in one conversation, one after the other. An agent appends each message to its journal,
 //! adds one to its count, replies with that count, and forwards the message to a second agent, which does the same.
+//!
+//! [`runs`] judges runs, with their cancellations and approvals.
 #![forbid(unsafe_code)]
+
+pub mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
 

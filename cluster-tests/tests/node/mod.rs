@@ -54,6 +54,7 @@ mod rate_limits;
 mod replies;
 mod revocations;
 mod rollouts;
+mod run_history;
 mod secrets;
 mod service;
 pub(crate) mod shell;

@@ -15,7 +15,8 @@ use caxton_config::Config;
 use tokio::sync::mpsc;
 
 pub(super) use self::process::AGENTS_MAX;
-use self::site::{IN_FLIGHT, SAMPLES, Site, entity};
+pub(super) use self::site::{IN_FLIGHT, entity};
+use self::site::{SAMPLES, Site};
 use super::{
     BenchError,
     figure::{Figure, Target, Times},
@@ -24,14 +25,14 @@ use super::{
 };
 
 /// The entities with which the reference is measured: of memory, failover and restart, and of pages and timers.
-const FEW: usize = 1_000;
+pub(super) const FEW: usize = 1_000;
 const SOME: usize = 10_000;
 /// The target: the cost with all entities, as a multiple of the reference.
-const GROWTH_MAX: f64 = 1.2;
+pub(super) const GROWTH_MAX: f64 = 1.2;
 /// Requests that fill the bounded caches before the reference is measured. Each node gets a third, and its largest tables have 65,536 rows.
 const WARM_UP: usize = 200_000;
 /// The time in which an idle node saves its rows and returns free memory. Small runs wait a millisecond for each entity.
-const REST_MAX: Duration = Duration::from_secs(10);
+pub(super) const REST_MAX: Duration = Duration::from_secs(10);
 /// Parts of the creation, each followed by requests to the agents.
 const ROUNDS: usize = 10;
 /// The most requests to the agents in a round: a few seconds.

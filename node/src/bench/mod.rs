@@ -9,7 +9,7 @@
 //! agents ....... many agents: start, memory, latency then
 //! cluster ...... durable messages, and messages between two nodes
 //! calls ........ calls between agents, timers, topics
-//! runs ......... the cost of a journal
+//! runs ......... the cost of a journal, and of runs that wait
 //! durable ...... durable messages beside the entries of a log
 //! partitions ... durable requests with three copies, and handovers
 //! entities ..... creating and activating entities, and the cost of idle ones
@@ -74,8 +74,8 @@ pub enum Part {
     Calls,
     /// HTTP requests of agents.
     Fetch,
-    /// Runs with a journal.
-    Runs,
+    /// Runs with a journal, and this number of waiting ones.
+    Runs(usize),
     /// Changes of access with this number of tenants.
     Access(usize),
     /// This number of entities on three nodes.
@@ -195,7 +195,7 @@ async fn measure(
             all_languages,
         } => entities::measure(&rig, &config, count, all_languages, progress).await,
         Part::Fetch => fetch::measure(&rig, time).await,
-        Part::Runs => runs::measure(&rig, time).await,
+        Part::Runs(waiting) => runs::measure(&rig, waiting, time).await,
         Part::Access(tenants) => access::measure(&rig, &config, tenants, time).await,
         Part::Agents(count) => return agents::measure(rig, &config, count, time).await,
     };

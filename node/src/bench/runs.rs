@@ -1,8 +1,10 @@
 //! Runs that call a server in this process, beside the same durable messages without a journal.
 
-use std::time::Duration;
+mod waiting;
 
-use caxton_actors::envelope::Delivery;
+use std::{net::SocketAddr, time::Duration};
+
+use caxton_actors::{envelope::Delivery, registry::Deployment};
 use caxton_capabilities::Principal;
 use tokio::{task::JoinSet, time::Instant};
 
@@ -13,22 +15,32 @@ use super::{
     rig::{Rig, address},
 };
 
-pub(super) async fn measure(rig: &Rig, time: Duration) -> Result<Vec<Figure>, BenchError> {
+const JOURNAL_BYTES: u64 = 32 << 20;
+
+fn allow_calls(deployment: &mut Deployment, server: SocketAddr, journal_bytes: u64) {
+    let limits = [
+        ("journal_bytes", journal_bytes),
+        ("external_calls", 2_000),
+        ("external_bytes_per_day", 1 << 40),
+    ];
+    deployment.rights.push(format!("http http://{server}/*"));
+    deployment
+        .limits
+        .extend(limits.map(|(name, value)| (name.to_owned(), value)));
+}
+
+pub(super) async fn measure(
+    rig: &Rig,
+    waiting_runs: usize,
+    time: Duration,
+) -> Result<Vec<Figure>, BenchError> {
     let mut tasks = JoinSet::new();
     let server = serve(&mut tasks).map_err(BenchError::Socket)?;
     let mut agents = Vec::new();
-    for (name, journal_bytes) in [("journaled", 32 << 20), ("plain", 0)] {
+    for (name, journal_bytes) in [("journaled", JOURNAL_BYTES), ("plain", 0)] {
         let agent = address("bench", name)?;
-        let limits = [
-            ("journal_bytes", journal_bytes),
-            ("external_calls", 1_000),
-            ("external_bytes_per_day", 1 << 40),
-        ];
         rig.deploy_with(None, &agent, "script", |deployment| {
-            deployment.rights = vec![format!("http http://{server}/*")];
-            deployment
-                .limits
-                .extend(limits.map(|(name, value)| (name.to_owned(), value)));
+            allow_calls(deployment, server, journal_bytes);
         })
         .await?;
         agents.push(Principal::Agent(agent));
@@ -59,5 +71,6 @@ pub(super) async fn measure(rig: &Rig, time: Duration) -> Result<Vec<Figure>, Be
         );
         figures.push(figure.beside("without a journal", plain.quantile(0.5)));
     }
+    figures.extend(Box::pin(waiting::measure(rig, server, waiting_runs, time)).await?);
     Ok(figures)
 }

@@ -23,7 +23,7 @@ use crate::bench::{
     rig::{Rig, address, content},
 };
 
-pub(super) const IN_FLIGHT: usize = 256;
+pub(in crate::bench) const IN_FLIGHT: usize = 256;
 /// Measurements of a latency.
 pub(super) const SAMPLES: usize = 100;
 pub(super) const IDLE_AFTER_MS: u64 = 1_000;
@@ -40,7 +40,7 @@ pub(super) struct Site<'a> {
     pub(super) partitions: &'a Arc<Partitions>,
 }
 
-pub(super) fn entity(agent: &Address, number: usize) -> Result<Address, BenchError> {
+pub(in crate::bench) fn entity(agent: &Address, number: usize) -> Result<Address, BenchError> {
     let id = format!("user-{number}@example.com").parse();
     Ok(agent.with_entity(id.map_err(failed)?))
 }
