@@ -95,6 +95,24 @@ pub struct TraceParent {
     pub span: u64,
 }
 
+/// An amount of a run's budget.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Spending {
+    /// HTTP requests, and calls of models and tools.
+    pub calls: u64,
+    /// Tokens of prompts and completions.
+    pub tokens: u64,
+}
+
+/// What a message says about the budget of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Budget {
+    /// In the request of a call: what the reaction to it may spend.
+    Allowed(Spending),
+    /// In the reply: what it has spent.
+    Spent(Spending),
+}
+
 /// A message on its way. Immutable once accepted; shared, never copied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Envelope {
@@ -130,6 +148,8 @@ pub struct Envelope {
     pub delegated_token: Option<Arc<[u8]>>,
     /// For the request of a call: the agents that wait in its chain, the sender last. Otherwise empty.
     pub callers: Vec<Address>,
+    /// Set in the calls of a run with a budget, and in their replies.
+    pub budget: Option<Box<Budget>>,
     /// The trace it belongs to.
     pub trace: TraceParent,
 }

@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Address, ConversationId, Principal, Topic};
+use caxton_capabilities::{Address, ConversationId, MessageId, Principal, Topic};
 use uuid::Builder;
 
 use crate::envelope::{Envelope, Performative};
 
 const CALL: &str = "caxton:ask:";
+const CANCEL: &str = "caxton:cancel:";
 const TIMER: &str = "caxton:timer:";
 const SCHEDULE: &str = "caxton:schedule:";
 const TOPIC: &str = "caxton:topic:";
@@ -57,6 +58,10 @@ pub(crate) fn is_durable_call(call: &str) -> bool {
     call.contains('/')
 }
 
+pub(crate) fn of_cancellation(run: MessageId) -> Arc<str> {
+    format!("{CANCEL}{run}").into()
+}
+
 pub(crate) fn of_timer(name: &str) -> Arc<str> {
     [TIMER, name].concat().into()
 }
@@ -86,6 +91,20 @@ impl Envelope {
     /// The call of its receiver that this message answers, if any.
     pub(crate) fn answered_call(&self) -> Option<&str> {
         answered_call(&self.receiver, self.in_reply_to.as_deref())
+    }
+
+    /// The run that this message cancels, if any. No program receives it.
+    pub(crate) fn cancelled_run(&self) -> Option<MessageId> {
+        let label = self
+            .reply_with
+            .as_deref()
+            .filter(|_| self.performative == Performative::Cancel)?;
+        label.strip_prefix(CANCEL)?.parse().ok()
+    }
+
+    /// Whether this is neither a reply nor a cancellation for a run that has begun.
+    pub(crate) fn starts_run(&self) -> bool {
+        self.answered_call().is_none() && self.cancelled_run().is_none()
     }
 
     /// The name of the timer that this message delivers, if any.

@@ -23,6 +23,7 @@ pub mod ports;
 pub mod pulse;
 pub mod rates;
 pub mod registry;
+pub mod runs;
 pub mod shards;
 pub mod supervision;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The runtime's own keys in an agent's store (docs/internals/formats/store.md, "Keys of the runtime").
 //!
 //! Decision: replies, timers and subscriptions are keys of their agent. So they are committed with its reactions, and replicated,
-//! moved, backed up and removed with it, without a table of their own. The price: they count towards its storage limit.
+//! moved, backed up and removed with it, without a table of their own. The price: most of them count towards its storage limit.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,11 @@ use crate::{
 
 /// The key of a subscription is this and its topic.
 pub const TOPICS: &str = "\u{1}topic/";
+
+/// Keys that [`Ledger::indexed`] finds without their agent or entity. They MUST NOT contain NUL.
+pub const INDEXED: &str = "\u{1}index/";
+/// Other keys about runs, besides their journals. These and the indexed ones are bounded, and outside the agent's storage limit.
+pub const RUNS: &str = "\u{1}runs/";
 
 /// Keys to set (`Some`) and to delete (`None`).
 pub type Writes = BTreeMap<String, Option<Vec<u8>>>;
@@ -52,12 +57,7 @@ impl OwnKeys<'_> {
         let Some(bytes) = self.ledger.kv_get(self.agent, key)? else {
             return Ok(None);
         };
-        postcard::from_bytes(&bytes)
-            .map(Some)
-            .map_err(|_malformed| {
-                let text = format!("the runtime's key {key:?} is damaged, or of a later version");
-                LedgerError::Unreadable(text.into())
-            })
+        decoded(key, &bytes).map(Some)
     }
 
     pub(crate) fn list(&self, prefix: &str, limit: usize) -> Result<Vec<String>, LedgerError> {
@@ -68,4 +68,12 @@ impl OwnKeys<'_> {
 /// The value of a key.
 pub(crate) fn encoded(value: &impl Serialize) -> Option<Vec<u8>> {
     Some(postcard::to_allocvec(value).expect("texts, numbers and lists have an encoding"))
+}
+
+/// Reads the value of a key.
+pub(crate) fn decoded<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, LedgerError> {
+    postcard::from_bytes(bytes).map_err(|_malformed| {
+        let text = format!("the runtime's key {key:?} is damaged, or of a later version");
+        LedgerError::Unreadable(text.into())
+    })
 }

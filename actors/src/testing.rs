@@ -54,6 +54,7 @@ pub(crate) fn envelope(id: Uuid, from: &str, to: &str) -> Envelope {
         behalf: Vec::new(),
         delegated_token: None,
         callers: Vec::new(),
+        budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).expect("not zero"),
             span: 0,

@@ -133,6 +133,10 @@ impl Tree {
         let gateway_child = gateway_child(gateway.clone());
         let (agents_child, agents) = agents_child(&parts);
         let programs = programs(&gateway);
+        gateway
+            .runs()
+            .programs
+            .get_or_init(|| Arc::downgrade(&programs));
         let (registry_child, registry) =
             registry_child(&parts, programs, gateway.clone(), agents.clone());
 

@@ -54,7 +54,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
     let figures = document["items"].as_array().context("no items")?;
     for figure in figures {
         let p50 = figure["p50"].as_f64().context("no p50")?;
-        ensure!(p50 > 0.0, "{figure}");
+        ensure!(p50 > 0.0 || figure["unit"] == "entities", "{figure}");
         ensure!(
             (figure["verdict"] == "quick build") == is_quick_build(),
             "{figure}"
@@ -86,6 +86,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         "the same, durable",
         "lateness of a timer's reaction",
         "a publication to 1,000 subscribers",
+        "6 waiting runs: memory",
         "a good tenant beside",
         "request and reply to another node",
         "messages between two nodes",
@@ -126,6 +127,8 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
         &[][..],
         &[
             "40 agents: memory of each",
+            "waking a run after 1000 steps",
+            "6 waiting runs: signal to end",
             "process isolation: memory of a tenant",
         ],
     ) {

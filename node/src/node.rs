@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    net::Ipv4Addr,
     path::PathBuf,
     sync::Arc,
     thread::available_parallelism,
@@ -228,9 +229,17 @@ impl Node {
         let manifests = Arc::new(Manifests::new(Arc::clone(&access), is_required));
 
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let mut reachable = address;
+        if address.ip().is_unspecified() {
+            let advertised = cluster
+                .as_ref()
+                .map(|cluster| cluster.mesh.advertised().ip());
+            reachable.set_ip(advertised.unwrap_or(Ipv4Addr::LOCALHOST.into()));
+        }
         let external = External::new(
             external_parts,
             &config,
+            reachable,
             (
                 Arc::clone(&access),
                 Arc::clone(&audit),

@@ -21,7 +21,7 @@ use super::{
     alarm::Alarm,
     core::{ArrivalDecision, Core, Job, Overtaken, RetryPolicy},
     entity::EntityState,
-    journal::Journal,
+    journal::{Journal, Run},
     message::AgentMessage,
     order::Reading,
     run::{MemoryShare, Role},
@@ -37,6 +37,7 @@ use crate::{
     outage::outage,
     ports::{Instance, InstanceSlot, LedgerError, Programs, Version, unix_ms},
     registry::Registry,
+    runs::suspension::Suspension,
     supervision::Admitted,
 };
 
@@ -81,7 +82,14 @@ pub(crate) struct AgentState {
     /// The slot of an evicted instance, in which the next one starts.
     pub(super) slot: Option<Arc<dyn InstanceSlot>>,
     pub(super) canary: Option<Arc<RunningCanary>>,
+    /// Also that of a pinned version.
     pub(super) canary_instance: Option<Box<dyn Instance>>,
+    /// The version that has begun the current run.
+    pub(super) pinned: Option<Arc<Version>>,
+    /// The last attempt of the current run.
+    pub(super) attempted: Option<Arc<Run>>,
+    /// The run that waits. No other message runs meanwhile.
+    pub(super) suspended: Option<Box<Suspension>>,
     /// Whether the journal may have entries. Otherwise it is not read.
     pub(super) has_journal: bool,
     /// Whether the agent stops, and has left a message that no other may overtake, such as one with calls.
@@ -206,9 +214,12 @@ impl AgentState {
         );
         // Most entities have none, and are activated often.
         let has_own_keys = !port.own_keys().is_empty()?;
+        let mut suspended = None;
         if has_own_keys {
             restore_conversations(&arguments, &mut core)?;
+            suspended = Suspension::load(port.own_keys())?.map(Box::new);
         }
+        core.is_blocked = suspended.is_some();
         Ok(Self {
             core,
             version,
@@ -216,6 +227,9 @@ impl AgentState {
             slot: None,
             canary: port.canary(),
             canary_instance: None,
+            pinned: None,
+            attempted: None,
+            suspended,
             has_journal: has_own_keys && !Journal(port.own_keys()).is_empty()?,
             has_left_call: entity.is_none(),
             entity: entity.unwrap_or_default(),
@@ -262,8 +276,11 @@ impl AgentState {
             }
         }
         self.adopt();
-        let look_for_overdue = matches!(message, AgentMessage::ReplyDue(_));
-        if look_for_overdue {
+        let is_eviction = matches!(message, AgentMessage::Evict);
+        // Behind a waiting run the answers are still in the ledger.
+        let is_alarm = matches!(message, AgentMessage::ReplyDue(_));
+        let look_for_overdue = is_alarm && self.suspended.is_none();
+        if is_alarm {
             self.alarm.fired();
         }
         if matches!(message, AgentMessage::TimerDue(_)) {
@@ -319,6 +336,9 @@ impl AgentState {
             | AgentMessage::Drain
             | AgentMessage::Continue => {}
         }
+        if self.suspended.is_some() && !self.entity.is_evicted {
+            Box::pin(self.wake_if_due(is_eviction)).await?;
+        }
         // Answers queued before the alarm are in time: both use the same mailbox.
         if look_for_overdue {
             Box::pin(self.report_overdue()).await?;
@@ -367,7 +387,13 @@ impl AgentState {
     }
 
     fn set_alarm(&mut self) {
-        let (due, gateway) = (self.core.next_due(), &self.arguments.gateway);
+        let (due, gateway) = (
+            match &self.suspended {
+                Some(run) => Some(run.until_ms).filter(|_| !self.is_ending()),
+                None => self.core.next_due(),
+            },
+            &self.arguments.gateway,
+        );
         self.alarm
             .set(due, || unix_ms(gateway.now()), &self.arguments.port);
         let stepped = &self.arguments.port.clock_stepped;
@@ -381,6 +407,7 @@ impl AgentState {
     async fn report_overdue(&mut self) -> Result<(), ActorProcessingErr> {
         let now_ms = self.now_ms();
         while !self.leaves_all()
+            && self.suspended.is_none()
             && let Some(overdue) = self.core.overdue(now_ms)
         {
             let port = &self.arguments.port;
@@ -417,6 +444,7 @@ impl AgentState {
         match decision {
             ArrivalDecision::Run(job) => {
                 self.run(job).await?;
+                (self.pinned, self.attempted) = (None, None);
                 self.arguments.port.idle.note_use();
                 self.share_instance();
                 Ok(())

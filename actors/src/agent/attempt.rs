@@ -16,11 +16,13 @@ use super::{
     core::Job,
     held::held,
     journal::Run,
+    query::Queries,
     run::Role,
 };
 use crate::{
     envelope::Step,
-    ports::{Delivered, Instance, ProgramFailure, Progress, StartOrder, Usage},
+    gateway::AgentPort,
+    ports::{Delivered, Instance, ProgramFailure, Progress, StartOrder, Usage, Version},
 };
 
 /// How long a reaction with calls may delay the stop of its agent. The rest of the agent's five seconds is for the answers to senders.
@@ -32,6 +34,8 @@ pub(super) enum Attempt {
     Ended(Delivered, u32),
     /// The program must not run now. `true` if it has made a call.
     Interrupted(bool),
+    /// Its run waits without an instance.
+    Suspended(Arc<Run>, Usage),
 }
 
 pub(super) fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered {
@@ -43,17 +47,20 @@ pub(super) fn without_instance(fault: ProgramFailure, usage: Usage) -> Delivered
     }
 }
 
+pub(super) fn start_order(port: &AgentPort, version: &Arc<Version>) -> StartOrder {
+    StartOrder {
+        agent: port.agent_id(),
+        address: port.address.clone(),
+        version: Arc::clone(version),
+        home: Arc::clone(&port.home),
+        copy: None,
+        run: None,
+    }
+}
+
 impl AgentState {
     pub(super) fn start_order(&self, role: Role) -> StartOrder {
-        let port = &self.arguments.port;
-        StartOrder {
-            agent: port.agent_id(),
-            address: port.address.clone(),
-            version: Arc::clone(self.version_of(role)),
-            home: Arc::clone(&port.home),
-            copy: None,
-            run: None,
-        }
+        start_order(&self.arguments.port, self.version_of(role))
     }
 
     /// The limit of the journal, if the message is a run that has one.
@@ -69,20 +76,12 @@ impl AgentState {
         job: Option<&Job>,
     ) -> Result<Box<dyn Instance>, ProgramFailure> {
         let mut order = self.start_order(role);
-        let AgentArguments {
-            gateway,
-            port,
-            programs,
-            ..
-        } = &self.arguments;
-        if let Some(job) = job
-            && let Some(bytes_max) = self.journal_limit(job, role)
-        {
+        let AgentArguments { port, programs, .. } = &self.arguments;
+        if let Some(job) = job.filter(|job| self.journal_limit(job, role).is_some()) {
             order.run = Some(Run::open(
-                gateway,
-                port,
+                &self.arguments,
                 &job.envelope,
-                bytes_max,
+                &order.version,
                 self.has_journal,
             )?);
         }
@@ -102,7 +101,10 @@ impl AgentState {
     fn take_instance(&mut self, job: &Job, role: Role) -> Option<Box<dyn Instance>> {
         let instance = self.instance_of(role).take()?;
         let is_usable = match instance.run() {
-            Some(run) => run.is_open_for(job.envelope.id),
+            Some(run) => {
+                run.is_open_for(job.envelope.id)
+                    && run.version.number == self.version_of(role).number
+            }
             None => self.journal_limit(job, role).is_none(),
         };
         if is_usable {
@@ -128,6 +130,12 @@ impl AgentState {
         if let Some(run) = run {
             Box::pin(close(&run, &mut attempt, role == Role::Canary)).await;
             self.has_journal |= run.has_rows();
+            if let Attempt::Ended(Delivered { usage, .. }, _) = attempt
+                && run.is_suspended()
+            {
+                return Attempt::Suspended(run, usage);
+            }
+            self.attempted = Some(run);
         }
         attempt
     }
@@ -195,30 +203,28 @@ async fn continue_with(
     if let Some(lost) = until_stored(arguments, job).await {
         return lost;
     }
-    let mut caller = Caller::new(arguments, job);
+    let mut caller = Caller::new(
+        &arguments.gateway,
+        &arguments.port,
+        &job.envelope,
+        job.sequence.is_some(),
+    );
+    let _answers_queries = run.map(|run| Queries::open(&arguments.port, &run.version));
     let reacting = async {
         loop {
             progress = match progress {
                 Progress::Done(delivered) => return delivered,
                 Progress::CallsOut(rest) => rest.0.await,
-                Progress::Asks(call) => {
-                    let result = match run {
-                        Some(run) => {
-                            Box::pin(caller.call_in(run, call.request, call.timeout)).await
-                        }
-                        None => caller.call(call.request, call.timeout).await,
-                    };
-                    match result {
-                        Ok(result) => (call.resume)(result).await,
-                        Err(fault) => return without_instance(fault, Usage::default()),
-                    }
-                }
+                Progress::Asks(call) => match caller.call(call.request, call.timeout).await {
+                    Ok(result) => (call.resume)(result).await,
+                    Err(fault) => return without_instance(fault, Usage::default()),
+                },
             };
         }
     };
     let halted = async {
         match run {
-            Some(run) => run.until_halted().await,
+            Some(run) => Box::pin(run.until_halted()).await,
             None => pending().await,
         }
     };

@@ -16,24 +16,46 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{
-    actor::AgentArguments,
-    core::Job,
-    journal::{self, Asked, Entry, Found, Halted, Journal, Outcome, Run, StoredResult, diverged},
-};
+use super::journal::{self, Asked, Entry, Found, Journal, Outcome, diverged};
 use crate::{
     envelope::{CALLERS_MAX, Delivery, Envelope, Step},
-    gateway::{Refusal, Reply, Wait},
+    gateway::{AgentPort, Gateway, Refusal, Reply, Wait},
     labels,
     new_message::NewMessage,
-    own_keys::{Bytes, Writes},
+    own_keys::Writes,
     ports::{
         Acceptance, CallFailure, CallResult, LedgerError, Mark, ProgramFailure, RefusedMessage,
     },
+    runs::CANCELLED,
 };
 
 /// Pending messages that are read at a time in search of a reply.
 const PAGE: usize = 64;
+
+/// The failure of a call whose receiver's run was cancelled.
+pub(super) const RECEIVER_CANCELLED: &str = "receiver-cancelled";
+
+impl Gateway {
+    /// Makes a call as a task of a reaction that is not repeated, or that does not need the request to be sent only once.
+    ///
+    /// # Errors
+    /// The node has failed, and the reaction must have no effect.
+    pub async fn call_as_task(
+        &self,
+        caller: &Address,
+        handled: &Envelope,
+        request: NewMessage,
+        timeout: Duration,
+    ) -> Result<CallResult, ProgramFailure> {
+        let port = self
+            .routes()
+            .actor(caller)
+            .ok_or_else(|| ProgramFailure::unavailable("the agent has stopped".to_owned()))?;
+        Caller::new(self, &port, handled, false)
+            .call_as_task(request, None, timeout)
+            .await
+    }
+}
 
 /// What ends a call without a reply.
 enum Ended {
@@ -71,7 +93,8 @@ impl Durable {
 
 /// The calls of one reaction.
 pub(super) struct Caller<'a> {
-    arguments: &'a AgentArguments,
+    gateway: &'a Gateway,
+    port: &'a AgentPort,
     handled: &'a Envelope,
     /// Whether the reaction is repeated after a failure.
     is_repeatable: bool,
@@ -86,11 +109,17 @@ pub(super) struct Caller<'a> {
 }
 
 impl<'a> Caller<'a> {
-    pub(super) fn new(arguments: &'a AgentArguments, job: &'a Job) -> Self {
+    pub(super) fn new(
+        gateway: &'a Gateway,
+        port: &'a AgentPort,
+        handled: &'a Envelope,
+        is_repeatable: bool,
+    ) -> Self {
         Self {
-            arguments,
-            handled: &job.envelope,
-            is_repeatable: job.sequence.is_some(),
+            gateway,
+            port,
+            handled,
+            is_repeatable,
             names: Vec::new(),
             last: None,
             unstored: Writes::new(),
@@ -109,54 +138,106 @@ impl<'a> Caller<'a> {
     /// Safe: a repetition of the reaction finds a durable call in the journal.
     pub(super) async fn call(
         &mut self,
-        mut request: NewMessage,
+        request: NewMessage,
         timeout: Duration,
     ) -> Result<CallResult, ProgramFailure> {
-        let AgentArguments { gateway, port, .. } = self.arguments;
         let is_durable = request.delivery.unwrap_or(self.handled.delivery) == Delivery::AtLeastOnce;
         let result = if is_durable && self.is_repeatable {
             Box::pin(self.call_once(request, timeout)).await
         } else {
-            let id = gateway.parts().ids.message();
-            request.id = Some(id);
-            request.reply_with = Some(labels::of_call(&port.address, id));
-            self.exchange(request, None, timeout).await
+            self.exchange(self.labelled(request), None, timeout).await
         };
+        self.result(result)
+    }
+
+    /// Makes the call of a task, and waits for its commits. With the name of an entry and an id, its request is sent only once.
+    pub(super) async fn call_as_task(
+        mut self,
+        request: NewMessage,
+        named: Option<(String, MessageId)>,
+        timeout: Duration,
+    ) -> Result<CallResult, ProgramFailure> {
+        let made = async {
+            let reply = match named {
+                Some((name, id)) => {
+                    let outcome = Journal(self.port.own_keys())
+                        .entry(&name)?
+                        .map(|entry| entry.outcome);
+                    let call = Durable {
+                        name,
+                        asked: Asked::of(self.handled, &request),
+                    };
+                    self.continue_call(
+                        NewMessage {
+                            id: Some(id),
+                            ..request
+                        },
+                        &call,
+                        outcome,
+                        timeout,
+                    )
+                    .await?
+                }
+                None => self.exchange(self.labelled(request), None, timeout).await?,
+            };
+            if let Some(receipt) = self.receipt.take() {
+                receipt.await?;
+            }
+            Ok(reply)
+        };
+        let result = Box::pin(made).await;
+        self.result(result)
+    }
+
+    /// A request without an entry, with a new id.
+    fn labelled(&self, request: NewMessage) -> NewMessage {
+        let id = self.gateway.parts().ids.message();
+        NewMessage {
+            id: Some(id),
+            reply_with: Some(labels::of_call(&self.port.address, id)),
+            ..request
+        }
+    }
+
+    fn result(&self, result: Result<Arc<Envelope>, Ended>) -> Result<CallResult, ProgramFailure> {
         let failure = match result {
-            Ok(reply) if reply.sender == Principal::Node => failure_in(&reply),
+            Ok(reply) if reply.sender == Principal::Node => CallFailure {
+                budget: reply.budget.clone(),
+                ..failure_in(&reply)
+            },
             Ok(reply) => return Ok(Ok(reply)),
             Err(Ended::Call(failure)) => failure,
             Err(Ended::Reaction(fault)) => return Err(fault),
         };
-        gateway
+        self.gateway
             .totals()
             .calls_failed
             .fetch_add(1, Ordering::Relaxed);
         Ok(Err(failure))
     }
 
-    /// [`Self::call`] in a run, whose inputs are stored before the request leaves.
-    pub(super) async fn call_in(
+    /// Sends a request that has its id, or waits for its reply, as far as its entry has not come.
+    async fn continue_call(
         &mut self,
-        run: &Run,
-        request: NewMessage,
+        mut request: NewMessage,
+        call: &Durable,
+        outcome: Option<Outcome>,
         timeout: Duration,
-    ) -> Result<CallResult, ProgramFailure> {
-        let halted = |Halted| run.fault();
-        let (number, stored) = run
-            .begin(Asked::of(self.handled, &request).into())
-            .map_err(halted)?;
-        run.commit().await.map_err(halted)?;
-        let result = self.call(request, timeout).await?;
-        run.defer(mem::take(&mut self.unstored));
-        if result.is_err() && stored.is_none() {
-            let failure = StoredResult {
-                events: Bytes::default(),
-                is_failure: true,
-            };
-            run.end(number, failure).map_err(halted)?;
+    ) -> Result<Arc<Envelope>, Ended> {
+        let label = labels::of_call(&self.port.address, &call.name);
+        match outcome {
+            Some(Outcome::Replied(reply)) => Ok(reply),
+            Some(Outcome::Failed(failure)) => Err(Ended::Call(failure)),
+            Some(Outcome::Sent) => {
+                let wait = self.port.awaiting.begin(label, request.receiver.clone());
+                self.reply(&wait, &request.receiver, Some(call), Search::Now, timeout)
+                    .await
+            }
+            None => {
+                request.reply_with = Some(label);
+                self.exchange(request, Some(call), timeout).await
+            }
         }
-        Ok(result)
     }
 
     /// Makes a call, unless the journal has it.
@@ -165,7 +246,7 @@ impl<'a> Caller<'a> {
         mut request: NewMessage,
         timeout: Duration,
     ) -> Result<Arc<Envelope>, Ended> {
-        let (port, number) = (&self.arguments.port, self.numbered());
+        let (port, number) = (self.port, self.numbered());
         let asked = Asked::of(self.handled, &request);
         let id = asked.id(port.id, self.handled, self.last);
         self.last = Some(id);
@@ -178,24 +259,12 @@ impl<'a> Caller<'a> {
                 Found::Nothing => (name, None),
             };
         self.names.push(name.clone());
-        let (label, call) = (
-            labels::of_call(&port.address, &name),
-            Durable { name, asked },
-        );
-        let result = match outcome {
-            Some(Outcome::Replied(reply)) => return Ok(reply),
-            Some(Outcome::Failed(failure)) => return Err(Ended::Call(failure)),
-            Some(Outcome::Sent) => {
-                let wait = port.awaiting.begin(label, request.receiver.clone());
-                self.reply(&wait, &request.receiver, Some(&call), Search::Now, timeout)
-                    .await
-            }
-            None => {
-                journal.replace(self.handled.id, &mut self.unstored)?;
-                (request.id, request.reply_with) = (Some(id), Some(label));
-                self.exchange(request, Some(&call), timeout).await
-            }
-        };
+        if outcome.is_none() {
+            journal.replace(self.handled.id, &mut self.unstored)?;
+        }
+        request.id = Some(id);
+        let call = Durable { name, asked };
+        let result = self.continue_call(request, &call, outcome, timeout).await;
         if let Err(Ended::Call(failure)) = &result {
             self.unstored
                 .extend([call.write(Outcome::Failed(failure.clone()))]);
@@ -210,7 +279,7 @@ impl<'a> Caller<'a> {
         call: Option<&Durable>,
         timeout: Duration,
     ) -> Result<Arc<Envelope>, Ended> {
-        let AgentArguments { gateway, port, .. } = self.arguments;
+        let (gateway, port) = (self.gateway, self.port);
         let receiver = request.receiver.clone();
         let callers = self.callers(&receiver)?;
         if timeout.is_zero() {
@@ -250,7 +319,7 @@ impl<'a> Caller<'a> {
         let Some(receiver) = receiver.as_agent() else {
             return Err(failed("invalid", format!("`{receiver}` is not an agent")));
         };
-        let own = &self.arguments.port.address;
+        let own = &self.port.address;
         let callers: Vec<Address> = self.handled.callers.iter().chain([own]).cloned().collect();
         if let Some(first) = callers.iter().position(|caller| caller == receiver) {
             let mut path: Vec<String> = callers
@@ -271,7 +340,7 @@ impl<'a> Caller<'a> {
     }
 
     fn refused(&self, envelope: Arc<Envelope>, refusal: &Refusal) -> Ended {
-        let AgentArguments { gateway, port, .. } = self.arguments;
+        let (gateway, port) = (self.gateway, self.port);
         let (kind, reason) = (refusal.kind(), refusal.to_string());
         if matches!(refusal, Refusal::Draining)
             || gateway.is_passing(&port.home, &envelope, refusal)
@@ -296,14 +365,14 @@ impl<'a> Caller<'a> {
         search: Search,
         timeout: Duration,
     ) -> Result<Arc<Envelope>, Ended> {
-        let gateway = &self.arguments.gateway;
+        let gateway = self.gateway;
         let (mut is_due, mut read) = match search {
             Search::Now => (true, 0),
             Search::After(sequence) => (false, sequence),
         };
         let deadline = Instant::now() + timeout;
         let reply = loop {
-            if is_due && let Some(reply) = Box::pin(self.search(&mut read, call)).await? {
+            if is_due && let Some(reply) = Box::pin(self.search(wait, &mut read, call)).await? {
                 break reply;
             }
             match gateway.until(deadline, wait.next()).await {
@@ -328,18 +397,16 @@ impl<'a> Caller<'a> {
     /// Searches the pending messages after `read` for the reply, and then the journal, to which it may have moved meanwhile.
     async fn search(
         &mut self,
+        wait: &Wait<'_>,
         read: &mut u64,
         call: Option<&Durable>,
     ) -> Result<Option<Reply>, LedgerError> {
-        let port = &self.arguments.port;
+        let port = self.port;
         loop {
             let page = port.home.ledger().pending(port.id, *read, PAGE)?;
             let Some(last) = page.last() else { break };
             *read = last.sequence;
-            if let Some(found) = page
-                .into_iter()
-                .find(|one| port.awaiting.expects(&one.envelope))
-            {
+            if let Some(found) = page.into_iter().find(|one| wait.expects(&one.envelope)) {
                 // The reaction may act on the reply, so the reply must be committed first.
                 port.home.ledger().stored(found.envelope.id).await?;
                 let (envelope, is_stored) = (found.envelope, true);
@@ -364,7 +431,7 @@ impl<'a> Caller<'a> {
 
     /// Moves a reply into the journal. The commit is not awaited: any later one of the reaction follows it.
     fn take(&mut self, reply: Reply, call: Option<&Durable>) -> Result<Arc<Envelope>, Ended> {
-        let AgentArguments { gateway, port, .. } = self.arguments;
+        let (gateway, port) = (self.gateway, self.port);
         let Reply {
             envelope,
             is_stored,
@@ -408,6 +475,10 @@ pub(crate) fn failure_in(answer: &Envelope) -> CallFailure {
             reason,
             receiver,
         }) => {
+            // Otherwise the caller would take it for its own cancellation.
+            if error == CANCELLED {
+                return CallFailure::new(RECEIVER_CANCELLED, reason);
+            }
             // Otherwise a program's `denied` would look like a refusal of the node. The prefix is part of the format:
             // released versions have stored such answers, and programs read their three fields.
             let Some(text) =

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::{
     conversation::{Act, Awaited, Conversations, Illegal, Overdue, State},
-    envelope::{Delivery, Envelope, Performative, Protocol},
+    envelope::{Budget, Delivery, Envelope, Performative, Protocol},
     gateway::ReservedBytes,
     ports::ProgramFailure,
     supervision::Occupied,
@@ -59,6 +59,8 @@ pub(crate) struct Job {
     pub(crate) place: Option<Occupied>,
     /// Set if the message reports that this answer is overdue.
     pub(crate) overdue: Option<Box<Overdue>>,
+    /// What its reply reports to a caller with a budget.
+    pub(crate) spent: Option<Box<Budget>>,
 }
 
 impl Job {
@@ -79,6 +81,7 @@ impl Job {
             bytes,
             place: None,
             overdue: None,
+            spent: None,
         }
     }
 
@@ -87,6 +90,13 @@ impl Job {
         if fault.own.is_some() && self.sequence.is_some() && self.envelope.is_triggered() {
             (fault.own, fault.lasting) = (None, false);
         }
+    }
+
+    /// Whether it may be answered beside a run.
+    pub(crate) fn is_query(&self) -> bool {
+        self.envelope.performative == Performative::Query
+            && self.sequence.is_none()
+            && self.envelope.starts_run()
     }
 
     pub(crate) fn count_failure(&mut self, fault: &ProgramFailure) {
@@ -127,7 +137,7 @@ pub(crate) enum ArrivalDecision {
     Answered(Job),
     /// The node reports a failure of a message whose missing answer was reported before.
     Reported(Job),
-    /// The message answers a call that does not wait now.
+    /// The message answers a call that does not wait now, or cancels a run.
     LateReply(Job),
 }
 
@@ -163,8 +173,8 @@ pub(crate) struct Core {
     /// The highest sequence that was seen. Messages below it may have been overtaken, because senders run concurrently
     /// after the ledger accepted their messages.
     seen: u64,
-    /// Whether a durable message has found the device of a remote agent offline. Later ones arrive again, and are judged then.
-    pub(crate) is_offline: bool,
+    /// Whether a durable message has found the device of a remote agent offline, or its run waits. Later ones arrive again, and are judged then.
+    pub(crate) is_blocked: bool,
 }
 
 impl Core {
@@ -178,7 +188,7 @@ impl Core {
             conversations: Conversations::new(declared, conversations_max),
             parked: HashMap::new(),
             seen: 0,
-            is_offline: false,
+            is_blocked: false,
         }
     }
 
@@ -222,10 +232,12 @@ impl Core {
         }
         self.seen = self.seen.max(job.sequence.unwrap_or_default());
         // It is not parked: the message before it may need it.
-        if job.envelope.answered_call().is_some() {
+        if !job.envelope.starts_run() {
             return ArrivalDecision::LateReply(job);
         }
-        if let Some(parked) = self.parked.get_mut(&job.envelope.conversation) {
+        // A blocked agent reads all durable messages again, in their order.
+        let is_read_again = self.is_blocked && job.sequence.is_some();
+        if !is_read_again && let Some(parked) = self.parked.get_mut(&job.envelope.conversation) {
             parked.behind.push_back(job);
             return ArrivalDecision::Parked;
         }
@@ -258,7 +270,7 @@ impl Core {
         if envelope.reply_by.is_some_and(|by| by < now_ms) {
             return ArrivalDecision::TooLate(job);
         }
-        if self.is_offline {
+        if self.is_blocked {
             return ArrivalDecision::Run(job);
         }
         if matches!(envelope.sender, Principal::Node) {

@@ -14,6 +14,7 @@ use super::{
     entity::take_deletion,
     journal::{Journal, is_of_journal},
     release::{Reacted, not_durable, refused_message},
+    run_end::Ending,
     subscriptions,
 };
 use crate::{
@@ -22,8 +23,8 @@ use crate::{
     new_message::ProtocolChoice,
     own_keys::Writes,
     ports::{
-        Acceptance, DeadLetter, LedgerError, Mark, ProgramFailure, Reaction, RefusedMessage,
-        Settlement, Usage,
+        Acceptance, CallFailure, DeadLetter, LedgerError, Mark, ProgramFailure, Reaction,
+        RefusedMessage, Settlement, Usage,
     },
     timers::TimerChanges,
 };
@@ -42,15 +43,31 @@ impl AgentState {
         mut reaction: Reaction,
         usage: Usage,
     ) -> Result<(), ActorProcessingErr> {
+        if self
+            .attempted
+            .as_ref()
+            .is_some_and(|run| run.is_compensating())
+        {
+            Box::pin(self.cancel_asked_runs(&job)).await?;
+        }
         let AgentArguments { gateway, port, .. } = &self.arguments;
         let now = gateway.now();
         let is_deleted = take_deletion(port, &mut reaction.sent);
         gateway.order_sent(port, &job.envelope, &mut reaction.sent);
         let mut drafts = Vec::with_capacity(reaction.sent.len());
-        for draft in reaction.sent {
+        for mut draft in reaction.sent {
+            if job.spent.is_some() && draft.receiver == job.envelope.sender {
+                draft.authority.budget.clone_from(&job.spent);
+            }
             let has_no_protocol = draft.protocol == ProtocolChoice::None;
             let AgentArguments { gateway, port, .. } = &self.arguments;
-            let result = gateway.prepare_sent(port, &job.envelope, draft, now);
+            let mut result = gateway.prepare_sent(port, &job.envelope, draft, now);
+            if self.version.is_remote()
+                && let Ok(ready) = &result
+                && let Err(refusal) = gateway.deny_held_message(port, &ready.envelope)
+            {
+                result = Err((Arc::clone(&ready.envelope), refusal));
+            }
             // The node has admitted the message when the program sent it, and has changed since.
             if let Err((envelope, refusal)) = &result
                 && gateway.is_passing(&port.home, envelope, refusal)
@@ -106,6 +123,8 @@ impl AgentState {
             .map_or(Mark::None, |_| Mark::Done(job.envelope.id));
         let mut writes = reaction.writes;
         self.close(&job, &mark, reaction.timers, &mut writes)?;
+        let sent = prepared.iter().map(|ready| &ready.envelope);
+        let run = self.end_run(&job, Ending::Reacted, sent, &mut writes)?;
         subscriptions::write(&reaction.subscriptions, &mut writes);
         let settlement = self.settlement(mark, writes, durable, replies, refused);
         let settlement = self.with_record(settlement, is_deleted);
@@ -115,6 +134,7 @@ impl AgentState {
             prepared,
             unsent,
             answers,
+            run,
         };
         let after = if is_deleted {
             Some(AfterCommit::DeleteEntity)
@@ -184,7 +204,7 @@ impl AgentState {
             }
             Mark::Done(id) if self.has_journal => journal.forget(id, writes)?,
             Mark::Dead(letter) if self.has_journal => journal.dead_letter(letter, writes)?,
-            Mark::None | Mark::Done(_) | Mark::Retry { .. } | Mark::Dead(_) => {}
+            Mark::None | Mark::Done(_) | Mark::Retry { .. } | Mark::Dead(_) | Mark::If { .. } => {}
         }
         self.change_timers(&job.envelope, timers, writes)
     }
@@ -245,6 +265,23 @@ impl AgentState {
         mark: Mark,
         answer: Option<&FinalAnswer>,
     ) -> Result<(), ActorProcessingErr> {
+        let ending = match &mark {
+            Mark::Dead(letter) => {
+                Ending::Failed(CallFailure::new(&letter.kind, letter.reason.clone()))
+            }
+            _ => Ending::Skipped,
+        };
+        self.end_as(job, mark, answer, ending).await
+    }
+
+    /// The same, with the end of its run.
+    pub(super) async fn end_as(
+        &mut self,
+        job: &Job,
+        mark: Mark,
+        answer: Option<&FinalAnswer>,
+        ending: Ending,
+    ) -> Result<(), ActorProcessingErr> {
         let mark = job.sequence.map_or(Mark::None, |_| mark);
         if answer.is_some() {
             self.core.answered_by_node(&job.envelope);
@@ -253,6 +290,7 @@ impl AgentState {
         let replies = Vec::from_iter(answer.and_then(FinalAnswer::reply));
         let mut writes = Writes::new();
         self.close(job, &mark, TimerChanges::new(), &mut writes)?;
+        let run = self.end_run(job, ending, answer.map(FinalAnswer::envelope), &mut writes)?;
         let settlement = self.settlement(mark, writes, outgoing, replies, Vec::new());
         let copy = settlement.as_ref().filter(|_| self.has_journal).cloned();
         match (self.write_if_any(settlement).await, copy) {
@@ -265,6 +303,9 @@ impl AgentState {
             }
             (written, _) => written?,
         };
+        if let Some(run) = run {
+            run.report(&self.arguments.gateway);
+        }
         Ok(())
     }
 

@@ -43,7 +43,7 @@ const START_AGAIN_AFTER: Duration = Duration::from_millis(20);
 pub(super) struct EntityState {
     permit: Option<InstancePermit>,
     /// The format of its keys; `None` before its first reaction.
-    format: Option<StateFormat>,
+    pub(super) format: Option<StateFormat>,
     /// When it has last stored a reaction.
     stored_ms: u64,
     /// Another actor may run for the entity now.
@@ -86,7 +86,7 @@ pub(super) fn take_deletion(port: &AgentPort, sent: &mut Vec<NewMessage>) -> boo
     port.entity.is_some() && sent.extract_if(.., is_deletion).count() > 0
 }
 
-fn with_event(mut settlement: Settlement, event: EntityEvent) -> Settlement {
+pub(super) fn with_event(mut settlement: Settlement, event: EntityEvent) -> Settlement {
     if let Some((_, known)) = &mut settlement.entity {
         *known = event;
     }
@@ -201,7 +201,7 @@ impl AgentState {
 
     /// The format from which the keys must be migrated before the next reaction, if any.
     pub(super) fn outdated_format(&self) -> Option<StateFormat> {
-        (self.entity.format).filter(|format| *format < self.version.state_format)
+        (self.entity.format).filter(|format| *format < self.version_of(Role::Pinned).state_format)
     }
 
     /// Migrates the keys to the format of the current version. After a failure they are unchanged.
@@ -253,7 +253,7 @@ impl AgentState {
         if port.entity.is_none() {
             return settlement;
         }
-        let (format, now_ms) = (self.version.state_format, self.now_ms());
+        let (format, now_ms) = (self.version_of(Role::Pinned).state_format, self.now_ms());
         let every_ms = use_stored_every_ms(&self.version.entities.unwrap_or_default());
         let is_due = is_deleted
             || self.entity.format != Some(format)
@@ -308,6 +308,9 @@ impl AgentState {
         }
         let (_lock, ledger) = (self.lock().await, port.home.ledger());
         port.commits.done().await?;
+        if self.suspended.is_some() {
+            return self.evict_suspended().await;
+        }
         let now = self.moment();
         let timers = port.timers().edit(now)?;
         let timer = timers.first_due_ms()?;

@@ -13,12 +13,12 @@ use super::{
     actor::{AgentArguments, AgentState},
     core::{AfterFault, Job},
     message::AgentMessage,
-    run::Role,
 };
 use crate::{
     envelope::{Envelope, Performative, Step},
     gateway::{FinalAnswer, Pause},
     ports::{DeadLetter, LedgerError, Mark, ProgramFailure},
+    runs::CANCELLED,
 };
 
 impl AgentState {
@@ -83,6 +83,9 @@ impl AgentState {
         if let Err(error) = self.arguments.port.commits.done().await {
             return Err(self.not_durable(&job, error));
         }
+        if fault.kind == CANCELLED {
+            return self.end_cancelled(&job, &fault).await;
+        }
         let gateway = self.arguments.gateway.clone();
         let (envelope, waited) = (Arc::clone(&job.envelope), job.since.elapsed());
         let after = self.core.failed(job, &fault);
@@ -104,13 +107,15 @@ impl AgentState {
                 Ok(())
             }
             AfterFault::Answer { job, performative } => {
-                let answer = gateway.final_answer(
-                    &self.arguments.port.home,
-                    &envelope,
-                    performative,
-                    fault.kind,
-                    &fault.reason,
-                );
+                let answer = gateway
+                    .final_answer(
+                        &self.arguments.port.home,
+                        &envelope,
+                        performative,
+                        fault.kind,
+                        &fault.reason,
+                    )
+                    .map(|answer| answer.with_budget(job.spent.clone()));
                 let is_removed = |sender| !gateway.exists(sender);
                 let is_unheard = job.sequence.is_some()
                     && (envelope.is_triggered()
@@ -119,11 +124,10 @@ impl AgentState {
                     // The message would vanish without effect, answer or dead letter.
                     return self.give_up(&job, &fault, None).await;
                 }
-                let has_journal = |role| self.journal_limit(&job, role).is_some();
+
                 // The sender of a webhook repeats it with the same id, and gets this answer again: only a replay handles it. A run
                 // keeps its journal for the replay.
-                if envelope.is_hook() || [Role::Current, Role::Canary].into_iter().any(has_journal)
-                {
+                if envelope.is_hook() || self.attempted.is_some() {
                     self.give_up(&job, &fault, answer.as_ref()).await?;
                 } else {
                     self.end(&job, Mark::Done(envelope.id), answer.as_ref())
@@ -138,13 +142,15 @@ impl AgentState {
                 let performative = Performative::Failure;
                 let port = &self.arguments.port;
                 let reason = gateway.reason_for_sender(port, &envelope.sender, &fault);
-                let answer = gateway.final_answer(
-                    &self.arguments.port.home,
-                    &envelope,
-                    performative,
-                    fault.kind,
-                    &reason,
-                );
+                let answer = gateway
+                    .final_answer(
+                        &self.arguments.port.home,
+                        &envelope,
+                        performative,
+                        fault.kind,
+                        &reason,
+                    )
+                    .map(|answer| answer.with_budget(job.spent.clone()));
                 self.give_up(&job, &fault, answer.as_ref()).await?;
                 if let Some(answer) = answer {
                     gateway.deliver_final(&answer);
@@ -176,6 +182,9 @@ impl AgentState {
             kind,
             reason,
         );
+        if self.has_journal && job.sequence.is_some() {
+            self.cancel_asked_runs(&job).await?;
+        }
         // INVARIANT: a durable message was acknowledged, so it is handled or becomes a dead letter.
         let mark = Mark::Dead(self.dead_letter(&job, kind, reason));
         let ended = self.end(&job, mark, answer.as_ref()).await;

@@ -6,28 +6,32 @@
 //! - this file: calls of other agents, which every agent has, and the end of a journal
 //! - `purge`: its deletion with a dead letter
 //! - `core`, `rows`, `run`: the external calls, clock readings and random numbers of an agent with `journal_bytes`
+//! - `tasks`: what such a run waits for, and when it leaves memory
 
 mod core;
 mod purge;
 mod rows;
 mod run;
+mod tasks;
 
-use std::{fmt::Display, sync::Arc};
+use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
-use caxton_capabilities::{AgentId, Digest, MessageId, Principal};
+use caxton_capabilities::{AgentId, Digest, MessageId, Principal, TraceId};
 use serde::{Deserialize, Serialize};
-use uuid::Builder;
+use uuid::{Builder, Uuid};
 
 use self::rows::Rows;
 pub use self::{
     core::{CallRequest, StoredResult, WaitResult},
     run::{Halted, Run},
+    tasks::OpenTask,
 };
 use crate::{
-    envelope::Envelope,
+    envelope::{Envelope, Spending},
     new_message::NewMessage,
     own_keys::{OwnKeys, Writes, encoded},
     ports::{CallFailure, DeadLetter, LedgerError, ProgramFailure},
+    runs::RunStep,
 };
 
 /// The kind of the dead letter of a reaction that did not repeat its calls.
@@ -36,6 +40,8 @@ pub(super) const DIVERGED: &str = "diverged";
 pub(super) const JOURNAL_FULL: &str = "journal-full";
 
 const ENTRIES: &str = "\u{1}ask/";
+/// Stands for the number in the name of a run's call, whose order its journal has.
+const OF_RUN: &str = "/task/";
 /// The dead letters that have entries, by time.
 const DEAD_LETTERED: &str = "\u{1}buried/";
 /// Dead letters of one agent whose entries are kept.
@@ -139,13 +145,76 @@ pub(super) fn diverged(number: u32, target: &impl Display) -> ProgramFailure {
     ProgramFailure::lasting(DIVERGED, reason)
 }
 
-impl From<Asked> for CallRequest {
-    fn from(Asked { receiver, digest }: Asked) -> Self {
-        Self {
-            target: receiver.to_string(),
+impl CallRequest {
+    /// What tells the calls of agents apart that have their own entries.
+    #[must_use]
+    pub fn digest_of_call(handled: &Envelope, request: &NewMessage) -> Digest {
+        Digest(Asked::of(handled, request).digest)
+    }
+
+    /// That of a message which a reaction to `handled` sends with `verb`.
+    #[must_use]
+    pub fn of_message(verb: &str, handled: &Envelope, message: &NewMessage) -> Self {
+        let Asked { receiver, digest } = Asked::of(handled, message);
+        let terms = (
+            verb,
             digest,
+            &message.reply_with,
+            &message.in_reply_to,
+            message.authority.delegated_token.is_some(),
+        );
+        Self {
+            target: format!("{verb} {receiver}"),
+            digest: Digest::of(&encoded(&terms).unwrap_or_default()).0,
         }
     }
+}
+
+/// What the keys of a run's journal, promises and approvals start with.
+pub(crate) fn journal_prefix(run: MessageId) -> String {
+    format!("{ENTRIES}{run}/run/")
+}
+
+/// The calls in the journal of a run.
+pub(crate) fn steps_of(
+    keys: OwnKeys<'_>,
+    run: MessageId,
+    trace: TraceId,
+) -> Result<Vec<RunStep>, LedgerError> {
+    let (mut steps, mut committed_ms) = (BTreeMap::<u32, RunStep>::new(), None);
+    for entry in Rows::new(run, trace).load(keys)? {
+        match entry {
+            core::Entry::Committed(ms) => committed_ms = Some(ms),
+            core::Entry::Input(core::Input::Begun(number, CallRequest { target, digest })) => {
+                let (request, spent) = (Digest(digest), Spending::default());
+                steps.entry(number).or_insert(RunStep {
+                    number,
+                    target,
+                    request,
+                    response: None,
+                    ended_ms: None,
+                    is_failure: false,
+                    spent,
+                });
+            }
+            core::Entry::Result(number, result) => {
+                if let Some(step) = steps.get_mut(&number) {
+                    (step.response, step.ended_ms) =
+                        (Some(Digest::of(&result.events.0)), committed_ms);
+                    (step.is_failure, step.spent) = (result.is_failure, result.spent);
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(steps.into_values().collect())
+}
+
+/// Whether the request of a call is stored, and its reply is not.
+pub(crate) fn awaits_reply(keys: OwnKeys<'_>, call: &str) -> Result<bool, LedgerError> {
+    Ok(Journal(keys)
+        .entry(call)?
+        .is_some_and(|entry| matches!(entry.outcome, Outcome::Sent)))
 }
 
 /// Whether a key belongs to a journal.
@@ -239,6 +308,52 @@ impl Journal<'_> {
         Ok(Found::Nothing)
     }
 
+    /// The name and the request's id of a run's call. `nth` counts its equal requests from 1, so each is sent once, in whatever order
+    /// its attempts make them.
+    pub(super) fn name_in_run(
+        &self,
+        handled: &Envelope,
+        request: &Asked,
+        nth: u32,
+    ) -> Result<(String, MessageId), LedgerError> {
+        let id = request.id(
+            self.0.agent,
+            handled,
+            Some(MessageId::from_uuid(Uuid::from_u128(nth.into()))),
+        );
+        // A version without a journal may have made the first attempt.
+        let mut found = 0;
+        for name in self.calls(&format!("{}/0", handled.id))? {
+            found += u32::from(
+                self.entry(&name)?
+                    .is_some_and(|entry| entry.request == *request),
+            );
+            if found == nth {
+                return Ok((name, id));
+            }
+        }
+        Ok((format!("{}{OF_RUN}{id}", handled.id), id))
+    }
+
+    /// The requests of a run that have no reply, with their receivers.
+    pub(super) fn unanswered(
+        &self,
+        handled: MessageId,
+    ) -> Result<Vec<(MessageId, Principal)>, LedgerError> {
+        let mut found = Vec::new();
+        for name in self.calls(&format!("{handled}{OF_RUN}"))? {
+            if let Some(Entry {
+                request,
+                outcome: Outcome::Sent,
+            }) = self.entry(&name)?
+                && let Some(Ok(id)) = name.rsplit('/').next().map(str::parse)
+            {
+                found.push((id, request.receiver));
+            }
+        }
+        Ok(found)
+    }
+
     /// The receiver of the call that a repetition must make under this number.
     pub(super) fn earlier(
         &self,
@@ -295,7 +410,7 @@ impl Journal<'_> {
         let handled = call.split('/').next().unwrap_or_default();
         let (prefix, key) = (format!("{ENTRIES}{handled}/"), [ENTRIES, call].concat());
         let next = ledger.kv_keys(agent, &prefix, Some(&key), 1)?;
-        Ok(!next.iter().any(|key| is_call(key)))
+        Ok(call.contains(OF_RUN) || !next.iter().any(|key| is_call(key)))
     }
 
     /// Deletes the entries of a message.
@@ -364,7 +479,7 @@ impl Journal<'_> {
             }
             writes.insert(key, None);
         }
-        let mut rows = Rows::new(&letter.envelope);
+        let mut rows = Rows::new(letter.envelope.id, letter.envelope.trace.trace);
         let size: usize = rows.load(self.0)?.iter().map(core::Entry::bytes).sum();
         if !rows.is_empty() {
             rows.append(

@@ -1,4 +1,4 @@
-//! Answers to calls that arrive while no reaction waits for them. The program never receives one as a message.
+//! Answers to calls that arrive while no reaction waits for them, and cancellations. The program never receives one as a message.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use ractor::ActorProcessingErr;
 
 use super::{
     actor::AgentState,
-    call::failure_in,
+    call::{RECEIVER_CANCELLED, failure_in},
     core::Job,
     journal::{self, Entry, Journal, Outcome},
 };
@@ -30,6 +30,11 @@ impl AgentState {
             if next.iter().all(|pending| pending.sequence != sequence) {
                 return Ok(()); // A reaction has taken it from the ledger.
             }
+        }
+        if reply.cancelled_run().is_some() {
+            self.arguments.gateway.cancel_for_caller(reply).await?;
+            self.arguments.gateway.record(reply, Step::Answered);
+            return self.end(&job, Mark::Done(reply.id), None).await;
         }
         if reply.performative == Performative::Agree {
             return self
@@ -58,8 +63,10 @@ impl AgentState {
             "too-late",
             "no call waits for this reply: it is late, or its sender was not the one asked",
         );
-        if reply.sender == Principal::Node && failure_in(reply).kind == kind {
-            let reason = "the call has ended, and its request has expired without an effect";
+        if reply.sender == Principal::Node
+            && [kind, RECEIVER_CANCELLED].contains(&&*failure_in(reply).kind)
+        {
+            let reason = "the call has ended, and its request has expired or was cancelled";
             return self.skip(job, "answered", reason).await;
         }
         let step = Step::Refused {

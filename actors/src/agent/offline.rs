@@ -19,7 +19,7 @@ impl AgentState {
     /// Leaves a durable message in the ledger, and with it all later ones; refuses any other.
     pub(super) async fn pass_over(&mut self, job: &Job) -> Result<(), ActorProcessingErr> {
         if job.sequence.is_some() {
-            let is_judged = !std::mem::replace(&mut self.core.is_offline, true);
+            let is_judged = !std::mem::replace(&mut self.core.is_blocked, true);
             if is_judged && job.attempts == 0 && self.core.is_watched(&job.envelope) {
                 // Its conversation has it already, so it must arrive again as a retry.
                 let mark = Mark::Retry {
@@ -66,7 +66,7 @@ impl AgentState {
 
     /// Makes the next message read the ledger from its beginning.
     pub(super) fn come_online(&mut self) -> Result<(), ActorProcessingErr> {
-        if std::mem::take(&mut self.core.is_offline) {
+        if self.suspended.is_none() && std::mem::take(&mut self.core.is_blocked) {
             self.arguments.port.offline.release();
             self.reading = Reading::new(self.arguments.port.miss_all()?);
         }

@@ -20,7 +20,7 @@ pub(super) const PAGE: usize = 64;
 pub(super) struct Reading {
     /// The last message that was pending when the actor started.
     at_start: u64,
-    has_begun: bool,
+    pub(super) has_begun: bool,
     /// No message up to this sequence is still on its way from the ledger to the actor.
     arrived: u64,
     /// The sequence in the last `CatchUp` that the actor has sent to itself.
@@ -69,10 +69,10 @@ impl AgentState {
     /// Runs the pending messages up to the sequence `last`, merged with those of the former leader. Those that also arrive in the
     /// mailbox are then duplicates.
     pub(super) async fn catch_up(&mut self, last: u64) -> Result<(), ActorProcessingErr> {
-        if !self.reading.has_begun && self.has_journal {
+        if !self.reading.has_begun && self.has_journal && self.suspended.is_none() {
             self.resume_calls().await?;
         }
-        while self.reading.arrived < last && !self.leaves_all() && !self.core.is_offline {
+        while self.reading.arrived < last && !self.leaves_all() && !self.core.is_blocked {
             let port = &self.arguments.port;
             let ledger = port.home.ledger();
             let mut page = ledger.pending(port.id, self.reading.arrived, PAGE)?;
@@ -115,7 +115,7 @@ impl AgentState {
         Ok(())
     }
 
-    async fn run_stored(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
+    pub(super) async fn run_stored(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
         let conversation = job.envelope.conversation;
         self.run_carried(|carried| {
             carried.envelope.conversation == conversation && carried.follows < job.sequence
@@ -138,11 +138,11 @@ impl AgentState {
         let (port, reading) = (&self.arguments.port, &mut self.reading);
         let missed = port.missed.last();
         if missed <= reading.arrived {
-            if !self.core.has_parked() && !self.core.is_offline {
+            if !self.core.has_parked() && !self.core.is_blocked {
                 port.backlog.clear();
                 port.offline.clear();
             }
-        } else if reading.reminded <= reading.arrived {
+        } else if reading.reminded <= reading.arrived && self.suspended.is_none() {
             reading.reminded = missed;
             // Without a slot: it is the only one. If the actor ends, the next one reads the ledger.
             let _ending = port.mailbox.send_unmetered(AgentMessage::CatchUp(missed));
@@ -158,7 +158,7 @@ impl AgentState {
         sequence: u64,
     ) -> Result<(), ActorProcessingErr> {
         let (mut read, mut arrived) = (self.reading.arrived, sequence);
-        while read + 1 < sequence && !self.is_draining() && !self.core.is_offline {
+        while read + 1 < sequence && !self.is_draining() && !self.core.is_blocked {
             let port = &self.arguments.port;
             let ledger = port.home.ledger();
             // Nearly always it is `job` itself.

@@ -5,7 +5,7 @@ use std::{
     time::SystemTime,
 };
 
-use super::core::Job;
+use super::{core::Job, run_end::EndedRun};
 use crate::{
     envelope::{Envelope, Performative, Step},
     gateway::{AgentPort, FinalAnswer, Gateway, Prepared, Refusal},
@@ -21,6 +21,7 @@ pub(super) struct Reacted {
     /// The messages that the node has refused, and its answer to each.
     pub(super) unsent: Vec<RefusedMessage>,
     pub(super) answers: Vec<Option<FinalAnswer>>,
+    pub(super) run: Option<Box<EndedRun>>,
 }
 
 pub(super) fn refused_message(envelope: Arc<Envelope>, refusal: &Refusal) -> RefusedMessage {
@@ -60,7 +61,11 @@ impl Reacted {
             prepared,
             mut unsent,
             answers,
+            run,
         } = self;
+        if let Some(run) = run {
+            run.report(gateway);
+        }
         let handled = Step::Handled {
             cpu: usage.cpu,
             wall: usage.wall,

@@ -13,9 +13,10 @@ use super::{
     journal::{DIVERGED, JOURNAL_FULL, Journal, diverged},
 };
 use crate::{
-    envelope::{Performative, Step},
+    envelope::{Budget, Performative, Step},
     gateway::PortStatus,
     ports::{Delivered, Instance, LedgerError, ProgramFailure, Usage, Version},
+    runs::CANCELLED,
 };
 
 /// Which version handles a message.
@@ -23,6 +24,8 @@ use crate::{
 pub(super) enum Role {
     Current,
     Canary,
+    /// Another one, which has begun the run.
+    Pinned,
 }
 
 /// The part of its agent's memory that one actor has.
@@ -67,7 +70,10 @@ impl AgentState {
     }
 
     pub(super) async fn run(&mut self, mut job: Job) -> Result<(), ActorProcessingErr> {
-        if self.core.is_offline {
+        if self.suspended.is_some() {
+            return Box::pin(self.handle_beside_run(job)).await;
+        }
+        if self.core.is_blocked {
             return Box::pin(self.pass_over(&job)).await;
         }
         let mut kept_lock = None;
@@ -93,6 +99,9 @@ impl AgentState {
             }
             if self.is_cancelled(&job)? {
                 return Box::pin(self.skip(job, "cancelled", "the timer was cancelled")).await;
+            }
+            if self.has_journal && job.sequence.is_some() {
+                self.pinned = Box::pin(self.pinned_version(job.envelope.id)).await?;
             }
             if self.lacks_permit() {
                 Box::pin(self.obtain_instance(&job)).await;
@@ -127,7 +136,11 @@ impl AgentState {
                     return Box::pin(self.pass_over(&job)).await;
                 }
                 Attempt::Ended(mut delivered, calls) => {
-                    if delivered.result.is_ok() && job.sequence.is_some() && self.has_journal {
+                    if delivered.result.is_ok()
+                        && job.sequence.is_some()
+                        && self.has_journal
+                        && self.journal_limit(&job, role).is_none()
+                    {
                         let journal = Journal(self.arguments.port.own_keys());
                         if let Some(receiver) = journal.earlier(job.envelope.id, calls)? {
                             delivered.result = Err(diverged(calls, &receiver));
@@ -136,10 +149,15 @@ impl AgentState {
                     // After a failure of the node the program may have taken a key that could not be read for a missing one.
                     let is_outage =
                         (delivered.result.as_ref()).is_err_and(ProgramFailure::is_of_node);
-                    *self.instance_of(role) = delivered.instance.take().filter(|_| !is_outage);
+                    *self.instance_of(role) = delivered
+                        .instance
+                        .take()
+                        .filter(|_| !is_outage && role != Role::Pinned);
                     if let Some((canary, begun)) = self.canary.as_ref().zip(begun)
                         && job.attempts == 0
                         && !is_outage
+                        && role != Role::Pinned
+                        && !(delivered.result.as_ref()).is_err_and(|fault| fault.kind == CANCELLED)
                     {
                         canary.count(
                             role == Role::Canary,
@@ -179,9 +197,18 @@ impl AgentState {
                     return Ok(());
                 }
                 Attempt::Interrupted(_) => {}
+                Attempt::Suspended(run, usage) => {
+                    self.count_usage(usage);
+                    return Box::pin(self.suspend(&job, &run)).await;
+                }
             }
         };
         let (usage, port) = (delivered.usage, &self.arguments.port);
+        job.spent = job
+            .envelope
+            .budget
+            .as_ref()
+            .map(|_| Box::new(Budget::Spent(usage.spent)));
         let refusals = &self.arguments.gateway.parts().refusals;
         let discarded =
             |fault: &ProgramFailure| refusals.discarded(port.agent_id(), &job.envelope, fault);
@@ -253,6 +280,13 @@ impl AgentState {
 
     /// A canary makes only first attempts: the current version retries what it has failed on.
     pub(super) fn role(&self, job: &Job) -> Role {
+        if let Some(pinned) = &self.pinned {
+            return if pinned.number == self.version.number {
+                Role::Current
+            } else {
+                Role::Pinned
+            };
+        }
         let Some(canary) = &self.canary else {
             return Role::Current;
         };
@@ -272,14 +306,18 @@ impl AgentState {
     }
 
     pub(super) fn version_of(&self, role: Role) -> &Arc<Version> {
-        let canary = self.canary.as_ref().filter(|_| role == Role::Canary);
-        canary.map_or(&self.version, |canary| &canary.version)
+        let other = match role {
+            Role::Current => None,
+            Role::Canary => self.canary.as_ref().map(|canary| &canary.version),
+            Role::Pinned => self.pinned.as_ref(),
+        };
+        other.unwrap_or(&self.version)
     }
 
     pub(super) const fn instance_of(&mut self, role: Role) -> &mut Option<Box<dyn Instance>> {
         match role {
             Role::Current => &mut self.instance,
-            Role::Canary => &mut self.canary_instance,
+            Role::Canary | Role::Pinned => &mut self.canary_instance,
         }
     }
 

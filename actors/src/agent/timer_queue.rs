@@ -153,7 +153,10 @@ impl AgentState {
             Arc::clone(&self.arguments.port),
         );
         let (timers, now) = (port.timers(), self.moment());
-        if self.is_draining() || (schedules(&port, &self.version).is_empty() && !timers.exist()?) {
+        if self.is_draining()
+            || self.suspended.is_some()
+            || (schedules(&port, &self.version).is_empty() && !timers.exist()?)
+        {
             return Ok(());
         }
         let is_ready = self.is_held().is_none() && self.core.parked() < PARKED_MAX;

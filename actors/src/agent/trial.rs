@@ -159,6 +159,7 @@ impl Trial<'_> {
             behalf: Vec::new(),
             delegated_token: None,
             callers: Vec::new(),
+            budget: None,
             trace: TraceParent {
                 trace: self.ids.trace(),
                 span: 0,

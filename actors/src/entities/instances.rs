@@ -189,6 +189,22 @@ impl InstancePool {
         waiter
     }
 
+    /// Waits for a permit for a second instance, which makes no call. It takes one of the deepest reserved ones, whose holders
+    /// never wait for others.
+    pub(crate) async fn permit_for_query(
+        port: &AgentPort,
+        weight: usize,
+    ) -> Option<OwnedSemaphorePermit> {
+        Some(
+            port.budget
+                .entities
+                .reserved
+                .last()?
+                .take(weight, || {})
+                .await,
+        )
+    }
+
     /// Waits for a permit, to handle a message with so many callers.
     ///
     /// # Cancel safety

@@ -13,7 +13,9 @@ use tokio::time::Instant;
 use super::{Activation, task};
 use crate::{
     gateway::{AgentPort, Gateway},
+    own_keys::OwnKeys,
     ports::{Desired, EntityQuery, EntityRecord, LedgerError, unix_ms},
+    runs::suspension::Suspension,
 };
 
 /// An entity is activated so long before its timer, which then fires on time: two ticks of the gateway.
@@ -195,8 +197,17 @@ impl Gateway {
         if room == 0 {
             return Ok(false);
         }
-        for id in self.next_page(shard, query, cursor, room.min(PAGE))? {
-            shard.notify_entity(&id, |_| {});
+        // The message of each waiting run is pending, and takes several reads to skip.
+        let (is_pending, now_ms) = (query == EntityQuery::Pending, unix_ms(self.now()));
+        let page = if is_pending { PAGE / 4 } else { PAGE };
+        for id in self.next_page(shard, query, cursor, room.min(page))? {
+            let keys = OwnKeys {
+                ledger: &**shard.home.ledger(),
+                agent: shard.entity_ref(&id).key(),
+            };
+            if !is_pending || !Suspension::keeps_idle(keys, now_ms).unwrap_or(false) {
+                shard.notify_entity(&id, |_| {});
+            }
         }
         Ok(cursor.is_none())
     }

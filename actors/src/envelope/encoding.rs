@@ -8,13 +8,14 @@ use std::sync::Arc;
 use caxton_capabilities::{Address, ConversationId, MessageId, Principal, TokenId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Delivery, Envelope, Performative, Protocol, TraceParent, content_bytes};
+use super::{Budget, Delivery, Envelope, Performative, Protocol, TraceParent, content_bytes};
 
 #[derive(Serialize, Deserialize)]
 enum Attached {
     Nothing,
     Authority(Arc<[u8]>),
     Call(Option<Arc<[u8]>>, Vec<Address>),
+    Budgeted(Option<Arc<[u8]>>, Vec<Address>, Option<Box<Budget>>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,6 +45,9 @@ struct Fields {
 impl Serialize for Envelope {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let attached = match self.delegated_token.clone() {
+            authority if self.budget.is_some() => {
+                Attached::Budgeted(authority, self.callers.clone(), self.budget.clone())
+            }
             authority if !self.callers.is_empty() => {
                 Attached::Call(authority, self.callers.clone())
             }
@@ -75,10 +79,11 @@ impl Serialize for Envelope {
 impl<'de> Deserialize<'de> for Envelope {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = Fields::deserialize(deserializer)?;
-        let (delegated_token, callers) = match fields.attached {
-            Attached::Nothing => (None, Vec::new()),
-            Attached::Authority(authority) => (Some(authority), Vec::new()),
-            Attached::Call(authority, callers) => (authority, callers),
+        let (delegated_token, callers, budget) = match fields.attached {
+            Attached::Nothing => (None, Vec::new(), None),
+            Attached::Authority(authority) => (Some(authority), Vec::new(), None),
+            Attached::Call(authority, callers) => (authority, callers, None),
+            Attached::Budgeted(authority, callers, budget) => (authority, callers, budget),
         };
         Ok(Self {
             id: fields.id,
@@ -97,6 +102,7 @@ impl<'de> Deserialize<'de> for Envelope {
             behalf: fields.behalf,
             delegated_token,
             callers,
+            budget,
             trace: fields.trace,
         })
     }

@@ -49,6 +49,7 @@ fn answer_of_node(
         behalf: Vec::new(),
         delegated_token: None,
         callers: Vec::new(),
+        budget: None,
         trace: TraceParent {
             trace: asked.trace.trace,
             span: span_of(asked.id),
@@ -286,6 +287,7 @@ impl Gateway {
             behalf: Vec::new(),
             delegated_token: None,
             callers: Vec::new(),
+            budget: None,
             trace: TraceParent {
                 trace: overdue.awaited.trace,
                 span: span_of(overdue.awaited.message),

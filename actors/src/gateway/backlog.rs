@@ -1,4 +1,4 @@
-//! Durable messages that wait only in the ledger, because their receiver's mailbox is full or its device is offline.
+//! Durable messages that wait only in the ledger, because their receiver's mailbox is full, its device is offline, or its run waits.
 //!
 //! An operator repeats a message that was refused, and another node does so too. The reaction of an agent is committed by
 //! then, so its message must wait. The limit keeps agents that answer each message with two from filling the disk, and the
@@ -44,10 +44,11 @@ impl Backlog {
     }
 }
 
-/// The durable messages that an actor has found in the ledger since its device went offline.
-#[derive(Clone, Copy, Debug, Default)]
+/// The durable messages that an actor has found in the ledger since it has stopped reading it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Tally {
     /// The sequence of the last one.
+    #[serde(skip)]
     pub(crate) last: u64,
     messages: usize,
     bytes: usize,
@@ -61,7 +62,7 @@ impl Tally {
     }
 }
 
-/// What waits for the device of a remote agent. Only its actor writes this.
+/// What waits for the device of a remote agent, or behind a waiting run. Only its actor writes this.
 #[derive(Debug, Default)]
 pub(crate) struct OfflineBacklog {
     messages: AtomicUsize,
@@ -70,7 +71,7 @@ pub(crate) struct OfflineBacklog {
 }
 
 impl OfflineBacklog {
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Relaxed)
     }
 

@@ -43,10 +43,10 @@ impl Awaited {
     }
 }
 
-/// The call that an agent waits for, if any.
+/// The calls that an agent waits for.
 #[derive(Default)]
 pub(crate) struct Awaiting {
-    call: Mutex<Option<Box<Awaited>>>,
+    calls: Mutex<Vec<Awaited>>,
     changed: Notify,
     /// The calls of a remote agent, by label.
     beside: Mutex<Beside>,
@@ -72,13 +72,16 @@ impl std::fmt::Debug for Awaiting {
 impl Awaiting {
     /// Waits for an answer of `from` with this label, until the result is dropped.
     pub(crate) fn begin(&self, label: Arc<str>, from: Principal) -> Wait<'_> {
-        *self.call() = Some(Box::new(Awaited {
-            label,
+        self.calls().push(Awaited {
+            label: Arc::clone(&label),
             from,
             reply: None,
             has_news: false,
-        }));
-        Wait(self)
+        });
+        Wait {
+            awaiting: self,
+            label,
+        }
     }
 
     /// Waits for an answer beside other calls, until [`Self::end_beside`].
@@ -111,16 +114,13 @@ impl Awaiting {
 
     /// The agent whose reply is awaited.
     pub(crate) fn receiver(&self) -> Option<Principal> {
-        self.call().as_ref().map(|call| call.from.clone())
+        self.calls().first().map(|call| call.from.clone())
     }
 
     /// Whether this is the awaited reply.
     pub(crate) fn expects(&self, answer: &Envelope) -> bool {
         is_reply(answer)
-            && (self
-                .call()
-                .as_ref()
-                .is_some_and(|call| call.is_answered_by(answer))
+            && (self.calls().iter().any(|call| call.is_answered_by(answer))
                 || ends_one(&self.beside(), answer))
     }
 
@@ -129,9 +129,10 @@ impl Awaiting {
         if !is_reply(answer) {
             return false;
         }
-        let mut call = self.call();
-        let Some(awaited) =
-            (call.as_mut()).filter(|call| call.reply.is_none() && call.is_answered_by(answer))
+        let mut calls = self.calls();
+        let Some(awaited) = calls
+            .iter_mut()
+            .find(|call| call.reply.is_none() && call.is_answered_by(answer))
         else {
             return self.offer_beside(answer);
         };
@@ -140,21 +141,21 @@ impl Awaiting {
             envelope,
             is_stored,
         });
-        drop(call);
-        self.changed.notify_one();
+        drop(calls);
+        self.changed.notify_waiters();
         true
     }
 
     /// Makes a waiting agent search the ledger for its reply.
     pub(super) fn wake(&self) {
-        if let Some(call) = &mut *self.call() {
-            call.has_news = true;
-            self.changed.notify_one();
-        }
+        self.calls()
+            .iter_mut()
+            .for_each(|call| call.has_news = true);
+        self.changed.notify_waiters();
     }
 
-    fn call(&self) -> MutexGuard<'_, Option<Box<Awaited>>> {
-        self.call.lock().unwrap_or_else(PoisonError::into_inner)
+    fn calls(&self) -> MutexGuard<'_, Vec<Awaited>> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -163,28 +164,45 @@ fn is_reply(answer: &Envelope) -> bool {
 }
 
 /// The wait for one reply.
-pub(crate) struct Wait<'a>(&'a Awaiting);
+pub(crate) struct Wait<'a> {
+    awaiting: &'a Awaiting,
+    label: Arc<str>,
+}
 
 impl Wait<'_> {
+    fn is_for(&self, call: &Awaited) -> bool {
+        Arc::ptr_eq(&call.label, &self.label)
+    }
+
+    /// Whether this is its reply.
+    pub(crate) fn expects(&self, answer: &Envelope) -> bool {
+        answer.in_reply_to.as_ref() == Some(&self.label) && self.awaiting.expects(answer)
+    }
+
     /// The reply; `None` if the ledger may have it.
     ///
     /// # Cancel safety
     /// Safe: call the function again.
     pub(crate) async fn next(&self) -> Option<Reply> {
         loop {
-            if let Some(call) = &mut *self.0.call()
+            let changed = self.awaiting.changed.notified();
+            if let Some(call) = self
+                .awaiting
+                .calls()
+                .iter_mut()
+                .find(|call| self.is_for(call))
                 && (call.reply.is_some() || std::mem::take(&mut call.has_news))
             {
                 return call.reply.take();
             }
-            self.0.changed.notified().await;
+            changed.await;
         }
     }
 }
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        *self.0.call() = None;
+        self.awaiting.calls().retain(|call| !self.is_for(call));
     }
 }
 

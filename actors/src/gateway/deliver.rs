@@ -122,6 +122,7 @@ impl Gateway {
             behalf: Vec::new(),
             delegated_token: None,
             callers: Vec::new(),
+            budget: None,
             trace: TraceParent {
                 trace: message.trace.unwrap_or_else(|| ids.trace()),
                 span: 0,
@@ -332,6 +333,13 @@ impl Gateway {
                 return Ok(());
             }
         }
+        if envelope.cancelled_run().is_some()
+            && matches!(to, Destination::Agent { .. } | Destination::Backlog(_))
+        {
+            // It passes the mailbox. After a failure the actor repeats this, when its run waits.
+            let (gateway, request) = (self.clone(), Arc::clone(&envelope));
+            self.spawn(async move { gateway.cancel_for_caller(&request).await });
+        }
         match to {
             Destination::Caller(_) if sequence.is_none() => {
                 let (kind, reason) = (
@@ -370,6 +378,17 @@ impl Gateway {
                 let mut job = Job::new(envelope, sequence, Some(bytes), Instant::now());
                 job.epoch = permit.epoch();
                 job.missed = port.missed.last();
+                if job.is_query()
+                    && let Some(queries) = port.queries.load_full()
+                {
+                    self.spawn(Box::pin(queries.answer_or_queue(
+                        self.clone(),
+                        port,
+                        job,
+                        place,
+                    )));
+                    return Ok(());
+                }
                 let message = AgentMessage::Deliver(Box::new(job));
                 if is_awaited && let Some(turn) = port.begin() {
                     turn.handle(place.admitted(message), &port.mailbox);
@@ -414,6 +433,12 @@ impl Gateway {
                 Err(refusal)
             }
         }
+    }
+
+    /// Traces the first part of a run, which stands for its whole stream. Clients read it from the run's log.
+    pub(crate) fn record_stream(&self, first: &Prepared, run: MessageId) {
+        self.record_accepted(&first.envelope, &first.permit, Some(run), first.at);
+        self.record(&first.envelope, Step::Answered);
     }
 
     /// Prepares a message that a reaction sends. A refusal becomes an answer to the sending agent.
@@ -468,6 +493,7 @@ impl Gateway {
             behalf: Vec::new(),
             delegated_token: message.authority.delegated_token,
             callers: Vec::new(),
+            budget: message.authority.budget,
             trace: TraceParent {
                 trace: cause.trace.trace,
                 span: span_of(cause.id),

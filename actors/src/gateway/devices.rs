@@ -134,7 +134,11 @@ impl Gateway {
     }
 
     /// Denies a message that needs approval: a remote agent has no run that could wait for it.
-    fn deny_held_message(&self, from: &AgentPort, envelope: &Envelope) -> Result<(), Refusal> {
+    pub(crate) fn deny_held_message(
+        &self,
+        from: &AgentPort,
+        envelope: &Envelope,
+    ) -> Result<(), Refusal> {
         let Some(receiver) = envelope.receiver.as_agent() else {
             return Ok(());
         };

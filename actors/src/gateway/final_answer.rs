@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 
 use super::{Home, core::RouteRequest, handle::Gateway, repeated::replied};
 use crate::{
-    envelope::{Delivery, Envelope, Performative},
+    envelope::{Budget, Delivery, Envelope, Performative},
     ports::{Desired, EntityQuery, EntityRef, remote::OutboxId},
 };
 
@@ -32,8 +32,17 @@ pub(crate) struct FinalAnswer {
 }
 
 impl FinalAnswer {
+    pub(crate) const fn envelope(&self) -> &Arc<Envelope> {
+        &self.envelope
+    }
+
     pub(crate) fn receiver(&self) -> &Principal {
         &self.envelope.receiver
+    }
+
+    pub(crate) fn with_budget(mut self, budget: Option<Box<Budget>>) -> Self {
+        Arc::make_mut(&mut self.envelope).budget = budget;
+        self
     }
 
     /// The answer as an outgoing message of a settlement.

@@ -41,6 +41,7 @@ use crate::{
         TokenAuthority,
     },
     rates::Rates,
+    runs::Runs,
 };
 
 /// Results of canaries that a reader may fall behind.
@@ -99,6 +100,7 @@ pub(super) struct Inner {
     pub(super) tasks: TaskTracker,
     canaries: broadcast::Sender<(Address, CanaryResult)>,
     totals: Totals,
+    runs: Runs,
     pub(super) receiver_limit: std::sync::OnceLock<ReceiverLimit>,
 }
 
@@ -143,6 +145,7 @@ impl Gateway {
             tasks: TaskTracker::new(),
             canaries: broadcast::Sender::new(CANARY_RESULTS_MAX),
             totals: Totals::default(),
+            runs: Runs::default(),
         }))
     }
 
@@ -171,6 +174,10 @@ impl Gateway {
 
     pub(crate) fn parts(&self) -> &GatewayParts {
         &self.0.parts
+    }
+
+    pub(crate) fn runs(&self) -> &Runs {
+        &self.0.runs
     }
 
     pub(crate) fn instances(&self) -> &Arc<InstancePool> {

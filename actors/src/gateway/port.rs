@@ -27,7 +27,7 @@ use super::{
     recent::RecentMessages,
 };
 use crate::{
-    agent::{AgentMessage, Commits, Idle, Job, SharedState, Turn},
+    agent::{AgentMessage, Commits, Idle, Job, Queries, SharedState, Turn},
     canary::RunningCanary,
     entities::{ActiveEntities, ActiveEntity},
     envelope::Envelope,
@@ -163,8 +163,12 @@ pub struct AgentPort {
     pub(crate) offline: OfflineBacklog,
     /// Notified if a new version is deployed or the agent is to stop.
     pub(crate) changed: Notify,
-    /// The call whose reply its reaction waits for.
+    /// The calls whose replies its reaction waits for.
     pub(crate) awaiting: Awaiting,
+    /// Notified when a [signal](crate::runs::signals) is stored.
+    pub(crate) signalled: Notify,
+    /// Set while a run makes calls.
+    pub(crate) queries: ArcSwapOption<Queries>,
     /// Its reactions that wait for their commits.
     pub(crate) commits: Commits,
     /// Locked during a reaction, and during a change of keys, timers or subscriptions between two reactions.
@@ -259,6 +263,8 @@ impl AgentPort {
             entities: ActiveEntities::default(),
             idle: Idle::default(),
             awaiting: Awaiting::default(),
+            signalled: Notify::new(),
+            queries: ArcSwapOption::empty(),
             commits: Commits::default(),
             reacting: Arc::default(),
             subscribed: ArcSwap::default(),

@@ -40,6 +40,15 @@ pub(super) enum Destination {
     Runtime,
 }
 
+impl AgentPort {
+    /// Whether too many durable messages wait for its device or its run. Those that a waiting run needs are taken at once.
+    fn has_no_room_for(&self, envelope: &Envelope) -> bool {
+        envelope.delivery == Delivery::AtLeastOnce
+            && self.offline.is_full()
+            && (envelope.starts_run() || self.version().is_remote())
+    }
+}
+
 impl Gateway {
     /// Tells the gateway the size of the largest message that a version can receive.
     pub fn limit_receivers(
@@ -115,7 +124,7 @@ impl Gateway {
             receiver: envelope.receiver.clone(),
             with,
         };
-        if envelope.delivery == Delivery::AtLeastOnce && port.offline.is_full() {
+        if port.has_no_room_for(envelope) {
             return Err(busy(BusyWith::Mailbox));
         }
         let delegated_token = envelope
@@ -197,6 +206,7 @@ impl Gateway {
             (Arc::clone(port), port.mailbox.try_admit())
         });
         match admitted {
+            Ok((port, _)) if port.has_no_room_for(envelope) => Err(busy(BusyWith::Mailbox)),
             Ok((port, place)) => {
                 if let Some(entity) = &port.entity {
                     entity.note_call(envelope);

@@ -47,6 +47,9 @@ pub enum LedgerError {
     /// The agent was removed.
     #[error("the agent was removed")]
     AgentRemoved,
+    /// The condition of [`Mark::If`] does not hold.
+    #[error("the key was changed meanwhile")]
+    Changed,
     /// The store was closed.
     #[error("the store is closed")]
     Closed,
@@ -66,7 +69,7 @@ impl LedgerError {
             | Self::Busy
             | Self::Closed
             | Self::Deposed => true,
-            Self::Quota { .. } | Self::KeysFull | Self::AgentRemoved => false,
+            Self::Quota { .. } | Self::KeysFull | Self::AgentRemoved | Self::Changed => false,
         }
     }
 }
@@ -116,6 +119,15 @@ pub enum Mark {
     },
     /// The message becomes a dead letter.
     Dead(DeadLetter),
+    /// Nothing, but the settlement fails with [`LedgerError::Changed`] unless a message is pending and a key has a value.
+    If {
+        /// A message of the settlement's agent.
+        message: MessageId,
+        /// A key of that agent.
+        key: String,
+        /// The digest of its value; `None` if it must have none.
+        value: Option<Digest>,
+    },
 }
 
 /// The durable effects of one reaction, applied completely or not at all.
@@ -306,6 +318,24 @@ pub trait Ledger: Send + Sync + 'static {
     /// # Errors
     /// The store cannot be read.
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError>;
+
+    /// The mailbox and the sequence of a message that the committed rows have as pending.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError>;
+
+    /// [`Self::kv_keys`] for the committed [indexed](crate::own_keys::INDEXED) keys of all agents and entities, each with its owner.
+    /// Arguments and results omit the prefix that marks them.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn indexed(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(String, AgentId)>, LedgerError>;
 
     /// The outboxes that have messages.
     ///

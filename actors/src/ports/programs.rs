@@ -8,7 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{EntityRef, agents::Version};
 use crate::{
-    agent::Run, envelope::Envelope, gateway::Home, key_copy::KeyCopy, new_message::NewMessage,
+    agent::Run,
+    envelope::{Budget, Envelope, Spending},
+    gateway::Home,
+    key_copy::KeyCopy,
+    new_message::NewMessage,
     timers::TimerChanges,
 };
 
@@ -77,6 +81,8 @@ pub struct Authorship {
     pub token: Option<Verified>,
     /// A token with which the receiver can act on behalf of the sender while it handles the message.
     pub delegated_token: Option<Arc<[u8]>>,
+    /// See [`Envelope::budget`].
+    pub budget: Option<Box<Budget>>,
 }
 
 /// The effects of a reaction, which are applied together.
@@ -103,6 +109,8 @@ pub struct Usage {
     pub host_calls: u32,
     /// Peak of memory in bytes.
     pub memory_peak: u64,
+    /// Its external calls, and those of the agents that share its budget.
+    pub spent: Spending,
 }
 
 /// The result of delivering one message.
@@ -173,12 +181,19 @@ pub struct CallFailure {
     pub kind: String,
     /// One line.
     pub reason: String,
+    /// What the receiver has spent before it failed.
+    #[serde(skip)]
+    pub budget: Option<Box<Budget>>,
 }
 
 impl CallFailure {
     pub(crate) fn new(kind: &str, reason: String) -> Self {
         let kind = kind.to_owned();
-        Self { kind, reason }
+        Self {
+            kind,
+            reason,
+            budget: None,
+        }
     }
 }
 
@@ -218,7 +233,7 @@ pub struct StartOrder {
     pub version: Arc<Version>,
     /// Where the agent's keys are.
     pub home: Arc<Home>,
-    /// The copy of them that a migration reads.
+    /// The copy of them that a migration reads, or a query beside a run.
     pub copy: Option<Arc<KeyCopy>>,
     /// The only attempt that the instance makes, if that has a journal.
     pub run: Option<Arc<Run>>,
@@ -253,4 +268,9 @@ pub trait Programs: Send + Sync + 'static {
 
     /// The size that the journal of a run may have, in bytes; 0 if the version has no journal.
     fn journal_limit(&self, version: &Version) -> usize;
+
+    /// The time after which the node cancels a run of the version.
+    fn run_time_limit(&self, _version: &Version) -> Duration {
+        Duration::MAX
+    }
 }

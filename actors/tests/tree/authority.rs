@@ -43,6 +43,7 @@ fn send(world: &World, to: &str, authority: Authorship) -> NewMessage {
 
 fn with(token: Verified) -> Authorship {
     Authorship {
+        budget: None,
         token: Some(token),
         delegated_token: None,
     }
@@ -70,6 +71,7 @@ async fn stage(
         let own = gateway.own(&asker).unwrap();
         let part = gateway.hand_on(&asker, &own, &helper, only("send acme/tool"));
         let authority = Authorship {
+            budget: None,
             token: None,
             delegated_token: Some(part.unwrap()),
         };

@@ -1,17 +1,21 @@
 //! Runs with a journal. The closures use it as the host of a program does.
 
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicU8, Ordering},
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU8, Ordering},
+    },
+    time::Duration,
 };
 
 use caxton_actors::{
     agent::{CallRequest, Run, StoredResult},
     envelope::{Delivery, Performative},
+    new_message::NewMessage,
     own_keys::Bytes,
     ports::{Ids as _, ProgramFailure, Reaction},
 };
-use caxton_capabilities::Quota;
+use caxton_capabilities::{Principal, Quota};
 
 use crate::{
     script::{pass, trap},
@@ -23,7 +27,7 @@ const JOB: &str = "acme/job";
 /// Deploys a program, which also gets the number of its attempt, from 1.
 async fn deploy(
     stage: &Stage,
-    play: impl Fn(&Scene<'_>, &Run, u8) -> Move + Send + Sync + 'static,
+    play: impl Fn(&Scene<'_>, &Arc<Run>, u8) -> Move + Send + Sync + 'static,
 ) {
     let attempts = AtomicU8::new(0);
     stage.direct(JOB, move |scene| match &scene.order.run {
@@ -68,7 +72,7 @@ fn call(run: &Run, bytes: usize) -> bool {
             number,
             StoredResult {
                 events: Bytes(vec![0; bytes]),
-                is_failure: false,
+                ..StoredResult::default()
             },
         );
     }
@@ -82,36 +86,40 @@ fn journal_bytes(stage: &Stage) -> usize {
         .lock()
         .unwrap()
         .kv
-        .values()
-        .map(Vec::len)
+        .iter()
+        .filter(|((_, key), _)| key.starts_with("\u{1}ask/"))
+        .map(|(_, value)| value.len())
         .sum()
 }
 
 #[tokio::test(start_paused = true)]
-async fn readings_are_stored_before_a_request_leaves_and_the_clock_continues_from_them() {
+async fn committed_readings_are_repeated_and_the_clock_continues_from_them() {
     let (stage, seen) = (Stage::new().await, Arc::<Mutex<Vec<_>>>::default());
-    stage.play("acme/silent", |_| Ok(Reaction::default()));
-    stage.deploy("acme/silent", &[]).await;
-    let (world, noted) = (Arc::clone(&stage.world), Arc::clone(&seen));
-    deploy(&stage, move |scene, run, attempt| {
-        let now = 1_000 / u64::from(attempt);
-        if !scene.replies.is_empty() {
-            noted
-                .lock()
-                .unwrap()
-                .push(run.monotonic_clock(now + 7).to_string());
-            // Unlike a trap, this stores nothing more.
-            let lost = ProgramFailure::unavailable("lost".into());
-            return Move::End((attempt > 1).then(Reaction::default).ok_or(lost));
-        }
-        let readings = (
-            run.wall_clock(now),
-            run.monotonic_clock(now),
-            run.random(40, || [attempt; 32]),
-            run.found(vec![now.to_string()]),
+    let noted = Arc::clone(&seen);
+    deploy(&stage, move |_, run, attempt| {
+        let (run, noted, now) = (
+            Arc::clone(run),
+            Arc::clone(&noted),
+            1_000 / u64::from(attempt),
         );
-        noted.lock().unwrap().push(format!("{readings:?}"));
-        Move::Ask(draft(world.message(), Performative::Request, "acme/silent"))
+        Move::Await(Box::pin(async move {
+            let readings = (
+                run.wall_clock(now),
+                run.monotonic_clock(now),
+                run.random(40, || [attempt; 32]),
+                run.found(vec![now.to_string()]),
+            );
+            call(&run, 1);
+            run.commit().await.unwrap();
+            noted.lock().unwrap().extend([
+                format!("{readings:?}"),
+                run.monotonic_clock(now + 7).to_string(),
+            ]);
+            // Unlike a trap, this stores nothing more.
+            (attempt > 1)
+                .then(Reaction::default)
+                .ok_or(ProgramFailure::unavailable("lost".into()))
+        }))
     })
     .await;
     start_run(&stage).await;
@@ -202,9 +210,12 @@ async fn reply_whose_label_names_a_row_of_a_run_is_a_dead_letter() {
         Ok(Reaction::default())
     });
     stage.deploy("acme/silent", &[]).await;
-    deploy(&stage, move |scene, _, _| match scene.replies {
+    deploy(&stage, move |scene, run, _| match scene.replies {
         [] => Move::Ask(draft(world.message(), Performative::Request, "acme/silent")),
-        _ => Move::End(Err(ProgramFailure::lasting("failed", String::new()))),
+        _ => {
+            call(run, 1);
+            Move::End(Err(ProgramFailure::lasting("failed", String::new())))
+        }
     })
     .await;
     start_run(&stage).await;
@@ -220,4 +231,90 @@ async fn reply_whose_label_names_a_row_of_a_run_is_a_dead_letter() {
     stage.tree.gateway.send(forged).await.unwrap();
     pass(10).await;
     assert_eq!(stage.letters(), ["failed", "too-late"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_last_thousand_runs_are_kept() {
+    let stage = Stage::new().await;
+    deploy(&stage, |_, _, _| Move::End(Ok(Reaction::default()))).await;
+    let (gateway, mut ids, mut keys) = (&stage.tree.gateway, Vec::new(), Vec::new());
+    for _ in 0..1_002 {
+        ids.push(
+            gateway
+                .send(stage.order(JOB, "", Delivery::AtLeastOnce))
+                .await
+                .unwrap()
+                .id,
+        );
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        keys.push(stage.ledger.content.lock().unwrap().kv.len());
+    }
+    let mut listed = gateway.list_runs(|_, _| true, None, 600).unwrap();
+    listed.extend(
+        gateway
+            .list_runs(|_, _| true, Some(&listed[599].cursor()), 600)
+            .unwrap(),
+    );
+    assert_eq!(
+        Vec::from_iter(listed.iter().rev().map(|run| run.id)),
+        ids[2..]
+    );
+    assert!(gateway.find_run(ids[1]).unwrap().is_none() && keys[999] == keys[1_001]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_sleeps_without_attempts_and_only_its_sender_cancels_it_by_a_message() {
+    let (stage, attempts) = (Stage::new().await, Arc::new(AtomicU8::new(0)));
+    let (due_ms, counted) = (stage.world.now_ms() + 7_200_000, Arc::clone(&attempts));
+    deploy(&stage, move |_, run, attempt| {
+        counted.store(attempt, Ordering::Release);
+        let run = Arc::clone(run);
+        Move::Await(Box::pin(async move {
+            let awaited = [run
+                .begin(CallRequest {
+                    target: "sleep".into(),
+                    digest: [0; 32],
+                })
+                .unwrap()
+                .0];
+            let task = run.open_task(awaited[0]);
+            tokio::select! {
+                biased;
+                _ = task.cancelled() => run.begin_compensation(),
+                () = task.sleep(due_ms) => {}
+                _ = run.suspend_when_idle(&awaited) => {}
+            }
+            Ok(Reaction::default())
+        }))
+    })
+    .await;
+    let gateway = &stage.tree.gateway;
+    let state = |id| gateway.find_run(id).unwrap().unwrap().record.state.as_str();
+    let order = || stage.order(JOB, "", Delivery::AtLeastOnce);
+    let (first, second) = (
+        gateway.send(order()).await.unwrap().id,
+        gateway.send(order()).await.unwrap().id,
+    );
+    for (sender, states) in [
+        (Principal::Node, ["waiting", "queued"]),
+        (order().sender, ["cancelled", "waiting"]),
+    ] {
+        let reply_with = Some(format!("caxton:cancel:{first}").into());
+        gateway
+            .send(NewMessage {
+                sender,
+                performative: Performative::Cancel,
+                reply_with,
+                ..order()
+            })
+            .await
+            .unwrap();
+        pass(3_599).await;
+        assert_eq!([first, second].map(state), states);
+    }
+    pass(3).await;
+    assert_eq!(
+        (state(second), attempts.load(Ordering::Acquire)),
+        ("succeeded", 4)
+    );
 }

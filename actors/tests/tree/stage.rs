@@ -19,7 +19,7 @@ use caxton_actors::{
     ports::{
         Accepts, Call, CallResult, Clock, Delivered, Denials, Digest, Hops, Ids, Instance,
         InstanceSlot, Ledger, ProgramFailure, Programs, Progress, Reaction, Refusals,
-        RefusedMessage, StartOrder, TokenAuthority, Usage, Version, unix_ms,
+        RefusedMessage, Rest, StartOrder, TokenAuthority, Usage, Version, unix_ms,
     },
     registry::Deployment,
     supervision::Intensity,
@@ -40,6 +40,8 @@ use crate::ledger::Memory;
 /// What a program does next.
 #[expect(clippy::large_enum_variant, reason = "one exists at a time")]
 pub(crate) enum Move {
+    /// Continues outside the actor, as a program with tasks does.
+    Await(BoxFuture<'static, Result<Reaction, ProgramFailure>>),
     Ask(NewMessage),
     End(Result<Reaction, ProgramFailure>),
 }
@@ -204,6 +206,13 @@ impl Playing {
                     ..Usage::default()
                 },
             }),
+            Move::Await(rest) => Progress::CallsOut(Rest(Box::pin(async move {
+                Progress::Done(Delivered {
+                    instance: None,
+                    result: rest.await,
+                    usage: Usage::default(),
+                })
+            }))),
             Move::Ask(request) => Progress::Asks(Box::new(Call {
                 request,
                 timeout: WAIT,

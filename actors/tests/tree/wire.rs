@@ -100,6 +100,7 @@ pub(crate) fn without_tokens(stage: &Stage, message: NewMessage) -> RemoteMessag
         behalf: Vec::new(),
         delegated_token: None,
         callers: Vec::new(),
+        budget: None,
         trace: TraceParent {
             trace: world.trace(),
             span: 0,

@@ -189,7 +189,7 @@ pub struct Bench {
     /// Numbers of agents that the part `agents` starts. `partitions` uses the least; `deployments`, `entities`, and `access` for its tenants, the most
     #[arg(long, value_name = "N,N", value_delimiter = ',', default_values_t = [1_000, 10_000])]
     pub agents: Vec<usize>,
-    /// Number of remote agents that the part `sessions` connects
+    /// Number of remote agents that the part `sessions` connects, and of waiting runs in the part `runs`
     #[arg(long, value_name = "N", default_value = "1000")]
     pub count: std::num::NonZeroUsize,
     /// Folder for the data of the nodes, on the disk to measure
@@ -232,7 +232,7 @@ pub enum BenchPart {
     Calls,
     /// HTTP requests of agents, with and without a secret, and 1,000 at once
     Fetch,
-    /// Runs with up to 1,000 calls, each next to the same without a journal
+    /// Runs with up to 1,000 calls, each next to the same without a journal; the memory and waking of runs that wait
     Runs,
     /// A change of access with many tenants, keys and secrets, next to an empty cluster
     Access,

@@ -72,6 +72,23 @@ Exit 1: the run has failed, was cancelled or has refused. Exit 7: timeout.")]
         #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
         content_file: Option<PathBuf>,
     },
+    /// Export the receipt of an ended run: what it did, with a proof from the audit log
+    Receipt {
+        /// ID of the run's message
+        run: String,
+        /// Write the receipt to this file instead of printing it
+        #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+        out: Option<PathBuf>,
+    },
+    /// Verify a receipt offline; exit 8 if the verification fails
+    Verify {
+        /// File with the receipt
+        #[arg(value_hint = clap::ValueHint::FilePath)]
+        file: PathBuf,
+        /// File with the public keys of trusted audit logs, one per line, as shown by `caxton audit head`
+        #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+        key_file: Option<PathBuf>,
+    },
 }
 
 /// What `caxton run wait` waits for.

@@ -125,6 +125,7 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "logs",
         "subscribe",
         "wait",
+        "receipt",
         "get",
         "trace",
         "head",

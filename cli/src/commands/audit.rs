@@ -254,7 +254,7 @@ fn note(saved: String) -> String {
 }
 
 /// Reads the public keys in a file: at least one, one per line, all of the same kind.
-fn keys(path: &Path, kind: KeyKind) -> Result<Vec<VerifierKey>, CliError> {
+pub(super) fn keys(path: &Path, kind: KeyKind) -> Result<Vec<VerifierKey>, CliError> {
     let text = files::read_text(path, LINES_BYTES_MAX)?;
     let lines = text.lines().filter(|line| !line.trim().is_empty());
     let keys: Result<Vec<VerifierKey>, _> = lines.map(|line| line.trim().parse()).collect();

@@ -76,6 +76,13 @@ pub(super) async fn run(app: &App, command: RunCommand) -> Result<Exit, CliError
             app.terminal.hint(&format!("  next  caxton run wait {id}"));
             Ok(Exit::Ok)
         }
+        RunCommand::Receipt { run, out } => {
+            super::receipt::export(app, &whole_id(&app.client()?, &run).await?, out.as_deref())
+                .await
+        }
+        RunCommand::Verify { file, key_file } => {
+            super::receipt::verify(app, &file, key_file.as_deref())
+        }
         RunCommand::Resolve {
             run,
             promise,

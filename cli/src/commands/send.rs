@@ -218,7 +218,7 @@ fn guess(bytes: &[u8], typed: bool) -> &'static str {
 }
 
 /// The decoded content of a message.
-fn content(message: &Message) -> Result<Vec<u8>, CliError> {
+pub(super) fn content(message: &Message) -> Result<Vec<u8>, CliError> {
     let Some(encoded) = &message.content_base64 else {
         return Ok(message.content.clone().unwrap_or_default().into_bytes());
     };
@@ -284,7 +284,7 @@ fn show(app: &App, args: &SendArgs, sent: &Sent, trace: Option<&Trace>) -> Resul
     Ok(())
 }
 
-fn is_negative(performative: &str) -> bool {
+pub(super) fn is_negative(performative: &str) -> bool {
     matches!(performative, "failure" | "refuse" | "not-understood")
 }
 

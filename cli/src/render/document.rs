@@ -63,7 +63,7 @@ pub fn json(value: &Value) -> String {
 }
 
 /// Escapes the controls and direction overrides that JSON permits in a string. The value stays the same.
-pub(super) fn escape_controls(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
     let is_control = |c: char| matches!(c, '\u{7f}'..='\u{9f}') || is_direction_override(c);
     if !text.contains(is_control) {
         return Cow::Borrowed(text);

@@ -16,7 +16,8 @@ use crate::node::{
 };
 
 /// The ids that examples show, and the commands that print real ones.
-const IDS: [(&str, &str); 7] = [
+const IDS: [(&str, &str); 8] = [
+    ("msg_01m4r7q", "sed 's/..$//' run-id"),
     ("agt_01mag8ds9ge0", "caxton agent show ping --jq '.id[:-2]'"),
     ("msg_01k9x3v", "cat dead-letter"),
     (
@@ -41,8 +42,17 @@ const IDS: [(&str, &str); 7] = [
     ),
 ];
 
+const WAITING_RUN: &str = "caxton message send --to job --content 'promise paid' --delivery at-least-once --jq .message >run-id \
+    && caxton run wait $(cat run-id) --until waiting --timeout 60s";
+
 /// What a user has before the examples of a command.
-const PREPARATIONS: [(&str, &str); 2] = [
+const PREPARATIONS: [(&str, &str); 5] = [
+    (
+        "run list",
+        "caxton agent deploy demo:script --name job --journal",
+    ),
+    ("run show", WAITING_RUN),
+    ("run cancel", WAITING_RUN),
     (
         "message trace",
         "caxton message send --to billing --content '!' --wait --jq .message >dead-letter; test -s dead-letter",

@@ -388,3 +388,22 @@ async fn message_that_is_being_handled_outlasts_renewals() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test]
+async fn message_of_a_device_that_needs_approval_is_denied() -> Result<()> {
+    let node = Single::start(&[])?;
+    let rule = r#"@id("large") @approval forbid (principal, action == Action::"send", resource == Agent::"default/robot")
+        when { context.arguments.amount > 100 };"#;
+    node.apply("held", rule)?;
+    let mistaken = r#"@id("all") @approval("2") permit (principal is Agent, action == Action::"send", resource);"#;
+    assert!(node.apply("mistaken", mistaken).is_err());
+    let laptop = node.connected("laptop").await?;
+    let _robot = node.connected("robot").await?;
+    let mut program = laptop.program().await?;
+    let (small, large) = (r#"{"amount":1}"#, r#"{"amount":500}"#);
+    let send = |content: &str| json!({"type": "send", "message": {"to": "robot", "content": content, "delivery": "at-least-once"}});
+    assert_eq!(program.request(send(small)).await?["type"], "sent");
+    assert_eq!(program.request(send(large)).await?["kind"], "denied");
+    assert_eq!(program.ask("robot", large).await?["kind"], "denied");
+    node.until_audited("authorization.deny", "held/large").await
+}

@@ -87,6 +87,15 @@ pub struct AuditQuery {
     pub until: Option<String>,
 }
 
+/// Locates the statement of a run in an audit log.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct StatementQuery {
+    /// The end of the run, as in the statement.
+    pub ended_ms: u64,
+}
+
 /// Selects events.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -19,6 +19,7 @@ mod observation;
 mod operations;
 mod problems;
 mod questions;
+mod receipts;
 mod remote;
 mod runs;
 mod triggers;
@@ -51,8 +52,8 @@ pub use external::{
 pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{
     BatchResult, BatchResults, DeadLetter, DeadLetterBatch, DeadLetterSelection, Leader, Message,
-    MessageBatch, MessageEvent, MessageStatus, ReplyEvent, SendMessage, Sent, Trace, TraceSummary,
-    TracedContent, TracedMessage,
+    MessageBatch, MessageEvent, MessageStatus, ReplyEvent, Reset, SendMessage, Sent, Trace,
+    TraceSummary, TracedContent, TracedMessage,
 };
 pub use observation::{AgentChange, Alert, Flow, NodeAlerts, NodeHistory, NodeTraffic, Sample};
 pub use operations::{
@@ -61,6 +62,7 @@ pub use operations::{
 };
 pub use problems::{Finding, FindingReason};
 pub use questions::{AccessAnswer, AccessAnswers, AccessQuestion, AccessQuestions, Recording};
+pub use receipts::{RunReceipt, StatementProof};
 pub use remote::{
     EnrollmentToken, Group, Incident, NewEnrollmentToken, Posture, Reinstated, RemoteAgent,
     Session, TerminateAll, Terminated,

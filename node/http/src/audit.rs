@@ -1,6 +1,7 @@
 //! The audit log: its events, its signed head, and proofs of inclusion.
 
 mod filter;
+pub(super) mod receipts;
 pub(super) mod stream;
 
 use std::sync::Arc;

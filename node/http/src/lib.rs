@@ -144,6 +144,7 @@ mod request_body;
 mod request_events;
 mod request_timeout;
 mod routes;
+mod run_stream;
 mod runs;
 mod server;
 mod shareable;

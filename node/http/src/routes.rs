@@ -33,8 +33,8 @@ use crate::{
     problem::{Answer, Failure},
     problems, programs,
     remote::{enrollment_tokens, groups, sessions, terminations},
-    reply_stream, runs, subscriptions, telemetry, timers, topics, trace_search, traces, traffic,
-    websocket,
+    reply_stream, run_stream, runs, subscriptions, telemetry, timers, topics, trace_search, traces,
+    traffic, websocket,
 };
 
 /// The OpenAPI 3.1 document, which the tests of `caxton-api` make from the table.
@@ -94,6 +94,7 @@ pub(super) fn respond(call: &Call) -> BoxFuture<'_, Answer<Response>> {
         "publish" => read(call, topics::publish),
         "subscribe" => read(call, topics::subscribe),
         "stream_reply" => read(call, reply_stream::stream_reply),
+        "stream_run" => read(call, run_stream::stream_run),
         "list_log" => read(call, logs::list_log),
         "stream_log" => read(call, logs::stream_log),
         "search_logs" => read(call, log_search::search_logs),
@@ -144,6 +145,8 @@ pub(super) fn respond(call: &Call) -> BoxFuture<'_, Answer<Response>> {
         "stream_audit" => read(call, audit::stream::stream_audit),
         "get_audit_head" | "get_node_audit_head" => read(call, audit::get_audit_head),
         "get_audit_proof" => read(call, audit::get_audit_proof),
+        "get_run_receipt" => read(call, audit::receipts::get_run_receipt),
+        "list_statement_proofs" => read(call, audit::receipts::list_statement_proofs),
         "get_authority" => read(call, authority::get_authority),
         "get_trust" => read(call, authority::get_trust),
         "list_join_tokens" => read(call, join_tokens::list_join_tokens),

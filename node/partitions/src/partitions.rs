@@ -177,20 +177,21 @@ impl Partitions {
             .is_some_and(|home| home.is_open())
     }
 
+    /// The partitions with agents.
+    pub fn used(&self) -> Vec<PartitionId> {
+        let layout = self.service.layout();
+        let all = layout.partitions.keys().copied();
+        all.filter(|id| !self.listed(*id).is_empty()).collect()
+    }
+
     /// The number of partitions with agents, and of those among them whose leader this node has not reached for a while.
     pub fn unreached(&self) -> (usize, usize) {
         /// A leader is forgotten after 5 s, and an election takes 2 s.
         const ELECTION_MAX: Duration = Duration::from_secs(4);
-        let layout = self.service.layout();
-        let used = || {
-            layout
-                .partitions
-                .keys()
-                .filter(|id| !self.listed(**id).is_empty())
-        };
+        let used = self.used();
         let is_unreached =
             |id: &&PartitionId| self.parts.gateway.time_without_leader(**id) > Some(ELECTION_MAX);
-        (used().count(), used().filter(is_unreached).count())
+        (used.len(), used.iter().filter(is_unreached).count())
     }
 
     /// The state of all partitions, by what their nodes report now.

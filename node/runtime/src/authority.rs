@@ -120,6 +120,7 @@ impl SenderAuthority {
         Authorship {
             token: (reacting.chosen.as_ref()).map(|chosen| chosen.sealed.clone()),
             delegated_token: part.cloned(),
+            budget: None,
         }
     }
 

@@ -19,7 +19,7 @@ use caxton_sandbox::{AwaitedReply, CallError};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use crate::messages::message_of;
+use crate::{external::Charge, messages::reply_of};
 
 struct Request {
     message: NewMessage,
@@ -42,7 +42,12 @@ pub(crate) struct Requests(Mutex<Slot>);
 
 impl Requests {
     /// Leaves a request, and waits for its reply.
-    pub(crate) fn ask(&self, message: NewMessage, timeout: Duration) -> AwaitedReply {
+    pub(crate) fn ask(
+        &self,
+        message: NewMessage,
+        timeout: Duration,
+        charge: Option<Arc<Charge>>,
+    ) -> AwaitedReply {
         let (reply, replied) = oneshot::channel();
         let mut slot = self.slot();
         slot.request = Some(Box::new(Request {
@@ -54,11 +59,13 @@ impl Requests {
             waker.wake();
         }
         Box::pin(async move {
-            match replied.await {
-                Ok(Ok(reply)) => Ok(message_of(&reply)),
-                Ok(Err(failure)) => Err(CallError::new(&failure.kind, failure.reason)),
-                Err(_dropped) => Err(CallError::new("stopped", "the reaction has ended")),
-            }
+            let result = replied
+                .await
+                .map_err(|_dropped| CallError::new("stopped", "the reaction has ended"))?;
+            charge
+                .iter()
+                .for_each(|charge| charge.settle_share(&result));
+            reply_of(result)
         })
     }
 

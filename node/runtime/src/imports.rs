@@ -1,5 +1,7 @@
 //! The imports of a program: the functions that it can call on its node. Implements the sandbox's `Host`.
 
+mod tasks;
+
 use std::{
     fmt::Display,
     future::ready,
@@ -12,9 +14,9 @@ use std::{
 };
 
 use caxton_actors::{
-    agent::{DELETE_ENTITY_CONTENT_TYPE, HEALTH_CONTENT_TYPE, Run},
+    agent::{DELETE_ENTITY_CONTENT_TYPE, Run},
     conversation::RESERVED,
-    envelope::{self, reply_by_at},
+    envelope::{self, Spending, reply_by_at},
     gateway::{COPIES_MAX, DURABLE_COPY_BYTES_MAX, Refusal, RouteRequest},
     key_copy::KeyCopy,
     labels,
@@ -28,13 +30,13 @@ use caxton_actors::{
 use caxton_capabilities::{Address, AgentId, MessageId, Principal, Topic};
 use caxton_sandbox::{
     self as sandbox, AgentError, AwaitedEvent, AwaitedReply, ExternalCall, Host, Level, Limits,
-    Narrowing, NewTimer, Outgoing, ProgramClock, Timer,
+    Narrowing, NewTimer, Outgoing, ProgramClock, Task, Timer,
 };
 
 use crate::{
     authority::{AdmittedMessage, SenderAuthority},
     calls::Requests,
-    external::{CallEffects, Caller, OpenCalls},
+    external::{CallEffects, OpenCalls, RunBudget, Work},
     failures::{bounded, fault_of},
     host::ProgramHost,
     messages::{Parsed, invalid, performative_of, topic},
@@ -57,7 +59,7 @@ pub(crate) struct AgentHost {
     noted: Arc<CallEffects>,
     /// Whether a `send` during the current message has failed because its receiver is stopped.
     has_met_stopped: AtomicBool,
-    /// The keys that a migration reads.
+    /// The keys that a migration reads, or a query beside a run. Neither may have other effects.
     copy: Option<Arc<KeyCopy>>,
     pub(crate) run: Option<Arc<Run>>,
     limits: Arc<Limits>,
@@ -74,10 +76,15 @@ struct Effects {
     durable_bytes: usize,
     /// `None` until its first external call.
     external: Option<OpenCalls>,
+    budget: Option<Arc<RunBudget>>,
 }
 
 impl Host for AgentHost {
     fn log(&self, level: Level, text: String) {
+        // The log has these lines from before the wait.
+        if level != Level::Error && self.run.as_deref().is_some_and(Run::is_catching_up) {
+            return;
+        }
         let level = match level {
             Level::Debug => "debug",
             Level::Info => "info",
@@ -89,6 +96,7 @@ impl Host for AgentHost {
 
     fn admit(&self, message: &Outgoing) -> Result<String, AgentError> {
         let id = self.node.environment.message();
+        let id = self.run.as_ref().map_or(id, |run| run.message_id(id));
         let parsed = self.parse(message)?;
         if parsed.receiver == Principal::Node && message.reply_with.as_deref() == Some(labels::PART)
         {
@@ -100,7 +108,7 @@ impl Host for AgentHost {
             && parsed.topic.is_none()
             && message.content_type == DELETE_ENTITY_CONTENT_TYPE
         {
-            self.refuse_in_migration()?;
+            self.refuse_on_copy()?;
             if self.address.entity.is_none() {
                 return Err(invalid("only an entity can delete itself"));
             }
@@ -148,31 +156,17 @@ impl Host for AgentHost {
     }
 
     fn ask(&self, request: Outgoing, timeout: Duration) -> AwaitedReply {
-        let requests = self.authority.handled().map(|_| &self.requests);
-        let requests = requests.ok_or_else(|| invalid("only a reaction can call other agents"));
-        let (requests, parsed) =
-            match requests.and_then(|requests| Ok((requests, self.parse(&request)?))) {
-                Ok((_, parsed)) if parsed.topic.is_some() => {
-                    return Box::pin(ready(Err(invalid("a topic cannot be asked").into())));
-                }
-                Ok(checked) => checked,
-                Err(error) => return Box::pin(ready(Err(error.into()))),
-            };
-        let authorship = self.authority.authorship(&parsed.receiver);
-        let message = self.draft_of(None, parsed, authorship, request);
-        let left = message
-            .reply_by
-            .map(|by_ms| Duration::from_millis(by_ms.saturating_sub(self.now_ms())));
-        requests.ask(message, left.map_or(timeout, |left| left.min(timeout)))
+        self.ask_and_wait(request, timeout)
+            .unwrap_or_else(|error| Box::pin(ready(Err(error.into()))))
     }
 
     fn set_timer(&self, timer: NewTimer) -> Result<(), AgentError> {
-        self.refuse_in_migration()?;
+        self.refuse_on_copy()?;
         self.with_timers(|changes, timers| changes.set(timers, timer, self.limits.timers))?
     }
 
     fn cancel_timer(&self, name: &str) -> Result<bool, AgentError> {
-        self.refuse_in_migration()?;
+        self.refuse_on_copy()?;
         self.with_timers(|changes, timers| changes.cancel(timers, name))
     }
 
@@ -186,7 +180,7 @@ impl Host for AgentHost {
     }
 
     fn set_subscribed(&self, name: &str, is_subscribed: bool) -> Result<(), AgentError> {
-        self.refuse_in_migration()?;
+        self.refuse_on_copy()?;
         let topic = topic(name)?;
         // The trial of a new agent has no port, and no effect.
         let Some(port) = self.node.gateway.routes().actor(&self.address) else {
@@ -266,34 +260,23 @@ impl Host for AgentHost {
     }
 
     fn begin_external(&self, call: ExternalCall) -> Result<u32, AgentError> {
-        self.refuse_in_migration()?;
-        // The health message of a trial has no effect.
-        let handled = self.authority.envelope().filter(|handled| {
-            handled.sender != Principal::Node || &*handled.content_type != HEALTH_CONTENT_TYPE
-        });
-        let caller = Caller {
-            node: self.node.clone(),
-            id: self.agent,
-            address: self.address.clone(),
-            partition: self.partition,
-            token: self.authority.token(),
-            handled: handled.ok_or_else(|| invalid("only a reaction can make external calls"))?,
-            limits: Arc::clone(&self.limits),
-            effects: Arc::clone(&self.noted),
-            run: self.run.clone(),
-        };
-        self.requests.call_out();
-        self.effects()
-            .external
-            .get_or_insert_default()
-            .begin(caller, call)
+        self.begin(Work::External(call))
+    }
+
+    fn begin_task(&self, task: Task) -> Result<u32, AgentError> {
+        self.begin(self.work_of(task)?)
+    }
+
+    fn promise_url(&self, name: &str) -> Result<String, AgentError> {
+        let url = self.run.as_ref().and_then(|run| run.promise_url(name));
+        url.ok_or_else(|| AgentError::NotFound("the run has not started this promise".to_owned()))
     }
 
     fn external_event(&self, calls: Vec<u32>, timeout: Option<Duration>) -> AwaitedEvent {
         self.effects()
             .external
             .get_or_insert_default()
-            .event(calls, timeout)
+            .event(&self.node.external, calls, timeout)
     }
 
     fn end_external(&self, call: u32) {
@@ -333,17 +316,28 @@ impl AgentHost {
         self.effects.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The timers and subscriptions that were changed since the last call. Cancels external calls that are still open.
-    pub(crate) fn take_triggers(&self) -> TriggerChanges {
-        mem::take(&mut *self.effects()).triggers
+    /// The timers and subscriptions that were changed since the last call, and what was spent. Cancels external calls that are still open.
+    pub(crate) fn take_effects(&self) -> (TriggerChanges, Spending) {
+        let Effects {
+            triggers, budget, ..
+        } = mem::take(&mut *self.effects());
+        (
+            triggers,
+            budget.map(|budget| budget.used()).unwrap_or_default(),
+        )
     }
 
     fn now_ms(&self) -> u64 {
         unix_ms(self.node.environment.now())
     }
 
-    fn refuse_in_migration(&self) -> Result<(), AgentError> {
-        let denied = || AgentError::Denied("a migration can change only keys".to_owned());
+    fn refuse_on_copy(&self) -> Result<(), AgentError> {
+        let denied = || match self.authority.envelope() {
+            Some(handled) if handled.sender != Principal::Node => {
+                self.failed(&"meanwhile a query can only read keys and reply")
+            }
+            _ => AgentError::Denied("a migration can change only keys".to_owned()),
+        };
         self.copy.is_none().then_some(()).ok_or_else(denied)
     }
 
@@ -378,7 +372,7 @@ impl AgentHost {
         delivery: Option<envelope::Delivery>,
         bytes: usize,
     ) -> Result<Vec<Address>, AgentError> {
-        self.refuse_in_migration()?;
+        self.refuse_on_copy()?;
         let gateway = &self.node.gateway;
         if gateway.may_miss_subscribers() {
             return Err(self.failed(&"this node has not caught up with its cluster since its start, and may not know all subscribers"));
@@ -438,6 +432,7 @@ impl AgentHost {
             sandbox::Fault::Agent(error) => {
                 self.write_log("node", &format!("{fault}: {}", bounded(error.text())));
             }
+            sandbox::Fault::Suspended => {}
             other => self.write_log("node", &other.to_string()),
         }
     }

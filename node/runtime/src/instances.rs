@@ -1,6 +1,6 @@
 //! Starts instances of programs, and delivers messages to them: implements the actors' `Programs` and `Instance`.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use caxton_actors::{
     agent::Run,
@@ -28,6 +28,10 @@ impl Programs for ProgramHost {
 
     fn journal_limit(&self, version: &Version) -> usize {
         self.wasm.journal_bytes(&version.limits)
+    }
+
+    fn run_time_limit(&self, version: &Version) -> Duration {
+        self.wasm.run_time(&version.limits)
     }
 
     fn start(
@@ -122,7 +126,7 @@ impl ProgramHost {
                 .await
                 .map_err(|fault| fault_of(&fault))?;
             // What a start function has done has no effect.
-            host.take_triggers();
+            host.take_effects();
             Ok(Box::new(Running {
                 instance,
                 host,
@@ -166,7 +170,10 @@ impl Running {
         let is_durable = envelope.delivery == Delivery::AtLeastOnce;
         host.authority.begin(Some(envelope));
         let delivered = instance.deliver(message).await;
-        let triggers = host.take_triggers();
+        if host.run.is_some() && delivered.result.is_ok() {
+            Box::pin(host.close_calls()).await;
+        }
+        let (triggers, spent) = host.take_effects();
         let mut result = match delivered.result {
             Ok(reaction) => host.reaction_of(reaction, triggers),
             Err(fault) => {
@@ -174,6 +181,12 @@ impl Running {
                 Err(host.masked(fault_of(&fault)))
             }
         };
+        if let Ok(reaction) = &result
+            && host.may_need_approval(reaction)
+            && let Err(fault) = Box::pin(host.approve_sent(reaction)).await
+        {
+            result = Err(fault);
+        }
         if is_acknowledged_hook && let Ok(reaction) = &result {
             host.note_refused_hook(reaction);
         }
@@ -205,6 +218,7 @@ impl Running {
             cpu: delivered.usage.cpu,
             wall: delivered.usage.wall,
             host_calls: delivered.usage.host_calls,
+            spent,
             memory_peak: u64::try_from(delivered.usage.memory_peak).unwrap_or(u64::MAX),
         };
         Delivered {

@@ -5,9 +5,10 @@ use caxton_actors::{
         self, CONTENT_TYPE_BYTES_MAX, Envelope, LABEL_BYTES_MAX, is_content_type, is_label,
     },
     new_message::ProtocolChoice,
+    ports::CallResult,
 };
 use caxton_capabilities::{ConversationId, Principal, TenantId, Topic};
-use caxton_sandbox::{self as sandbox, AgentError, Message, Outgoing};
+use caxton_sandbox::{self as sandbox, AgentError, CallError, Message, Outgoing};
 
 /// The protocol of a message that follows none, even if it would inherit one.
 const NO_PROTOCOL: &str = "none";
@@ -98,6 +99,12 @@ fn check_label(text: Option<&str>) -> Result<(), AgentError> {
     }
 }
 
+pub(crate) fn reply_of(result: CallResult) -> Result<Message, CallError> {
+    result
+        .map(|reply| message_of(&reply))
+        .map_err(|failure| CallError::new(&failure.kind, failure.reason))
+}
+
 pub(crate) fn message_of(envelope: &Envelope) -> Message {
     Message {
         id: envelope.id.to_string(),
@@ -146,7 +153,7 @@ macro_rules! same_words {
             match act { $(sandbox::Performative::$variant => envelope::Performative::$variant),* }
         }
 
-        fn performative_to(act: envelope::Performative) -> sandbox::Performative {
+        pub(crate) fn performative_to(act: envelope::Performative) -> sandbox::Performative {
             match act { $(envelope::Performative::$variant => sandbox::Performative::$variant),* }
         }
     };

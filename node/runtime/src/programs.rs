@@ -316,6 +316,11 @@ impl Wasm {
         usize::try_from(self.limit(own, "journal_bytes")).unwrap_or_default()
     }
 
+    /// The same for `run_time`.
+    pub fn run_time(&self, own: &BTreeMap<String, u64>) -> Duration {
+        Duration::from_millis(self.limit(own, "run_time"))
+    }
+
     /// The same for `memory_bytes`.
     pub fn memory_bytes(&self, own: &BTreeMap<String, u64>) -> u64 {
         self.limit(own, "memory_bytes")

@@ -101,6 +101,7 @@ mod tests {
             behalf: Vec::new(),
             delegated_token: None,
             callers: Vec::new(),
+            budget: None,
             trace: TraceParent {
                 trace: TraceId::from_u128(3).unwrap(),
                 span: 0,

@@ -22,7 +22,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use crate::own_keys::Bytes;
+use crate::{envelope::Spending, own_keys::Bytes};
 
 /// What an entry counts besides its contents, which bounds the memory of many small ones.
 const ENTRY_BYTES: usize = 64;
@@ -34,6 +34,7 @@ pub(super) enum Source {
     MonotonicClock,
     RandomSeed,
     Directory,
+    MessageId,
 }
 
 /// The request of a call, as far as a journal has it.
@@ -46,12 +47,14 @@ pub struct CallRequest {
 }
 
 /// The result of a call.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredResult {
     /// In the encoding of the host.
     pub events: Bytes,
     /// Whether the replay of a dead letter may make the call again.
     pub is_failure: bool,
+    /// What the call has used of the budget.
+    pub spent: Spending,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -75,6 +78,8 @@ pub(super) enum Entry {
     Failed {
         may_diverge: bool,
     },
+    /// The first entry of a commit, with its time in milliseconds since the Unix epoch.
+    Committed(u64),
 }
 
 impl Entry {
@@ -85,6 +90,7 @@ impl Entry {
                 Self::Input(Input::Begun(_, request)) => request.target.len(),
                 Self::Result(_, result) => result.events.0.len(),
                 Self::Input(Input::Ready(_)) | Self::Rewound { .. } | Self::Failed { .. } => 0,
+                Self::Committed(_) => return 0,
             }
     }
 }
@@ -190,6 +196,7 @@ impl Core {
                 self.truncate(kept);
             }
             Entry::Failed { may_diverge } => self.may_diverge |= may_diverge,
+            Entry::Committed(_) => {}
         }
     }
 
@@ -387,6 +394,31 @@ impl Core {
         if is_canary {
             self.unstored.push(Entry::Failed { may_diverge: true });
         }
+    }
+
+    /// Makes the next commit include all entries.
+    pub(super) const fn require_commit(&mut self) {
+        self.needs_commit = true;
+    }
+
+    pub(super) const fn needs_commit(&self) -> bool {
+        self.needs_commit
+    }
+
+    pub(super) const fn has_calls(&self) -> bool {
+        !self.targets.is_empty()
+    }
+
+    pub(super) fn next_request(&self) -> Option<[u8; 32]> {
+        self.inputs.iter().find_map(|input| match input {
+            Input::Begun(_, request) => Some(request.digest),
+            Input::Reading(..) | Input::Ready(_) => None,
+        })
+    }
+
+    /// Whether the attempt has not come as far as an earlier one.
+    pub(super) fn is_catching_up(&self) -> bool {
+        !self.inputs.is_empty()
     }
 
     /// The entries that must be committed before a call leaves, or its result reaches the program.

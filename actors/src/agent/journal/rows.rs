@@ -1,8 +1,9 @@
 //! The entries of a run as keys of its agent. Each commit is one list of entries, cut into rows.
 
-use super::{ENTRIES, core::Entry};
+use caxton_capabilities::{MessageId, TraceId};
+
+use super::{core::Entry, journal_prefix};
 use crate::{
-    envelope::Envelope,
     own_keys::{OwnKeys, Writes, encoded},
     ports::LedgerError,
 };
@@ -19,9 +20,9 @@ pub(super) struct Rows {
 
 impl Rows {
     /// Those of a run that has stored nothing.
-    pub(super) fn new(handled: &Envelope) -> Self {
+    pub(super) fn new(run: MessageId, trace: TraceId) -> Self {
         // An idempotency key, and with it the id of a message, can be used again after its dead letter was purged.
-        let prefix = format!("{ENTRIES}{}/run/{}/", handled.id, handled.trace.trace);
+        let prefix = format!("{}{trace}/", journal_prefix(run));
         Self { prefix, commits: 0 }
     }
 

@@ -15,16 +15,18 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     JOURNAL_FULL,
-    core::{CallRequest, Core, Halt, Source, StoredResult, WaitResult},
+    core::{CallRequest, Core, Entry, Halt, Source, StoredResult, WaitResult},
     diverged,
     rows::Rows,
+    tasks::Tasks,
 };
 use crate::{
-    agent::may_keep,
+    agent::{AgentArguments, may_keep},
     envelope::Envelope,
     gateway::{AgentPort, Gateway},
     own_keys::{Bytes, Writes, encoded},
-    ports::{LedgerError, Mark, ProgramFailure},
+    ports::{LedgerError, Mark, ProgramFailure, Version, unix_ms},
+    runs::{CANCELLED, RunRecord, RunState, parts::PartLog, suspension::Suspension},
 };
 
 /// The attempt has ended, or is about to be ended by its actor. It MUST make no further call.
@@ -33,22 +35,27 @@ pub struct Halted;
 
 /// The journal of a run, for one attempt.
 pub struct Run {
-    gateway: Gateway,
-    port: Arc<AgentPort>,
-    handled: MessageId,
+    pub(crate) gateway: Gateway,
+    pub(crate) port: Arc<AgentPort>,
+    pub(crate) handled: Arc<Envelope>,
+    pub(crate) parts: PartLog,
+    pub(in crate::agent) version: Arc<Version>,
+    /// The stored state of the run before this attempt.
+    pub(super) earlier_state: Option<RunState>,
+    pub(super) tasks: Tasks,
     state: Mutex<State>,
-    halted: CancellationToken,
+    pub(super) halted: CancellationToken,
 }
 
-struct State {
-    core: Core,
+pub(super) struct State {
+    pub(super) core: Core,
     rows: Rows,
     /// INVARIANT: the next commit begins only after this one has succeeded, so the stored entries have no gap.
     commit: Option<Shared<BoxFuture<'static, Result<(), ProgramFailure>>>>,
-    /// Results of `ask` that are stored only if another call follows.
-    deferred: Writes,
-    /// Those that one has followed.
-    due: Writes,
+    record: RunRecord,
+    stored_record: Option<RunRecord>,
+    /// New promises and approvals.
+    pub(super) due: Writes,
     fault: Option<ProgramFailure>,
     /// What is added to the monotonic clock of the instance.
     offset_ns: u64,
@@ -58,7 +65,7 @@ struct State {
 
 impl fmt::Debug for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Run").field(&self.handled).finish()
+        f.debug_tuple("Run").field(&self.handled.id).finish()
     }
 }
 
@@ -77,7 +84,7 @@ impl From<Halt> for ProgramFailure {
     }
 }
 
-fn not_stored(error: LedgerError) -> ProgramFailure {
+pub(super) fn not_stored(error: LedgerError) -> ProgramFailure {
     match error {
         LedgerError::Quota { .. } => {
             ProgramFailure::lasting("quota", format!("the journal cannot be stored: {error}"))
@@ -87,39 +94,91 @@ fn not_stored(error: LedgerError) -> ProgramFailure {
 }
 
 impl Run {
-    /// Begins an attempt. The ledger is read only if the agent `may_have_entries`.
+    /// Begins an attempt. The journal is read only if the agent `may_have_entries`.
     pub(in crate::agent) fn open(
-        gateway: &Gateway,
-        port: &Arc<AgentPort>,
-        handled: &Envelope,
-        bytes_max: usize,
+        arguments: &AgentArguments,
+        handled: &Arc<Envelope>,
+        version: &Arc<Version>,
         may_have_entries: bool,
     ) -> Result<Arc<Self>, ProgramFailure> {
-        let mut rows = Rows::new(handled);
+        let AgentArguments {
+            gateway,
+            port,
+            programs,
+            ..
+        } = arguments;
+        let (keys, now_ms) = (port.own_keys(), unix_ms(gateway.now()));
+        let stored_record = RunRecord::load(keys, handled.id).map_err(not_stored)?;
+        let earlier_state = stored_record.as_ref().map(|stored| stored.state);
+        let begun = stored_record
+            .as_ref()
+            .filter(|stored| !stored.state.has_ended());
+        let started_ms = begun.map_or(now_ms, |stored| stored.started_ms);
+        let tasks = Tasks::new(started_ms, programs.run_time_limit(version));
+        // Before the journal is read, so that a run with a damaged one can be ended.
+        if let Some(request) = tasks
+            .read_cancellation(keys, handled.id, now_ms)
+            .map_err(not_stored)?
+            && (request.is_forced || stored_record.is_none())
+        {
+            return Err(ProgramFailure::lasting(CANCELLED, request.text()));
+        }
+        let mut rows = Rows::new(handled.id, handled.trace.trace);
         let entries = if may_have_entries {
-            rows.load(port.own_keys()).map_err(not_stored)?
+            rows.load(keys).map_err(not_stored)?
         } else {
             Vec::new()
+        };
+        let waited_ms = if earlier_state == Some(RunState::Waiting) {
+            now_ms.saturating_sub(started_ms)
+        } else {
+            0
         };
         Ok(Arc::new(Self {
             gateway: gateway.clone(),
             port: Arc::clone(port),
-            handled: handled.id,
+            handled: Arc::clone(handled),
+            parts: PartLog::open(gateway, port, handled, stored_record.is_some())
+                .map_err(not_stored)?,
+            version: Arc::clone(version),
+            earlier_state,
+            tasks,
             state: Mutex::new(State {
-                core: Core::new(entries, bytes_max),
+                core: Core::new(entries, programs.journal_limit(version)),
                 rows,
                 commit: None,
-                deferred: Writes::new(),
+                record: RunRecord {
+                    state: RunState::Running,
+                    started_ms,
+                    ..RunRecord::queued(handled, &port.address, version)
+                },
+                stored_record,
                 due: Writes::new(),
                 fault: None,
-                offset_ns: 0,
+                offset_ns: waited_ms.saturating_mul(1_000_000),
                 random: None,
             }),
             halted: CancellationToken::new(),
         }))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    pub(in crate::agent) fn record(&self) -> RunRecord {
+        self.state().record.clone()
+    }
+
+    /// Whether the attempt follows a wait, not a failure.
+    #[must_use]
+    pub fn is_woken(&self) -> bool {
+        self.earlier_state == Some(RunState::Waiting)
+    }
+
+    /// Whether it repeats what it has done before that wait.
+    #[must_use]
+    pub fn is_catching_up(&self) -> bool {
+        self.is_woken() && self.state().core.is_catching_up()
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -181,6 +240,17 @@ impl Run {
         self.read(Source::Directory, current)
     }
 
+    /// The same for the id of a message that leaves with the reaction.
+    pub fn message_id(&self, new: MessageId) -> MessageId {
+        self.read(Source::MessageId, new)
+    }
+
+    /// The digest of the request that an earlier attempt has made next.
+    #[must_use]
+    pub fn next_request(&self) -> Option<[u8; 32]> {
+        self.state().core.next_request()
+    }
+
     /// Random bytes: SHA-256 of a stored seed and a counter. `new_seed` MUST come from a secure generator.
     pub fn random(&self, length: usize, new_seed: impl FnOnce() -> [u8; 32]) -> Vec<u8> {
         let known = self.state().random;
@@ -204,7 +274,7 @@ impl Run {
         self.change(|state| {
             // A new version that draws more numbers here leaves those of later calls unchanged.
             state.random = None;
-            state.due.append(&mut state.deferred);
+
             state.core.begin(request)
         })
     }
@@ -214,6 +284,7 @@ impl Run {
     /// # Errors
     /// The journal is full.
     pub fn end(&self, call: u32, result: StoredResult) -> Result<(), Halted> {
+        self.tasks.note_result(call);
         self.change(|state| state.core.end(call, result))
     }
 
@@ -241,7 +312,7 @@ impl Run {
     /// # Cancel safety
     /// Safe: the next caller waits for the same commit.
     pub async fn commit(&self) -> Result<(), Halted> {
-        let stored = self.port.until_stored(self.handled).await;
+        let stored = self.port.until_stored(self.handled.id).await;
         stored.map_err(|error| self.halt(not_stored(error)))?;
         self.committed().await?;
         self.change(|state| self.submit(state))?;
@@ -265,32 +336,55 @@ impl Run {
             return Ok(());
         }
         let mut writes = mem::take(&mut state.due);
-        state.rows.append(&state.core.take_unstored(), &mut writes);
-        if !writes.is_empty() {
-            may_keep(&self.gateway, &self.port.address.tenant, &writes, 0)?;
-            let settled = self
-                .port
-                .home
-                .ledger()
-                .settle(self.port.settlement(Mark::None, writes));
-            state.commit = Some(
-                settled
-                    .map(|result| result.map(drop).map_err(not_stored))
-                    .boxed()
-                    .shared(),
-            );
+        let has_new_record = state.stored_record.as_ref() != Some(&state.record);
+        let is_due = !writes.is_empty()
+            || state.core.needs_commit()
+            || (has_new_record && state.core.has_calls());
+        self.parts.take_writes(is_due, &mut writes);
+        if !is_due && writes.is_empty() {
+            return Ok(());
         }
+        state.core.require_commit();
+        let mut entries = state.core.take_unstored();
+        entries.insert(0, Entry::Committed(unix_ms(self.gateway.now())));
+        state.rows.append(&entries, &mut writes);
+        may_keep(&self.gateway, &self.port.address.tenant, &writes, 0)?;
+        if has_new_record {
+            state.record.write(
+                state.stored_record.replace(state.record.clone()).as_ref(),
+                &mut writes,
+            );
+            if self.is_woken() {
+                Suspension::delete(&mut writes);
+            }
+        }
+        let settled = self
+            .port
+            .home
+            .ledger()
+            .settle(self.port.settlement(Mark::None, writes));
+        state.commit = Some(
+            settled
+                .map(|result| result.map(drop).map_err(not_stored))
+                .boxed()
+                .shared(),
+        );
         Ok(())
     }
 
-    /// Stores `writes` before the next call leaves.
-    pub(in crate::agent) fn defer(&self, mut writes: Writes) {
-        self.state().deferred.append(&mut writes);
+    /// Whether a promise may not be committed yet.
+    pub(crate) fn has_due_writes(&self) -> bool {
+        let state = self.state();
+        !state.due.is_empty()
+            || state
+                .commit
+                .as_ref()
+                .is_some_and(|commit| commit.peek().is_none())
     }
 
     /// Whether this is an attempt for `message` that has not ended.
     pub(in crate::agent) fn is_open_for(&self, message: MessageId) -> bool {
-        self.handled == message && !self.is_halted()
+        self.handled.id == message && !self.is_halted()
     }
 
     pub(in crate::agent) fn has_rows(&self) -> bool {
@@ -304,7 +398,13 @@ impl Run {
 
     /// Waits for the failure that halts the attempt.
     pub(in crate::agent) async fn until_halted(&self) -> ProgramFailure {
-        self.halted.cancelled().await;
+        self.halted
+            .run_until_cancelled(self.watch_cancellation())
+            .await;
+        if self.is_suspended() {
+            // The instance ends by itself, and reports what it has used.
+            std::future::pending::<()>().await;
+        }
         self.fault()
     }
 
@@ -324,17 +424,34 @@ impl Run {
         is_canary: bool,
     ) -> Option<ProgramFailure> {
         let _in_fault = match result {
-            Some(Ok(())) => self.change(|state| state.core.check_complete()),
+            _ if self.is_suspended() => Ok(()),
+            Some(Ok(())) => {
+                let _in_fault = self.change(|state| state.core.check_complete());
+                // Its steps must include the calls that it has not awaited.
+                if self.tasks.has_unfinished() {
+                    self.state().core.require_commit();
+                    self.commit().await
+                } else {
+                    Ok(())
+                }
+            }
             Some(Err(fault)) if !fault.is_of_node() => {
+                self.use_up_approvals();
                 self.state().core.note_failure(is_canary);
+                self.state().record.is_pinned = !is_canary;
                 self.commit().await
             }
             Some(Err(_)) | None => Ok(()),
         };
         self.halted.cancel();
+        self.parts.detach();
         let _unused_result = self.committed().await;
+        self.until_requests_stored().await;
         let mut state = self.state();
         state.core = Core::default();
-        state.fault.clone()
+        state
+            .fault
+            .clone()
+            .or_else(|| self.tasks.cancelled_result(result?.err()?))
     }
 }

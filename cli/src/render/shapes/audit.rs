@@ -66,3 +66,17 @@ pub const AUDIT_PROOF: Shape = Shape {
     },
     columns: &[],
 };
+
+/// The receipt of a run.
+pub const RUN_RECEIPT: Shape = Shape {
+    kind: "RunReceipt",
+    plural: "receipts",
+    name: |value| text(&text(value, "statement").parse().unwrap_or_default(), "run"),
+    columns: &[],
+};
+
+/// The result of its verification.
+pub const RECEIPT_REPORT: Shape = Shape {
+    kind: "ReceiptReport",
+    ..AUDIT_REPORT
+};

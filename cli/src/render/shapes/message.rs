@@ -111,6 +111,14 @@ pub const PART: Shape = Shape {
     columns: &[],
 };
 
+/// How many parts of a reply stay valid after its run was repeated.
+pub const RESET: Shape = Shape {
+    kind: "Reset",
+    plural: "resets",
+    name: |_| "reset".to_owned(),
+    columns: &[],
+};
+
 /// The result of a publication.
 pub const PUBLISHED: Shape = Shape {
     kind: "Published",

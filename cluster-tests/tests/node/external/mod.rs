@@ -1,16 +1,22 @@
 //! Real programs that call HTTP servers, models and tools with secrets, and webhooks. All servers run in the test, on loopback.
 
+mod approvals;
 mod canaries;
+mod cancellation;
 mod commands;
 mod hooks;
 mod http;
 mod keys;
 mod models;
+mod receipts;
 mod retries;
 mod rights;
+mod run_budgets;
 mod runs;
 mod secrets;
 pub(super) mod server;
+mod streams;
+mod tasks;
 mod tools;
 
 use anyhow::{Context as _, Result, ensure};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs};
 
 use anyhow::{Context as _, Result, ensure};
-use caxton_api::types::SendMessage;
+use caxton_api::types::{Run, SendMessage};
 use caxton_cluster_tests::{
     Home,
     operator::{Operator, durable, until},
@@ -38,7 +38,7 @@ async fn result(operator: &Operator, request: &SendMessage, key: &str) -> Result
     reply.and_then(|reply| reply.content).context("no reply")
 }
 
-async fn until_calls(server: &Server, count: usize) -> Result<()> {
+pub(super) async fn until_calls(server: &Server, count: usize) -> Result<()> {
     until(&format!("{count} calls"), async || {
         Ok((server.calls().len() >= count).then_some(()))
     })
@@ -46,7 +46,7 @@ async fn until_calls(server: &Server, count: usize) -> Result<()> {
 }
 
 /// Checks that each call was made twice with the same body: once in vain.
-fn assert_repeated_once(server: &Server, calls: usize) {
+pub(super) fn assert_repeated_once(server: &Server, calls: usize) {
     let mut by_key = BTreeMap::<String, Vec<String>>::new();
     for call in server.calls() {
         // MCP numbers the requests of a session.
@@ -68,11 +68,72 @@ fn assert_repeated_once(server: &Server, calls: usize) {
 }
 
 impl Site {
+    /// Starts a run of an agent or entity, and returns its id.
+    pub(super) async fn begin(&self, to: &str, script: &str) -> Result<String> {
+        let request = durable(&format!("default/{to}"), "request", &self.filled(script));
+        Ok(self.operator.send(&request, None).await?.message)
+    }
+
+    /// The same, when it has left memory.
+    pub(super) async fn begin_waiting(&self, to: &str, script: &str) -> Result<String> {
+        let id = self.begin(to, script).await?;
+        self.until_state(&id, "waiting").await.map(|run| run.id)
+    }
+
+    pub(super) fn shown(&self, id: &str) -> Result<Run> {
+        Ok(serde_json::from_str(
+            &self.sh(&format!("caxton api GET /api/v1/runs/{id}"))?,
+        )?)
+    }
+
+    pub(super) async fn until_state(&self, id: &str, state: &str) -> Result<Run> {
+        let reached = until(state, async || {
+            Ok(Some(self.shown(id)?).filter(|run| run.state == state || run.has_ended()))
+        });
+        let run = reached
+            .await
+            .with_context(|| format!("{:?}", self.shown(id)))?;
+        ensure!(run.state == state, "not {state}: {run:?}");
+        Ok(run)
+    }
+
+    /// The result of a run that ends in this state.
+    pub(super) async fn output(&self, id: &str, state: &str) -> Result<String> {
+        self.until_state(id, state)
+            .await?
+            .result
+            .and_then(|result| result.content)
+            .context("no result")
+    }
+
+    pub(super) fn last_run(&self, of: &str) -> Result<String> {
+        Ok(self
+            .sh(&format!(
+                "caxton run list --agent default/{of} --jq '.items[0].id'"
+            ))?
+            .trim()
+            .to_owned())
+    }
+
+    pub(super) fn resolve(&self, id: &str, promise: &str) -> Result<()> {
+        self.sh(&format!(
+            "caxton run resolve {id} {promise} --content resolved"
+        ))
+        .map(drop)
+    }
+
+    pub(super) fn crash(mut self) -> Result<Self> {
+        self.node.kill()?;
+        self.node = self.home.start_node(&[])?;
+        self.operator.client = self.home.client()?;
+        Ok(self)
+    }
+
     fn run_of(&self, script: &str) -> SendMessage {
         durable("job", "request", &self.filled(script))
     }
 
-    fn paths(&self) -> Vec<String> {
+    pub(super) fn paths(&self) -> Vec<String> {
         self.server
             .calls()
             .iter()
@@ -93,13 +154,13 @@ impl Site {
         Ok(letter.await?.fault)
     }
 
-    fn replay(&self) -> Result<()> {
+    pub(super) fn replay(&self) -> Result<()> {
         self.sh("caxton message dead-letters replay --all --yes")
             .map(drop)
     }
 
     /// Whether a backup has this text.
-    fn stores(&self, text: &str) -> Result<bool> {
+    pub(super) fn stores(&self, text: &str) -> Result<bool> {
         self.sh("caxton api GET /api/v1/cluster/backup >plain.backup")?;
         Ok(
             String::from_utf8_lossy(&fs::read(self.home.path().join("plain.backup"))?)
@@ -120,10 +181,8 @@ async fn run_that_is_killed_at_each_step_makes_no_finished_call_again() -> Resul
     site.operator.send(&request, Some("one")).await?;
     for calls in [1, 4, 7, 9, 11] {
         until_calls(&site.server, calls).await?;
-        site.node.kill()?;
-        site.node = site.home.start_node(&[])?;
+        site = site.crash()?;
     }
-    site.operator.client = site.home.client()?;
     let output = result(&site.operator, &request, "one").await?;
     ensure!(
         !output.contains("error") && output.contains("answer is draft"),

@@ -26,6 +26,10 @@ pub(super) fn rows() -> Vec<Row> {
         row("GET", paths::AUDIT_STREAM, Whole, all),
         row("GET", paths::NODE_AUDIT_HEAD, node, all),
         row("GET", paths::AUDIT_PROOF, node, all).parts(&["{thing}", "0"]),
+        // A missing run is unknown to everyone. `external::receipts` tests the roles for an existing one.
+        row("GET", paths::RUN_RECEIPT, Whole, Allowed::Authenticated)
+            .parts(&["msg_00000000000000000000000001"]),
+        row("GET", paths::STATEMENT_PROOFS, Tenant, Allowed::Roles("ap")).query("?ended_ms=0"),
         row("POST", paths::ACCESS_CHECK, Whole, looks).body(r#"{"questions":[]}"#),
         row("POST", paths::CONSOLE_LINKS, Whole, Allowed::Authenticated),
         row("PUT", paths::OPERATOR_PASSWORD, operator, all)

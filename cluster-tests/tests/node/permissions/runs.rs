@@ -26,6 +26,7 @@ pub(super) fn rows() -> Vec<Row> {
     vec![
         any("GET", paths::RUNS),
         run("GET", paths::RUN),
+        run("GET", paths::RUN_STREAM),
         run("POST", paths::RUN_CANCEL),
         run("POST", paths::RUN_PROMISE).body(r#"{"content": ""}"#),
         row("POST", paths::PROMISE, Target::Whole, Allowed::Anyone),

@@ -87,6 +87,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("list_audit", "result", RESULT),
     ("stream_audit", "result", RESULT),
     ("get_audit_proof", "sequence", NUMBER_CURSOR),
+    ("", "statement", "^[0-9a-f]{64}$"),
     ("list_traces", "since", TIME),
     ("list_traces", "until", TIME),
     ("list_traces", "state", MESSAGE_STATE),

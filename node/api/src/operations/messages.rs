@@ -7,7 +7,7 @@ use caxton_capabilities::PolicyAction::{ContentRead, Operate, Read, Replay, Send
 
 use super::{
     Access, LimitClass, List, Merge, Operation, Responder, Target,
-    row::{IDEMPOTENCY_KEY, OUT_OF_BOUNDS, get, post, section},
+    row::{IDEMPOTENCY_KEY, LAST_EVENT_ID, OUT_OF_BOUNDS, get, post, section},
 };
 use crate::{
     queries::{DeadLettersQuery, StreamQuery},
@@ -68,9 +68,11 @@ fn messages() -> Vec<Operation> {
                  is required, and limits the whole exchange.\n\n\
                  Events are named `reply`. The last one has `sent` or `problem`. An error before \
                  the first part is an ordinary response. A client that falls behind by 1,024 parts \
-                 or 4 MiB gets a last event `lagged`. Parts are not stored: a repeated request \
-                 receives only later ones.",
+                 or 4 MiB gets a last event `lagged`. Only the parts of a run are stored, and never \
+                 lost: a request with the same idempotency key continues after `Last-Event-ID`, and \
+                 an event `reset` says how many parts stay valid after the run was repeated.",
             )
+            .parameter("Last-Event-ID", LAST_EVENT_ID)
             .access(Access::OneOf(&[Send]))
             .sends()
             .limit(LimitClass::Message)

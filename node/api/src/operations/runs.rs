@@ -2,22 +2,29 @@
 
 #![expect(missing_docs, reason = "the rows describe the paths")]
 
-use caxton_audit::EventType::{ApprovalGranted, ApprovalRefused, PromiseResolved, RunCancelled};
-use caxton_capabilities::PolicyAction::{Approve, Read, Send, Stop};
+use caxton_audit::EventType::{
+    ApprovalGranted, ApprovalRefused, PromiseResolved, RunCancelled, RunEnded,
+};
+use caxton_capabilities::PolicyAction::{Approve, AuditRead, ContentRead, Read, Send, Stop};
 
 use super::{
     Access, Content, LimitClass, List, Merge, Operation,
-    row::{get, post, section},
+    row::{LAST_EVENT_ID, get, post, section},
 };
 use crate::{
-    queries::{ApprovalsQuery, RunsQuery},
-    types::{Approval, CancelRun, NewDecision, PromiseValue, Run},
+    queries::{ApprovalsQuery, RunsQuery, StatementQuery},
+    types::{
+        Approval, CancelRun, NewDecision, PromiseValue, ReplyEvent, Run, RunReceipt, StatementProof,
+    },
 };
 
 pub const RUNS: &str = "/api/v1/runs";
 pub const RUN: &str = "/api/v1/runs/{run}";
+pub const RUN_STREAM: &str = "/api/v1/runs/{run}/stream";
 pub const RUN_CANCEL: &str = "/api/v1/runs/{run}/cancel";
 pub const RUN_PROMISE: &str = "/api/v1/runs/{run}/promises/{promise}";
+pub const RUN_RECEIPT: &str = "/api/v1/runs/{run}/receipt";
+pub const STATEMENT_PROOFS: &str = "/api/v1/tenants/{tenant}/statements/{statement}/proofs";
 pub const PROMISE: &str = "/promises/{token}";
 pub const APPROVALS: &str = "/api/v1/approvals";
 pub const APPROVAL: &str = "/api/v1/approvals/{approval}";
@@ -47,6 +54,47 @@ fn runs() -> Vec<Operation> {
             .access(Access::OneOf(&[Read, Send]))
             .merged(Merge::Run)
             .json::<Run>(200, "The run")
+            .status(503, NOT_SEARCHED),
+        get("get_run_receipt", RUN_RECEIPT)
+            .doc(
+                "Exports the receipt of an ended run, which can be verified offline.\n\n\
+                 A role in the run's tenant suffices. If no reachable audit log has the end of \
+                 the run, it is recorded now.",
+            )
+            .access(Access::OneOf(&[AuditRead]))
+            .records(&[RunEnded])
+            .merged(Merge::Run)
+            .json::<RunReceipt>(200, "The receipt")
+            .status(
+                409,
+                "The run has not ended, or its steps are no longer stored",
+            )
+            .status(503, NOT_SEARCHED),
+        get("list_statement_proofs", STATEMENT_PROOFS)
+            .doc(
+                "Searches this node's audit log for the statement of a run that ended on it.\n\n\
+                 Nodes ask each other this for a receipt.",
+            )
+            .access(Access::OneOf(&[AuditRead]))
+            .parameter(
+                "statement",
+                "SHA-256 of the statement, in hexadecimal digits",
+            )
+            .query::<StatementQuery>()
+            .page::<StatementProof>("One proof, or none"),
+        get("stream_run", RUN_STREAM)
+            .doc(
+                "Streams the parts of a run's reply, and then its result.\n\n\
+                 Its sender needs only `send`. Events are named `reply`, and the last one has \
+                 `sent`. An event `reset` says how many parts stay valid after the run was \
+                 repeated. If the stream ends earlier, reconnect with `Last-Event-ID`.",
+            )
+            .access(Access::OneOf(&[ContentRead, Send]))
+            .merged(Merge::Run)
+            // Nodes request it for the streamed messages of their clients.
+            .limit(LimitClass::Message)
+            .parameter("Last-Event-ID", LAST_EVENT_ID)
+            .stream::<ReplyEvent>("Server-sent events")
             .status(503, NOT_SEARCHED),
         post("cancel_run", RUN_CANCEL)
             .doc(

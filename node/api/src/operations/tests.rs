@@ -91,7 +91,7 @@ fn granting_authority_or_starting_something_has_no_reserve() {
 }
 
 #[test]
-fn only_sent_messages_use_the_limit_of_messages() {
+fn only_messages_and_their_replies_use_the_limit_of_messages() {
     let rows = all().iter().filter(|row| row.limit == LimitClass::Message);
     let ids: BTreeSet<_> = rows.map(|row| row.id).collect();
     assert_eq!(
@@ -101,7 +101,8 @@ fn only_sent_messages_use_the_limit_of_messages() {
             "deliver_promise",
             "send_message",
             "send_messages",
-            "stream_reply"
+            "stream_reply",
+            "stream_run"
         ]
         .into()
     );

@@ -7,11 +7,12 @@ use std::{
 };
 
 use caxton_actors::{
-    agent::Run,
+    agent::{OpenTask, Run},
     envelope::{Delivery, Envelope, Performative},
     labels,
     new_message::NewMessage,
     ports::{Authorship, PartitionId, ProgramFailure},
+    runs::HeldCall,
 };
 use caxton_capabilities::{
     Address, AgentId, Digest, ExternalKind, Name, Principal, Refusal, Verified,
@@ -27,6 +28,7 @@ use tokio::{
 use super::{
     record::Record,
     retries::{Retries, retry_after},
+    run_budget::Charge,
     service::External,
 };
 use crate::{host::ProgramHost, refusals::line_time};
@@ -82,6 +84,9 @@ pub(crate) struct Caller {
     pub(crate) limits: Arc<Limits>,
     pub(crate) effects: Arc<CallEffects>,
     pub(crate) run: Option<Arc<Run>>,
+    /// Set when its step of the run has begun.
+    pub(crate) task: Option<OpenTask>,
+    pub(crate) charge: Arc<Charge>,
 }
 
 /// Which call of its reaction a call is. Calls are counted for each target, because a repeated reaction may add others: it has
@@ -106,33 +111,14 @@ pub(super) struct Call<'a> {
     retries: Retries,
     /// Set if it is repeated after this pause.
     pause: OnceLock<Duration>,
-}
-
-/// Performs a call, and sends its events.
-pub(super) async fn perform(
-    caller: Caller,
-    position: Position,
-    request: ExternalCall,
-    events: mpsc::Sender<ExternalEvent>,
-) {
-    let stored = (caller.node.gateway).until_stored(&caller.address, caller.handled.id);
-    if let Err(error) = stored.await {
-        let failed = CallError::new("stopped", format!("the reaction has no effect: {error}"));
-        let _ended = events.send(ExternalEvent::Failed(failed)).await;
-        return;
-    }
-    let result = match request {
-        ExternalCall::Part(content_type, content) => caller.send_part(content_type, content).await,
-        request => with_retries(&caller, position, request, &events).await,
-    };
-    let failed = |failure: CallFailure| {
-        ExternalEvent::Failed(CallError::new(failure.kind.as_str(), failure.reason))
-    };
-    let _ended = events.send(result.unwrap_or_else(failed)).await;
+    /// The digest that operators have approved.
+    pub(super) approved: Option<Digest>,
+    /// Set if it is repeated after their approval.
+    pub(super) held: OnceLock<HeldCall>,
 }
 
 /// Each attempt is authorized, counted and traced on its own, and has the same idempotency key.
-async fn with_retries(
+pub(super) async fn with_retries(
     caller: &Caller,
     position: Position,
     mut request: ExternalCall,
@@ -143,9 +129,17 @@ async fn with_retries(
         _ => None,
     };
     let time = caller.limits.wait.min(requested.unwrap_or(Duration::MAX));
-    let (deadline, mut retries) = (Instant::now() + time, Retries::of(&request, &caller.limits));
+    if !matches!(request, ExternalCall::Secret(_) | ExternalCall::ListTools) {
+        caller
+            .charge
+            .reserve_call()
+            .inspect_err(|failure| caller.log(&failure.reason))?;
+    }
+    let mut approved = caller.earlier_approval().await?;
+    let (mut deadline, mut retries) =
+        (Instant::now() + time, Retries::of(&request, &caller.limits));
     loop {
-        let call = Call {
+        let mut call = Call {
             caller,
             service: &caller.node.external,
             position,
@@ -155,9 +149,20 @@ async fn with_retries(
             deadline,
             retries,
             pause: OnceLock::new(),
+            approved,
+            held: OnceLock::new(),
         };
-        let copy = retries.has_next().then(|| request.clone());
+        let may_be_held = caller.task.is_some() && call.service.has_approval_rules();
+        let mut copy = (retries.has_next() || may_be_held).then(|| request.clone());
         let result = call.within_limits(request).await;
+        if let Some(held) = call.held.take()
+            && let Some(copy) = copy.take()
+        {
+            call.record.end_as_held();
+            approved = Box::pin(caller.decision(Some(held))).await?;
+            (request, deadline) = (copy, Instant::now() + time);
+            continue;
+        }
         let pause = result
             .as_ref()
             .err()
@@ -217,7 +222,7 @@ impl Caller {
         );
     }
 
-    async fn send_part(
+    pub(super) async fn send_part(
         &self,
         content_type: String,
         content: Vec<u8>,
@@ -225,6 +230,13 @@ impl Caller {
         let handled = &self.handled;
         if !caxton_actors::envelope::is_content_type(&content_type) {
             return Err(FailureKind::Invalid.because("the content type must be `type/subtype`"));
+        }
+        if let Some(run) = &self.run {
+            let sent = Box::pin(run.send_part(content_type, content)).await;
+            return Ok(sent.map_or_else(
+                |failure| ExternalEvent::Failed(CallError::new(&failure.kind, failure.reason)),
+                |()| ExternalEvent::End,
+            ));
         }
         let part = NewMessage {
             id: None,

@@ -1,13 +1,19 @@
 //! HTTP requests of programs: their rights, their secrets and their daily volume.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use caxton_access::{
     service::InForce,
     state::{Binding, of_tenant},
 };
 use caxton_capabilities::{
-    Action, Address, ExternalKind, HttpTarget, PolicyAction, Resource, Right, WebOrigin,
+    Action, Address, CallFacts, ExternalKind, HttpTarget, PolicyAction, Resource, Right, WebOrigin,
 };
 use caxton_egress::{
     CallFailure, FailureKind, FetchRequest, Masker, Permissions, Place, Placeholder, Response,
@@ -16,12 +22,57 @@ use caxton_egress::{
 use caxton_sandbox::{ExternalEvent, HttpRequest, HttpResponse};
 use tokio::time::timeout;
 
-use super::call::{Call, late};
+use super::{
+    approvals::ShownCall,
+    call::{Call, late},
+};
 
 /// The permissions of one request, by the access state of its start.
 struct RequestPermissions<'a> {
     call: &'a Call<'a>,
     in_force: Arc<InForce>,
+    /// A copy of the request, if any rule demands approvals.
+    request: Option<HttpRequest>,
+    is_redirected: AtomicBool,
+}
+
+/// The body, if rules can take it for the arguments of the request.
+///
+/// SECURITY: a server may prefer those in a query, or read the same bytes as a form or in another encoding.
+fn arguments(request: &HttpRequest) -> &[u8] {
+    let values = |wanted: &str| -> Vec<String> {
+        let headers = request
+            .headers
+            .iter()
+            .filter(|(name, _)| name.eq_ignore_ascii_case(wanted));
+        headers
+            .map(|(_, value)| value.to_ascii_lowercase().replace(' ', ""))
+            .collect()
+    };
+    let is_json = matches!(&values("content-type")[..], [only] if only.trim_end_matches(";charset=utf-8") == "application/json");
+    if is_json && !request.url.contains('?') && values("content-encoding").is_empty() {
+        &request.body
+    } else {
+        &[]
+    }
+}
+
+/// With the method and path that are sent, which may differ from the program's spelling.
+fn shown(target: &HttpTarget, request: &HttpRequest) -> ShownCall {
+    let url = request.url.split('#').next().unwrap_or_default();
+    let query = url
+        .find('?')
+        .and_then(|start| url.get(start..))
+        .unwrap_or_default()
+        .escape_debug();
+    let mut head = format!("{target}{query}\n");
+    for (name, value) in &request.headers {
+        head.extend([name, ": ", value.trim(), "\n"]);
+    }
+    (
+        format!("{} {}", target.method, target.origin),
+        [head.as_bytes(), b"\n", &request.body].concat(),
+    )
 }
 
 /// Why a secret must not be put there.
@@ -59,7 +110,31 @@ impl Permissions for RequestPermissions<'_> {
             &*target.origin.to_string(),
         );
         self.call
-            .authorize(&self.in_force, Some(&right), request, None)
+            .authorize(&self.in_force, Some(&right), request, None)?;
+        let Some(whole) = &self.request else {
+            return Ok(());
+        };
+        let is_redirect = self.is_redirected.swap(true, Ordering::Relaxed);
+        let facts = CallFacts::Http {
+            target,
+            body: if is_redirect { &[] } else { arguments(whole) },
+        };
+        if !is_redirect {
+            return self
+                .call
+                .require_approval(request, facts, || shown(target, whole));
+        }
+        // SECURITY: the first request has had its effect, so the call cannot be held and made again.
+        self.call
+            .caller
+            .approval_terms(facts)
+            .map_or(Ok(()), |terms| {
+                Err(self.call.deny(
+                    request,
+                    "the URL needs an approval: request it directly",
+                    &terms.rules.join(", "),
+                ))
+            })
     }
 
     fn is_issued(&self, placeholder: &Placeholder) -> bool {
@@ -140,6 +215,7 @@ impl Call<'_> {
     ) -> Result<(Response, impl Fn(CallFailure) -> CallFailure + use<>), CallFailure> {
         let (agent, limits) = (&self.caller.address, &self.caller.limits);
         let bytes = (request.url.len() + request.body.len()) as u64;
+        let copy = self.service.has_approval_rules().then(|| request.clone());
         let mut parsed = FetchRequest::parse(
             &request.method,
             &request.url,
@@ -167,6 +243,8 @@ impl Call<'_> {
         let permissions = RequestPermissions {
             call: self,
             in_force: self.service.access.in_force(),
+            request: copy,
+            is_redirected: AtomicBool::new(false),
         };
         let client = self.service.client(&agent.tenant);
         let response = fetch(&client, &permissions, parsed, &self.record.traffic)

@@ -1,4 +1,4 @@
-//! An external call of a run. Its events pass through a buffer in their stored format, which either the call fills, or the journal.
+//! A task of a run. Its events pass through a buffer in their stored format, which either the call fills, or the journal.
 //!
 //! The call does not wait for the program to read, so its result is stored as soon as it is complete. `external_bytes` bounds it.
 
@@ -9,16 +9,20 @@ use std::{
 
 use caxton_actors::{
     agent::{CallRequest, Halted, Run, StoredResult},
+    envelope::Spending,
     own_keys::Bytes,
+    runs::CANCELLED,
 };
 use caxton_egress::Masker;
-use caxton_sandbox::{ExternalCall, ExternalEvent};
+use caxton_sandbox::{CallError, ExternalEvent};
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
 use super::{
-    call::{Caller, Position, perform},
+    call::{Caller, Position},
+    run_budget::Charge,
     stored,
+    work::Work,
 };
 
 #[derive(Default)]
@@ -53,7 +57,11 @@ impl Buffer {
             ExternalEvent::Value(json) => {
                 !serde_json::from_slice(json).is_ok_and(|result: ToolResult| result.is_error)
             }
-            ExternalEvent::Completion(_) | ExternalEvent::Tools(_) => true,
+            ExternalEvent::Completion(_)
+            | ExternalEvent::Tools(_)
+            | ExternalEvent::Reply(_)
+            | ExternalEvent::Resolved(_) => true,
+            ExternalEvent::End if self.events.is_empty() => true,
             ExternalEvent::Failed(_) => false,
             ExternalEvent::Data(_) | ExternalEvent::Text(_) | ExternalEvent::End => {
                 self.has_succeeded
@@ -76,6 +84,7 @@ struct SharedCall {
     run: Arc<Run>,
     number: u32,
     buffer: Mutex<Buffer>,
+    charge: Arc<Charge>,
 }
 
 impl SharedCall {
@@ -94,6 +103,7 @@ impl SharedCall {
             StoredResult {
                 events: Bytes(buffer.events.clone()),
                 is_failure: !buffer.has_succeeded,
+                spent: self.charge.amount(),
             },
         )
     }
@@ -113,13 +123,17 @@ pub(super) struct Recorder {
 
 impl JournaledCall {
     pub(super) fn begin(
-        caller: &Caller,
+        caller: &mut Caller,
         run: &Arc<Run>,
         request: CallRequest,
     ) -> Result<(Self, Option<Recorder>), Halted> {
         let target = request.target.clone();
         let (number, result) = run.begin(request)?;
-        if let Some(result) = &result {
+        match &result {
+            Some(result) => caller.charge.set(result.spent),
+            None => caller.task = Some(run.open_task(number)),
+        }
+        if let Some(result) = result.as_ref().filter(|_| !run.is_woken()) {
             if !caller
                 .effects
                 .has_stored_results
@@ -145,6 +159,7 @@ impl JournaledCall {
             run: Arc::clone(run),
             number,
             buffer,
+            charge: Arc::clone(&caller.charge),
         });
         let (sender, changed) = mpsc::channel(1);
         let recorder = (!is_recorded).then(|| Recorder {
@@ -187,7 +202,7 @@ impl Recorder {
         self,
         caller: Caller,
         position: Position,
-        request: ExternalCall,
+        work: Work,
     ) -> Result<(), Halted> {
         let (call, revealed) = (&self.call, caller.masker());
         call.run.commit().await?;
@@ -206,10 +221,24 @@ impl Recorder {
             }
             Ok(())
         };
-        tokio::join!(
-            Box::pin(perform(caller, position, request, sender)),
-            recorded
-        )
-        .1
+        let performed = async {
+            let (sender, Some(task)) = (sender, &caller.task) else {
+                return;
+            };
+            let is_ask = matches!(work, Work::Ask(..));
+            let reason = tokio::select! {
+                    biased;
+                    reason = task.cancelled() => reason,
+            () = Box::pin(work.perform(&caller, position, sender.clone())) => return,
+                };
+            if is_ask {
+                // It may have reserved the whole budget, which the compensation needs.
+                caller.charge.set(Spending::default());
+            }
+            let _halted = sender
+                .send(ExternalEvent::Failed(CallError::new(CANCELLED, reason)))
+                .await;
+        };
+        tokio::join!(performed, recorded).1
     }
 }

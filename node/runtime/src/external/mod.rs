@@ -3,6 +3,8 @@
 //! ```text
 //! open_calls   the calls of one reaction: each is a task, which the reaction's end cancels
 //!   journaled    a call of a run, whose result is stored; `stored`: the format
+//!   work         the kinds of tasks: external calls, calls of agents, sleeps and promises
+//!   approvals    holds a call for operators; `run_budget`: what one reaction may spend
 //!   call         one call: its deadline and its events
 //!     retries               when it is repeated
 //!     authorize, secrets    its rights, and the secrets that it uses; both write audit events
@@ -16,6 +18,7 @@
 //!   upkeep       new data keys, and the end of unused sessions
 //! ```
 
+mod approvals;
 mod authorize;
 mod availability;
 mod budgets;
@@ -26,6 +29,7 @@ mod models;
 mod open_calls;
 mod record;
 mod retries;
+mod run_budget;
 mod secrets;
 mod service;
 mod sessions;
@@ -33,12 +37,16 @@ mod stored;
 mod tools;
 mod upkeep;
 mod values;
+mod work;
 
+pub(crate) use approvals::terms_for_message;
 pub use availability::reaches;
 pub use budgets::Used;
 pub(crate) use call::{CallEffects, Caller};
 pub(crate) use open_calls::OpenCalls;
 pub use record::Measures;
+pub(crate) use run_budget::{Charge, RunBudget};
 pub use service::{External, ExternalParts, OpenExternalError, refuse_exposure};
 pub use sessions::Listing;
 pub use values::{VALUE_BYTES_MAX, ValueError};
+pub(crate) use work::Work;

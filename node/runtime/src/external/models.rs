@@ -6,15 +6,16 @@ use caxton_access::{
     service::InForce,
     state::{Binding, ModelRow, Provider},
 };
-use caxton_capabilities::{Action, Address, ExternalKind, Name, PolicyAction};
+use caxton_capabilities::{Action, Address, CallFacts, ExternalKind, Name, PolicyAction};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
     models::{self, Model, Role, ToolCall, Turn},
     tools::Description,
 };
 use caxton_sandbox::{self as sandbox, ExternalEvent};
+use serde_json::json;
 
-use super::call::Call;
+use super::{approvals::ShownCall, call::Call};
 
 /// The estimate before a call, and after one whose server reports no figures.
 fn tokens_of(bytes: usize) -> u64 {
@@ -116,13 +117,28 @@ impl Call<'_> {
             ))
         };
         let row = in_force.access.models.get(&name).ok_or_else(missing)?;
+        let request = (PolicyAction::Execute, ExternalKind::Model, &*prompt.model);
+        self.require_approval(
+            request,
+            CallFacts::Model {
+                name: &prompt.model,
+            },
+            || shown(&prompt),
+        )?;
         let estimate = tokens_of(prompt.bytes());
         let mut prompt = converted(prompt, row.tokens_max)?;
+        let charge = &self.caller.charge;
+        let output = charge.reserve_tokens(estimate, prompt.tokens_max)?;
         let reservation = self
             .service
-            .reserve((&name, row), agent, estimate, prompt.tokens_max)?;
+            .reserve((&name, row), agent, estimate, output)
+            .inspect_err(|_| charge.set_tokens(0))?;
         let is_shortened = reservation.output_max < prompt.tokens_max;
         prompt.tokens_max = reservation.output_max;
+        let settle = |tokens: Option<u64>| {
+            charge.set_tokens(tokens.unwrap_or_default());
+            reservation.settle(tokens);
+        };
         let started = async {
             let (model, client) = (
                 self.model(&in_force, &name, row).await?,
@@ -145,7 +161,7 @@ impl Call<'_> {
                 // Providers bill no request that they have refused. After other failures only the prompt is known to count.
                 let may_be_billed =
                     matches!(failure.kind, FailureKind::Failed | FailureKind::TooLarge);
-                reservation.settle(may_be_billed.then_some(estimate));
+                settle(may_be_billed.then_some(estimate));
                 return Err(failure);
             }
         };
@@ -157,7 +173,7 @@ impl Call<'_> {
                 Err(failure) => {
                     // A refusal inside a stream is as free as one in its status.
                     if matches!(failure.kind, FailureKind::Busy | FailureKind::Quota) {
-                        reservation.settle(None);
+                        settle(None);
                     }
                     return Err(failure);
                 }
@@ -172,7 +188,7 @@ impl Call<'_> {
                 .sum::<usize>();
         let input_tokens = completion.input_tokens.unwrap_or(estimate);
         let output_tokens = completion.output_tokens.unwrap_or(tokens_of(written));
-        reservation.settle(Some(input_tokens.saturating_add(output_tokens)));
+        settle(Some(input_tokens.saturating_add(output_tokens)));
         self.record
             .set_tokens(name.to_string(), input_tokens, output_tokens);
         let calls = completion.tool_calls.into_iter();
@@ -196,6 +212,24 @@ impl Call<'_> {
             output_tokens,
         }))
     }
+}
+
+fn shown(prompt: &sandbox::Prompt) -> ShownCall {
+    let turns = prompt.turns.iter().map(|turn| {
+        let calls: Vec<_> = turn.tool_calls.iter().map(|call| [&call.id, &call.name, &call.arguments]).collect();
+        let role = ["system", "user", "assistant", "tool"].get(turn.role as usize);
+        json!({ "role": role, "text": turn.text, "tool_calls": calls, "tool_call_id": turn.tool_call_id })
+    });
+    let tools: Vec<_> = prompt
+        .tools
+        .iter()
+        .map(|tool| [&tool.name, &tool.description, &tool.input_schema])
+        .collect();
+    let whole = json!({ "turns": Vec::from_iter(turns), "tools": tools, "max_tokens": prompt.max_tokens, "temperature": prompt.temperature });
+    (
+        format!("model {}", prompt.model),
+        format!("{whole:#}").into_bytes(),
+    )
 }
 
 fn converted(prompt: sandbox::Prompt, tokens_max: u64) -> Result<models::Prompt, CallFailure> {

@@ -1,4 +1,4 @@
-//! The external calls of one reaction. Each runs in a task of its own, which ends when this is dropped.
+//! The external calls and other tasks of one reaction. Each runs in a task of its own, which ends when this is dropped.
 
 use std::{
     collections::BTreeMap,
@@ -8,21 +8,28 @@ use std::{
     time::Duration,
 };
 
-use caxton_actors::agent::{Halted, Run, WaitResult};
+use caxton_actors::{
+    agent::{CallRequest, Halted, Run, WaitResult},
+    envelope::Budget,
+    runs::CANCELLED,
+};
 use caxton_capabilities::Digest;
-use caxton_sandbox::{AgentError, AwaitedEvent, CallError, ExternalCall, ExternalEvent};
-use tokio::sync::mpsc;
+use caxton_sandbox::{AgentError, AwaitedEvent, CallError, ExternalCall, ExternalEvent, SUSPENDED};
+use futures_util::future::{OptionFuture, join_all};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    call::{Caller, Position, perform},
+    call::{Caller, Position},
     journaled::JournaledCall,
+    run_budget::Charge,
     service::External,
-    stored::request_of,
+    work::Work,
 };
 
-/// Open calls of one reaction, as `wit/agent.wit` states it.
+/// Open external calls of one reaction, and all its open tasks, as `wit/agent.wit` states them.
 const OPEN_MAX: usize = 16;
+const TASKS_MAX: usize = 256;
 
 enum Events {
     Direct(mpsc::Receiver<ExternalEvent>),
@@ -31,18 +38,20 @@ enum Events {
 
 struct OpenCall {
     events: Events,
+    is_external: bool,
     /// `None` if the journal has the result.
     _task: Option<AbortOnDropHandle<()>>,
 }
 
 impl OpenCall {
     // The large futures are made by the tasks: this runs on the program's small stack.
-    fn start(caller: Caller, position: Position, call: ExternalCall) -> Result<Self, Halted> {
+    fn start(mut caller: Caller, position: Position, call: Work) -> Result<Self, Halted> {
+        let is_external = matches!(call, Work::External(_));
         let service = Arc::clone(&caller.node.external);
-        let (events, task) = if let Some(run) = &caller.run
-            && let Some(request) = request_of(&call, &caller.masker())
+        let (events, task) = if let Some(run) = caller.run.clone()
+            && let Some(request) = call.request(&caller)
         {
-            let (events, recorder) = JournaledCall::begin(&caller, run, request)?;
+            let (events, recorder) = JournaledCall::begin(&mut caller, &run, request)?;
             let task = recorder.map(|recorder| async move {
                 let _halted = Box::pin(recorder.perform(caller, position, call)).await;
             });
@@ -54,7 +63,7 @@ impl OpenCall {
             return Err(Halted);
         } else {
             let (sender, events) = mpsc::channel(1);
-            let task = async move { Box::pin(perform(caller, position, call, sender)).await };
+            let task = async move { Box::pin(call.perform(&caller, position, sender)).await };
             (
                 Events::Direct(events),
                 Some(service.tasks.spawn_on(task, &service.runtime)),
@@ -62,6 +71,7 @@ impl OpenCall {
         };
         Ok(Self {
             events,
+            is_external,
             _task: task.map(AbortOnDropHandle::new),
         })
     }
@@ -95,6 +105,8 @@ pub(crate) struct OpenCalls {
     partition_mark: Option<Arc<()>>,
     /// Set by the first call. From then on the actor ends the attempt when it is halted.
     run: Option<Arc<Run>>,
+    /// Requests to agents since the last wait, which divide the budget at the next one.
+    unshared: Vec<(Arc<Charge>, oneshot::Sender<Box<Budget>>)>,
 }
 
 fn lock(calls: &Calls) -> MutexGuard<'_, BTreeMap<u32, OpenCall>> {
@@ -103,14 +115,35 @@ fn lock(calls: &Calls) -> MutexGuard<'_, BTreeMap<u32, OpenCall>> {
 
 impl OpenCalls {
     /// Starts a call, and returns its id.
-    pub(crate) fn begin(&mut self, caller: Caller, call: ExternalCall) -> Result<u32, AgentError> {
+    pub(crate) fn begin(
+        &mut self,
+        caller: Caller,
+        mut call: Work,
+        has_budget: bool,
+    ) -> Result<u32, AgentError> {
         let mut calls = lock(&self.calls);
-        if calls.len() >= OPEN_MAX {
+        // A part is not refused because of the streams that it passes on.
+        let is_request =
+            matches!(&call, Work::External(call) if !matches!(call, ExternalCall::Part(..)));
+        if is_request && calls.values().filter(|call| call.is_external).count() >= OPEN_MAX {
             return Err(AgentError::Quota(format!(
                 "a reaction has at most {OPEN_MAX} open requests and streams"
             )));
         }
-        if !matches!(call, ExternalCall::Part(..)) {
+        if calls.len() >= TASKS_MAX {
+            return Err(AgentError::Quota(format!(
+                "a reaction has at most {TASKS_MAX} open tasks"
+            )));
+        }
+        if let Work::Ask(_, share) = &mut call
+            && has_budget
+        {
+            let (sender, receiver) = oneshot::channel();
+            self.unshared.push((Arc::clone(&caller.charge), sender));
+            *share = Some(receiver);
+        }
+        // Outside a run no other limit bounds the time of many sleeps.
+        if is_request || (matches!(call, Work::Sleep(_)) && caller.run.is_none()) {
             let max = caller.limits.external_calls;
             if u64::from(self.counted) >= max {
                 return Err(AgentError::Quota(format!(
@@ -120,7 +153,11 @@ impl OpenCalls {
             self.counted += 1;
         }
         self.issued += 1;
-        let target = target(&call);
+        let target = match &call {
+            Work::External(call) => target(call),
+            Work::Ask(request, _) => CallRequest::digest_of_call(&caller.handled, request),
+            Work::Send(_) | Work::Sleep(_) | Work::Promise(_) => Digest([0; 32]),
+        };
         let number = self.counted_by_target.entry(target).or_default();
         *number += 1;
         let position = Position {
@@ -145,13 +182,59 @@ impl OpenCalls {
         }
     }
 
+    /// Divides what is left of the budget among the new requests to agents. The reaction keeps a share if other tasks are open.
+    fn share_budget(&mut self) {
+        let shares =
+            self.unshared.len() + usize::from(lock(&self.calls).len() > self.unshared.len());
+        // Requests that have ended take part, so that the others get the same shares as in the attempt that has sent them.
+        let spent: Vec<_> = self
+            .unshared
+            .iter()
+            .map(|(charge, _)| charge.take())
+            .collect();
+        let reserved: Vec<_> = self
+            .unshared
+            .iter()
+            .enumerate()
+            .map(|(given, (charge, _))| charge.reserve_share((shares - given) as u64))
+            .collect();
+        for (((charge, receiver), share), spent) in self.unshared.drain(..).zip(reserved).zip(spent)
+        {
+            if receiver.send(share).is_err() {
+                charge.set(spent);
+            }
+        }
+    }
+
+    /// Ends all calls, so that no later attempt makes them. The future commits this.
+    pub(crate) fn close(&self) -> impl Future<Output = ()> + use<> {
+        let calls = std::mem::take(&mut *lock(&self.calls));
+        let commits: Vec<_> = calls
+            .values()
+            .filter_map(|call| Some(call.journaled()?.close()))
+            .collect();
+        async move {
+            join_all(commits).await;
+        }
+    }
+
     /// See [`Host::external_event`](caxton_sandbox::Host::external_event).
-    pub(crate) fn event(&self, mut ids: Vec<u32>, mut timeout: Option<Duration>) -> AwaitedEvent {
+    pub(crate) fn event(
+        &mut self,
+        service: &External,
+        mut ids: Vec<u32>,
+        mut timeout: Option<Duration>,
+    ) -> AwaitedEvent {
+        self.share_budget();
         let Some(run) = self.run.clone() else {
             return self.first_event(ids, timeout);
         };
         let numbers: BTreeMap<u32, u32> = {
             let calls = lock(&self.calls);
+            // Its failure does not depend on the other calls, so the journal need not have it.
+            if let Some(ended) = ids.iter().find(|id| !calls.contains_key(id)) {
+                ids = vec![*ended];
+            }
             ids.iter()
                 .filter_map(|id| Some((*id, calls.get(id)?.journaled()?.number())))
                 .collect()
@@ -162,16 +245,39 @@ impl OpenCalls {
             ids.retain(|id| ready.is_some() && numbers.get(id) == ready.as_ref());
             timeout = None;
         }
-        let event = self.first_event(ids, timeout);
+        let is_open = matches!(result, Some(Ok(WaitResult::Open)));
+        // In a task, because it commits.
+        let suspended = (is_open && timeout.is_none()).then(|| {
+            let run = Arc::clone(&run);
+            AbortOnDropHandle::new(service.tasks.spawn_on(
+                async move { Box::pin(run.suspend_when_idle(&awaited)).await },
+                &service.runtime,
+            ))
+        });
+        let (first, event) = (
+            ids.first().copied().unwrap_or_default(),
+            self.first_event(ids, timeout),
+        );
         Box::pin(async move {
-            let event = event.await;
-            if let Some(Ok(WaitResult::Open)) = result {
+            let event = tokio::select! {
+                biased;
+                event = event => event,
+                Some(Ok(_)) = OptionFuture::from(suspended) => None,
+            };
+            if is_open {
                 let _halted =
                     run.ready(event.as_ref().and_then(|(id, _)| numbers.get(id).copied()));
             }
             if run.is_halted() {
+                if run.is_suspended() {
+                    return Some((first, ExternalEvent::Failed(CallError::new(SUSPENDED, ""))));
+                }
                 // The program must not take this for an error of the call, and handle it.
                 pending::<()>().await;
+            }
+            if matches!(&event, Some((_, ExternalEvent::Failed(error))) if error.kind == CANCELLED)
+            {
+                run.begin_compensation();
             }
             event
         })
@@ -225,7 +331,10 @@ fn next(
             Some(Poll::Ready(None)) => {
                 ExternalEvent::Failed(CallError::new("failed", "the node has ended the call"))
             }
-            None => ExternalEvent::Failed(CallError::new("invalid", "the stream has ended")),
+            None => ExternalEvent::Failed(CallError::new(
+                "invalid",
+                "the stream has ended, or the task is not open",
+            )),
         };
         if event.is_last() {
             calls.remove(id);

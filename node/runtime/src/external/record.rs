@@ -183,6 +183,10 @@ impl<'a> Record<'a> {
         }
     }
 
+    pub(super) fn end_as_held(self) {
+        self.details().outcome = Some("held");
+    }
+
     pub(super) fn end(self, failure: Option<&CallFailure>) {
         let mut details = self.details();
         details.outcome = Some(failure.map_or("ok", |failure| failure.kind.as_str()));

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
+    net::SocketAddr,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
@@ -171,6 +172,8 @@ struct Tenant {
 /// The external calls of a node.
 pub struct External {
     pub(super) node: Name,
+    /// Where clients reach the API of this node.
+    api_address: SocketAddr,
     pub(super) access: Arc<AccessService>,
     pub(super) audit: Arc<Audit>,
     pub(super) control: Arc<ControlState>,
@@ -209,12 +212,14 @@ impl External {
     pub fn new(
         parts: ExternalParts,
         config: &Config,
+        api_address: SocketAddr,
         (access, audit, control): (Arc<AccessService>, Arc<Audit>, Arc<ControlState>),
         environment: Arc<Environment>,
         (tasks, stop): (TaskTracker, CancellationToken),
     ) -> Arc<Self> {
         Arc::new(Self {
             node: config.node.name.clone(),
+            api_address,
             usage: Usage::new(
                 config.node.name.as_str(),
                 Arc::clone(&control),
@@ -250,6 +255,11 @@ impl External {
             control,
             environment,
         })
+    }
+
+    /// The URL of a promise without its token.
+    pub fn promise_prefix(&self) -> String {
+        format!("https://{}/promises/", self.api_address)
     }
 
     pub(super) fn now_ms(&self) -> u64 {

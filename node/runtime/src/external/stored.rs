@@ -1,12 +1,15 @@
 //! External calls as a journal has them: the digest of a request, and the events of its result. Pure.
 
 use caxton_actors::{agent::CallRequest, own_keys::Bytes};
-use caxton_capabilities::Digest;
+use caxton_capabilities::{Digest, Performative};
 use caxton_egress::Masker;
 use caxton_sandbox::{
-    CallError, Completion, ExternalCall, ExternalEvent, HttpResponse, Tool, ToolCall,
+    CallError, Completion, Delivery, ExternalCall, ExternalEvent, HttpResponse, Message, Tool,
+    ToolCall,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::messages::{performative_of, performative_to};
 
 /// Characters of a target in an error.
 const TARGET_CHARS_MAX: usize = 100;
@@ -118,6 +121,64 @@ enum StoredEvent {
     Tools(Vec<[String; 3]>),
     Value(Bytes),
     Failed(String, String),
+    Reply(Box<StoredReply>),
+    Resolved(Bytes),
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredReply {
+    /// Id, sender, receiver, conversation and content type.
+    texts: [String; 5],
+    /// Protocol, `reply-with` and `in-reply-to`.
+    labels: [Option<String>; 3],
+    performative: Performative,
+    reply_by: Option<u64>,
+    is_durable: bool,
+    content: Bytes,
+}
+
+impl From<Message> for StoredReply {
+    fn from(reply: Message) -> Self {
+        Self {
+            texts: [
+                reply.id,
+                reply.sender,
+                reply.receiver,
+                reply.conversation_id,
+                reply.content_type,
+            ],
+            labels: [reply.protocol, reply.reply_with, reply.in_reply_to],
+            performative: performative_of(reply.performative),
+            reply_by: reply.reply_by,
+            is_durable: reply.delivery == Delivery::AtLeastOnce,
+            content: Bytes(reply.content),
+        }
+    }
+}
+
+impl From<StoredReply> for Message {
+    fn from(stored: StoredReply) -> Self {
+        let [id, sender, receiver, conversation_id, content_type] = stored.texts;
+        let [protocol, reply_with, in_reply_to] = stored.labels;
+        Self {
+            id,
+            sender,
+            receiver,
+            conversation_id,
+            content_type,
+            protocol,
+            reply_with,
+            in_reply_to,
+            performative: performative_to(stored.performative),
+            reply_by: stored.reply_by,
+            delivery: if stored.is_durable {
+                Delivery::AtLeastOnce
+            } else {
+                Delivery::AtMostOnce
+            },
+            content: stored.content.0,
+        }
+    }
 }
 
 fn encoded(value: &impl Serialize, before: Vec<u8>) -> Vec<u8> {
@@ -151,6 +212,8 @@ pub(super) fn append(event: ExternalEvent, bytes: &mut Vec<u8>) {
         ),
         ExternalEvent::Value(value) => StoredEvent::Value(Bytes(value)),
         ExternalEvent::Failed(error) => StoredEvent::Failed(error.kind, error.reason),
+        ExternalEvent::Reply(reply) => StoredEvent::Reply(Box::new((*reply).into())),
+        ExternalEvent::Resolved(value) => StoredEvent::Resolved(Bytes(value)),
     };
     *bytes = encoded(&stored, std::mem::take(bytes));
 }
@@ -204,6 +267,8 @@ pub(super) fn first(bytes: &[u8]) -> Option<(ExternalEvent, usize)> {
         ),
         StoredEvent::Value(value) => ExternalEvent::Value(value.0),
         StoredEvent::Failed(kind, reason) => ExternalEvent::Failed(CallError { kind, reason }),
+        StoredEvent::Reply(reply) => ExternalEvent::Reply(Box::new((*reply).into())),
+        StoredEvent::Resolved(value) => ExternalEvent::Resolved(value.0),
     };
     Some((event, bytes.len() - rest.len()))
 }

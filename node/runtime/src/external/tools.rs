@@ -4,7 +4,7 @@ use caxton_access::{
     service::InForce,
     state::{Binding, ToolRow, ToolServer, of_tenant},
 };
-use caxton_capabilities::{Action, Address, ExternalKind, PolicyAction, hex::hex};
+use caxton_capabilities::{Action, Address, CallFacts, ExternalKind, PolicyAction, hex::hex};
 use caxton_egress::{CallFailure, Destination, FailureKind, tools::ToolRequest};
 use caxton_sandbox::{ExternalEvent, Tool};
 use futures_util::future::join_all;
@@ -77,6 +77,9 @@ impl Call<'_> {
             );
             return Err(self.deny(request, &reason, ""));
         }
+        self.require_approval(request, CallFacts::Tool { name, arguments }, || {
+            (format!("tool {name}"), arguments.into())
+        })?;
         let key = self.idempotency_key();
         let span = hex(&self.caller.handled.id.span_id(0));
         let request = ToolRequest {

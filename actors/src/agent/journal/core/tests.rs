@@ -19,6 +19,7 @@ fn result(text: &str) -> StoredResult {
     StoredResult {
         events: Bytes(text.into()),
         is_failure: text == "error",
+        ..StoredResult::default()
     }
 }
 

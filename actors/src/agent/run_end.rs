@@ -1,0 +1,255 @@
+//! The end of a run: its record, its steps and its result are committed with the end of its message.
+
+use std::sync::Arc;
+
+use caxton_capabilities::{Digest, Principal};
+use ractor::ActorProcessingErr;
+
+use super::{
+    actor::{AgentArguments, AgentState},
+    core::Job,
+    held::may_keep,
+    journal::{Journal, Run, steps_of},
+    run::Role,
+};
+use crate::{
+    envelope::{Envelope, Performative, Step},
+    gateway::{Gateway, Refusal},
+    labels,
+    new_message::{NewMessage, ProtocolChoice},
+    own_keys::Writes,
+    ports::{CallFailure, LedgerError, Mark, ProgramFailure},
+    runs::{
+        Approval, ApprovalState, CANCELLED, Cancellation, RunDetails, RunRecord, RunState, parts,
+        retention, signals::approvals, suspension::Suspension,
+    },
+};
+
+/// How a message has ended.
+pub(super) enum Ending {
+    Reacted,
+    Failed(CallFailure),
+    Cancelled(CallFailure),
+    /// It is no longer needed, such as that of a cancelled timer.
+    Skipped,
+}
+
+/// A run whose end is about to be committed.
+pub(super) struct EndedRun {
+    record: RunRecord,
+    details: RunDetails,
+}
+
+impl EndedRun {
+    /// Only after that commit.
+    pub(super) fn report(&self, gateway: &Gateway) {
+        if let Some(observer) = gateway.runs().observer.get() {
+            observer.run_ended(&self.record, &self.details);
+        }
+        gateway.runs().streams.ended(self.record.id);
+    }
+}
+
+impl AgentState {
+    /// Adds the writes for the end of a run, if the message is one. `sent` has the messages that leave with it.
+    pub(super) fn end_run<'a>(
+        &self,
+        job: &Job,
+        ending: Ending,
+        sent: impl IntoIterator<Item = &'a Arc<Envelope>>,
+        writes: &mut Writes,
+    ) -> Result<Option<Box<EndedRun>>, LedgerError> {
+        if job.sequence.is_none() || !job.envelope.starts_run() {
+            return Ok(None);
+        }
+        let is_run = self.attempted.is_some() || self.journal_limit(job, Role::Current).is_some();
+        if !is_run && !self.has_journal {
+            return Ok(None);
+        }
+        let stored = RunRecord::load(self.arguments.port.own_keys(), job.envelope.id)?;
+        if !is_run && stored.is_none() {
+            return Ok(None);
+        }
+        let sent: Vec<_> = sent.into_iter().cloned().collect();
+        self.write_end(&job.envelope, ending, stored.as_ref(), &sent, writes)
+            .map(|ended| Some(Box::new(ended)))
+    }
+
+    fn write_end(
+        &self,
+        handled: &Envelope,
+        ending: Ending,
+        stored: Option<&RunRecord>,
+        sent: &[Arc<Envelope>],
+        writes: &mut Writes,
+    ) -> Result<EndedRun, LedgerError> {
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        let (keys, attempt, now_ms) = (port.own_keys(), self.attempted.as_deref(), self.now_ms());
+        let begun = attempt
+            .map(Run::record)
+            .or_else(|| stored.filter(|stored| !stored.state.has_ended()).cloned());
+        let (state, failure) = match ending {
+            Ending::Reacted if !attempt.is_some_and(Run::is_compensating) => {
+                (RunState::Succeeded, None)
+            }
+            Ending::Reacted | Ending::Skipped => (RunState::Cancelled, None),
+            Ending::Failed(failure) => (RunState::Failed, Some(failure)),
+            Ending::Cancelled(failure) => (RunState::Cancelled, Some(failure)),
+        };
+        let record = RunRecord {
+            state,
+            failure,
+            ended_ms: Some(now_ms),
+            waits_for: Vec::new(),
+            cancellation: Cancellation::load(keys, handled.id)?.or_else(|| attempt?.cancellation()),
+            ..begun.unwrap_or_else(|| RunRecord {
+                started_ms: now_ms,
+                ..RunRecord::queued(handled, &port.address, &self.version)
+            })
+        };
+        record.write(stored, writes);
+        // Also if it does not exist yet: it can be committed until this is.
+        writes.insert(Cancellation::key(handled.id), None);
+        if stored.is_some_and(|stored| stored.state == RunState::Waiting) {
+            Suspension::delete(writes);
+        }
+        let mut details = self.authority_of(handled, record.version);
+        details.result = sent
+            .iter()
+            .find(|one| {
+                one.receiver == handled.sender
+                    && one.conversation == handled.conversation
+                    && one.performative != Performative::Agree
+            })
+            .cloned();
+        if stored.is_some() {
+            self.close_steps(handled, state, &mut details, writes)?;
+        }
+        let parts_bytes = parts::close(attempt.map(|run| &run.parts), keys, handled, sent, writes)?;
+        let has_room = may_keep(gateway, &port.address.tenant, writes, 0).is_ok();
+        retention::keep(keys, &record, &details, parts_bytes, has_room, writes)?;
+        Ok(EndedRun { record, details })
+    }
+
+    fn authority_of(&self, handled: &Envelope, version: u64) -> RunDetails {
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        let callers = handled.callers.iter().cloned().map(Principal::Agent);
+        let mut chain: Vec<_> = handled
+            .behalf
+            .iter()
+            .cloned()
+            .chain(callers)
+            .chain([handled.sender.clone(), handled.receiver.clone()])
+            .collect();
+        chain.dedup();
+        let deployed = self
+            .attempted
+            .as_ref()
+            .map_or(self.version_of(Role::Pinned), |run| &run.version);
+        RunDetails {
+            content: Some(Digest::of(&handled.content)),
+            chain,
+            sender_tokens: handled.tokens.clone(),
+            agent_tokens: gateway
+                .own(&port.address)
+                .map(|token| token.ids().to_vec())
+                .unwrap_or_default(),
+            deployed_by: (deployed.number == version).then(|| deployed.deployed_by.clone()),
+            ..RunDetails::default()
+        }
+    }
+
+    /// Copies the steps and approvals from the journal.
+    ///
+    /// SECURITY: the replay of a dead letter needs new approvals for all calls that it makes.
+    fn close_steps(
+        &self,
+        handled: &Envelope,
+        state: RunState,
+        details: &mut RunDetails,
+        writes: &mut Writes,
+    ) -> Result<(), LedgerError> {
+        let (keys, run, trace) = (
+            self.arguments.port.own_keys(),
+            handled.id,
+            handled.trace.trace,
+        );
+        details.steps = match steps_of(keys, run, trace) {
+            Err(LedgerError::Unreadable(_)) if state == RunState::Cancelled => Vec::new(),
+            steps => steps?,
+        };
+        details.approvals = approvals(keys, run, trace)?;
+        for approval in &mut details.approvals {
+            if approval.state == ApprovalState::Pending {
+                approval.state = ApprovalState::Withdrawn;
+                writes.insert(approval.index_key(), None);
+            }
+            if state == RunState::Failed {
+                Approval {
+                    is_closed: true,
+                    ..approval.clone()
+                }
+                .write(writes);
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a cancelled run without a reaction, and without a dead letter.
+    pub(super) async fn end_cancelled(
+        &mut self,
+        job: &Job,
+        fault: &ProgramFailure,
+    ) -> Result<(), ActorProcessingErr> {
+        self.cancel_asked_runs(job).await?;
+        let (gateway, reason) = (self.arguments.gateway.clone(), &fault.reason);
+        let answer = gateway.final_answer(
+            &self.arguments.port.home,
+            &job.envelope,
+            Performative::Failure,
+            CANCELLED,
+            reason,
+        );
+        let answer = answer.map(|answer| answer.with_budget(job.spent.clone()));
+        let ending = Ending::Cancelled(CallFailure::new(CANCELLED, reason.clone()));
+        self.end_as(job, Mark::Done(job.envelope.id), answer.as_ref(), ending)
+            .await?;
+        gateway.record(
+            &job.envelope,
+            Step::Failed {
+                kind: CANCELLED,
+                reason: reason.clone(),
+                retry: false,
+            },
+        );
+        if let Some(answer) = answer {
+            gateway.deliver_final(&answer);
+        }
+        Ok(())
+    }
+
+    /// Cancels the runs that a cancelled or refused run has asked, as far as its agent may send to them.
+    pub(super) async fn cancel_asked_runs(&mut self, job: &Job) -> Result<(), LedgerError> {
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        for (run, receiver) in Journal(port.own_keys()).unanswered(job.envelope.id)? {
+            let request = NewMessage {
+                reply_with: Some(labels::of_cancellation(run)),
+                protocol: ProtocolChoice::None,
+                ..NewMessage::new(
+                    Principal::Agent(port.address.clone()),
+                    receiver,
+                    Performative::Cancel,
+                    Arc::default(),
+                )
+            };
+            if let Ok(prepared) = gateway.prepare_sent(port, &job.envelope, request, gateway.now())
+                && let Err(Refusal::NotDurable(error)) = gateway
+                    .send_call(port, prepared, Some(job.envelope.id), Writes::new())
+                    .await
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}

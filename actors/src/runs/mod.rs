@@ -1,0 +1,27 @@
+//! Runs as operators see and change them. Their attempts and journals are in [`agent`](crate::agent).
+//!
+//! All of a run is in keys of its agent or entity, so it is committed, replicated, moved and erased with them.
+//!
+//! - `record`: its state and result; `retention`: how many ended runs are kept
+//! - `approval`, `signals`: decisions, values of promises and cancellations, which do not wait in the mailbox
+//! - `suspension`: what wakes a run that has left memory
+//! - `search`: finds and lists runs on this node
+//! - `parts`: the parts of its reply
+//! - `observer`: reports to the audit log
+
+mod approval;
+mod observer;
+pub mod parts;
+mod record;
+pub(crate) mod retention;
+mod search;
+pub(crate) mod signals;
+pub(crate) mod suspension;
+
+pub use approval::{Approval, ApprovalState, Decision, HeldCall};
+pub use observer::RunObserver;
+pub(crate) use observer::Runs;
+pub(crate) use record::has_open_runs;
+pub use record::{RunDetails, RunRecord, RunState, RunStep};
+pub use search::FoundRun;
+pub use signals::{CANCELLED, Cancellation, PROMISE_BYTES_MAX, PromiseToken, SignalError};

@@ -1,0 +1,95 @@
+//! The run that an agent or entity has begun, and that has left memory.
+//!
+//! Nothing marks it as woken. Whether it is due follows from its keys and the time, so no crash or race can lose a wake-up.
+
+use caxton_capabilities::MessageId;
+use serde::{Deserialize, Serialize};
+
+use super::{Cancellation, signals::Promise};
+use crate::{
+    agent::awaits_reply,
+    gateway::backlog::Tally,
+    own_keys::{OwnKeys, RUNS, Writes, encoded},
+    ports::LedgerError,
+};
+
+/// What ends a wait before its time.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum WakeCondition {
+    /// The promise with this key has a value.
+    Resolved(String),
+    /// An approval no longer has this key in the index of pending ones.
+    Decided(String),
+    /// The call with this name has its reply.
+    Replied(String),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Suspension {
+    pub(crate) run: MessageId,
+    /// The first end of a sleep or deadline, in milliseconds since the Unix epoch.
+    pub(crate) until_ms: u64,
+    pub(crate) conditions: Vec<WakeCondition>,
+    /// Whether the program has received its cancellation.
+    pub(crate) is_compensating: bool,
+    /// The last message that is known to wait behind the run. Not its sequence, which changes when the agent moves.
+    pub(crate) last_counted: MessageId,
+    pub(crate) backlog: Tally,
+}
+
+impl Suspension {
+    fn key() -> String {
+        [RUNS, "suspended"].concat()
+    }
+
+    pub(crate) fn load(keys: OwnKeys<'_>) -> Result<Option<Self>, LedgerError> {
+        let Some(mut stored) = keys.get::<Self>(&Self::key())? else {
+            return Ok(None);
+        };
+        match keys.ledger.position_of(stored.last_counted)? {
+            Some((_, sequence)) => stored.backlog.last = sequence,
+            None => stored.backlog = Tally::default(),
+        }
+        Ok(Some(stored))
+    }
+
+    pub(crate) fn write(&self, writes: &mut Writes) {
+        writes.insert(Self::key(), encoded(self));
+    }
+
+    pub(crate) fn delete(writes: &mut Writes) {
+        writes.insert(Self::key(), None);
+    }
+
+    pub(crate) fn is_due(&self, keys: OwnKeys<'_>, now_ms: u64) -> Result<bool, LedgerError> {
+        if self.until_ms <= now_ms {
+            return Ok(true);
+        }
+        for condition in &self.conditions {
+            let is_met = match condition {
+                WakeCondition::Resolved(key) => keys
+                    .get::<Promise>(key)?
+                    .is_none_or(|promise| promise.value.is_some()),
+                WakeCondition::Decided(key) => keys.ledger.kv_get(keys.agent, key)?.is_none(),
+                WakeCondition::Replied(call) => !awaits_reply(keys, call)?,
+            };
+            if is_met {
+                return Ok(true);
+            }
+        }
+        Ok(Cancellation::load(keys, self.run)?
+            .is_some_and(|request| request.is_forced || !self.is_compensating))
+    }
+
+    /// Whether an entity with pending messages need not be activated.
+    pub(crate) fn keeps_idle(keys: OwnKeys<'_>, now_ms: u64) -> Result<bool, LedgerError> {
+        let Some(stored) = Self::load(keys)? else {
+            return Ok(false);
+        };
+        Ok(keys
+            .ledger
+            .next_pending(keys.agent, stored.backlog.last)?
+            .is_none()
+            && !stored.is_due(keys, now_ms)?)
+    }
+}

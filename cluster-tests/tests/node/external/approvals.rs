@@ -1,0 +1,259 @@
+//! Approvals, and programs that try to avoid them.
+
+use std::fs;
+
+use anyhow::Result;
+use caxton_cluster_tests::operator::until;
+
+use super::{
+    Site, contains,
+    runs::{assert_repeated_once, site, until_calls},
+};
+
+const POLICY: &str = r#"
+@id("large") @approval forbid (principal, action == Action::"execute", resource == Tool::"default/math")
+when { context.tool == "add" && context.arguments.a > 100 };
+@id("urls") @approval forbid (principal, action == Action::"fetch", resource)
+when { context.path == "/small" || context.path == "/wait" || (context.path == "/pay" && context.arguments.amount > 100) };
+@id("two") @approval @approvers("2") forbid (principal, action == Action::"fetch", resource) when { context.path == "/two" };
+@id("brief") @approval @expires("2s") forbid (principal, action == Action::"fetch", resource) when { context.path == "/brief" };
+@id("bank") @approval forbid (principal, action == Action::"send", resource == Agent::"default/bank");
+@id("model") @approval forbid (principal == Agent::"default/bank", action == Action::"execute", resource == Model::"default/default");
+"#;
+const LARGE: &str = r#"tool math/add {"a": 500, "b": 1}"#;
+
+async fn guarded_site() -> Result<Site> {
+    let site = site("").await?;
+    site.deploy("bank", "--right 'send default/*' --right 'model default'")?;
+    fs::write(site.home.path().join("held.cedar"), POLICY)?;
+    site.sh("caxton policy apply held.cedar")?;
+    Ok(site)
+}
+
+impl Site {
+    /// Waits for a pending approval of a run.
+    async fn held(&self, run: &str) -> Result<String> {
+        let pending = async || {
+            Ok(self
+                .shown(run)?
+                .approvals
+                .into_iter()
+                .find(|one| one.state == "pending"))
+        };
+        Ok(until("an approval", pending).await?.id)
+    }
+
+    async fn approve(&self, run: &str) -> Result<()> {
+        self.sh(&format!(
+            "caxton approval approve {} --yes",
+            self.held(run).await?
+        ))
+        .map(drop)
+    }
+
+    async fn refuse(&self, run: &str) -> Result<()> {
+        self.sh(&format!(
+            "caxton approval refuse {} --reason 'too much'",
+            self.held(run).await?
+        ))
+        .map(drop)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workflow_that_is_killed_at_each_step_makes_no_finished_call_again() -> Result<()> {
+    let mut site = guarded_site().await?;
+    site.server.hold_new_calls();
+    let tools =
+        "start tool math/add {\"a\": 1, \"b\": 2}\nstart tool math/add {\"a\": 3, \"b\": 4}\nall";
+    let id = site.begin("job/7", &format!("model default plan\n{tools}\nmodel default draft\n{LARGE}\nmodel default report\ncheck")).await?;
+    for calls in [1, 4, 7, 9, 11] {
+        if calls == 9 {
+            contains(
+                &site.sh(&format!("caxton approval show {}", site.held(&id).await?))?,
+                r#"{"a": 500, "b": 1}"#,
+            )?;
+            site = site.crash()?;
+            assert_eq!(site.paths().len(), 8);
+            site.approve(&id).await?;
+        }
+        until_calls(&site.server, calls).await?;
+        site = site.crash()?;
+    }
+    contains(&site.output(&id, "succeeded").await?, "501")?;
+    assert_repeated_once(&site.server, 6);
+    assert_eq!(site.shown(&id)?.approvals.len(), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn program_cannot_skip_an_approval() -> Result<()> {
+    let site = guarded_site().await?;
+    let json = "header content-type application/json\nfetch POST URL/pay";
+    for script in [
+        LARGE,
+        "fetch GET URL/x/../small",
+        "start fetch GET URL/small\nall",
+        "fetch GET URL/redirect",
+        "ask bank add n",
+        "start ask bank add n\nall",
+        r#"fetch POST URL/pay {"amount": 1, "x": "&amount=500&"}"#,
+        &format!(r#"{json}?amount=500 {{"amount": 1}}"#),
+    ] {
+        site.expect("job", script, "needs an approval").await?;
+    }
+    site.expect("job", "wasi GET URL/small", "Denied").await?;
+    site.expect(
+        "bank",
+        "subscribe news\nmodel default hello",
+        "needs an approval",
+    )
+    .await?;
+    for script in ["send bank add n", "publish news add n"] {
+        contains(
+            &format!("{:?}", site.ask("job", script).await),
+            "needs an approval",
+        )?;
+    }
+    let id = site.begin("job", &format!("fetch GET URL/redirect\n{json} {{\"amount\": 100}}\nstart {LARGE}\nnap 1100\ndrop 1\npromise go")).await?;
+    until("its withdrawal", async || {
+        Ok(site
+            .shown(&id)?
+            .approvals
+            .pop()
+            .filter(|one| one.state == "withdrawn"))
+    })
+    .await?;
+    assert_eq!(site.paths(), ["/redirect", "/redirect", "/pay"]);
+    assert_eq!(site.ask("bank", "add n").await?, "1");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn program_cannot_reuse_an_approval() -> Result<()> {
+    let site = guarded_site().await?;
+    let twice = site
+        .begin("job/a", &format!("{LARGE}\n{LARGE}\ncheck"))
+        .await?;
+    site.approve(&twice).await?;
+    site.refuse(&twice).await?;
+    contains(
+        &site.output(&twice, "failed").await?,
+        "has refused tool math/add: too much",
+    )?;
+    site.replay()?;
+    site.held(&twice).await?;
+    // It traps while the approved call is under way, and would then make it in each attempt.
+    let traps = site
+        .begin(
+            "job/b",
+            "start fetch POST URL/wait\npromise go\nfetch GET URL/after\ntrap-unless never",
+        )
+        .await?;
+    site.approve(&traps).await?;
+    site.server.until_waiting(1).await?;
+    site.resolve(&traps, "go")?;
+    assert_eq!(
+        site.until_state(&traps, "failed").await?.steps[0].state,
+        "failed"
+    );
+    assert_eq!(site.paths(), ["/mcp", "/wait", "/after"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn program_cannot_change_an_approved_call() -> Result<()> {
+    let site = guarded_site().await?;
+    let id = site
+        .begin_waiting("job", "fetch POST URL/small $amount")
+        .await?;
+    site.sh("caxton agent kv set job amount 900")?;
+    site.refuses(
+        &format!(
+            "caxton approval approve {id}.0 --yes --digest sha256:{:064}",
+            0
+        ),
+        "another digest",
+    )?;
+    site.approve(&id).await?;
+    assert_eq!(
+        site.until_state(&id, "failed").await?.fault.unwrap(),
+        "diverged"
+    );
+    site.replay()?;
+    assert_eq!(site.held(&id).await?, format!("{id}.1"));
+    assert!(site.paths().is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_to_a_guarded_receiver_leave_only_when_approved() -> Result<()> {
+    let site = guarded_site().await?;
+    let id = site
+        .begin(
+            "job/a",
+            "ask bank add n\nstart fetch GET URL/drip\npromise go\nsend bank add n",
+        )
+        .await?;
+    site.approve(&id).await?;
+    site.server.until_waiting(1).await?;
+    until("the promise", async || Ok(site.resolve(&id, "go").ok())).await?;
+    site.held(&id).await?;
+    assert_eq!(site.ask("bank", "get n").await?, "1");
+    site.approve(&id).await?;
+    site.until_state(&id, "succeeded").await?;
+    assert_eq!(site.paths(), ["/drip"]);
+    let id = site.begin("job/b", "send bank add n").await?;
+    site.refuse(&id).await?;
+    assert_eq!(
+        site.until_state(&id, "failed").await?.fault.unwrap(),
+        "denied"
+    );
+    assert_eq!(site.ask("bank", "get n").await?, "2");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn approval_expires_needs_its_second_person_and_outlasts_its_rule() -> Result<()> {
+    let site = guarded_site().await?;
+    let brief = site.begin("job/a", "fetch GET URL/brief").await?;
+    let two = site.begin_waiting("job/b", "fetch GET URL/two").await?;
+    site.approve(&two).await?;
+    site.refuses(
+        &format!("caxton approval approve {two}.0 --yes"),
+        "another operator",
+    )?;
+    contains(&site.output(&brief, "succeeded").await?, "is expired")?;
+    let sends = site.begin_waiting("job/c", "send bank add n").await?;
+    site.sh("caxton policy delete held --yes")?;
+    site.approve(&sends).await?;
+    site.until_state(&sends, "succeeded").await?;
+    site.refuse(&two).await?;
+    contains(&site.output(&two, "succeeded").await?, "error denied")?;
+    assert!(site.paths().is_empty() && !site.stores("index/approvals/")?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_needs_a_new_approval_and_a_refusal_returns_its_share_of_the_budget() -> Result<()> {
+    let site = guarded_site().await?;
+    site.deploy(
+        "boss",
+        "--journal --limit run_calls=9 --right 'send default/*'",
+    )?;
+    let id = site
+        .begin(
+            "boss",
+            "ask bank add n\nstart fetch GET URL/small\nfetch GET URL/other\nall\nfail no",
+        )
+        .await?;
+    site.refuse(&id).await?;
+    until_calls(&site.server, 1).await?;
+    site.server.refuse_next(1, 500, 0);
+    site.approve(&id).await?;
+    site.until_state(&id, "failed").await?;
+    site.replay()?;
+    assert_eq!(site.held(&id).await?, format!("{id}.1"));
+    assert_eq!(site.paths(), ["/other", "/small"]);
+    Ok(())
+}

@@ -1,0 +1,61 @@
+//! The limits `run_calls`, `run_tokens` and `run_time`.
+
+use anyhow::Result;
+
+use super::{
+    contains,
+    runs::{RIGHTS, site},
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_of_asked_agents_count_also_in_parallel_and_after_a_wait() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("plain", RIGHTS)?;
+    site.deploy("boss", &format!("--journal --limit run_calls=8 {RIGHTS}"))?;
+    let script = "fetch GET URL/a\nask plain ask job fetch GET URL/b\\nfail after a call\npromise go\n\
+        start ask job fetch-times 9 GET URL/c\nstart ask plain fetch GET URL/d\nall\nfetch-times 9 GET URL/e";
+    let id = site.begin_waiting("boss", script).await?;
+    site.resolve(&id, "go")?;
+    contains(
+        &site.output(&id, "succeeded").await?,
+        "quota: the run has used its 8 calls",
+    )?;
+    let mut paths = site.paths();
+    paths.sort();
+    assert_eq!(paths.concat(), "/a/b/c/c/c/d/e/e");
+    assert_eq!(site.shown(&id)?.calls, Some(8));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn completion_is_cut_to_the_tokens_that_are_left() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("boss", &format!("--journal --limit run_tokens=30 {RIGHTS}"))?;
+    let id = site
+        .begin(
+            "boss",
+            "model default a\nask job model default b\nmodel default c",
+        )
+        .await?;
+    contains(
+        &site.output(&id, "succeeded").await?,
+        "the run has 0 of 30 tokens left",
+    )?;
+    contains(&site.server.last()?.body, "tokens\":13")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_is_cancelled_when_its_time_is_over() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("job", "--limit run_time=2s")?;
+    for id in [
+        site.begin("job/a", "promise never").await?,
+        site.begin("job/b", "fetch GET URL/wait").await?,
+    ] {
+        contains(
+            &site.output(&id, "cancelled").await?,
+            "exceeded its limit `run_time`",
+        )?;
+    }
+    Ok(())
+}
