@@ -270,7 +270,5 @@ pub trait Programs: Send + Sync + 'static {
     fn journal_limit(&self, version: &Version) -> usize;
 
     /// The time after which the node cancels a run of the version.
-    fn run_time_limit(&self, _version: &Version) -> Duration {
-        Duration::MAX
-    }
+    fn run_time_limit(&self, version: &Version) -> Duration;
 }

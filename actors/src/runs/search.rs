@@ -113,7 +113,11 @@ fn unless_deposed<T: Default>(result: Result<T, LedgerError>) -> Result<T, Ledge
 /// The cursor, state and address in a name of a list's index.
 fn split_name(name: &str) -> Option<(&str, &str, Address)> {
     let mut fields = name.split_once('/')?.1.splitn(3, ' ');
-    Some((fields.next()?, fields.next()?, fields.next()?.parse().ok()?))
+    Some((
+        fields.next()?,
+        fields.next()?,
+        Address::parse_actor(fields.next()?).ok()?,
+    ))
 }
 
 impl Gateway {

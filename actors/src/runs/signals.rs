@@ -104,7 +104,7 @@ impl PromiseToken {
         let bytes = pairs.collect::<Option<Vec<_>>>()?.into_flattened();
         let (secret, agent) = bytes.split_first_chunk()?;
         Some(Self {
-            agent: str::from_utf8(agent).ok()?.parse().ok()?,
+            agent: Address::parse_actor(str::from_utf8(agent).ok()?).ok()?,
             run,
             name,
             secret: *secret,

@@ -253,6 +253,10 @@ impl InstanceSlot for Playing {
 }
 
 impl Programs for Cast {
+    fn run_time_limit(&self, _version: &Version) -> Duration {
+        Duration::MAX
+    }
+
     fn journal_limit(&self, version: &Version) -> usize {
         version
             .limits

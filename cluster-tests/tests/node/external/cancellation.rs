@@ -21,7 +21,10 @@ async fn cancellation_ends_open_calls_and_compensation_survives_a_kill() -> Resu
         "{output}"
     );
     assert_eq!(site.ask("job", "get undone").await?, "1");
-    site.refuses(&format!("caxton run cancel {id}"), "ended")
+    site.refuses(
+        &format!("caxton run resolve {id} go --content late"),
+        "ended",
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]

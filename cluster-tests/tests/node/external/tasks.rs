@@ -64,7 +64,7 @@ async fn calls_of_servers_and_agents_overlap_with_and_without_a_run() -> Result<
     .await?;
     site.expect(
         "job",
-        &"start nap 60000\n".repeat(257),
+        &("start nap 1\n".repeat(257) + "all"),
         "at most 256 open tasks",
     )
     .await

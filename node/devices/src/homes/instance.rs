@@ -386,6 +386,10 @@ impl<P: Programs> Programs for WithDevices<P> {
         }
     }
 
+    fn run_time_limit(&self, version: &Version) -> Duration {
+        self.programs.run_time_limit(version)
+    }
+
     fn journal_limit(&self, version: &Version) -> usize {
         if version.is_remote() {
             0

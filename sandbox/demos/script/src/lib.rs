@@ -70,7 +70,7 @@ fn script_of(message: &Message, ctx: &Context) -> Option<String> {
     let is_node_answer = message.sender == "node" && message.timer().is_none();
     let has_script = matches!(
         message.performative,
-        Performative::Request | Performative::Inform
+        Performative::Request | Performative::Inform | Performative::Query
     );
     (has_script && !is_node_answer).then(|| message.text().into_owned())
 }

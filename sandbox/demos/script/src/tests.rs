@@ -85,7 +85,7 @@ fn other_performatives_and_answers_of_the_node_are_only_counted() {
     let node = Node::default();
     let mut answer = fake::message("m", Performative::Inform, "trap");
     answer.sender = "node".to_owned();
-    for message in [answer, fake::message("m", Performative::Query, "trap")] {
+    for message in [answer, fake::message("m", Performative::Propose, "trap")] {
         assert_eq!(node.deliver(&mut Script, message), Ok(vec![]));
     }
     assert_eq!(output(&node, "get other"), "2");
