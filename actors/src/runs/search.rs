@@ -121,12 +121,12 @@ fn split_name(name: &str) -> Option<(&str, &str, Address)> {
 }
 
 impl Gateway {
-    fn current_homes(&self) -> impl Iterator<Item = Arc<Home>> {
+    fn open_homes(&self) -> impl Iterator<Item = Arc<Home>> {
         let all = self
             .partition_homes()
             .into_iter()
             .chain([Arc::clone(self.node_home())]);
-        all.filter(|home| home.is_open() && home.ledger().is_leased())
+        all.filter(|home| home.is_open())
     }
 
     /// The port of an agent or an entity's shard, if these are its rows, and not those of an outbox or of a move.
@@ -153,7 +153,7 @@ impl Gateway {
     /// The store cannot be read.
     pub fn find_run(&self, id: MessageId) -> Result<Option<FoundRun>, LedgerError> {
         let mut all = Vec::new();
-        for home in self.current_homes() {
+        for home in self.open_homes().filter(|home| home.ledger().is_leased()) {
             all.extend(unless_deposed(self.runs_in(&home, id))?);
         }
         // An idempotency key can be used again after a day.
@@ -188,7 +188,7 @@ impl Gateway {
         Ok(found)
     }
 
-    fn open_run(
+    pub(super) fn open_run(
         &self,
         home: &Arc<Home>,
         owner: AgentId,
@@ -199,7 +199,18 @@ impl Gateway {
             agent: owner,
         };
         let pending = home.ledger().pending_message(id)?;
-        let record = match (RunRecord::load(keys, id)?, pending) {
+        let stored = RunRecord::load(keys, id)?;
+        // The end of an earlier run of this message is in the index. An end that waits for its commit is not.
+        let is_ending = match stored.as_ref().filter(|record| record.state.has_ended()) {
+            Some(record) => {
+                keys.ledger
+                    .indexed(&record.listed_name(), None, 1)?
+                    .is_empty()
+                    || keys.ledger.position_of(id)?.is_none()
+            }
+            None => false,
+        };
+        let record = match (stored, pending.filter(|_| !is_ending)) {
             (Some(record), _) if !record.state.has_ended() => Some(record),
             (ending, None) => ending.map(|record| RunRecord {
                 state: RunState::Running,
@@ -281,7 +292,7 @@ impl Gateway {
         read: &mut impl FnMut(OwnKeys<'_>, &str, &str, &Address) -> Result<Option<T>, LedgerError>,
     ) -> Result<Vec<T>, LedgerError> {
         let mut items = std::collections::BTreeMap::<String, T>::new();
-        'homes: for home in self.current_homes() {
+        'homes: for home in self.open_homes() {
             // `!` sorts after the space that ends a cursor.
             let (ledger, mut last) = (
                 &**home.ledger(),

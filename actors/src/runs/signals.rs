@@ -267,11 +267,17 @@ impl Gateway {
 
     /// Cancels the run that a message names, if that has the same sender and receiver.
     pub(crate) async fn cancel_for_caller(&self, request: &Envelope) -> Result<(), LedgerError> {
-        let run = request
-            .cancelled_run()
-            .map(|id| self.find_run(id))
-            .transpose()?
-            .flatten();
+        let unit = request
+            .receiver
+            .as_agent()
+            .and_then(|receiver| self.routes().get(receiver));
+        let Some((id, unit)) = request.cancelled_run().zip(unit) else {
+            return Ok(());
+        };
+        let Some((owner, _)) = unit.home.ledger().position_of(id)? else {
+            return Ok(());
+        };
+        let run = self.open_run(&unit.home, owner, id)?;
         // SECURITY: any sender can write the label.
         let is_own = |run: &FoundRun| {
             run.record.sender == request.sender

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use caxton_api::{paths, types::RunReceipt};
+use caxton_api::{
+    paths,
+    types::{Page, RunReceipt, StatementProof},
+};
 use caxton_audit::{
     Event, KeyKind, SignedCheckpoint, VerifierKey, is_included, leaf_hash,
     receipt::{FORMAT, Recorded},
@@ -12,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{App, audit::keys, files};
 use crate::{
-    client::Request,
+    client::{Client, Request},
     error::CliError,
     exit::Exit,
     explain, output_file,
@@ -23,9 +26,41 @@ use crate::{
 const UNPINNED: &str = "! no key is pinned: anybody can sign a receipt with a key of their own; pass the node's key with --key-file\n";
 const LATE: &str = "! recorded at the export, not at the end of the run: it proves only what the node had stored at that time\n";
 
+/// The proof from the end of the run. The run's node may have missed it: not every credential can be forwarded twice.
+async fn earlier_proof(client: &Client, receipt: &RunReceipt) -> Option<StatementProof> {
+    let statement: Value = serde_json::from_str(&receipt.statement).ok()?;
+    let tenant = Event::from_line(receipt.proof.line.as_bytes())
+        .ok()?
+        .context
+        .tenant?;
+    let path = paths::fill(
+        paths::STATEMENT_PROOFS,
+        &[
+            tenant.as_str(),
+            &Digest::of(receipt.statement.as_bytes()).to_hex(),
+        ],
+    );
+    let request = Request::get(format!(
+        "{path}?ended_ms={}",
+        statement.get("ended_ms")?.as_u64()?
+    ));
+    client
+        .call::<Page<StatementProof>>(request)
+        .await
+        .ok()?
+        .items
+        .pop()
+}
+
 pub(super) async fn export(app: &App, run: &str, out: Option<&Path>) -> Result<Exit, CliError> {
     let request = Request::get(paths::fill(paths::RUN_RECEIPT, &[run]));
-    let receipt: RunReceipt = app.client()?.call(request).await?;
+    let client = app.client()?;
+    let mut receipt: RunReceipt = client.call(request).await?;
+    if receipt.recorded_at_export
+        && let Some(proof) = earlier_proof(&client, &receipt).await
+    {
+        (receipt.proof, receipt.recorded_at_export) = (proof, false);
+    }
     let text = format!("{:#}\n", json!(receipt));
     let shown = match out {
         Some(path) => {

@@ -208,7 +208,11 @@ async fn wait(
                 }
                 Err(error)
                     if error.exit == Exit::NotFound
-                        && known_at.is_some_and(|at| at.elapsed() < MISSING_MAX) => {}
+                        && known_at.is_some_and(|at| at.elapsed() < MISSING_MAX) =>
+                {
+                    "the run is no longer found: its agent or entity is moving, or was deleted"
+                        .clone_into(&mut last);
+                }
                 Err(error) => return Err(error),
             }
             sleep((begun.elapsed() / 4).clamp(PAUSE_MIN, PAUSE_MAX)).await;

@@ -180,7 +180,7 @@ async fn runs(walk: &mut Walk, home: &Home) -> Result<()> {
         walk.change(step(id, &[&approval])).await?;
     }
     succeed(home, &format!("caxton run wait {held} --timeout 60s"))?;
-    let run = waiting_run(home, &walk.owner, "b", "promise paid\npromise never").await?;
+    let run = waiting_run(home, &walk.owner, "b", "promise paid\ncheck\npromise never").await?;
     walk.change(step("resolve_promise", &[&run, "paid"]).json(&json!({"content": "x"})))
         .await?;
     walk.change(step("cancel_run", &[&run])).await?;

@@ -154,9 +154,16 @@ async fn proof_comes_from_the_former_leader_until_that_is_lost() -> Result<()> {
         Ok((shown.code == 0 && !shown.text().contains(&name)).then_some(()))
     })
     .await?;
-    let moved = until("a receipt", async || Ok(export(&home, &id).ok())).await?;
-    assert!(!moved.recorded_at_export);
-    assert_eq!(moved.proof.line, first.proof.line);
+    for context in ["dev", "node-2", "node-3", other] {
+        succeed(&home, &format!("caxton context select {context}"))?;
+        let moved = until("the first proof", async || {
+            Ok(export(&home, &id)
+                .ok()
+                .filter(|receipt| !receipt.recorded_at_export))
+        })
+        .await?;
+        assert_eq!(moved.proof.line, first.proof.line);
+    }
 
     nodes.remove(leader).kill()?;
     let late = until("a receipt", async || Ok(export(&home, &id).ok())).await?;

@@ -18,7 +18,7 @@ async fn calls_of_asked_agents_count_also_in_parallel_and_after_a_wait() -> Resu
     site.resolve(&id, "go")?;
     contains(
         &site.output(&id, "succeeded").await?,
-        "quota: the run has used its 8 calls",
+        "quota: the run has used all calls of its budget (8)",
     )?;
     let mut paths = site.paths();
     paths.sort();

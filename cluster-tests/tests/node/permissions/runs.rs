@@ -6,7 +6,7 @@ use caxton_api::paths::{self, fill};
 use caxton_cli::client::{Client, JSON, Request};
 use caxton_cluster_tests::{
     Home,
-    operator::{Operator, durable},
+    operator::{Operator, durable, until},
 };
 use serde_json::{Value, json};
 
@@ -97,7 +97,12 @@ async fn caller(
     let key = maker
         .key(&format!("{operator}-{node}"), operator, more)
         .await?;
-    with_key(&home.client_of(Some(node))?, Some(key))
+    let client = with_key(&home.client_of(Some(node))?, Some(key))?;
+    until("the key on its node", async || {
+        Ok((ask(&client, paths::RUNS, "").await?.0 == 200).then_some(()))
+    })
+    .await?;
+    Ok(client)
 }
 
 /// Posts the body, or gets the path if it is empty. Returns the status, and the response without its trace id.
@@ -186,7 +191,7 @@ async fn runs(home: &Home, viewer: &Client, stranger: &Client) -> Result<()> {
     );
     assert_eq!(ask(&sender, &cancel, "{}").await?.0, 409);
 
-    let later = waiting_run(home, &sender, "b", "promise paid").await?;
+    let later = waiting_run(home, &sender, "b", "promise paid\ncheck").await?;
     let first = ask(viewer, &format!("{}?limit=1", paths::RUNS), "")
         .await?
         .1;
@@ -210,8 +215,14 @@ async fn runs(home: &Home, viewer: &Client, stranger: &Client) -> Result<()> {
         home,
         &format!("caxton run wait {later} --timeout 60s -o json"),
     )?
-    .expect(1)
-    .map(drop)
+    .expect(1)?;
+    for (client, may_read_logs) in [(&sender, false), (viewer, true)] {
+        assert_eq!(
+            ask(client, &fill(paths::RUN, &[&later]), "").await?.1["reason"].is_string(),
+            may_read_logs
+        );
+    }
+    Ok(())
 }
 
 async fn approvals(home: &Home, viewer: &Client, stranger: &Client) -> Result<()> {
@@ -278,7 +289,10 @@ async fn promise_urls(home: &Home) -> Result<()> {
         413
     );
     succeed(home, "caxton tenant block acme --yes")?;
-    assert_eq!(ask(&client, path, "1").await?.0, 403);
+    until("the block on all nodes", async || {
+        Ok((ask(&client, path, "1").await?.0 == 403).then_some(()))
+    })
+    .await?;
     let events = succeed(home, "find . -path '*/audit/*.log' -exec cat {} +")?;
     assert!(events.contains("promise-url") && !events.contains(secret));
     Ok(())

@@ -72,8 +72,8 @@ fn runs() -> Vec<Operation> {
             .status(503, NOT_SEARCHED),
         get("list_statement_proofs", STATEMENT_PROOFS)
             .doc(
-                "Searches this node's audit log for the statement of a run that ended on it.\n\n\
-                 Nodes ask each other this for a receipt.",
+                "Searches the audit logs for the event with which a run has ended.\n\n\
+                 Its proof can replace that of a receipt with `recorded_at_export`.",
             )
             .access(Access::OneOf(&[AuditRead]))
             .parameter(

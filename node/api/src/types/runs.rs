@@ -36,7 +36,7 @@ pub struct Run {
     /// The kind of the failure that has ended it, such as `trap`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// The text of that failure.
+    /// The text of that failure. Not in lists, and only with the action `logs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The request to cancel it.

@@ -90,13 +90,8 @@ pub(crate) async fn get_run_receipt(call: &Call) -> Answer<Json<RunReceipt>> {
     let mut proof = None;
     if !details.steps.is_empty() {
         proof = prove(audit, tenant, digest, Search::EndedAt(ended_ms)).await?;
-        if let (None, Some(forwarding)) = (&proof, &call.context.forwarding) {
-            let path = fill(
-                paths::STATEMENT_PROOFS,
-                &[tenant.as_str(), &digest.to_hex()],
-            );
-            let path = format!("{path}?ended_ms={ended_ms}");
-            proof = forwarding.gather(call, &path).await.items.pop();
+        if proof.is_none() {
+            proof = ask_other_nodes(call, tenant, digest, ended_ms).await;
         }
     }
     let recorded_at_export = proof.is_none();
@@ -131,8 +126,30 @@ pub(crate) async fn list_statement_proofs(call: &Call) -> Answer<Json<Page<State
             shown(digits)
         ))
     })?;
-    let proof = prove(&node.audit, &tenant, digest, Search::EndedAt(ended_ms)).await?;
+    let mut proof = prove(&node.audit, &tenant, digest, Search::EndedAt(ended_ms)).await?;
+    if proof.is_none() && call.caller.origin.forwarded_by.is_none() {
+        proof = ask_other_nodes(call, &tenant, digest, ended_ms).await;
+    }
     Ok(Json(whole(Vec::from_iter(proof))))
+}
+
+async fn ask_other_nodes(
+    call: &Call,
+    tenant: &TenantId,
+    statement: Digest,
+    ended_ms: u64,
+) -> Option<StatementProof> {
+    let path = fill(
+        paths::STATEMENT_PROOFS,
+        &[tenant.as_str(), &statement.to_hex()],
+    );
+    call.context
+        .forwarding
+        .as_ref()?
+        .gather(call, &format!("{path}?ended_ms={ended_ms}"))
+        .await
+        .items
+        .pop()
 }
 
 /// The proof from this node's log, if that has the statement as one of this tenant.

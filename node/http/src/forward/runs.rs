@@ -37,7 +37,7 @@ const SEARCHED: HeaderName = HeaderName::from_static("caxton-searched");
 /// How long a node may take to answer. For a receipt it waits for other nodes in turn.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 /// The pauses before the nodes are asked again. Together they outlast an election.
-const PAUSES_MS: [u64; 4] = [100, 400, 1_000, 2_000];
+const PAUSES_MS: [u64; 6] = [100, 400, 1_000, 2_000, 2_000, 2_500];
 /// The largest value of a promise fits, with each byte escaped for JSON.
 const BODY_BYTES_MAX: usize = 2 << 20;
 /// That is 1 Mbit/s for the largest body.

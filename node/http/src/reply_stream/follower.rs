@@ -59,7 +59,7 @@ enum Search {
     /// With its [`ENDED_TRACE`].
     Found(RunEvents, Option<HeaderValue>),
     NotFound,
-    /// A limit has refused the search.
+    /// A limit has refused the search, or it has failed.
     Busy,
 }
 
@@ -110,8 +110,15 @@ impl FollowedRequest {
                 let events = events.filter_map(|event| std::future::ready(parse(&event)));
                 Search::Found(events.boxed(), head.headers.remove(ENDED_TRACE))
             }
-            Ok((head, _)) if head.status == StatusCode::TOO_MANY_REQUESTS => Search::Busy,
-            Err(failure) if failure.code() == codes::BUSY => Search::Busy,
+            Ok((head, _))
+                if head.status == StatusCode::TOO_MANY_REQUESTS
+                    || head.status.is_server_error() =>
+            {
+                Search::Busy
+            }
+            Err(failure) if failure.code() == codes::BUSY || failure.code() == codes::NOT_READY => {
+                Search::Busy
+            }
             Ok(_) | Err(_) => Search::NotFound,
         }
     }
@@ -130,7 +137,17 @@ impl FollowedRequest {
                     ended_trace,
                 )
             }
-            Ok(_) | Err(_) => Search::NotFound,
+            Ok(_)
+                if node
+                    .tree
+                    .gateway
+                    .routes()
+                    .get(&self.receiver)
+                    .is_none_or(|port| port.home.ledger().is_leased()) =>
+            {
+                Search::NotFound
+            }
+            Ok(_) | Err(_) => Search::Busy,
         }
     }
 }
@@ -150,7 +167,7 @@ struct Follower {
     position: PartPosition,
     /// Whether the request is known to be a run.
     is_run: bool,
-    /// Whether a limit has refused the last search.
+    /// Whether the last search was [`Search::Busy`].
     is_busy: bool,
     /// The other node from which the events come.
     node: Option<PeerName>,

@@ -8,7 +8,7 @@ use caxton_actors::{
 use caxton_api::types::{CancelRun, Run};
 use caxton_capabilities::{
     Address,
-    PolicyAction::{ContentRead, Read, Stop},
+    PolicyAction::{ContentRead, Logs, Read, Stop},
 };
 use tokio::task::spawn_blocking;
 
@@ -55,6 +55,12 @@ pub(crate) async fn get_run(call: &Call) -> Answer<Json<Run>> {
         steps: details.steps.iter().map(view::step).collect(),
         approvals: details.approvals.iter().map(view::approval).collect(),
         result,
+        // SECURITY: it can name the functions of the program, and quote its errors.
+        reason: record
+            .failure
+            .as_ref()
+            .filter(|_| may(call, Logs, &record))
+            .map(|failure| failure.reason.clone()),
         ..view::run(&record)
     }))
 }
@@ -86,6 +92,13 @@ pub(crate) async fn cancel_run(call: &Call) -> Answer<Plan<'_>> {
         .as_ref()
         .is_some_and(|earlier| earlier.is_forced || !force);
     if is_requested || record.state.has_ended() {
+        // The earlier request may not be committed yet.
+        if let Some(earlier) = record.cancellation.as_ref().filter(|_| !call.is_dry_run)
+            && let Err(SignalError::Ledger(error)) =
+                node.tree.gateway.cancel_run(&run, earlier).await
+        {
+            return Err(error.into());
+        }
         return Ok(Plan::unchanged(
             "the run is already cancelled",
             StatusCode::NO_CONTENT,

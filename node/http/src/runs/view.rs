@@ -24,7 +24,7 @@ pub(super) fn run(record: &RunRecord) -> types::Run {
         ended_at: record.ended_ms.map(rfc3339_ms),
         waits_for: record.waits_for.clone(),
         fault: failure.map(|failure| failure.kind.clone()),
-        reason: failure.map(|failure| failure.reason.clone()),
+
         cancellation: record
             .cancellation
             .as_ref()

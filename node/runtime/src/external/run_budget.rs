@@ -103,7 +103,7 @@ impl Charge {
         self.change(|amount, left| {
             amount.calls = left.calls.min(1);
             let max = self.budget.max.calls;
-            (left.calls > 0).then_some(()).ok_or_else(|| FailureKind::Quota.because(format!("the run has used its {max} calls, which the limit `run_calls` of its agent or a caller allows")))
+            (left.calls > 0).then_some(()).ok_or_else(|| FailureKind::Quota.because(format!("the run has used all calls of its budget ({max}), which is its limit `run_calls` or its share of a caller's")))
         })
     }
 
@@ -112,7 +112,7 @@ impl Charge {
         self.change(|amount, Spending { tokens: left, .. }| {
             if left <= input {
                 let max = self.budget.max.tokens;
-                return Err(FailureKind::Quota.because(format!("the run has {left} of {max} tokens left, which the limit `run_tokens` of its agent or a caller allows, and the prompt has about {input}")));
+                return Err(FailureKind::Quota.because(format!("the run has {left} of {max} tokens left, which are its limit `run_tokens` or its share of a caller's, and the prompt has about {input}")));
             }
             amount.tokens = left.min(input.saturating_add(output));
             Ok(amount.tokens - input)

@@ -62,9 +62,9 @@ impl<'a> Interpreter<'a> {
         Ok(output)
     }
 
-    /// The output, if the message is a request.
+    /// The output, if the message is a request or a query.
     pub(crate) fn reply(self) -> Option<Outgoing> {
-        let is_wanted = self.message.performative == Performative::Request && !self.is_quiet;
+        let is_wanted = self.message.performative != Performative::Inform && !self.is_quiet;
         is_wanted.then(|| {
             self.message
                 .reply(Performative::Inform, self.output.join("\n"))
