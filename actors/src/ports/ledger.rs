@@ -50,6 +50,9 @@ pub enum LedgerError {
     /// The condition of [`Mark::If`] does not hold.
     #[error("the key was changed meanwhile")]
     Changed,
+    /// The agent is leaving this ledger, or does not run in it yet. Nothing was changed.
+    #[error("the agent is moving to another partition")]
+    Moving,
     /// The store was closed.
     #[error("the store is closed")]
     Closed,
@@ -67,6 +70,7 @@ impl LedgerError {
             | Self::DiskFull
             | Self::Unreadable(_)
             | Self::Busy
+            | Self::Moving
             | Self::Closed
             | Self::Deposed => true,
             Self::Quota { .. } | Self::KeysFull | Self::AgentRemoved | Self::Changed => false,

@@ -14,7 +14,7 @@ use crate::{
     agent::steps_of,
     gateway::{AgentPort, Gateway, Home},
     own_keys::OwnKeys,
-    ports::{EntityRef, Ledger, LedgerError, Pending},
+    ports::{EntityRef, Ledger, LedgerError, Pending, remote::is_outbox},
 };
 
 /// Names of an index that are read at a time.
@@ -150,11 +150,17 @@ impl Gateway {
     /// The run of a message, if this node has it.
     ///
     /// # Errors
-    /// The store cannot be read.
+    /// The store cannot be read, or has the run of an agent that is [moving](LedgerError::Moving).
     pub fn find_run(&self, id: MessageId) -> Result<Option<FoundRun>, LedgerError> {
-        let mut all = Vec::new();
+        let (mut all, mut is_moving) = (Vec::new(), false);
         for home in self.open_homes().filter(|home| home.ledger().is_leased()) {
-            all.extend(unless_deposed(self.runs_in(&home, id))?);
+            match unless_deposed(self.runs_in(&home, id)) {
+                Err(LedgerError::Moving) => is_moving = true,
+                found => all.extend(found?),
+            }
+        }
+        if is_moving && all.is_empty() {
+            return Err(LedgerError::Moving);
         }
         // An idempotency key can be used again after a day.
         Ok(all
@@ -166,7 +172,16 @@ impl Gateway {
     fn runs_in(&self, home: &Arc<Home>, id: MessageId) -> Result<Vec<FoundRun>, LedgerError> {
         let ledger = &**home.ledger();
         if let Some((owner, _)) = ledger.position_of(id)? {
-            return Ok(Vec::from_iter(self.open_run(home, owner, id)?));
+            let found = self.open_run(home, owner, id)?;
+            if found.is_none()
+                && !is_outbox(owner)
+                && let Some((_, pending)) = ledger.pending_message(id)?
+                && let Some(receiver) = pending.envelope.receiver.as_agent()
+            {
+                self.unit_of(home, receiver, owner)
+                    .ok_or(LedgerError::Moving)?;
+            }
+            return Ok(Vec::from_iter(found));
         }
         let mut found = Vec::new();
         for (_, owner) in ledger.indexed(&format!("{BY_ID}{id}"), None, PAGE)? {
@@ -176,8 +191,10 @@ impl Gateway {
                     agent: owner,
                 },
                 id,
-            )? && let Some(unit) = self.unit_of(home, &record.receiver, owner)
-            {
+            )? {
+                let unit = self
+                    .unit_of(home, &record.receiver, owner)
+                    .ok_or(LedgerError::Moving)?;
                 found.push(FoundRun {
                     record,
                     unit,

@@ -192,7 +192,7 @@ impl Gateway {
                 .position_of(message)?
                 .is_some_and(|(owner, _)| owner == run.owner);
             if run.unit.is_moving() {
-                return Err(LedgerError::Busy.into());
+                return Err(LedgerError::Moving.into());
             }
             if !is_pending {
                 return Err(SignalError::Ended);

@@ -10,10 +10,10 @@ use std::{
 
 use caxton_actors::{
     agent::{CallRequest, Run, StoredResult},
-    envelope::{Delivery, Performative},
+    envelope::{Delivery, Envelope, Performative},
     new_message::NewMessage,
     own_keys::Bytes,
-    ports::{Ids as _, ProgramFailure, Reaction},
+    ports::{Ids as _, Ledger as _, LedgerError, ProgramFailure, Reaction},
 };
 use caxton_capabilities::{Principal, Quota};
 
@@ -317,4 +317,30 @@ async fn run_sleeps_without_attempts_and_only_its_sender_cancels_it_by_a_message
         (state(second), attempts.load(Ordering::Acquire)),
         ("succeeded", 4)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_whose_agent_does_not_run_in_its_ledger_yet_is_not_unknown() {
+    let (stage, seen) = (Stage::new().await, Arc::new(Mutex::new(None)));
+    let noted = Arc::clone(&seen);
+    deploy(&stage, move |scene, _, _| {
+        *noted.lock().unwrap() = Some(Envelope::clone(scene.message));
+        Move::End(Ok(Reaction::default()))
+    })
+    .await;
+    start_run(&stage).await;
+    let id = stage.world.message();
+    let arrived = Envelope {
+        id,
+        ..seen.lock().unwrap().take().unwrap()
+    };
+    stage
+        .ledger
+        .accept(stage.world.agent(), Arc::new(arrived))
+        .await
+        .unwrap();
+    assert!(matches!(
+        stage.tree.gateway.find_run(id),
+        Err(LedgerError::Moving)
+    ));
 }

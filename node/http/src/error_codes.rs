@@ -114,6 +114,9 @@ impl From<LedgerError> for Failure {
                 error.to_string(),
             )
             .remedy("raise store.idempotency_bytes_max, or shorten store.dedupe_window"),
+            LedgerError::Moving => {
+                Self::new(codes::NOT_READY, error.to_string()).retry_after(RETRY_AFTER_S)
+            }
             LedgerError::Changed => Self::new(codes::CONFLICT, error.to_string()),
             LedgerError::AgentRemoved => Self::new(codes::NOT_FOUND, "the agent was removed"),
             LedgerError::Deposed => Self::new(

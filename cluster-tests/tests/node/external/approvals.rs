@@ -201,8 +201,11 @@ async fn messages_to_a_guarded_receiver_leave_only_when_approved() -> Result<()>
     site.held(&id).await?;
     assert_eq!(site.ask("bank", "get n").await?, "1");
     site.approve(&id).await?;
-    site.until_state(&id, "succeeded").await?;
-    assert_eq!(site.paths(), ["/drip"]);
+    // The call that the program has left open was not begun again.
+    assert_eq!(
+        site.until_state(&id, "succeeded").await?.steps[1].state,
+        "failed"
+    );
     let id = site.begin("job/b", "send bank add n").await?;
     site.refuse(&id).await?;
     assert_eq!(

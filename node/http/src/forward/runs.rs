@@ -132,7 +132,10 @@ impl Forwarding {
             let request = Request::from_parts(head.clone(), body.clone().into());
             let own = self.search_here(request, next.clone()).await;
             let unknown = own.extensions().get::<Failure>().cloned();
-            let Some(unknown) = unknown.filter(|_| own.headers().contains_key(SEARCHED)) else {
+            let Some(unknown) = unknown.filter(|_| {
+                own.headers().contains_key(SEARCHED)
+                    || own.status() == StatusCode::SERVICE_UNAVAILABLE
+            }) else {
                 return Ok(own);
             };
             let (others, missing) = self.others();
