@@ -119,6 +119,9 @@ pub(crate) async fn list_statement_proofs(call: &Call) -> Answer<Json<Page<State
     let tenant: TenantId = call.name("tenant")?;
     let node = call.permit_action(reading(&tenant)).await?;
     let StatementQuery { ended_ms } = call.query()?;
+    if i64::try_from(ended_ms).is_err() {
+        return Err(Failure::invalid("`ended_ms` must be below 2^63"));
+    }
     let digits = call.text("statement");
     let digest = Digest::from_hex(digits).ok_or_else(|| {
         Failure::invalid(format!(
