@@ -212,7 +212,7 @@ impl Follower {
         }
     }
 
-    /// Waits until the run is found; `None` if there is none.
+    /// Waits until the run is found; `None` if the request is not a run.
     async fn connect(&mut self) -> Option<RunEvents> {
         let (request, mut pause) = (&self.request, FIRST_PAUSE);
         loop {

@@ -170,7 +170,7 @@ impl State {
         Ok(())
     }
 
-    /// Moves the clock to a cancellation that is due by this time, and fails all open tasks. `false` if there is none.
+    /// Moves the clock to a cancellation that is due by this time, and fails all open tasks. Returns whether one was due.
     fn cancel_by(&mut self, end_ms: u64) -> bool {
         let (Some(due_ms), Some(run)) = (self.tasks.cancellation_by(end_ms), &mut self.tasks.run)
         else {
