@@ -1,6 +1,6 @@
 //! Finds and lists the runs in the ledgers that this node writes. All functions read the store, and lists can block for long.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, collections::BinaryHeap, sync::Arc};
 
 use caxton_capabilities::{Address, AgentId, MessageId};
 
@@ -19,6 +19,30 @@ use crate::{
 
 /// Names of an index that are read at a time.
 const PAGE: usize = 256;
+/// Sorts before the id of every run.
+const LOWEST_ID: &str = "msg_00000000000000000000000000";
+
+/// The part of a list that one request reads.
+#[derive(Clone, Debug)]
+pub struct ListRange {
+    /// [`ListPage::next`] of the previous page, or the cursor of an item.
+    pub after: Option<String>,
+    /// The most items on the page, at least 1.
+    pub limit: usize,
+    /// The search ends after this many names of the index, wanted or not, and the others of the same millisecond. At least 1.
+    pub names_max: usize,
+}
+
+/// A page of runs or approvals.
+#[derive(Clone, Debug)]
+pub struct ListPage<T> {
+    /// The newest first.
+    pub items: Vec<T>,
+    /// Where the list continues. An empty page can have a next one too.
+    pub next: Option<String>,
+    /// Whether a wanted item was omitted because its agent is moving.
+    pub is_incomplete: bool,
+}
 
 /// A run of this node, as it was when it was found.
 #[derive(Clone, Debug)]
@@ -107,6 +131,72 @@ fn unless_deposed<T: Default>(result: Result<T, LedgerError>) -> Result<T, Ledge
     match result {
         Err(LedgerError::Deposed) => Ok(T::default()),
         other => other,
+    }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct IndexEntry {
+    name: String,
+    owner: AgentId,
+    /// The position of its ledger in [`MergedIndex::homes`].
+    home: usize,
+    /// Whether it is the last of a full page, so that its ledger may have more.
+    ends_page: bool,
+}
+
+/// One index of several ledgers, in the order of its names. It holds at most a page of each ledger.
+struct MergedIndex<'a> {
+    index: &'a str,
+    homes: &'a [Arc<Home>],
+    entries: BinaryHeap<Reverse<IndexEntry>>,
+}
+
+impl<'a> MergedIndex<'a> {
+    fn open(
+        index: &'a str,
+        homes: &'a [Arc<Home>],
+        cursor: Option<&str>,
+    ) -> Result<Self, LedgerError> {
+        let mut merged = Self {
+            index,
+            homes,
+            entries: BinaryHeap::new(),
+        };
+        // `!` sorts after the space that ends a cursor.
+        let after = cursor.map(|cursor| format!("{index}{cursor}!"));
+        for home in 0..homes.len() {
+            merged.read_page(home, after.as_deref())?;
+        }
+        Ok(merged)
+    }
+
+    fn home(&self, position: usize) -> &'a Arc<Home> {
+        self.homes
+            .get(position)
+            .expect("entries come only from these homes")
+    }
+
+    fn read_page(&mut self, home: usize, after: Option<&str>) -> Result<(), LedgerError> {
+        let page = unless_deposed(self.home(home).ledger().indexed(self.index, after, PAGE))?;
+        for (position, (name, owner)) in page.into_iter().enumerate() {
+            self.entries.push(Reverse(IndexEntry {
+                name,
+                owner,
+                home,
+                ends_page: position + 1 == PAGE,
+            }));
+        }
+        Ok(())
+    }
+
+    fn pop(&mut self) -> Result<Option<IndexEntry>, LedgerError> {
+        let Some(Reverse(entry)) = self.entries.pop() else {
+            return Ok(None);
+        };
+        if entry.ends_page {
+            self.read_page(entry.home, Some(entry.name.as_str()))?;
+        }
+        Ok(Some(entry))
     }
 }
 
@@ -256,23 +346,24 @@ impl Gateway {
             }))
     }
 
-    /// The first wanted runs after a [cursor](RunRecord::cursor). Queued ones are not listed.
+    /// A page of the wanted runs. Queued ones are not listed.
     ///
     /// # Errors
     /// The store cannot be read.
     pub fn list_runs(
         &self,
         mut is_wanted: impl FnMut(&Address, RunState) -> bool,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<RunRecord>, LedgerError> {
-        self.list_index(BY_TIME, after, limit, &mut |keys, id, state, address| {
+        range: &ListRange,
+    ) -> Result<ListPage<RunRecord>, LedgerError> {
+        let is_listed = |address: &Address, state: &str| {
+            state
+                .parse::<RunState>()
+                .is_ok_and(|state| is_wanted(address, state))
+        };
+        self.list_index(BY_TIME, range, is_listed, |keys, id, state| {
             let (Ok(id), Ok(state)) = (id.parse(), state.parse()) else {
                 return Ok(None);
             };
-            if !is_wanted(address, state) {
-                return Ok(None);
-            }
             Ok(RunRecord::load(keys, id)?.map(|record| RunRecord { state, ..record }))
         })
     }
@@ -284,11 +375,11 @@ impl Gateway {
     pub fn list_approvals(
         &self,
         mut is_wanted: impl FnMut(&Address) -> bool,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<Approval>, LedgerError> {
-        self.list_index(PENDING, after, limit, &mut |keys, id, _, address| {
-            let Some((run, step)) = Approval::parse_id(id).filter(|_| is_wanted(address)) else {
+        range: &ListRange,
+    ) -> Result<ListPage<Approval>, LedgerError> {
+        let is_listed = |address: &Address, _: &str| is_wanted(address);
+        self.list_index(PENDING, range, is_listed, |keys, id, _| {
+            let Some((run, step)) = Approval::parse_id(id) else {
                 return Ok(None);
             };
             let Some(record) = RunRecord::load(keys, run)? else {
@@ -300,58 +391,53 @@ impl Gateway {
         })
     }
 
-    /// Merges an index of all ledgers. `read` gets the id, state and address in a name, and returns its item if that is wanted.
+    /// A page of an index of all ledgers. `is_wanted` gets the address and state in a name, and `read` its id and state.
     fn list_index<T>(
         &self,
         index: &str,
-        after: Option<&str>,
-        limit: usize,
-        read: &mut impl FnMut(OwnKeys<'_>, &str, &str, &Address) -> Result<Option<T>, LedgerError>,
-    ) -> Result<Vec<T>, LedgerError> {
-        let mut items = std::collections::BTreeMap::<String, T>::new();
-        'homes: for home in self.open_homes() {
-            // `!` sorts after the space that ends a cursor.
-            let (ledger, mut last) = (
-                &**home.ledger(),
-                after.map(|cursor| format!("{index}{cursor}!")),
-            );
-            loop {
-                let mut page = unless_deposed(ledger.indexed(index, last.as_deref(), PAGE))?;
-                for (name, agent) in &page {
-                    let Some((cursor, state, address)) = split_name(name) else {
-                        continue;
-                    };
-                    if items.len() >= limit
-                        && items
-                            .last_key_value()
-                            .is_none_or(|(end, _)| **end < *cursor)
-                    {
-                        continue 'homes;
-                    }
-                    let id = cursor.split_once('-').unwrap_or_default().1;
-                    let item = unless_deposed(read(
-                        OwnKeys {
-                            ledger,
-                            agent: *agent,
-                        },
-                        id,
-                        state,
-                        &address,
-                    ))?;
-                    items.extend(
-                        item.filter(|_| self.unit_of(&home, &address, *agent).is_some())
-                            .map(|item| (cursor.to_owned(), item)),
-                    );
-                    if items.len() > limit {
-                        items.pop_last();
-                    }
-                }
-                if page.len() < PAGE {
-                    break;
-                }
-                last = page.pop().map(|(name, _)| name);
+        range: &ListRange,
+        mut is_wanted: impl FnMut(&Address, &str) -> bool,
+        read: impl Fn(OwnKeys<'_>, &str, &str) -> Result<Option<T>, LedgerError>,
+    ) -> Result<ListPage<T>, LedgerError> {
+        let homes = Vec::from_iter(self.open_homes());
+        let mut merged = MergedIndex::open(index, &homes, range.after.as_deref())?;
+        let mut page = ListPage {
+            items: Vec::new(),
+            next: None,
+            is_incomplete: false,
+        };
+        let (mut searched, mut last_time, mut last_listed) = (0, String::new(), None);
+        while let Some(entry) = merged.pop()? {
+            let Some((cursor, state, address)) = split_name(&entry.name) else {
+                continue;
+            };
+            let (time, id) = cursor.split_once('-').unwrap_or_default();
+            if searched >= range.names_max && time != last_time {
+                // SECURITY: the caller may not be permitted to see this run, so the cursor has only a time.
+                page.next = Some(format!("{time}-{LOWEST_ID}"));
+                break;
+            }
+            searched += 1;
+            time.clone_into(&mut last_time);
+            if !is_wanted(&address, state) {
+                continue;
+            }
+            if page.items.len() >= range.limit {
+                page.next = last_listed;
+                break;
+            }
+            let home = merged.home(entry.home);
+            let keys = OwnKeys {
+                ledger: &**home.ledger(),
+                agent: entry.owner,
+            };
+            if self.unit_of(home, &address, entry.owner).is_none() {
+                page.is_incomplete = true;
+            } else if let Some(item) = unless_deposed(read(keys, id, state))? {
+                page.items.push(item);
+                last_listed = Some(cursor.to_owned());
             }
         }
-        Ok(items.into_values().collect())
+        Ok(page)
     }
 }

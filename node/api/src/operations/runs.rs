@@ -44,7 +44,7 @@ fn runs() -> Vec<Operation> {
             .access(Access::Filtered(Read))
             .merged_list(List::Runs)
             .query::<RunsQuery>()
-            .page::<Run>("A page of runs"),
+            .page::<Run>("A page of runs. An empty one can have `next` too"),
         get("get_run", RUN)
             .doc(
                 "Shows a run with its steps and its result.\n\n\
@@ -157,7 +157,9 @@ fn approvals() -> Vec<Operation> {
             .access(Access::Filtered(Approve))
             .merged_list(List::Approvals)
             .query::<ApprovalsQuery>()
-            .page::<Approval>("A page of approvals, without their contents"),
+            .page::<Approval>(
+                "A page of approvals, without their contents. An empty one can have `next` too",
+            ),
         get("get_approval", APPROVAL)
             .doc("Shows an approval with the exact content of the held call.")
             .access(Access::OneOf(&[Approve]))

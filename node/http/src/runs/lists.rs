@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Json;
-use caxton_actors::runs::{Approval, RunRecord, RunState};
+use caxton_actors::runs::{ListPage, ListRange, RunState};
 use caxton_api::{
     queries::{ApprovalsQuery, RunsQuery},
     types::{self, Page},
@@ -16,13 +16,18 @@ use crate::{
     call::Call,
     entities::entity_id,
     extract::name,
-    page::{bad_cursor, limit, page},
+    page::{bad_cursor, limit},
     problem::{Answer, Failure},
 };
 
+/// Names of an index that a node searches for one page. Each can cost a decision of the policy; 100,000 runs take five requests.
+const NAMES_MAX: usize = 20_000;
+/// Among the missing nodes of a page that may lack the items of a moving agent.
+const MOVING: &str = "the partition of a moving agent";
+
 pub(crate) async fn list_runs(call: &Call) -> Answer<Json<Page<types::Run>>> {
     let query: RunsQuery = call.query()?;
-    let (limit, after) = (limit(query.limit)?, query.cursor.map(cursor).transpose()?);
+    let range = list_range(query.limit, query.cursor)?;
     let wanted: Option<RunState> = query.state.map(|text| name("state", &text)).transpose()?;
     if wanted == Some(RunState::Queued) {
         return Err(Failure::invalid(
@@ -41,20 +46,14 @@ pub(crate) async fn list_runs(call: &Call) -> Answer<Json<Page<types::Run>>> {
         let is_wanted = |agent: &Address, state| {
             wanted.is_none_or(|wanted| wanted == state) && is_selected(agent)
         };
-        gateway.list_runs(is_wanted, after.as_deref(), limit + 1)
+        gateway.list_runs(is_wanted, &range)
     });
-    let Page { items, next, .. } =
-        page(read.await.map_err(interrupted)??, limit, RunRecord::cursor);
-    Ok(Json(Page {
-        items: items.iter().map(view::run).collect(),
-        next,
-        ..Page::default()
-    }))
+    Ok(Json(page_of(read.await.map_err(interrupted)??, view::run)))
 }
 
 pub(crate) async fn list_approvals(call: &Call) -> Answer<Json<Page<types::Approval>>> {
     let query: ApprovalsQuery = call.query()?;
-    let (limit, after) = (limit(query.limit)?, query.cursor.map(cursor).transpose()?);
+    let range = list_range(query.limit, query.cursor)?;
     let is_selected = selection(
         call,
         PolicyAction::Approve,
@@ -63,14 +62,25 @@ pub(crate) async fn list_approvals(call: &Call) -> Answer<Json<Page<types::Appro
         query.entity,
     )?;
     let gateway = call.node()?.tree.gateway.clone();
-    let read =
-        spawn_blocking(move || gateway.list_approvals(is_selected, after.as_deref(), limit + 1));
-    let Page { items, next, .. } = page(read.await.map_err(interrupted)??, limit, Approval::cursor);
-    Ok(Json(Page {
-        items: items.iter().map(view::approval).collect(),
-        next,
-        ..Page::default()
-    }))
+    let read = spawn_blocking(move || gateway.list_approvals(is_selected, &range));
+    let found = read.await.map_err(interrupted)??;
+    Ok(Json(page_of(found, view::approval)))
+}
+
+fn list_range(items_max: Option<usize>, after: Option<String>) -> Answer<ListRange> {
+    Ok(ListRange {
+        limit: limit(items_max)?,
+        after: after.map(cursor).transpose()?,
+        names_max: NAMES_MAX,
+    })
+}
+
+fn page_of<T, U>(found: ListPage<T>, show: impl Fn(&T) -> U) -> Page<U> {
+    Page {
+        items: found.items.iter().map(show).collect(),
+        next: found.next,
+        missing_nodes: Vec::from_iter(found.is_incomplete.then(|| MOVING.to_owned())),
+    }
 }
 
 pub(super) fn interrupted(error: JoinError) -> Failure {
@@ -130,6 +140,7 @@ mod tests {
     fn cursors_of_other_lists_are_refused() {
         let run = "fffffffffffffc17-msg_00000000000000000000000001";
         assert!(cursor(run.to_owned()).is_ok() && cursor(format!("{run}.0000000002")).is_ok());
+        assert!(cursor(run.replace("01", "00")).is_ok(), "only a time");
         for other in ["", "17", &run[1..], &run[..20], &format!("{run}.2")] {
             assert!(cursor(other.to_owned()).is_err(), "{other}");
         }
