@@ -193,15 +193,19 @@ async fn wait(
     let asking = async {
         let mut known_at = None::<Instant>;
         loop {
-            let found = client
-                .call::<Run>(Request::get(fill(paths::RUN, &[id])))
+            let request = Request::get(fill(paths::RUN, &[id]));
+            let mut found = client
+                .call::<Run>(request.clone().query("brief", true))
                 .await;
+            if found
+                .as_ref()
+                .is_ok_and(|run| is_reached(run, until) && !run.has_ended())
+            {
+                // The brief form lacks the steps and approvals.
+                found = client.call::<Run>(request).await;
+            }
             match found {
-                Ok(run)
-                    if run.has_ended() || (until == Until::Waiting && run.state == "waiting") =>
-                {
-                    return Ok(run);
-                }
+                Ok(run) if is_reached(&run, until) => return Ok(run),
                 Ok(run) => (last, known_at) = (status(&run), Some(Instant::now())),
                 Err(error) if is_transient(&error, known_at.is_some()) => {
                     (last, known_at) = (error.what, known_at.map(|_| Instant::now()));
@@ -229,6 +233,10 @@ async fn wait(
         .fix("wait longer with --timeout")
         .command(format!("caxton run show {id}")))
     })
+}
+
+fn is_reached(run: &Run, until: Until) -> bool {
+    run.has_ended() || (until == Until::Waiting && run.state == "waiting")
 }
 
 /// A node that has never answered probably has another address.

@@ -140,6 +140,15 @@ pub struct DeadLettersQuery {
     pub cursor: Option<String>,
 }
 
+/// Options for showing a run.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct RunQuery {
+    /// For polling: until the run has ended, show it as in lists, without reading its journal; absent: `false`.
+    pub brief: Option<bool>,
+}
+
 /// Filters for runs.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -54,6 +54,13 @@ async fn approval_is_announced_and_its_approver_is_in_a_receipt_that_needs_no_no
     let body = until("an announcement", async || Ok(announcements().pop())).await?;
     let announced: Value = serde_json::from_str(&body)?;
     assert_eq!(announced["data"]["approval"], format!("{id}.0"));
+    for (command, count) in [
+        (format!("run wait {id} --until waiting --timeout 1m"), "1"),
+        (format!("api GET '/api/v1/runs/{id}?brief=true'"), "0"),
+    ] {
+        let shown = site.sh(&format!("caxton {command} --jq '.approvals | length'"))?;
+        assert_eq!(shown.trim(), count, "{command}");
+    }
     site.refuses(&format!("caxton run receipt {id}"), "only an ended run")?;
     site.sh(&format!("caxton approval approve {id}.0 --yes"))?;
 

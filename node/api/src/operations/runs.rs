@@ -12,7 +12,7 @@ use super::{
     row::{LAST_EVENT_ID, get, post, section},
 };
 use crate::{
-    queries::{ApprovalsQuery, RunsQuery, StatementQuery},
+    queries::{ApprovalsQuery, RunQuery, RunsQuery, StatementQuery},
     types::{
         Approval, CancelRun, NewDecision, PromiseValue, ReplyEvent, Run, RunReceipt, StatementProof,
     },
@@ -53,6 +53,7 @@ fn runs() -> Vec<Operation> {
             )
             .access(Access::OneOf(&[Read, Send]))
             .merged(Merge::Run)
+            .query::<RunQuery>()
             .json::<Run>(200, "The run")
             .status(503, NOT_SEARCHED),
         get("get_run_receipt", RUN_RECEIPT)

@@ -5,7 +5,10 @@ use caxton_actors::{
     gateway::RequestError,
     runs::{Cancellation, RunRecord, RunState, SignalError},
 };
-use caxton_api::types::{CancelRun, Run};
+use caxton_api::{
+    queries::RunQuery,
+    types::{CancelRun, Run},
+};
 use caxton_capabilities::{
     Address,
     PolicyAction::{ContentRead, Logs, Read, Stop},
@@ -28,7 +31,11 @@ use crate::{
 };
 
 pub(crate) async fn get_run(call: &Call) -> Answer<Json<Run>> {
+    let RunQuery { brief } = call.query()?;
     let run = find(call, Read).await?;
+    if brief == Some(true) && !run.record.state.has_ended() {
+        return Ok(Json(view::run(&run.record)));
+    }
     let record = run.record.clone();
     // The steps of an unfinished run are read from its whole journal.
     let details = spawn_blocking(move || run.details())
