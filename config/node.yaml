@@ -63,6 +63,10 @@ api:
   # How long an idle connection stays open, 1s to 1h.
   #keep_alive: 60s
 
+  # Where clients reach the API through a proxy or load balancer: https://HOST[:PORT]. The URLs of promises begin with
+  # it, and so does the default of `auth.oidc.redirect_url`.
+  #public_url:
+
   # Proxies in front of this node, as 192.0.2.0/24 or 2001:db8::/32, separated by commas. Only they are trusted to
   # report a client's address (Forwarded, X-Forwarded-For).
   #trusted_proxies:
@@ -149,7 +153,7 @@ auth:
     # Requested scopes, separated by commas. Some providers need `groups` to report them.
     #scopes: openid
 
-    # The URL of /console/sign-in/callback, for a node behind a proxy that changes the Host header.
+    # The URL of /console/sign-in/callback. Without it, the host is that of `api.public_url`, or else of the request.
     #redirect_url:
 
 # The web console at the address of the API (docs/operating/console.md).

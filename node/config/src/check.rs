@@ -163,6 +163,8 @@ pub struct Api {
     pub request_timeout: Duration,
     /// How long an idle connection is kept.
     pub keep_alive: Duration,
+    /// Where clients reach the API through a proxy: `https://HOST[:PORT]`, without a final slash.
+    pub public_url: Option<String>,
     /// Proxies that are trusted to report a client's address.
     pub trusted_proxies: Networks,
     /// Whether client certificates under the web root are accepted.
@@ -522,6 +524,7 @@ fn api_of(from: &Resolver<'_>, api: ApiSettings, tls: Option<Tls>, limits: ApiLi
         header_timeout: api.header_timeout,
         request_timeout: api.request_timeout,
         keep_alive: api.keep_alive,
+        public_url: api.public_url,
         trusted_proxies: api.trusted_proxies,
         classical_certificates: api.classical_certificates,
         limits,

@@ -1,10 +1,12 @@
-//! The settings of the console's identity provider, of alerts, and of OpenTelemetry.
+//! The settings of the public URL, of the console's identity provider, of alerts, and of OpenTelemetry.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
 use http::Uri;
 
 use super::{
+    Config,
+    api_access::JwksUrl,
     problem::is_user_and_password,
     resolve::Resolver,
     sections::{Alerts, Oidc},
@@ -97,6 +99,36 @@ fn url(text: &str, schemes: &[&str]) -> Result<Option<String>, InvalidValue> {
 
 pub(super) fn https_url(given: Given<'_>) -> Result<Option<String>, InvalidValue> {
     url(given.text, &["https"])
+}
+
+/// A path is refused, because the links of the console start at the root.
+pub(super) fn public_url(given: Given<'_>) -> Result<Option<String>, InvalidValue> {
+    if given.text.is_empty() {
+        return Ok(None);
+    }
+    if given
+        .text
+        .parse::<JwksUrl>()
+        .is_ok_and(|url| url.path == "/")
+    {
+        return Ok(Some(given.text.trim_end_matches('/').to_owned()));
+    }
+    Err(InvalidValue::new(
+        "is not the https URL of a host",
+        "the form is https://HOST[:PORT], without a user, a path or a query",
+    ))
+}
+
+impl Config {
+    /// Where the identity provider sends a browser: `auth.oidc.redirect_url`, or else the callback at `api.public_url`.
+    /// `None`: the address by which the browser has reached the node.
+    #[must_use]
+    pub fn redirect_url(&self) -> Option<String> {
+        self.oidc.redirect_url.clone().or_else(|| {
+            let url = self.api.public_url.as_ref()?;
+            Some(format!("{url}/console/sign-in/callback"))
+        })
+    }
 }
 
 pub(super) fn proxy_url(given: Given<'_>) -> Result<Option<String>, InvalidValue> {

@@ -20,6 +20,7 @@ section! {
         header_timeout: Duration = "10s", duration(ms(100), mins(5));
         request_timeout: Duration = "30s", duration(ms(100), mins(10));
         keep_alive: Duration = "60s", duration(secs(1), hours(1));
+        public_url: Option<String> = "", console::public_url;
         trusted_proxies: Networks = "", parsed;
         classical_certificates: bool = "true", word;
     }
@@ -62,7 +63,7 @@ section! {
         client_secret_file: Option<PathBuf> = "", path;
         /// The requested scopes.
         scopes: Names = "openid", parsed;
-        /// Where the provider sends the browser. `None`: the address by which the browser has reached the node.
+        /// Where the provider sends the browser. `None`: see [`Config::redirect_url`](crate::Config::redirect_url).
         redirect_url: Option<String> = "", console::https_url;
     }
 }

@@ -92,6 +92,7 @@ fn example_file_states_the_defaults() {
         "api.tls.certificate",
         "api.tls.key",
         "api.tls.ca",
+        "api.public_url",
         "api.trusted_proxies",
         "auth.jwt.issuer",
         "auth.jwt.audiences",

@@ -17,6 +17,30 @@ fn arguments_and_variables_of_a_command_keep_their_commas() {
 }
 
 #[test]
+fn public_url_is_an_https_origin_and_the_default_for_signing_in() {
+    let load = |url: &str| of_file(&format!("api: {{public_url: '{url}'}}"));
+    let mut config = load("https://a.example:444/").unwrap().config;
+    assert_eq!(
+        config.redirect_url().unwrap(),
+        "https://a.example:444/console/sign-in/callback"
+    );
+    config.oidc.redirect_url = Some("https://b.example/back".to_owned());
+    assert_eq!(config.redirect_url(), config.oidc.redirect_url);
+    for url in [
+        "a.example",
+        "http://a.example",
+        "https://ada@a.example",
+        "https://a.example:99999",
+        "https://a.example/caxton",
+        "https://a.example/?x",
+        "https://a.example#x",
+    ] {
+        let error = load(url).unwrap_err().to_string();
+        assert!(error.contains("https://HOST[:PORT]"), "{url}: {error}");
+    }
+}
+
+#[test]
 fn unsafe_or_incomplete_settings_are_refused_with_their_cause() {
     let with = |field: &str| command(&format!("run: [/bin/tool], tenants: [acme], {field}"));
     for (text, cause) in [

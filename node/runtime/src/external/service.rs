@@ -173,7 +173,7 @@ struct Tenant {
 pub struct External {
     pub(super) node: Name,
     /// Where clients reach the API of this node.
-    api_address: SocketAddr,
+    api_url: String,
     pub(super) access: Arc<AccessService>,
     pub(super) audit: Arc<Audit>,
     pub(super) control: Arc<ControlState>,
@@ -219,7 +219,11 @@ impl External {
     ) -> Arc<Self> {
         Arc::new(Self {
             node: config.node.name.clone(),
-            api_address,
+            api_url: config
+                .api
+                .public_url
+                .clone()
+                .unwrap_or_else(|| format!("https://{api_address}")),
             usage: Usage::new(
                 config.node.name.as_str(),
                 Arc::clone(&control),
@@ -259,7 +263,7 @@ impl External {
 
     /// The URL of a promise without its token.
     pub fn promise_prefix(&self) -> String {
-        format!("https://{}/promises/", self.api_address)
+        format!("{}/promises/", self.api_url)
     }
 
     pub(super) fn now_ms(&self) -> u64 {
