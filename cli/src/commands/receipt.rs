@@ -26,7 +26,7 @@ use crate::{
 const UNPINNED: &str = "! no key is pinned: anybody can sign a receipt with a key of their own; pass the node's key with --key-file\n";
 const LATE: &str = "! recorded at the export, not at the end of the run: it proves only what the node had stored at that time\n";
 
-/// The proof from the end of the run. The run's node may have missed it: not every credential can be forwarded twice.
+/// The proof from the end of the run, in the log of any node. The run's node has searched only its own.
 async fn earlier_proof(client: &Client, receipt: &RunReceipt) -> Option<StatementProof> {
     let statement: Value = serde_json::from_str(&receipt.statement).ok()?;
     let tenant = Event::from_line(receipt.proof.line.as_bytes())

@@ -59,8 +59,8 @@ fn runs() -> Vec<Operation> {
         get("get_run_receipt", RUN_RECEIPT)
             .doc(
                 "Exports the receipt of an ended run, which can be verified offline.\n\n\
-                 A role in the run's tenant suffices. If no reachable audit log has the end of \
-                 the run, it is recorded now.",
+                 A role in the run's tenant suffices. If the audit log of the run's node lacks the \
+                 end of the run, it is recorded now; `list_statement_proofs` searches the other logs.",
             )
             .access(Access::OneOf(&[AuditRead]))
             .records(&[RunEnded])

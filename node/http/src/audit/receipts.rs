@@ -1,5 +1,7 @@
-//! Receipts of runs. The node that has a run computes its statement, and looks for the event with that hash: in its own log,
-//! and then in those of the others, because the run may have ended before a failover.
+//! Receipts of runs. The node that has a run computes its statement, and proves it from its own log.
+//!
+//! After a failover the event of the run's end is in another log. The client then searches all logs with
+//! [`list_statement_proofs`]. The run's node cannot do that for it: not every credential can be forwarded twice.
 
 use std::{io, sync::Arc};
 
@@ -90,9 +92,6 @@ pub(crate) async fn get_run_receipt(call: &Call) -> Answer<Json<RunReceipt>> {
     let mut proof = None;
     if !details.steps.is_empty() {
         proof = prove(audit, tenant, digest, Search::EndedAt(ended_ms)).await?;
-        if proof.is_none() {
-            proof = ask_other_nodes(call, tenant, digest, ended_ms).await;
-        }
     }
     let recorded_at_export = proof.is_none();
     if recorded_at_export {

@@ -34,7 +34,7 @@ use crate::{
 
 /// In the response of a node that does not have the run: the partitions that it has searched, separated by spaces.
 const SEARCHED: HeaderName = HeaderName::from_static("caxton-searched");
-/// How long a node may take to answer. For a receipt it waits for other nodes in turn.
+/// How long a node may take to answer. For a receipt it searches its audit log.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 /// The pauses before the nodes are asked again. Together they outlast an election.
 const PAUSES_MS: [u64; 6] = [100, 400, 1_000, 2_000, 2_000, 2_500];
