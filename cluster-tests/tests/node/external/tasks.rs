@@ -193,6 +193,7 @@ async fn run_whose_sender_was_revoked_does_not_continue() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn query_beside_a_run_reads_committed_keys_and_changes_nothing() -> Result<()> {
     let site = site("").await?;
+    site.sh("caxton agent deploy demo:script --name job --env QUERIES=run")?;
     site.ask("default/job/7", "set key old").await?;
     let id = site
         .begin("job/7", "set key new\nfetch GET URL/wait\npromise go")

@@ -68,10 +68,11 @@ fn script_of(message: &Message, ctx: &Context) -> Option<String> {
         return Some(ctx.env("ON_SCHEDULE").unwrap_or_default());
     }
     let is_node_answer = message.sender == "node" && message.timer().is_none();
-    let has_script = matches!(
-        message.performative,
-        Performative::Request | Performative::Inform | Performative::Query
-    );
+    let has_script = match message.performative {
+        Performative::Request | Performative::Inform => true,
+        Performative::Query => ctx.env("QUERIES").as_deref() == Some("run"),
+        _ => false,
+    };
     (has_script && !is_node_answer).then(|| message.text().into_owned())
 }
 

@@ -31,6 +31,15 @@ fn keys_are_written_read_and_substituted() {
 }
 
 #[test]
+fn query_is_a_script_if_the_environment_requests_it() {
+    let node = Node::default();
+    node.set_env("QUERIES", "run");
+    let query = fake::message("m", Performative::Query, "say a");
+    let reply = node.deliver(&mut Script, query).unwrap().pop().unwrap();
+    assert_eq!(reply.content, b"a");
+}
+
+#[test]
 fn script_continues_after_a_failed_call() {
     let node = Node::default();
     node.on_ask("echo", |request| {
@@ -85,7 +94,7 @@ fn other_performatives_and_answers_of_the_node_are_only_counted() {
     let node = Node::default();
     let mut answer = fake::message("m", Performative::Inform, "trap");
     answer.sender = "node".to_owned();
-    for message in [answer, fake::message("m", Performative::Propose, "trap")] {
+    for message in [answer, fake::message("m", Performative::Query, "trap")] {
         assert_eq!(node.deliver(&mut Script, message), Ok(vec![]));
     }
     assert_eq!(output(&node, "get other"), "2");
