@@ -12,7 +12,6 @@
 //! ctx.fetch(Request::post("https://bank.example.com/invoices").body(paid.url()?))?;
 //! let reminder = ctx.tasks().sleep(Duration::from_secs(86_400));
 //! if tasks::first(&[&paid, &reminder])? == 1 {
-//!     reminder.wait()?;
 //!     ctx.ask("mail", "remind")?;
 //! }
 //! let receipt = paid.wait()?;
@@ -168,7 +167,7 @@ impl<T> Task<'_, T> {
         let timeout = self.handle.ctx.tasks().sleep(timeout);
         match first(&[&self, &timeout])? {
             0 => self.wait().map(Some),
-            _ => timeout.wait().map(|()| None),
+            _ => Ok(None),
         }
     }
 
@@ -241,7 +240,7 @@ pub fn all<'a, T>(tasks: impl IntoIterator<Item = Task<'a, T>>) -> Result<Vec<T>
     let tasks = Vec::from_iter(tasks);
     let mut open: Vec<&dyn Awaitable<'a>> = tasks.iter().map(|task| task as _).collect();
     while !open.is_empty() {
-        open.remove(first(&open)?).handle().check_not_failed()?;
+        open.remove(first(&open)?);
     }
     tasks.into_iter().map(Task::wait).collect()
 }

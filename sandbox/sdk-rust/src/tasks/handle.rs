@@ -12,6 +12,12 @@ use crate::{CallError, Context};
 pub trait Awaitable<'a> {
     #[doc(hidden)]
     fn handle(&self) -> &Handle<'a>;
+
+    /// Whether a wait has received its result, its error or its next piece, which can then be read without waiting.
+    fn is_ready(&self) -> bool {
+        let handle = self.handle();
+        handle.id.get().is_none() || handle.unread.borrow().is_some()
+    }
 }
 
 #[derive(Debug)]
@@ -34,7 +40,7 @@ impl<'a> Handle<'a> {
 
     /// Waits for the next event. After the last one it is `End`.
     pub(super) fn next_event(&self) -> Event {
-        match first(&[self]) {
+        match first_ready(&[self]) {
             Ok(_) => self.unread.take().unwrap_or(Event::End),
             Err(error) => error.into(),
         }
@@ -69,16 +75,22 @@ impl Drop for Handle<'_> {
     }
 }
 
-/// Waits until one of the tasks has ended or failed, or a stream has its head or a piece, and returns its position. Its
+/// Waits until one of the tasks has ended, or a stream has its head or a piece, and returns its position. Its
 /// result can then be read without waiting. The others continue.
 ///
 /// # Errors
-/// `invalid` unless there are 1 to 256 tasks.
+/// The error of that task, also after a cancellation; [`Awaitable::is_ready`] finds the task. `invalid` unless there are
+/// 1 to 256 tasks.
 pub fn first(tasks: &[&dyn Awaitable<'_>]) -> Result<usize, CallError> {
+    let position = first_ready(tasks)?;
+    tasks[position].handle().check_not_failed()?;
+    Ok(position)
+}
+
+/// As [`first`], but also returns the position of a task that has failed.
+fn first_ready(tasks: &[&dyn Awaitable<'_>]) -> Result<usize, CallError> {
     let handles = || tasks.iter().map(|task| task.handle());
-    let is_ready =
-        |handle: &Handle<'_>| handle.id.get().is_none() || handle.unread.borrow().is_some();
-    if let Some(position) = handles().position(is_ready) {
+    if let Some(position) = handles().position(Handle::is_ready) {
         return Ok(position);
     }
     let no_task = || CallError::new("invalid", "a wait needs an open task");

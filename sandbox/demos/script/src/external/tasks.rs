@@ -120,7 +120,9 @@ impl<'a> ExternalCommands<'a> {
     pub(super) fn any(&mut self, _: Arguments<'_>) -> Result<Lines, Failure> {
         let started = &mut self.tasks.started;
         let open: Vec<_> = started.iter().map(|(_, task)| task.awaitable()).collect();
-        let position = tasks::first(&open)?;
+        // A failed task is removed too, so that its error is output only once.
+        let position = tasks::first(&open)
+            .or_else(|error| open.iter().position(|task| task.is_ready()).ok_or(error))?;
         Ok(started.remove(position).1.wait(self.ctx)?)
     }
 

@@ -50,6 +50,10 @@ fn any_takes_the_earliest_task_that_was_not_dropped() {
     node.resolve_after(Duration::from_millis(5), "paid", "12");
     let script = "start nap 9\nstart nap 1\nstart promise paid\ndrop 2\nany\nall";
     assert_eq!(run(&node, script).unwrap(), "12\nok");
+    assert_eq!(
+        run(&node, "start nap 9\nstart ask nobody a\nany\nall").unwrap(),
+        run(&node, "ask nobody a\nnap 9").unwrap()
+    );
     for script in ["drop 1", "start say a", "start", "into key"] {
         assert!(matches!(run(&node, script), Err(Error::Invalid(_))));
     }

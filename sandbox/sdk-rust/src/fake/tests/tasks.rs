@@ -1,6 +1,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::*;
+use crate::tasks::Awaitable as _;
 use crate::{CallError, Completion, Prompt, Response, Tool, ToolResult, tasks};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -81,6 +82,21 @@ fn wait_for_all_ends_with_the_earliest_error() {
         Ok(())
     });
     assert_eq!(days, 0);
+}
+
+#[test]
+fn wait_for_the_first_returns_the_error_of_a_failed_or_cancelled_task() {
+    let node = node();
+    node.cancel_after(DAY);
+    run(&node, |ctx| {
+        let (paid, refused) = (ctx.tasks().promise("paid"), ctx.tasks().promise("a/b"));
+        assert_eq!(kind(tasks::first(&[&paid, &refused])), "invalid");
+        assert!(refused.is_ready() && !paid.is_ready());
+        let reminder = ctx.tasks().sleep(2 * DAY);
+        assert_eq!(kind(tasks::first(&[&paid, &reminder])), "cancelled");
+        assert_eq!(kind(paid.wait()), "cancelled");
+        Ok(())
+    });
 }
 
 #[test]
