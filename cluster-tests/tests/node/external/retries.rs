@@ -45,5 +45,20 @@ async fn models_are_retried_with_a_journal_and_other_calls_only_by_their_setting
         assert_eq!(calls.len(), requests, "{agent}: {script}: {status}");
         assert!(calls.iter().all(|call| call.key() == calls[0].key()));
     }
+    let error = r#"{"jsonrpc":"2.0","id":1,"error":{"code":-32000,"message":"overloaded"}}"#;
+    let (sum, reported) = (r#""text":"3""#, "server reports: overloaded");
+    for (agent, status, retry_after, requests, output) in [
+        ("all", 429, 0, 2, sum),
+        ("all", 503, 0, 2, sum),
+        ("all", 429, 3_600, 1, reported),
+        ("all", 400, 0, 1, reported),
+        ("job", 503, 0, 1, reported),
+    ] {
+        let before = site.server.calls().len();
+        site.server.refuse_next_with(1, status, retry_after, error);
+        site.expect(agent, tool, output).await?;
+        let made = site.server.calls().len() - before;
+        assert_eq!(made, requests, "{agent}: {status}");
+    }
     Ok(())
 }

@@ -15,7 +15,7 @@ use rmcp::{
 };
 use sse_stream::{Sse, SseStream};
 
-use super::session::{Allowance, IDEMPOTENCY_META, MESSAGE_BYTES_MAX};
+use super::session::{Allowance, IDEMPOTENCY_META, MESSAGE_BYTES_MAX, reported};
 use crate::{
     client::{Client, Destination, Request, Response},
     failure::{CallFailure, FailureKind},
@@ -193,7 +193,16 @@ impl StreamableHttpClient for Transport {
             Ok(answer) if status.is_success() => {
                 return Ok(StreamableHttpPostResponse::Json(answer, new_session));
             }
-            Ok(ServerJsonRpcMessage::Error(answer)) if !is_unauthorized => answer.error,
+            Ok(ServerJsonRpcMessage::Error(answer)) if !is_unauthorized => {
+                let failure = reported(&answer.error, &self.masker)
+                    .of_response(status, retry_after.as_deref());
+                // As a JSON-RPC error it would lose its status, and not be retried. Discovery needs that error to continue
+                // with `initialize`.
+                if failure.is_transient && !is_discovery {
+                    return Err(Failure::Client(failure));
+                }
+                answer.error
+            }
             // A server of an earlier revision; the client continues with `initialize`.
             _ if status.is_client_error() && !is_unauthorized && is_discovery => {
                 ErrorData::invalid_request(status.to_string(), None)

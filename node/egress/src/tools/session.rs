@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use rmcp::{
-    RoleClient, ServiceError,
+    ErrorData, RoleClient, ServiceError,
     model::{
         CallToolRequestParams, CallToolResponse, ClientCapabilities, ClientConfig, ClientRequest,
         ErrorCode, Implementation, ListToolsRequest, PaginatedRequestParams, ProtocolVersion,
@@ -255,10 +255,7 @@ impl Session {
     fn failure(&self, error: &ServiceError) -> CallFailure {
         let failure = match error {
             ServiceError::TransportSend(error) => of_transport(error),
-            ServiceError::McpError(error) => FailureKind::Failed.because(
-                self.masker
-                    .text(&format!("the tool's server reports: {}", error.message)),
-            ),
+            ServiceError::McpError(error) => reported(error, &self.masker),
             ServiceError::ResponseTooLarge { .. } => too_large(MESSAGE_BYTES_MAX),
             ServiceError::TransportClosed => {
                 FailureKind::Failed.because("the tool's server has ended the session")
@@ -379,6 +376,12 @@ impl Session {
             Ok(text)
         })
     }
+}
+
+/// The failure for a JSON-RPC error of a server.
+pub(super) fn reported(error: &ErrorData, masker: &Masker) -> CallFailure {
+    let reason = format!("the tool's server reports: {}", error.message);
+    FailureKind::Failed.because(masker.text(&reason))
 }
 
 fn of_transport(error: &DynamicTransportError) -> CallFailure {
