@@ -1,46 +1,37 @@
 //! The imports of a program: the functions that it can call on its node. Implements the sandbox's `Host`.
 
+mod log;
+mod sending;
 mod tasks;
 
 use std::{
     fmt::Display,
     future::ready,
     mem,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
 
 use caxton_actors::{
-    agent::{DELETE_ENTITY_CONTENT_TYPE, Run},
+    agent::Run,
     conversation::RESERVED,
-    envelope::{self, Spending, reply_by_at},
-    gateway::{COPIES_MAX, DURABLE_COPY_BYTES_MAX, Refusal, RouteRequest},
+    envelope::Spending,
     key_copy::KeyCopy,
-    labels,
-    new_message::NewMessage,
-    ports::{
-        Authorship, Ids as _, Ledger, LedgerError, PartitionId, ProgramFailure, Reaction,
-        StartOrder, unix_ms,
-    },
+    ports::{Ledger, LedgerError, PartitionId, StartOrder, unix_ms},
     timers::StoredTimers,
 };
-use caxton_capabilities::{Address, AgentId, MessageId, Principal, Topic};
+use caxton_capabilities::{Address, AgentId, Principal};
 use caxton_sandbox::{
-    self as sandbox, AgentError, AwaitedEvent, AwaitedReply, ExternalCall, Host, Level, Limits,
-    Narrowing, NewTimer, Outgoing, ProgramClock, Task, Timer,
+    AgentError, AwaitedEvent, AwaitedReply, ExternalCall, Host, Level, Limits, Narrowing, NewTimer,
+    Outgoing, ProgramClock, Task, Timer,
 };
 
 use crate::{
-    authority::{AdmittedMessage, SenderAuthority},
+    authority::SenderAuthority,
     calls::Requests,
     external::{CallEffects, OpenCalls, RunBudget, Work},
-    failures::{bounded, fault_of},
     host::ProgramHost,
-    messages::{Parsed, invalid, performative_of, topic},
-    refusals::line_time,
+    messages::{invalid, topic},
     triggers::{Timers, TriggerChanges},
 };
 
@@ -95,64 +86,7 @@ impl Host for AgentHost {
     }
 
     fn admit(&self, message: &Outgoing) -> Result<String, AgentError> {
-        let id = self.node.environment.message();
-        let id = self.run.as_ref().map_or(id, |run| run.message_id(id));
-        let parsed = self.parse(message)?;
-        if parsed.receiver == Principal::Node && message.reply_with.as_deref() == Some(labels::PART)
-        {
-            return Err(invalid(
-                "a part cannot go to `node`: keep the sender and the reply token of the request, and address it to these",
-            ));
-        }
-        if parsed.receiver == Principal::Node
-            && parsed.topic.is_none()
-            && message.content_type == DELETE_ENTITY_CONTENT_TYPE
-        {
-            self.refuse_on_copy()?;
-            if self.address.entity.is_none() {
-                return Err(invalid("only an entity can delete itself"));
-            }
-        }
-        let me = Principal::Agent(self.address.clone());
-        let subscribers = match &parsed.topic {
-            Some(topic) => self.subscribers(topic, parsed.delivery, message.content.len())?,
-            None => Vec::new(),
-        };
-        let delivery = parsed.delivery.unwrap_or(envelope::Delivery::AtLeastOnce);
-        let authorship = self.authority.authorship(&parsed.receiver);
-        let route_request = RouteRequest {
-            sender: &me,
-            receiver: &parsed.receiver,
-            delivery,
-            performative: performative_of(message.performative),
-            bytes: message.content.len(),
-            conversation: parsed
-                .conversation
-                .or_else(|| self.authority.conversation()),
-            token: authorship.token.as_ref(),
-            is_signed: false,
-            answers_call: self.answers_call(&parsed.receiver, message),
-        };
-        let gateway = &self.node.gateway;
-        let permitted = gateway
-            .may_send(&route_request)
-            .and_then(|()| gateway.may_publish(&route_request, &subscribers));
-        permitted.map_err(|refusal| {
-            if gateway.is_caused_by_node(&route_request, &refusal) {
-                self.failed(&refusal)
-            } else {
-                let is_stopped = matches!(refusal, Refusal::Stopped(_));
-                self.has_met_stopped.fetch_or(is_stopped, Ordering::Relaxed);
-                refused(refusal)
-            }
-        })?;
-        self.authority.admitted(AdmittedMessage {
-            id,
-            parsed,
-            authorship,
-            subscribers,
-        });
-        Ok(id.to_string())
+        self.admit_message(message)
     }
 
     fn ask(&self, request: Outgoing, timeout: Duration) -> AwaitedReply {
@@ -354,50 +288,6 @@ impl AgentHost {
         call(&mut self.effects().triggers, timers).map_err(|error| self.failed(&error))
     }
 
-    /// Whether a message answers a call, by its label or by the id of its request.
-    fn answers_call(&self, receiver: &Principal, message: &Outgoing) -> bool {
-        let named = message.in_reply_to.as_deref();
-        let is_call =
-            |asked: &envelope::Envelope| !asked.callers.is_empty() && asked.sender == *receiver;
-        labels::answered_call(receiver, named).is_some()
-            || (self.authority.envelope()).is_some_and(|asked| {
-                is_call(&asked) && named.is_some_and(|id| id.parse() == Ok(asked.id))
-            })
-    }
-
-    /// The subscribers of a publication, if their copies are within the limits of the reaction.
-    fn subscribers(
-        &self,
-        topic: &Topic,
-        delivery: Option<envelope::Delivery>,
-        bytes: usize,
-    ) -> Result<Vec<Address>, AgentError> {
-        self.refuse_on_copy()?;
-        let gateway = &self.node.gateway;
-        if gateway.may_miss_subscribers() {
-            return Err(self.failed(&"this node has not caught up with its cluster since its start, and may not know all subscribers"));
-        }
-        let found = gateway.subscribers(&self.address.tenant, topic);
-        let delivery = delivery.or_else(|| Some(self.authority.envelope()?.delivery));
-        let stored = if delivery == Some(envelope::Delivery::AtLeastOnce) {
-            bytes
-        } else {
-            0
-        };
-        let mut effects = self.effects();
-        let (copies, durable_bytes) = (
-            effects.copies + found.len(),
-            effects.durable_bytes + found.len() * stored,
-        );
-        if copies > COPIES_MAX || durable_bytes > DURABLE_COPY_BYTES_MAX {
-            return Err(AgentError::Quota(format!(
-                "the publications of one reaction may have {COPIES_MAX} copies, and {DURABLE_COPY_BYTES_MAX} bytes in durable ones"
-            )));
-        }
-        (effects.copies, effects.durable_bytes) = (copies, durable_bytes);
-        Ok(found)
-    }
-
     /// Records a failure of the node, so that the current message has no effect and a durable one is handled again.
     fn failed(&self, error: &dyn Display) -> AgentError {
         self.noted
@@ -413,146 +303,6 @@ impl AgentHost {
             .unwrap_or_else(PoisonError::into_inner);
         outage.take()
     }
-
-    pub(crate) fn take_met_stopped(&self) -> bool {
-        self.has_met_stopped.swap(false, Ordering::Relaxed)
-    }
-
-    fn write_log(&self, level: &str, text: &str) {
-        let at = line_time(&*self.node.environment);
-        let message = self.authority.handled();
-        self.node
-            .logs
-            .write(self.agent, message, at, level, &self.noted.masked(text));
-    }
-
-    /// Writes a fault to the agent's log, so that its author sees why a message failed.
-    pub(crate) fn note(&self, fault: &sandbox::Fault) {
-        match fault {
-            sandbox::Fault::Agent(error) => {
-                self.write_log("node", &format!("{fault}: {}", bounded(error.text())));
-            }
-            sandbox::Fault::Suspended => {}
-            other => self.write_log("node", &other.to_string()),
-        }
-    }
-
-    /// Logs a negative reply to a webhook whose sender does not wait for it.
-    pub(crate) fn note_refused_hook(&self, reaction: &Reaction) {
-        use envelope::Performative::{Failure, NotUnderstood, Refuse};
-        let mut replies = reaction
-            .sent
-            .iter()
-            .filter(|sent| matches!(sent.receiver, Principal::Operator(_)));
-        if let Some(reply) =
-            replies.find(|reply| matches!(reply.performative, Failure | NotUnderstood | Refuse))
-        {
-            let text = format!(
-                "the reply `{}` to a webhook is dropped; with `caxton hook add --wait` the agent gets a `request`, and the sender its reply",
-                reply.performative
-            );
-            self.write_log("node", &text);
-        }
-    }
-
-    /// A failure without the secrets that the program has read: its texts reach senders, traces and dead letters.
-    pub(crate) fn masked(&self, mut failure: ProgramFailure) -> ProgramFailure {
-        for text in failure.exception.iter_mut().chain([&mut failure.reason]) {
-            *text = self.noted.masked(text).into_owned();
-        }
-        failure
-    }
-
-    pub(crate) fn reaction_of(
-        &self,
-        reaction: sandbox::Reaction,
-        triggers: TriggerChanges,
-    ) -> Result<Reaction, ProgramFailure> {
-        let invalid = |error: &AgentError| fault_of(&sandbox::Fault::Agent(error.clone()));
-        if let Some(key) = reaction.writes.keys().find(|key| key.starts_with(RESERVED)) {
-            return refuse_reserved(key)
-                .map(|()| Reaction::default())
-                .map_err(|error| invalid(&error));
-        }
-        let mut sent = Vec::with_capacity(reaction.sent.len());
-        for (id, message) in reaction.sent {
-            let id: Option<MessageId> = id.parse().ok();
-            let admitted = id.and_then(|id| self.authority.take(id));
-            let admitted = admitted.ok_or_else(|| ProgramFailure {
-                kind: "internal",
-                reason: "the host did not admit a message of the reaction".to_owned(),
-                own: None,
-                lasting: true,
-                exception: None,
-            })?;
-            let AdmittedMessage {
-                id,
-                mut parsed,
-                authorship,
-                subscribers,
-            } = admitted;
-            let topic = parsed.topic.take();
-            let mut draft = self.draft_of(Some(id), parsed, authorship, message);
-            let Some(topic) = topic else {
-                sent.push(draft);
-                continue;
-            };
-            draft.reply_with = Some(labels::of_topic(&topic));
-            sent.push(draft.clone());
-            sent.extend(
-                subscribers
-                    .into_iter()
-                    .map(|agent| draft.for_subscriber(&topic, agent)),
-            );
-        }
-        Ok(Reaction {
-            sent,
-            writes: reaction.writes,
-            timers: triggers.timers,
-            subscriptions: triggers.subscriptions,
-        })
-    }
-
-    /// Parses and checks a message from the program.
-    fn parse(&self, message: &Outgoing) -> Result<Parsed, AgentError> {
-        let bytes_max = self.node.gateway.limits().message_bytes_max;
-        Parsed::of(message, &self.address.tenant, bytes_max)
-    }
-
-    fn draft_of(
-        &self,
-        id: Option<MessageId>,
-        parsed: Parsed,
-        authority: Authorship,
-        message: Outgoing,
-    ) -> NewMessage {
-        let Parsed {
-            receiver,
-            conversation,
-            protocol,
-            delivery,
-            ..
-        } = parsed;
-        NewMessage {
-            id,
-            sender: Principal::Agent(self.address.clone()),
-            performative: performative_of(message.performative),
-            receiver,
-            conversation,
-            protocol,
-            reply_with: message.reply_with.map(Into::into),
-            in_reply_to: message.in_reply_to.map(Into::into),
-            reply_by: message
-                .reply_by
-                .map(|named| reply_by_at(named, self.now_ms())),
-            content_type: message.content_type.into(),
-            content: message.content.into(),
-            delivery,
-            trace: None,
-            authority,
-            is_signed: false,
-        }
-    }
 }
 
 fn refuse_reserved(key: &str) -> Result<(), AgentError> {
@@ -562,29 +312,4 @@ fn refuse_reserved(key: &str) -> Result<(), AgentError> {
         ));
     }
     Ok(())
-}
-
-fn refused(refusal: Refusal) -> AgentError {
-    let text = refusal.to_string();
-    match refusal {
-        Refusal::Denied(_)
-        | Refusal::DeniedRemotely(_)
-        | Refusal::NotAccepted { .. }
-        | Refusal::NoEntities(_)
-        | Refusal::EntityLimit(_)
-        | Refusal::Unsigned(_) => AgentError::Denied(text),
-        Refusal::UnknownReceiver(_) => AgentError::NotFound(text),
-        Refusal::TooLarge { .. } | Refusal::TooLargeForReceiver(_) => AgentError::Quota(text),
-        Refusal::Stopped(_)
-        | Refusal::Busy { .. }
-        | Refusal::NotDurable(_)
-        | Refusal::Draining
-        | Refusal::NotKnownYet(_)
-        | Refusal::Moved(_)
-        | Refusal::NoLeader { .. }
-        | Refusal::NotVerified { .. }
-        | Refusal::KeyReused
-        | Refusal::Forgotten
-        | Refusal::Unreachable { .. } => AgentError::Failed(text),
-    }
 }
