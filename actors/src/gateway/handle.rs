@@ -28,6 +28,7 @@ use super::{
     repeated::Labelled,
     routes::Routes,
     timers::Timers,
+    traced_streams::TracedStreams,
     waiting::{Ticket, Waiting},
 };
 use crate::{
@@ -101,6 +102,7 @@ pub(super) struct Inner {
     canaries: broadcast::Sender<(Address, CanaryResult)>,
     totals: Totals,
     runs: Runs,
+    traced_streams: TracedStreams,
     pub(super) receiver_limit: std::sync::OnceLock<ReceiverLimit>,
 }
 
@@ -146,6 +148,7 @@ impl Gateway {
             canaries: broadcast::Sender::new(CANARY_RESULTS_MAX),
             totals: Totals::default(),
             runs: Runs::default(),
+            traced_streams: TracedStreams::default(),
         }))
     }
 
@@ -400,6 +403,9 @@ impl Gateway {
 
     /// The same, for a caller that has just read the clock.
     pub(crate) fn record_at(&self, now: SystemTime, envelope: &Envelope, step: Step) {
+        if envelope.is_part() && self.0.traced_streams.omits(envelope, &step) {
+            return;
+        }
         let hop = Hop {
             trace: envelope.trace.trace,
             message: envelope.id,

@@ -38,6 +38,7 @@ mod routes;
 mod timers;
 mod topics;
 mod totals;
+mod traced_streams;
 mod waiting;
 
 pub use accepts::SENDERS_MAX;

@@ -26,12 +26,16 @@ const REST: &str = "answer is please wait!";
 const EVENT_TIMEOUT: Duration = Duration::from_secs(90);
 
 fn post(script: &str) -> Result<Request> {
+    post_to("job", script)
+}
+
+fn post_to(agent: &str, script: &str) -> Result<Request> {
     let message = SendMessage {
         wait_ms: Some(90_000),
-        ..durable("job", "request", script)
+        ..durable(agent, "request", script)
     };
     let request = Request::new("POST".parse()?, paths::REPLY_STREAM).json(&message)?;
-    Ok(request.header_if("idempotency-key", Some("one".to_owned())))
+    Ok(request.header_if("idempotency-key", Some(agent.to_owned())))
 }
 
 fn get(run: &str) -> Request {
@@ -224,21 +228,26 @@ async fn stream_resumes_through_every_node_and_continues_over_a_failover() -> Re
 async fn stream_is_one_row_of_its_trace() -> Result<()> {
     let site = site("").await?;
     let client = &site.operator.client;
-    let mut stream = Stream::open(client, post("model-stream default many")?, None).await?;
-    assert_eq!(stream.rest().await?.matches("long").count(), 200);
-    let path = paths::fill(paths::TRACE, &[&stream.sent.context("no result")?.trace]);
-    let rows = until("the reply in the trace", async || {
-        let trace = client.call::<Trace>(Request::get(&path)).await.ok();
-        Ok(trace
-            .map(|trace| trace.messages)
-            .filter(|rows| rows.iter().any(|row| row.performative == "inform")))
-    })
-    .await?;
-    assert_eq!(
-        rows.iter()
-            .filter(|row| row.performative == "agree")
-            .count(),
-        1
-    );
+    site.deploy("plain", "--right 'model default'")?;
+    for agent in ["job", "plain"] {
+        let request = post_to(agent, "model-stream default many\npart a\npart b")?;
+        let mut stream = Stream::open(client, request, None).await?;
+        assert_eq!(stream.rest().await?.matches("long").count(), 200);
+        let path = paths::fill(paths::TRACE, &[&stream.sent.context("no result")?.trace]);
+        let rows = until("the reply in the trace", async || {
+            let trace = client.call::<Trace>(Request::get(&path)).await.ok();
+            Ok(trace
+                .map(|trace| trace.messages)
+                .filter(|rows| rows.iter().any(|row| row.performative == "inform")))
+        })
+        .await?;
+        assert_eq!(
+            rows.iter()
+                .filter(|row| row.performative == "agree")
+                .count(),
+            1,
+            "{agent}"
+        );
+    }
     Ok(())
 }
