@@ -6,7 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use caxton_actors::runs::parts::{PartPosition, PartReader};
+use caxton_actors::{
+    ports::PartitionId,
+    runs::parts::{PartPosition, PartReader},
+};
 use caxton_api::{codes, paths, types::ReplyEvent};
 use caxton_capabilities::{Address, MessageId, TraceId};
 use caxton_mesh::PeerName;
@@ -19,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     extract::Caller,
+    forward::searched_partitions,
     permit::HandlerContext,
     problem::{Answer, Failure},
     run_stream::{self, ENDED_TRACE, RunEvents},
@@ -59,7 +63,7 @@ enum Search {
     /// With its [`ENDED_TRACE`].
     Found(RunEvents, Option<HeaderValue>),
     NotFound,
-    /// A limit has refused the search, or it has failed.
+    /// A limit has refused the search, it has failed, or it has not read the receiver's ledger.
     Busy,
 }
 
@@ -91,6 +95,22 @@ impl FollowedRequest {
             .node_of(&self.receiver)
     }
 
+    fn partition(&self) -> Option<PartitionId> {
+        let node = self.context.seen(&self.caller);
+        node.tree.gateway.partition_of(&self.receiver)
+    }
+
+    /// Whether a search of this node misses no ledger that a later search could read.
+    fn can_search_here(&self) -> bool {
+        let node = self.context.seen(&self.caller);
+        let port = node.tree.gateway.routes().get(&self.receiver);
+        match port {
+            Some(port) => port.home.is_open() && port.home.ledger().is_leased(),
+            // A partition has no leader during an election.
+            None => self.partition().is_none() || self.caller.origin.forwarded_by.is_some(),
+        }
+    }
+
     async fn search(&self, node: Option<&PeerName>, position: PartPosition) -> Search {
         let Some((forwarding, node)) = self.context.forwarding.as_ref().zip(node) else {
             return self.search_here(position);
@@ -112,11 +132,14 @@ impl FollowedRequest {
             }
             Ok((head, _))
                 if head.status == StatusCode::TOO_MANY_REQUESTS
-                    || head.status.is_server_error() =>
+                    || head.status.is_server_error()
+                    || has_skipped(&head.headers, self.partition()) =>
             {
                 Search::Busy
             }
-            Err(failure) if failure.code() == codes::BUSY || failure.code() == codes::NOT_READY => {
+            Err(failure)
+                if [codes::BUSY, codes::NOT_READY, codes::NO_ANSWER].contains(&failure.code()) =>
+            {
                 Search::Busy
             }
             Ok(_) | Err(_) => Search::NotFound,
@@ -125,6 +148,7 @@ impl FollowedRequest {
 
     fn search_here(&self, position: PartPosition) -> Search {
         let node = self.context.seen(&self.caller);
+        let could_search = self.can_search_here();
         match node.tree.gateway.find_run(self.id) {
             // SECURITY: the key may have been used for another receiver, to which the caller may no longer send.
             Ok(Some(run))
@@ -137,19 +161,17 @@ impl FollowedRequest {
                     ended_trace,
                 )
             }
-            Ok(_)
-                if node
-                    .tree
-                    .gateway
-                    .routes()
-                    .get(&self.receiver)
-                    .is_none_or(|port| port.home.ledger().is_leased()) =>
-            {
-                Search::NotFound
-            }
+            Ok(_) if could_search && self.can_search_here() => Search::NotFound,
             Ok(_) | Err(_) => Search::Busy,
         }
     }
+}
+
+/// Whether a node that has not found the run could not read this partition, as a leader whose lease has lapsed.
+fn has_skipped(response: &HeaderMap, partition: Option<PartitionId>) -> bool {
+    searched_partitions(response)
+        .zip(partition)
+        .is_some_and(|(searched, partition)| !searched.contains(&partition))
 }
 
 /// An event of another node; `None` for a comment.
@@ -245,5 +267,25 @@ impl Follower {
                 pause = pause.min(RETRY);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn search_without_the_partition_of_the_receiver_is_inconclusive() {
+        for (searched, partition, expected) in [
+            ("1 2", Some(2), false),
+            ("1 12", Some(2), true),
+            ("", Some(2), true),
+            ("", None, false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("caxton-searched", HeaderValue::from_static(searched));
+            assert_eq!(has_skipped(&headers, partition.map(PartitionId)), expected);
+        }
+        assert!(!has_skipped(&HeaderMap::new(), Some(PartitionId(2))));
     }
 }
