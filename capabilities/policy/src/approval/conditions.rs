@@ -70,17 +70,21 @@ impl ArgumentType {
         }
     }
 
-    /// The parts of `argument` that have this type.
-    pub(super) fn select(&self, argument: &Argument) -> Option<RestrictedExpression> {
+    /// The parts of `argument` that have this type. `number` reads those of type `Long`.
+    pub(super) fn select(
+        &self,
+        argument: &Argument,
+        number: fn(&Argument) -> Option<i64>,
+    ) -> Option<RestrictedExpression> {
         match (self, argument) {
-            (Self::Long, Argument::Long(value)) => Some(RestrictedExpression::new_long(*value)),
+            (Self::Long, _) => number(argument).map(RestrictedExpression::new_long),
             (Self::Bool, Argument::Bool(value)) => Some(RestrictedExpression::new_bool(*value)),
             (Self::String, Argument::String(value)) => {
                 Some(RestrictedExpression::new_string(value.clone()))
             }
             (Self::Record(fields), Argument::Object(values)) => {
                 let fields = fields.iter().filter_map(|(name, field)| {
-                    Some((name.clone(), field.select(values.get(name)?)?))
+                    Some((name.clone(), field.select(values.get(name)?, number)?))
                 });
                 RestrictedExpression::new_record(fields).ok()
             }

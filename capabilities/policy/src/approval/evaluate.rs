@@ -5,7 +5,7 @@ use std::{cell::OnceCell, sync::Arc};
 use caxton_capabilities::{ApprovalTerms, CallFacts, PolicyRequest};
 use cedar_policy::{Authorizer, EntityUid, RestrictedExpression};
 
-use super::{arguments::Argument, rule::ApprovalRule};
+use super::{arguments::Argument, fractions::DOUBLED, rule::ApprovalRule};
 use crate::{
     clock::Zones,
     directory::Directory,
@@ -81,7 +81,9 @@ impl Call<'_> {
         let applies = self.evaluate(rule, request, self.attributes()).or_else(|| {
             let arguments = self.arguments.get_or_init(|| Argument::parse(self.json()));
             let mut attributes = self.attributes();
-            attributes.push(("arguments", rule.conditions.arguments.select(arguments)?));
+            let types = &rule.conditions.arguments;
+            attributes.push(("arguments", types.select(arguments, Argument::integer)?));
+            attributes.push((DOUBLED, types.select(arguments, Argument::doubled)?));
             self.evaluate(rule, request, attributes)
         });
         // SECURITY: a rule that cannot be evaluated holds the call.

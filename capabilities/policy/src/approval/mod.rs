@@ -10,11 +10,13 @@
 //! | `rule` | annotations and scope of a rule |
 //! | `conditions` | the facts that a rule reads, and the types of its arguments |
 //! | `arguments` | the JSON of a call |
+//! | `fractions` | comparisons of decimal numbers with integers |
 //! | `evaluate` | the rules that hold one call |
 
 mod arguments;
 mod conditions;
 mod evaluate;
+mod fractions;
 mod rule;
 
 pub(crate) use conditions::misplaced_fact;

@@ -9,10 +9,14 @@ use cedar_policy::{
     },
 };
 
-use super::conditions::{Conditions, FACTS};
+use super::{
+    conditions::{Conditions, FACTS},
+    fractions::with_doubled_comparisons,
+};
 use crate::{
     reads::{Sight, may_apply},
     schema::{Kind, text_with},
+    stack::with_room,
 };
 
 /// The requests of agents that can be held.
@@ -87,11 +91,12 @@ impl ApprovalRule {
                 ));
             }
         }
+        let evaluated = with_room(|| with_doubled_comparisons(body))?;
         Ok(Some(Self {
             approvers,
             expires_after_ms,
             name: policy.id().to_string(),
-            set: PolicySet::from_policies([policy.clone()]).map_err(|error| error.to_string())?,
+            set: PolicySet::from_policies([evaluated]).map_err(|error| error.to_string())?,
             sight: sight.clone(),
             conditions,
             kinds,

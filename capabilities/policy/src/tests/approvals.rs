@@ -94,7 +94,8 @@ fn unreadable_arguments_need_approval() {
     let large = format!(r#"{{"amount":1,"a":"{}"}}"#, "a".repeat(1 << 20));
     let deep = format!(r#"{{"amount":1,"a":{}{}}}"#, "[".repeat(33), "]".repeat(33));
     for arguments in [
-        r#"{"amount":100.5}"#,
+        r#"{"amount":1.5e3}"#,
+        r#"{"amount":1.5E0}"#,
         r#"{"amount":1e3}"#,
         r#"{"amount":1e999}"#,
         r#"{"amount":"500"}"#,
@@ -149,6 +150,101 @@ fn argument_has_the_type_of_its_use_and_an_error_holds_the_call() {
         let trust = trust(&rule(SHOP, condition));
         let is_held = |value: &str| terms(&trust, refund(&format!(r#"{{"a":{value}}}"#))).is_some();
         assert!(!is_held(free) && is_held(held), "{condition}");
+    }
+}
+
+/// Checks the values of the field `A` that pass and that are held. The field `B` is 1.25.
+#[track_caller]
+fn check_numbers(clauses: &str, free: &str, held: &str) {
+    let text = clauses
+        .replace('A', "context.arguments.order.a")
+        .replace('B', "context.arguments.b");
+    let trust = trust(&format!(r#"@id("one") @approval forbid {SHOP} {text};"#));
+    for (values, is_held) in [(free, false), (held, true)] {
+        for value in values.split_whitespace() {
+            let arguments = format!(r#"{{"b":1.25,"order":{{"a":{value}}}}}"#);
+            let found = terms(&trust, refund(&arguments));
+            assert_eq!(found.is_some(), is_held, "{clauses}: {value}");
+        }
+    }
+}
+
+#[test]
+fn decimal_number_is_compared_exactly_with_integer_literals() {
+    for (clauses, free, held) in [
+        ("when { A > 100 }", "19.99 100 100.00 -500.5", "100.01 101"),
+        ("when { A > 1 }", "0.30000000000000004", "1.000000000000001"),
+        ("when { A >= 100 }", "99.99", "100.0 100.01"),
+        ("when { 100 < A }", "99.5 100.0", "100.5"),
+        ("when { A == 100 }", "50 99.99 100.01 200", "100 100.00"),
+        ("when { A != 100 }", "100 100.00", "99.99 100.01"),
+        (
+            "when { A > 100 && A < 101 }",
+            "99.5 100 101.0 101.5",
+            "100.5",
+        ),
+        (
+            "unless { A >= 0 && A <= 100 }",
+            "-0.0 0.01 100.0",
+            "-0.01 100.01",
+        ),
+        ("when { A > 1 } unless { A > 2 }", "0.5 2.5", "1.5 2.0"),
+        ("when { A < -5 }", "-4.99 -5.00 5.5", "-5.01"),
+        ("when { !(A > -(5)) }", "-4.99", "-5.0 -5.01"),
+        ("when { [1, 2].contains(A) }", "0.5 1.5 4", "1 2.0"),
+        ("when { if B > 1 then A > 5 else A > 9 }", "4.5", "5.5"),
+        (
+            "when { A >= 9223372036854775807 }",
+            "0.5 9007199254740991",
+            "",
+        ),
+    ] {
+        check_numbers(clauses, free, held);
+    }
+}
+
+#[test]
+fn fraction_that_cannot_be_compared_exactly_holds_the_call() {
+    for (clauses, free, held) in [
+        (
+            "when { A >= 100 }",
+            "99.999999999999",
+            "99.99999999999999999999",
+        ),
+        (
+            "when { A > 100 }",
+            "100.00000000000000000000",
+            "100.00000000000000000001",
+        ),
+        ("when { A <= -1 }", "-0.9", "-0.99999999999999999999"),
+        (
+            "when { A < 0 }",
+            "1.5",
+            "4503599627370496.5 9007199254740992.0",
+        ),
+        ("when { A * 10 > 15 }", "1 1.0", "0.1 1.9 2"),
+        ("when { A > 50 + 50 }", "100", "1.5 101"),
+        ("when { A > 5 && A + 1 > 9 }", "4.5 8", "5.5 9"),
+        ("when { A > B }", "", "1 1.1 1.5"),
+    ] {
+        check_numbers(clauses, free, held);
+    }
+}
+
+#[test]
+fn number_is_not_confused_with_earlier_digits() {
+    let trust = example();
+    for before in [
+        r#""1":"2""#,
+        r#""a":"\"1""#,
+        r#""a":"\\","b":"1""#,
+        r#""a":[1,-2,1e+1,true,{"b":0.5}]"#,
+    ] {
+        for (amount, is_held) in [("19.99", false), ("100.01", true)] {
+            let arguments = format!(r#"{{{before},"amount":{amount},"z":1}}"#);
+            let found = terms(&trust, refund(&arguments));
+            assert_eq!(found.is_some(), is_held, "{arguments}");
+        }
     }
 }
 
